@@ -56,9 +56,8 @@ export type Tunnel = {
   /** The UDP port on which all nodes receive VXLAN packets. */
   readonly port: number
   /**
-   * The source address of the VXLAN packets. If empty, the kernel chooses the address. An empty
-   * value is needed behind NAT, where the node's advertised address is not on any of the host's
-   * interfaces.
+   * The source address of the VXLAN packets. If empty, the kernel chooses the address. A node
+   * behind NAT needs the empty value, because none of its interfaces has its advertised address.
    */
   readonly local: string
   readonly isEncrypted: boolean

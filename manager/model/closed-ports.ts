@@ -38,9 +38,9 @@ export function findClosedPorts(
 }
 
 /**
- * Returns the service's host-mode ports that a node failed to open, where the failure keeps a task
- * from running. Nodes do not report host-mode ports in their descriptions, so this function finds
- * the ports in the error messages of failed tasks.
+ * Returns the service's host-mode ports that keep a task from running because a node failed to open
+ * them. Nodes do not report host-mode ports in their descriptions, so this function finds the ports
+ * in the error messages of failed tasks.
  */
 export function findFailedHostPorts(view: View, service: Service): readonly PortClosedOn[] {
   const ports = listPorts(service).filter(({ publishMode }) => publishMode === 'host')

@@ -1,7 +1,7 @@
 /**
- * Provides /dev/shm for standalone containers with `--ipc shareable`. runc mounts an ordinary
- * /dev/shm inside the container, where no other container can reach it. So a shareable one is a
- * tmpfs on the host, which each container mounts. `standalone.ts` adds it to the containers.
+ * Provides /dev/shm for standalone containers with `--ipc shareable`. Other containers cannot reach
+ * the /dev/shm that runc creates. This file therefore creates a tmpfs on the host, and
+ * `standalone.ts` mounts that tmpfs into each container that shares it.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, rmdir } from 'node:fs/promises'

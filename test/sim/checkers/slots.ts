@@ -23,8 +23,8 @@ import {
 } from './task-facts.ts'
 
 /**
- * How long a new task must wait for the old task in its slot to stop. The limit applies if the old
- * task is never reported as ended. The wait begins when the old task is told to stop.
+ * A new task must wait this long if no agent reports that the slot's old task has ended. The wait
+ * begins when the managers request the old task's shutdown.
  */
 const STOP_WAIT_MS = 60_000
 const STOP_GRACE_MS = 10_000
