@@ -16,7 +16,7 @@ import type { PortConfig } from '../../proto/gen/types.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 import { joinLines, type NetworkCommand, run, runSettings, tryRun } from './command.ts'
 import { NAMESPACE_TABLE } from './names.ts'
-import { formatSet, type NftTable, newNftTable } from './nft-table.ts'
+import { formatChain, formatHook, formatSet, type NftTable, newNftTable } from './nft-table.ts'
 import type { PublishedPort } from './published.ts'
 
 /**
@@ -105,41 +105,30 @@ export function newSandboxTable(ports: readonly IngressPort[]): NftTable {
   const served = ports.filter((port) => port.backends.length > 0)
   const chains = served.map((port) => {
     const map = port.backends.map((backend, at) => `${at} : ${backend} . ${port.targetPort}`)
-    return `  chain ${nameOf(port)} {
-    meta l4proto ${port.protocol} dnat ip to numgen random mod ${map.length} map { ${map.join(', ')} }
-  }
-
-`
+    return formatChain(nameOf(port), [
+      `meta l4proto ${port.protocol} dnat ip to numgen random mod ${map.length} map { ${map.join(', ')} }`,
+    ])
   })
-  const leads = formatSet(
+  const verdicts = formatSet(
     served.map((port) => `${port.protocol} . ${port.publishedPort} : goto ${nameOf(port)}`),
   )
-  const lead =
-    leads === undefined ? '' : `    iifname ${OUTSIDE} meta l4proto . th dport vmap ${leads}\n`
-  return newNftTable(
-    NAMESPACE_TABLE,
-    `  chain remember {
-    type filter hook prerouting priority mangle; policy accept;
-    iifname ${OUTSIDE} ct state new ct mark set ${MARK}
-    iifname ${INSIDE} ct mark ${MARK} meta mark set ${MARK}
-  }
-
-  chain prerouting {
-    type nat hook prerouting priority dstnat; policy accept;
-${lead}  }
-
-${chains.join('')}  chain postrouting {
-    type nat hook postrouting priority srcnat; policy accept;
-    oifname ${INSIDE} masquerade
-  }
-
-  # The network's tasks get answers out of it, and no way.
-  chain forward {
-    type filter hook forward priority filter; policy accept;
-    iifname ${INSIDE} ct state new drop
-  }
-`,
-  )
+  const body = [
+    formatChain('remember', [
+      'type filter hook prerouting priority mangle; policy accept;',
+      `iifname ${OUTSIDE} ct state new ct mark set ${MARK}`,
+      `iifname ${INSIDE} ct mark ${MARK} meta mark set ${MARK}`,
+    ]),
+    formatHook(
+      'prerouting',
+      'nat hook prerouting',
+      verdicts === undefined ? [] : [`iifname ${OUTSIDE} meta l4proto . th dport vmap ${verdicts}`],
+    ),
+    ...chains,
+    formatHook('postrouting', 'nat hook postrouting', [`oifname ${INSIDE} masquerade`]),
+    // Tasks can send replies through the sandbox, but cannot open connections through it.
+    formatHook('forward', 'filter hook forward', [`iifname ${INSIDE} ct state new drop`]),
+  ]
+  return newNftTable(NAMESPACE_TABLE, body.join(''))
 }
 
 /**

@@ -13,7 +13,21 @@ export type NftTable = {
   readonly text: string
 }
 
+/** Rules that refuse a connection as a closed port would. */
+export const REFUSE = [
+  'meta l4proto tcp reject with tcp reset',
+  'reject with icmpx type port-unreachable',
+] as const
+
 const VERSION_LENGTH = 16
+/** The priorities that nftables calls `dstnat`, `srcnat` and `filter`, by chain type and hook. */
+const PRIORITIES = {
+  'nat hook prerouting': -100,
+  'nat hook output': -100,
+  'nat hook postrouting': 100,
+  'filter hook input': 0,
+  'filter hook forward': 0,
+} as const
 
 /** Creates an nftables table. `body` contains the complete lines between the table's braces. */
 export function newNftTable(name: string, body: string): NftTable {
@@ -25,6 +39,31 @@ export function newNftTable(name: string, body: string): NftTable {
 ${body}}
 `
   return { name, version, text }
+}
+
+/**
+ * Formats a chain of rules, and two base chains that both pass a hook's packets to it.
+ *
+ * One base chain is not enough. While a table is being replaced, the kernel runs the new base chain
+ * before the old one. If the transaction commits between the two, the packet finds both chains
+ * empty, so it is neither translated nor filtered. The second base chain runs later and sees the
+ * new rules.
+ */
+export function formatHook(
+  name: string,
+  hook: keyof typeof PRIORITIES,
+  rules: readonly string[],
+): string {
+  const formatBase = (number: number): string =>
+    formatChain(`${name}-${number + 1}`, [
+      `type ${hook} priority ${PRIORITIES[hook] + number}; policy accept;`,
+      `jump ${name}`,
+    ])
+  return formatChain(name, rules) + formatBase(0) + formatBase(1)
+}
+
+export function formatChain(name: string, rules: readonly string[]): string {
+  return `  chain ${name} {\n${rules.map((rule) => `    ${rule}\n`).join('')}  }\n`
 }
 
 /**

@@ -12,7 +12,14 @@ import { defined } from '../../lib/assert.ts'
 import { findAddress } from '../../lib/cidr.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 import { NAMESPACE_TABLE } from './names.ts'
-import { formatSet, type NftTable, newNftTable } from './nft-table.ts'
+import {
+  formatChain,
+  formatHook,
+  formatSet,
+  type NftTable,
+  newNftTable,
+  REFUSE,
+} from './nft-table.ts'
 
 /**
  * A virtual IP of a service. `backends` contains the sorted addresses of the tasks that accept its
@@ -46,27 +53,22 @@ export function newSegmentTable(
   gateways: readonly string[],
 ): NftTable {
   const served = virtualIps.filter((each) => each.backends.length > 0)
-  const chains = served.map(
-    (each) => `  chain ${chainName(each)} {\n    ${translation(each)}\n  }\n`,
-  )
-  const body = `  chain prerouting {
-    type nat hook prerouting priority dstnat; policy accept;
-${lines(byFamily(served, 'vmap', goTo))}  }
-
-${chains.join('')}  # A task that calls itself would not take its own address for somebody else's.
-  chain postrouting {
-    type nat hook postrouting priority srcnat; policy accept;
-${lines(gateways.flatMap((gateway) => hideOwn(served, gateway)))}  }
-
-  chain unserved {
-    type filter hook forward priority filter; policy accept;
-${lines(byFamily(virtualIps, '', (each) => each.address).map((match) => `${match} jump refuse`))}  }
-
-  chain refuse {
-    meta l4proto tcp reject with tcp reset
-    reject with icmpx type port-unreachable
-  }
-`
+  const body = [
+    formatHook('prerouting', 'nat hook prerouting', byFamily(served, 'vmap', goTo)),
+    ...served.map((each) => formatChain(chainName(each), [translation(each)])),
+    // A task that reaches itself through a virtual IP would drop packets with its own source
+    // address. Such packets therefore get the gateway's address.
+    formatHook(
+      'postrouting',
+      'nat hook postrouting',
+      gateways.flatMap((gateway) => hideOwn(served, gateway)),
+    ),
+    formatChain('unserved', [
+      'type filter hook forward priority filter; policy accept;',
+      ...byFamily(virtualIps, '', (each) => each.address).map((match) => `${match} jump refuse`),
+    ]),
+    formatChain('refuse', REFUSE),
+  ].join('')
   return newNftTable(NAMESPACE_TABLE, body)
 }
 
@@ -115,8 +117,4 @@ function familyOf(address: string): 'ip' | 'ip6' {
 
 function isIpv4(address: string): boolean {
   return !address.includes(':')
-}
-
-function lines(list: readonly string[]): string {
-  return list.map((line) => `    ${line}\n`).join('')
 }

@@ -11,7 +11,14 @@
 import { formatClosedLinks } from './closed-links.ts'
 import { isOnLan } from './lan.ts'
 import { linkPrefix, tableName } from './names.ts'
-import { formatSet, type NftTable, newNftTable } from './nft-table.ts'
+import {
+  formatChain,
+  formatHook,
+  formatSet,
+  type NftTable,
+  newNftTable,
+  REFUSE,
+} from './nft-table.ts'
 import type { NetworkInput } from './plan.ts'
 import { formatLeads, formatPublishedMap, formatRefusals } from './published.ts'
 
@@ -30,10 +37,6 @@ const [QUESTIONS_PER_SECOND, QUESTIONS_AT_ONCE] = [1_000, 100] as const
  * tasks of other tsswarm daemons.
  */
 const ANY_TASK = '"ts*"'
-const REFUSE = [
-  'meta l4proto tcp reject with tcp reset',
-  'reject with icmpx type port-unreachable',
-] as const
 
 export type HostTableInput = Pick<
   NetworkInput,
@@ -42,67 +45,75 @@ export type HostTableInput = Pick<
 
 export function newHostTable(input: HostTableInput): NftTable {
   const links = `"${linkPrefix(input.hash)}-*"`
+  const body = [
+    // The kernel's own check of source addresses (rp_filter) depends on settings that other
+    // programs change.
+    formatChain('sources', [
+      'type filter hook prerouting priority raw; policy accept;',
+      `iifname ${links} fib saddr . iif oif missing drop`,
+    ]),
+    ...formatNat(input, links),
+    ...formatFilters(input, links),
+    formatDnsLimit(input, links),
+    formatUntracked(input),
+  ]
+  return newNftTable(tableName(input.hash), body.join(''))
+}
+
+function formatNat(input: HostTableInput, links: string): readonly string[] {
   const { pool, gateway, ports } = input
   const leads = formatLeads(ports)
-  const refusals = formatRefusals(ports)
-  const local = 'fib daddr type local'
-  const lead = (match: string): string =>
-    lines(leads.length === 0 ? [] : [`${match}${local} jump lead`])
-  const body = `  # Tasks that ask for names.
-  set askers {
-    type ipv4_addr
-    size 4096
-    flags dynamic,timeout
-    timeout 10s
-  }
-
-  map published {
+  const forward = (match: string): readonly string[] => [
+    `${match} dnat ip to meta l4proto . th dport map @published`,
+    ...(leads.length === 0 ? [] : [`${match} jump lead`]),
+  ]
+  return [
+    `  map published {
     type inet_proto . inet_service : ipv4_addr . inet_service
 ${formatPublishedMap(ports)}  }
+`,
+    formatHook('prerouting', 'nat hook prerouting', [
+      ...leadToResolver(input, links),
+      ...forward('fib daddr type local'),
+    ]),
+    // The keeper proxies connections to 127.0.0.1, because the kernel cannot forward them.
+    formatHook(
+      'output',
+      'nat hook output',
+      forward('ip daddr != 127.0.0.0/8 fib daddr type local'),
+    ),
+    formatHook('postrouting', 'nat hook postrouting', [
+      ...hideCallers(input),
+      ...keepNeighbours(input),
+      // A task that calls a published port can reach itself or another local task. The replies must
+      // return through the host.
+      `ip saddr ${pool} oifname ${links} snat ip to ${gateway}`,
+      `ip saddr ${pool} masquerade`,
+    ]),
+    leads.length === 0 ? '' : formatChain('lead', leads),
+  ]
+}
 
-  # A task has one address here. The kernel's own check (rp_filter) depends on settings that others change.
-  chain sources {
-    type filter hook prerouting priority raw; policy accept;
-    iifname ${links} fib saddr . iif oif missing drop
-  }
-
-  chain prerouting {
-    type nat hook prerouting priority dstnat; policy accept;
-${lines(leadToResolver(input, links))}    ${local} dnat ip to meta l4proto . th dport map @published
-${lead('')}  }
-
-  # From this host to itself; what goes to 127.0.0.1 is the keeper's to pass on.
-  chain output {
-    type nat hook output priority -100; policy accept;
-    ip daddr != 127.0.0.0/8 ${local} dnat ip to meta l4proto . th dport map @published
-${lead('ip daddr != 127.0.0.0/8 ')}  }
-
-  # A task that calls a published port may reach itself or a neighbour: answers must come back here.
-  chain postrouting {
-    type nat hook postrouting priority srcnat; policy accept;
-${lines([...hideCallers(input), ...keepNeighbours(input)])}    ip saddr ${pool} oifname ${links} snat ip to ${gateway}
-    ip saddr ${pool} masquerade
-  }
-
-  # To a task: answers, and what was published. Not its neighbours, not who routes to the pool.
-  chain forward {
-    type filter hook forward priority filter; policy accept;
-${lines([refuseForging(input), ...confineForwarded(input)])}    oifname ${links} ct state established,related accept
-    oifname ${links} ct status dnat accept
-${lines(acceptNeighbours(input))}    oifname ${links} drop
-${lines(formatClosedLinks(input.closedLinks))}  }
-
-  chain input {
-    type filter hook input priority filter; policy accept;
-${lines([
-  refuseForging(input),
-  ...guardTunnels(input),
-  ...limitAskers(input, links),
-  ...confineLocal(input),
-  ...refusals,
-])}  }
-${formatChain('lead', leads)}${formatChain('refuse', refusals.length === 0 ? [] : REFUSE)}${formatUntracked(input)}`
-  return newNftTable(tableName(input.hash), body)
+function formatFilters(input: HostTableInput, links: string): readonly string[] {
+  const refusals = formatRefusals(input.ports)
+  return [
+    formatHook('forward', 'filter hook forward', [
+      refuseForging(input),
+      ...confineForwarded(input),
+      `oifname ${links} ct state established,related accept`,
+      `oifname ${links} ct status dnat accept`,
+      ...acceptNeighbours(input),
+      `oifname ${links} drop`,
+      ...formatClosedLinks(input.closedLinks),
+    ]),
+    formatHook('input', 'filter hook input', [
+      refuseForging(input),
+      ...guardTunnels(input),
+      ...confineLocal(input),
+      ...refusals,
+    ]),
+    refusals.length === 0 ? '' : formatChain('refuse', REFUSE),
+  ]
 }
 
 /**
@@ -118,13 +129,23 @@ function leadToResolver({ dnsPort, gateway }: HostTableInput, links: string): re
 }
 
 /**
- * Returns rules that limit how many DNS queries each task can send. Otherwise one task could fill
- * the resolver's queue and block the other tasks.
+ * Formats a chain that limits how many DNS queries each task can send. Otherwise one task could
+ * fill the resolver's queue and block the other tasks. The rule has a base chain of its own, so
+ * that it counts each query only once.
  */
-function limitAskers({ dnsPort }: HostTableInput, links: string): readonly string[] {
-  if (dnsPort === undefined) return []
+function formatDnsLimit({ dnsPort }: HostTableInput, links: string): string {
+  if (dnsPort === undefined) return ''
   const limit = `limit rate over ${QUESTIONS_PER_SECOND}/second burst ${QUESTIONS_AT_ONCE} packets`
-  return [`iifname ${links} udp dport ${dnsPort} update @askers { ip saddr ${limit} } drop`]
+  return `  set askers {
+    type ipv4_addr
+    size 4096
+    flags dynamic,timeout
+    timeout 10s
+  }
+${formatChain('dns-limit', [
+  'type filter hook input priority filter; policy accept;',
+  `iifname ${links} udp dport ${dnsPort} update @askers { ip saddr ${limit} } drop`,
+])}`
 }
 
 /**
@@ -232,15 +253,4 @@ function confineLocal({ links, dnsPort }: HostTableInput): readonly string[] {
 
 function listConfined(links: HostTableInput['links']): string | undefined {
   return formatSet(links.filter((link) => link.isConfined).map((link) => link.address))
-}
-
-/**
- * Formats a regular (non-base) nftables chain. Returns an empty string if the chain has no rules.
- */
-function formatChain(name: string, rules: readonly string[]): string {
-  return rules.length === 0 ? '' : `\n  chain ${name} {\n${lines(rules)}  }\n`
-}
-
-function lines(list: readonly string[]): string {
-  return list.map((line) => `    ${line}\n`).join('')
 }

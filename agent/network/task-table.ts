@@ -4,7 +4,7 @@
  * all tasks and stays valid when networks change.
  */
 import { NAMESPACE_TABLE } from './names.ts'
-import { type NftTable, newNftTable } from './nft-table.ts'
+import { formatHook, type NftTable, newNftTable } from './nft-table.ts'
 import { RESOLVER_ADDRESS } from './resolver.ts'
 
 /**
@@ -12,13 +12,8 @@ import { RESOLVER_ADDRESS } from './resolver.ts'
  * reached on port 53.
  */
 export function newTaskTable(resolver: string): NftTable {
-  const leads = ['udp', 'tcp'].map(
-    (protocol) =>
-      `    ip daddr ${RESOLVER_ADDRESS} ${protocol} dport 53 dnat ip to ${resolver}:53\n`,
+  const rules = ['udp', 'tcp'].map(
+    (protocol) => `ip daddr ${RESOLVER_ADDRESS} ${protocol} dport 53 dnat ip to ${resolver}:53`,
   )
-  const body = `  chain output {
-    type nat hook output priority -100; policy accept;
-${leads.join('')}  }
-`
-  return newNftTable(NAMESPACE_TABLE, body)
+  return newNftTable(NAMESPACE_TABLE, formatHook('output', 'nat hook output', rules))
 }
