@@ -182,3 +182,23 @@ describe('findPlace()', () => {
     expect(place?.id).toBe(isOne ? 'n1' : undefined)
   })
 })
+
+test.each([
+  [1, undefined],
+  [2, 'L2: slot web/1 of service web: task t2 is wanted ready and is ready on n2'],
+])(
+  'a move may wait only if the disruption budget is used up (budget %i)',
+  (maxUnavailable, problem) => {
+    const placement = { constraints: ['node.id==n2'] }
+    const spec = { ...two.spec, task: { placement }, disruptionBudget: { maxUnavailable } }
+    const prepared: Part<Task> = { nodeId: 'n2', desiredState: 'ready', status: { state: 'ready' } }
+
+    const found = look({
+      nodes: [node({ id: 'n1' }), node({ id: 'n2' })],
+      services: [web({ spec })],
+      tasks: [running('t1'), running('t2', prepared), waiting('t3', { ...greedy, slot: 2 })],
+    })
+
+    expect(found).toBe(problem)
+  },
+)

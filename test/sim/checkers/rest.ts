@@ -1,8 +1,9 @@
 /**
  * Checks that the committed state converges after all faults end, with no work left to do (rules L1
- * to L7 in docs/simulator.md). These two situations also count as converged:
+ * to L7 in docs/simulator.md). These situations also count as converged:
  * - An update is paused, which may leave tasks with two different specs.
  * - A task fits on no node, and its status says so.
+ * - A task cannot move to another node, because its service's disruption budget is used up.
  *
  * `converge.ts` also compares the state with the containers on the hosts.
  */
@@ -63,7 +64,7 @@ function listSlots(view: View, service: Service): ReadonlyMap<string, readonly T
 function findMissingSlots(survey: Survey, service: Service): string | undefined {
   let filled = 0
   for (const [slot, tasks] of survey.slots) {
-    const problem = findProblem(tasks)
+    const problem = findProblem(tasks, waitsForBudget(survey, service, tasks))
     if (problem !== undefined) return `L2: slot ${slot} of service ${service.id}: ${problem}`
     if (isFilled(survey.view, tasks)) filled++
   }
@@ -133,16 +134,39 @@ function listPlaces(view: View, service: Service): readonly string[] {
 
 /**
  * Returns the slot's problem, if any. A slot must have one task that is running or waiting for a
- * node. In a start-first update, the new task may wait while the old one runs.
+ * node. In a start-first update, the new task may wait while the old one runs. If `isBlocked` is
+ * true, a prepared task is allowed to wait too.
  */
-function findProblem(tasks: readonly Task[]): string | undefined {
-  const wanted = tasks.filter((task) => isWanted(task) && !isMissing(task))
+function findProblem(tasks: readonly Task[], isBlocked: boolean): string | undefined {
+  const mayWait = (task: Task): boolean =>
+    isBlocked && task.desiredState === 'ready' && stateOf(task) === 'ready'
+  const wanted = tasks.filter((task) => isWanted(task) && !isMissing(task) && !mayWait(task))
   const running = wanted.filter((task) => stateOf(task) === 'running')
   if (running.length > 1) return `${running.map((task) => task.id).join(' and ')} both run`
   for (const task of wanted)
     if (stateOf(task) !== 'running' && stateOf(task) !== 'pending')
       return `task ${task.id} is wanted ${task.desiredState} and is ${stateOf(task)} on ${task.nodeId}`
   return undefined
+}
+
+/**
+ * Whether the slot's running task has to leave a node that violates its constraints, but cannot
+ * stop because the service's disruption budget is used up.
+ */
+function waitsForBudget(
+  { view, slots }: Survey,
+  { spec }: Service,
+  tasks: readonly Task[],
+): boolean {
+  const max = spec?.disruptionBudget?.maxUnavailable
+  if (max === undefined || spec?.mode?.kind !== 'replicated') return false
+  const runs = (task: Task): boolean =>
+    isWanted(task) && stateOf(task) === 'running' && !isAway(view, task)
+  const node = view.nodes.get(tasks.find(runs)?.nodeId ?? '')
+  if (node === undefined || satisfiesAll(node, spec.task?.placement?.constraints ?? []))
+    return false
+  const available = [...slots.values()].filter((slot) => slot.some(runs)).length
+  return spec.mode.replicated.replicas - available >= max
 }
 
 function isFilled(view: View, tasks: readonly Task[]): boolean {
