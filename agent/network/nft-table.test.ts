@@ -1,3 +1,4 @@
+/** Tests the layout of the nftables tables that a node generates. */
 import { expect, test } from 'vitest'
 import { NONE_CLOSED } from './closed-links.ts'
 import { newSandboxTable } from './ingress.ts'
