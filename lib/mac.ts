@@ -19,6 +19,26 @@ export function bridgeMacOf(address: string): string | undefined {
   return withPrefix('02:54', address)
 }
 
+/** Returns the IPv4 address from which `macOf` derives this MAC address, if there is one. */
+export function findMacOwner(mac: string): string | undefined {
+  if (!mac.startsWith('02:42:')) return undefined
+  return mac
+    .split(':')
+    .slice(2)
+    .map((byte) => Number.parseInt(byte, 16))
+    .join('.')
+}
+
+/**
+ * Returns a MAC address in lowercase with colons. As in Docker, the text may also use hyphens, or
+ * the notation `0200.0000.0001`. Returns undefined for any other text.
+ */
+export function findMac(text: string): string | undefined {
+  if (!/^(?:(?:\w\w:){5}\w\w|(?:\w\w-){5}\w\w|(?:\w{4}\.){2}\w{4})$/.test(text)) return undefined
+  const bytes = text.toLowerCase().match(/[0-9a-f]{2}/g) ?? []
+  return bytes.length === 6 ? bytes.join(':') : undefined
+}
+
 function withPrefix(prefix: string, address: string): string | undefined {
   const bytes = address.split('.')
   if (bytes.length !== 4) return undefined

@@ -24,6 +24,7 @@ import {
 } from './command.ts'
 import type { LinkChange, MarkChange, NetworkChange, SegmentLinkChange } from './diff.ts'
 import { openSandbox } from './ingress.ts'
+import { formatSettingsMark, parseSettingsMark } from './interface-settings.ts'
 import type { LanLink } from './lan.ts'
 import { addLanLink, findLanMark, formatLanMark, removeVlan } from './lan-commands.ts'
 import { taskLinkName } from './names.ts'
@@ -115,8 +116,9 @@ function setForwarding(value: string): NetworkCommand {
 export function formatHostSides(changes: readonly LinkChange[]): RunCommand {
   return runLines(
     ['ip'],
-    changes.flatMap(({ link, namespace, hasNamespace, place, address, gateway, mtu }) => {
-      const { taskMac, hostMac } = macsOf(address)
+    changes.flatMap(({ link, namespace, hasNamespace, place, address, gateway, mtu, settings }) => {
+      const { taskMac: derived, hostMac } = macsOf(address)
+      const taskMac = settings?.macAddress || derived
       return [
         ...(hasNamespace ? [] : [`netns add ${namespace}`]),
         `link add ${link} address ${hostMac} mtu ${mtu} type veth peer ${formatTaskEnd(place)} address ${taskMac} mtu ${mtu} netns ${namespace}`,
@@ -192,23 +194,33 @@ export function formatMark({
   taskId,
   isConfined,
   isOnBridge,
+  settings,
   lans,
-}: Pick<LinkChange, 'taskId' | 'isConfined' | 'isOnBridge' | 'lans'>): string {
+}: Pick<LinkChange, 'taskId' | 'isConfined' | 'isOnBridge' | 'settings' | 'lans'>): string {
   const words = [...(isConfined ? [CONFINED] : []), ...(isOnBridge ? [ON_BRIDGE] : [])]
-  return [taskId, ...words, ...lans.map(formatLanMark)].join()
+  return [taskId, ...words, ...formatSettingsMark(settings), ...lans.map(formatLanMark)].join()
 }
 
 /**
  * Parses the interface alias (ifalias) of a task's link. The alias is set once the link is fully
  * configured.
  */
-export function parseMark(alias: string): Pick<TaskLink, 'taskId' | 'isConfined' | 'isOnBridge'> & {
+export function parseMark(alias: string): Pick<
+  TaskLink,
+  'taskId' | 'isConfined' | 'isOnBridge' | 'settings'
+> & {
   readonly lans: readonly LanLink[]
 } {
   const [taskId = '', ...parts] = alias.split(',')
   const lans = parts.flatMap((part) => findLanMark(part) ?? [])
   const isOnBridge = parts.includes(ON_BRIDGE)
-  return { taskId, isConfined: parts.includes(CONFINED), ...(isOnBridge && { isOnBridge }), lans }
+  return {
+    taskId,
+    isConfined: parts.includes(CONFINED),
+    ...(isOnBridge && { isOnBridge }),
+    ...parseSettingsMark(parts),
+    lans,
+  }
 }
 
 /**

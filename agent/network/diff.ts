@@ -7,6 +7,7 @@
  * - The namespace of each network (called a segment).
  * - The links that connect tasks to those namespaces.
  */
+import type { InterfaceSettings } from '../../proto/gen/standalone.ts'
 import { isStandaloneId } from '../../proto/standalone-id.ts'
 import { SANDBOX } from './ingress.ts'
 import { findVlan, isOnLan, type LanLink, listLans } from './lan.ts'
@@ -171,7 +172,7 @@ export type NetworkChange =
  */
 export type MarkChange = Pick<
   LinkChange,
-  'link' | 'namespace' | 'taskId' | 'isConfined' | 'isOnBridge' | 'lans'
+  'link' | 'namespace' | 'taskId' | 'isConfined' | 'isOnBridge' | 'settings' | 'lans'
 > & { readonly kind: 'set-mark' }
 
 export type LinkChange = {
@@ -191,6 +192,7 @@ export type LinkChange = {
   readonly mtu: number
   readonly isConfined: boolean
   readonly isOnBridge?: boolean
+  readonly settings?: InterfaceSettings
   /**
    * The task's macvlan links, which connect it directly to the host's LAN. The task's default route
    * uses the first one.
@@ -437,9 +439,9 @@ function setMarks(known: KnownNetwork, plan: NetworkPlan): readonly MarkChange[]
         before?.isConfined === link.isConfined &&
         (before.isOnBridge ?? false) === (link.isOnBridge ?? false)
       if (before === undefined || isSame) return []
-      const { taskId, isConfined, isOnBridge = false } = link
+      const { taskId, isConfined, isOnBridge = false, settings } = link
       const { link: name, namespace, lans } = addLink(plan, link, true)
-      const marked = { taskId, isConfined, isOnBridge, lans }
+      const marked = { taskId, isConfined, isOnBridge, lans, ...(settings && { settings }) }
       return [{ kind: 'set-mark', link: name, namespace, ...marked }]
     })
 }
@@ -568,6 +570,7 @@ function addLink(plan: NetworkPlan, link: TaskLink, hasNamespace: boolean): Link
     mtu: link.mtu,
     isConfined: link.isConfined,
     ...(link.isOnBridge === true && { isOnBridge: true }),
+    ...(link.settings && { settings: link.settings }),
     lans: link.networks.filter(isOnLan),
   }
 }

@@ -11,8 +11,16 @@
 import { defined } from '../../lib/assert.ts'
 import { sha256 } from '../../lib/crypto.ts'
 import { macOf } from '../../lib/mac.ts'
-import { formatTaskEnd, joinLines, type NetworkCommand, run, tryRun } from './command.ts'
+import {
+  formatTaskEnd,
+  joinLines,
+  type NetworkCommand,
+  run,
+  runSettings,
+  tryRun,
+} from './command.ts'
 import type { LanLinkChange } from './diff.ts'
+import { formatSettingsMark, listLinkLocal, parseSettingsMark } from './interface-settings.ts'
 import { findVlan, type LanLink } from './lan.ts'
 import { taskLinkName } from './names.ts'
 
@@ -32,10 +40,11 @@ export function vlanGroup(hash: string, name: string): number {
 
 export function addLanLink(change: LanLinkChange): readonly NetworkCommand[] {
   const { namespace, network, group, isWayOut } = change
-  const { lan, place } = network
+  const { lan, place, settings } = network
   const [address = ''] = network.addresses
   const own = address.split('/')[0] ?? ''
-  const mac = defined(macOf(own), 'a task has an IPv4 address on a macvlan network')
+  const mac =
+    settings?.macAddress || defined(macOf(own), 'a task has an IPv4 address on a macvlan network')
   const name = taskLinkName(place)
   return [
     ...addVlan(lan.parent, group),
@@ -43,11 +52,18 @@ export function addLanLink(change: LanLinkChange): readonly NetworkCommand[] {
       ...['ip', 'link', 'add', ...formatTaskEnd(place).split(' '), 'link', lan.parent],
       ...['netns', namespace, 'address', mac, 'type', 'macvlan', 'mode', lan.mode],
     ]),
+    // Other machines may remember another MAC for this address, so the link announces its own.
+    ...(settings?.macAddress
+      ? [runSettings(namespace, '1', [`ipv4/conf/${name}/arp_notify`])]
+      : []),
     run(
       ['ip', '-n', namespace, '-batch', '-'],
       joinLines([
         `link set ${name} addrgenmode none`,
         `address add ${address} brd + dev ${name}`,
+        ...listLinkLocal(settings).map(
+          (each) => `address add ${each} dev ${name}${each.includes(':') ? ' nodad' : ''}`,
+        ),
         `link set ${name} up`,
         ...(isWayOut ? [`route replace default via ${lan.gateway} dev ${name} src ${own}`] : []),
       ]),
@@ -63,8 +79,9 @@ export function removeVlan(group: number): NetworkCommand {
  * Serialises the settings of a task's macvlan link. The text is stored in the alias of the task's
  * link to the host, where the daemon can read it back.
  */
-export function formatLanMark({ networkId, place, addresses, lan }: LanLink): string {
-  return [networkId, place, addresses[0], lan.parent, lan.mode, lan.gateway].join(':')
+export function formatLanMark({ networkId, place, addresses, lan, settings }: LanLink): string {
+  const parts = [networkId, place, addresses[0], lan.parent, lan.mode, lan.gateway]
+  return [...parts, ...formatSettingsMark(settings)].join(':')
 }
 
 /**
@@ -72,11 +89,11 @@ export function formatLanMark({ networkId, place, addresses, lan }: LanLink): st
  * other text.
  */
 export function findLanMark(text: string): LanLink | undefined {
-  const [networkId = '', place, address = '', parent = '', mode, gateway] = text.split(':')
+  const [networkId = '', place, address = '', parent = '', mode, gateway, ...rest] = text.split(':')
   if (gateway === undefined) return undefined
   const known = (['bridge', 'private', 'vepa', 'passthru'] as const).find((each) => each === mode)
   const lan = { parent, mode: known ?? 'bridge', gateway }
-  return { networkId, place: Number(place), addresses: [address], lan }
+  return { networkId, place: Number(place), addresses: [address], lan, ...parseSettingsMark(rest) }
 }
 
 /**

@@ -9,6 +9,7 @@
  * `diff.ts` computes the changes between two plans. `commands.ts` and `segment-commands.ts` convert
  * the changes into commands.
  */
+import type { InterfaceSettings } from '../../proto/gen/standalone.ts'
 import type { LinkOptions } from '../../proto/link-options.ts'
 import type { ClosedLinks } from './closed-links.ts'
 import { type IngressPort, newSandboxTable, SANDBOX } from './ingress.ts'
@@ -82,6 +83,8 @@ export type TaskLink = {
    * through their network links to the host.
    */
   readonly isOnBridge?: boolean
+  /** The settings that the user of a standalone container chose for the default network. */
+  readonly settings?: InterfaceSettings
   /**
    * The task's interfaces on its networks, numbered from eth0. The interface for the task's link to
    * the host gets the next number after these.
@@ -100,6 +103,8 @@ export type SegmentLink = {
   readonly addresses: readonly string[]
   /** The options that the service's spec sets for this network link. Absent if there are none. */
   readonly options?: LinkOptions
+  /** The settings that the user of a standalone container chose for this link. */
+  readonly settings?: InterfaceSettings
   /**
    * The settings of a macvlan link, which attaches directly to one of the host's interfaces. Absent
    * for a link to a swarm network.

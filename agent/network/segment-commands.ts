@@ -22,6 +22,12 @@ import {
   tryRun,
 } from './command.ts'
 import type { EndpointsChange, NetworkChange, SegmentLinkChange } from './diff.ts'
+import {
+  formatSettingsMark,
+  isSettingsMark,
+  listLinkLocal,
+  parseSettingsMark,
+} from './interface-settings.ts'
 import { taskLinkName } from './names.ts'
 import type { SegmentLink } from './plan.ts'
 import type { Tunnel } from './segment.ts'
@@ -170,7 +176,7 @@ export function formatSegmentTaskSide(
       `link set ${name} addrgenmode none`,
       // `nodad` turns off IPv6 duplicate address detection, which is not needed because the
       // managers never assign an address twice.
-      ...network.addresses.map(
+      ...[...network.addresses, ...listLinkLocal(network.settings)].map(
         (address) => `address add ${address} dev ${name}${address.includes(':') ? ' nodad' : ''}`,
       ),
       `link set ${name} up`,
@@ -215,7 +221,8 @@ export function formatSegmentSide(
     runLines(
       ['ip', '-n', segment],
       changes.map(({ link, taskId, network }) => {
-        const alias = [taskId, network.place, ...network.addresses].join(',')
+        const { place, addresses, settings } = network
+        const alias = [taskId, place, ...addresses, ...formatSettingsMark(settings)].join(',')
         return `link set ${link} alias ${alias}`
       }),
     ),
@@ -229,9 +236,10 @@ export function formatSegmentSide(
 export function findSegmentMark(
   alias: string,
 ): (Omit<SegmentLink, 'networkId'> & { readonly taskId: string }) | undefined {
-  const [taskId, place, ...addresses] = alias.split(',')
+  const [taskId, place, ...parts] = alias.split(',')
   if (taskId === undefined || place === undefined) return undefined
-  return { taskId, place: Number(place), addresses }
+  const addresses = parts.filter((part) => !isSettingsMark(part))
+  return { taskId, place: Number(place), addresses, ...parseSettingsMark(parts) }
 }
 
 const ENCRYPTED = 'encrypted'
@@ -250,14 +258,14 @@ export function findTunnelMark(alias: string): Tunnel | undefined {
   return { vni: Number(vni), port: Number(port), local, isEncrypted: state === ENCRYPTED }
 }
 
-function macsOf({ addresses }: SegmentLink): {
+function macsOf({ addresses, settings }: SegmentLink): {
   readonly taskMac: string
   readonly segmentMac: string
 } {
   const address = addresses.map((each) => each.split('/')[0] ?? '').find((each) => macOf(each))
-  const taskMac = defined(
+  const derived = defined(
     macOf(address ?? ''),
     'a task has an IPv4 address on each of its networks',
   )
-  return { taskMac, segmentMac: taskMac.replace('02:42', '06:42') }
+  return { taskMac: settings?.macAddress || derived, segmentMac: derived.replace('02:42', '06:42') }
 }

@@ -10,6 +10,7 @@ import { isEncrypted, pathAddressOf } from '../../proto/encryption.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { Network } from '../../proto/gen/objects.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
+import { withInterfaceSettings } from './interface-settings.ts'
 import { isOnLan } from './lan.ts'
 import type { TaskLink } from './plan.ts'
 import { findSetupVersion, SEGMENT_MAC, type SegmentSubnet } from './segment-setup.ts'
@@ -46,7 +47,8 @@ export type Segment = {
   readonly subnets: readonly SegmentSubnet[]
   /**
    * The inputs from which this segment was planned: the managers' network table and this node's
-   * address. Absent if the segment was read from the kernel.
+   * address. Absent if the segment was read from the kernel, or if it also depends on the
+   * interface settings of standalone containers.
    */
   readonly source?: { readonly table: NetworkTable; readonly nodeAddr: string }
 }
@@ -95,7 +97,9 @@ export function planSegments(input: SegmentsInput): readonly Segment[] {
   const segments = [...used].sort().map((networkId) => {
     const table = tables.get(networkId)
     const known = input.known.find((segment) => segment.networkId === networkId)
-    return table === undefined ? known : planSegment(table, known, input)
+    return table === undefined
+      ? known
+      : withInterfaceSettings(planSegment(table, known, input), input.links)
   })
   return segments.filter((segment) => segment !== undefined)
 }

@@ -58,6 +58,7 @@ describe('run', () => {
   const VALUES: Readonly<Record<string, string>> = {
     ...{ restart: 'always', pid: 'host', ipc: 'host', uts: 'host', 'storage-opt': 'size=1g' },
     ...{ ulimit: 'nofile=1', mount: 'target=/a', 'security-opt': 'no-new-privileges' },
+    ...{ 'mac-address': '02:00:00:00:00:01', 'link-local-ip': '169.254.1.1', cgroupns: 'host' },
   }
   /**
    * The test skips these flags, because they do not affect the request body or they need a file.
@@ -75,9 +76,23 @@ describe('run', () => {
     for (const { flags } of CONTAINER_FLAGS) {
       const name = nameOfFlag(flags)
       const usual = flags.includes('DURATION') ? '9s' : flags.includes('KEY=') ? 'a=b' : '9'
-      const value = flags.includes('<') ? ` ${VALUES[name] ?? usual}` : ''
+      const given = flags.includes('<DEVICE:') ? '/dev/sda:10' : (VALUES[name] ?? usual)
+      const value = flags.includes('<') ? ` ${given}` : ''
       if (!OTHERS.includes(name)) expect(await read(`--${name}${value} `), name).not.toEqual(plain)
     }
+  })
+
+  test('sends limits for devices and unprotected paths as Docker does', async () => {
+    await run('create --device-write-bps /dev/sda:1m --security-opt systempaths=unconfined web:1')
+
+    expect(daemon.asked[0]?.body).toEqual({
+      Image: 'web:1',
+      HostConfig: {
+        BlkioDeviceWriteBps: [{ Path: '/dev/sda', Rate: 2 ** 20 }],
+        MaskedPaths: [],
+        ReadonlyPaths: [],
+      },
+    })
   })
 
   test('pulls a missing image, and shows the progress on stderr', async () => {
@@ -113,7 +128,8 @@ describe('run', () => {
   })
 
   test.each([
-    ['--mac-address 02:00:00:00:00:01', "--mac-address is a flag of Docker's"],
+    ['--cgroup-parent a', "--cgroup-parent is a flag of Docker's"],
+    ['--device-read-bps 1m', 'invalid argument "1m" for "--device-read-bps"'],
     ['--restart sometimes', 'invalid argument "sometimes" for "--restart"'],
     ['-p 80-82:80-81', 'invalid ranges in "--publish 80-82:80-81"'],
     ['--ip 10.0.0.2', '--ip need --network'],

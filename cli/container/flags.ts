@@ -50,6 +50,12 @@ export const CONTAINER_FLAGS: readonly FlagSpec[] = [
   { flags: '--network-alias <NAME>', help: 'Add an alias on the first network', isList: true },
   { flags: '--ip <ADDRESS>', help: 'IPv4 address on the first network' },
   { flags: '--ip6 <ADDRESS>', help: 'IPv6 address on the first network' },
+  {
+    flags: '--link-local-ip <ADDRESS>',
+    help: 'Add a link-local address on the first network',
+    isList: true,
+  },
+  { flags: '--mac-address <ADDRESS>', help: 'MAC address on the first network' },
   { flags: '--link <NAME[:ALIAS]>', help: 'Link to another container', isList: true },
   { flags: '--add-host <NAME:IP>', help: 'Add an entry to /etc/hosts', isList: true },
   { flags: '--dns <IP>', help: "DNS server to use instead of the node's", isList: true },
@@ -80,6 +86,31 @@ export const CONTAINER_FLAGS: readonly FlagSpec[] = [
   { flags: '--cpuset-cpus <LIST>', help: 'CPUs the container may run on, such as 0-3,8' },
   { flags: '--cpuset-mems <LIST>', help: 'Memory nodes the container may use, such as 0-1' },
   { flags: '--blkio-weight <N>', help: 'Relative share of disk I/O, 10 to 1000' },
+  {
+    flags: '--blkio-weight-device <DEVICE:N>',
+    help: 'Relative share of I/O on one disk, 10 to 1000',
+    isList: true,
+  },
+  {
+    flags: '--device-read-bps <DEVICE:SIZE>',
+    help: 'Maximum bytes read from a disk per second',
+    isList: true,
+  },
+  {
+    flags: '--device-write-bps <DEVICE:SIZE>',
+    help: 'Maximum bytes written to a disk per second',
+    isList: true,
+  },
+  {
+    flags: '--device-read-iops <DEVICE:N>',
+    help: 'Maximum reads from a disk per second',
+    isList: true,
+  },
+  {
+    flags: '--device-write-iops <DEVICE:N>',
+    help: 'Maximum writes to a disk per second',
+    isList: true,
+  },
   { flags: '-m, --memory <SIZE>', help: 'Memory limit' },
   {
     flags: '--memory-reservation <SIZE>',
@@ -110,13 +141,22 @@ export const CONTAINER_FLAGS: readonly FlagSpec[] = [
   { flags: '--cap-drop <CAPABILITY>', help: 'Drop a Linux capability', isList: true },
   {
     flags: '--security-opt <OPTION>',
-    help: 'Security option: seccomp=FILE|unconfined, apparmor=unconfined or no-new-privileges',
+    help: 'Security option: seccomp=FILE|unconfined, apparmor=unconfined, systempaths=unconfined or no-new-privileges',
     isList: true,
   },
   { flags: '--privileged', help: 'Grant all capabilities and devices (same as root on the node)' },
   { flags: '--pid <MODE>', help: 'PID namespace: host or container:NAME' },
-  { flags: '--ipc <MODE>', help: 'IPC namespace: private, shareable, host or container:NAME' },
+  {
+    flags: '--ipc <MODE>',
+    help: 'IPC namespace: private, shareable, host, none or container:NAME',
+  },
   { flags: '--uts <MODE>', help: "UTS namespace: host to use the node's hostname" },
+  { flags: '--cgroupns <MODE>', help: 'Cgroup namespace: private or host' },
+  {
+    flags: '--annotation <KEY=VALUE>',
+    help: 'Pass an annotation to the OCI runtime',
+    isList: true,
+  },
   { flags: '--log-driver <DRIVER>', help: 'Log driver for the container (default json-file)' },
   { flags: '--log-opt <KEY=VALUE>', help: 'Log driver option', isList: true },
   { flags: '--health-cmd <COMMAND>', help: "Shell command that checks the container's health" },
@@ -140,9 +180,8 @@ export const CONTAINER_FLAGS: readonly FlagSpec[] = [
 const REASONS: Readonly<Record<string, string>> = {
   'it is for Windows alone': 'cpu-count cpu-percent io-maxbandwidth io-maxiops isolation',
   'containers do not have this setting': [
-    'annotation blkio-weight-device cgroup-parent cgroupns cpu-rt-period cpu-rt-runtime',
-    'device-read-bps device-read-iops device-write-bps device-write-iops',
-    'kernel-memory link-local-ip mac-address oom-kill-disable runtime userns volume-driver',
+    'cgroup-parent cpu-rt-period cpu-rt-runtime',
+    'kernel-memory oom-kill-disable runtime userns volume-driver',
   ].join(' '),
   'redirect the streams in your shell': 'attach',
   'name the container with --name': 'cidfile',

@@ -23,6 +23,7 @@ const CONFIG_VALUES: readonly Field[] = [
   ['hostname', 'Hostname'],
   ['domainname', 'Domainname'],
   ['user', 'User'],
+  ['mac-address', 'MacAddress'],
   ['workdir', 'WorkingDir'],
   ['entrypoint', 'Entrypoint', (text) => [text]],
   ['stop-signal', 'StopSignal'],
@@ -48,6 +49,7 @@ const HOST_VALUES: readonly Field[] = [
   ['pid', 'PidMode'],
   ['ipc', 'IpcMode'],
   ['uts', 'UTSMode'],
+  ['cgroupns', 'CgroupnsMode'],
 ]
 const HOST_LISTS: readonly Field[] = [
   ['group-add', 'GroupAdd'],
@@ -64,7 +66,11 @@ const HOST_LISTS: readonly Field[] = [
   ['device-cgroup-rule', 'DeviceCgroupRules'],
   ['cap-add', 'CapAdd'],
   ['cap-drop', 'CapDrop'],
-  ['security-opt', 'SecurityOpt', withSeccompProfile],
+  ['blkio-weight-device', 'BlkioWeightDevice', newLimitParser('Weight', parseCount)],
+  ['device-read-bps', 'BlkioDeviceReadBps', newLimitParser('Rate', parseBytes)],
+  ['device-write-bps', 'BlkioDeviceWriteBps', newLimitParser('Rate', parseBytes)],
+  ['device-read-iops', 'BlkioDeviceReadIOps', newLimitParser('Rate', parseCount)],
+  ['device-write-iops', 'BlkioDeviceWriteIOps', newLimitParser('Rate', parseCount)],
 ]
 const HOST_SWITCHES: readonly Field[] = [
   ['rm', 'AutoRemove'],
@@ -73,6 +79,9 @@ const HOST_SWITCHES: readonly Field[] = [
   ['read-only', 'ReadonlyRootfs'],
   ['privileged', 'Privileged'],
 ]
+
+/** The API has no such security option. It expects empty lists of protected paths instead. */
+const UNPROTECTED = 'systempaths=unconfined'
 
 export type Wanted = {
   /** The image, followed by the command and its arguments. */
@@ -93,6 +102,7 @@ export function newContainerRequest({ args, flags, environment, isDetached }: Wa
   const bindings = readBindings(flags)
   const exposed = [...Object.keys(bindings), ...flags.list('expose').flatMap(parseExposed)]
   const networks = [...flags.list('network'), ...flags.list('net')]
+  const security = flags.list('security-opt')
   return withoutEmpty({
     ...{ Image: image, Cmd: command, Env: env },
     ...readFields(CONFIG_VALUES, (field) => readValue(flags, field)),
@@ -103,20 +113,25 @@ export function newContainerRequest({ args, flags, environment, isDetached }: Wa
     Labels: parseLabels(flags.list('label'), 'label'),
     ExposedPorts: Object.fromEntries(exposed.map((port) => [port, {}])),
     Healthcheck: at(applyHealthcheck({}, flags, ['Healthcheck']), 'Healthcheck'),
-    HostConfig: withoutEmpty({
-      ...readFields(HOST_VALUES, (field) => readValue(flags, field)),
-      ...readFields(HOST_LISTS, (field) => readList(flags, field)),
-      ...readFields(HOST_SWITCHES, ([flag]) => flags.choice(flag)),
-      NetworkMode: networks[0],
-      PortBindings: bindings,
-      Tmpfs: Object.fromEntries(flags.list('tmpfs').map(parseTmpfs)),
-      Sysctls: parseLabels(flags.list('sysctl'), 'sysctl'),
-      StorageOpt: parseLabels(flags.list('storage-opt'), 'storage-opt'),
-      LogConfig: withoutEmpty({
-        Type: flags.text('log-driver'),
-        Config: parseLabels(flags.list('log-opt'), 'log-opt'),
+    HostConfig: {
+      ...withoutEmpty({
+        ...readFields(HOST_VALUES, (field) => readValue(flags, field)),
+        ...readFields(HOST_LISTS, (field) => readList(flags, field)),
+        ...readFields(HOST_SWITCHES, ([flag]) => flags.choice(flag)),
+        SecurityOpt: security.filter((text) => text !== UNPROTECTED).map(withSeccompProfile),
+        Annotations: parseLabels(flags.list('annotation'), 'annotation'),
+        NetworkMode: networks[0],
+        PortBindings: bindings,
+        Tmpfs: Object.fromEntries(flags.list('tmpfs').map(parseTmpfs)),
+        Sysctls: parseLabels(flags.list('sysctl'), 'sysctl'),
+        StorageOpt: parseLabels(flags.list('storage-opt'), 'storage-opt'),
+        LogConfig: withoutEmpty({
+          Type: flags.text('log-driver'),
+          Config: parseLabels(flags.list('log-opt'), 'log-opt'),
+        }),
       }),
-    }),
+      ...(security.includes(UNPROTECTED) && { MaskedPaths: [], ReadonlyPaths: [] }),
+    },
     NetworkingConfig: withoutEmpty({ EndpointsConfig: readEndpoints(flags, networks) }),
   })
 }
@@ -170,11 +185,26 @@ function readEndpoints(flags: Flags, networks: readonly string[]): JsonObject {
   const [first, ...others] = networks
   const settings = withoutEmpty({
     Aliases: flags.list('network-alias'),
-    IPAMConfig: compact({ IPv4Address: flags.text('ip'), IPv6Address: flags.text('ip6') }),
+    IPAMConfig: withoutEmpty({
+      IPv4Address: flags.text('ip'),
+      IPv6Address: flags.text('ip6'),
+      LinkLocalIPs: flags.list('link-local-ip'),
+    }),
   })
   if (Object.keys(settings).length === 0 && others.length === 0) return {}
-  if (first === undefined) throw usageError('--network-alias, --ip6 and --ip need --network')
+  if (first === undefined)
+    throw usageError('--network-alias, --link-local-ip, --ip6 and --ip need --network')
   return Object.fromEntries([[first, settings], ...others.map((name) => [name, {}])])
+}
+
+/** Returns a parser for a limit such as `/dev/sda:10`. `name` is the field for the amount. */
+function newLimitParser(name: string, parseAmount: Parse): Parse {
+  return (text, flag) => {
+    const [, path, amount] = /^(\/dev\/.+):([^:]+)$/.exec(text) ?? []
+    if (path === undefined || amount === undefined)
+      throw usageError(`invalid argument "${text}" for "--${flag}": write it like /dev/sda:100`)
+    return { Path: path, [name]: parseAmount(amount, flag) }
+  }
 }
 
 function parseRestart(text: string, flag: string): Json {

@@ -418,6 +418,52 @@ test('a new daemon knows which networks a container has joined and left', async 
   expect(kernel.done.slice(count).map(({ kind }) => kind)).not.toContain('set-mark')
 })
 
+test('chosen addresses are in the neighbor table, and a new daemon repairs their link', async () => {
+  const id = 'ab'.repeat(32)
+  const settings = { macAddress: '02:00:00:00:00:0a', linkLocalAddresses: ['169.254.1.1'] }
+  const kernel = new SimKernel()
+  const before = await open(kernel)
+  const tables = [table([1, 2], 'app')]
+  const readNeighbours = async () =>
+    Object.fromEntries((await kernel.read()).segments[0]?.neighbours ?? [])
+  await before.setBridges(tables)
+  await before.attach('t1', on(1, 'app'))
+  const plain = await readNeighbours()
+  await before.attach(id, [{ networkId: 'app', addresses: ['10.0.1.2/24'], settings }])
+
+  const after = await open(kernel)
+  await after.setBridges(tables)
+  kernel.dropSegment('ts-abc1234-net-app')
+  await after.mend()
+
+  expect((await kernel.read()).segmentLinks.get(id)).toMatchObject([{ settings }])
+  const { macAddress } = settings
+  expect(await readNeighbours()).toEqual({
+    ...plain,
+    '10.0.1.2': macAddress,
+    '169.254.1.1': macAddress,
+  })
+  await after.detach(id)
+  expect(await readNeighbours()).toEqual(plain)
+})
+
+test('the link to the host keeps its chosen MAC when its alias changes or it is repaired', async () => {
+  const id = 'ab'.repeat(32)
+  const settings = { macAddress: '02:00:00:00:00:0a', linkLocalAddresses: [] }
+  const interfaces = [{ networkId: 'bridge', addresses: [], settings }]
+  const kernel = new SimKernel()
+  const network = await open(kernel)
+  const { namespace } = await network.attach(id, interfaces, true)
+
+  expect((await network.change(id, interfaces, false))?.networks).toEqual([])
+  kernel.dropLink(namespace)
+  await network.mend()
+
+  expect(kernel.done.filter((change) => 'link' in change)).toMatchObject(
+    ['add-link', 'set-mark', 'add-link'].map((kind) => ({ kind, settings })),
+  )
+})
+
 test('networks of this node are set up although a network of tasks fails', async () => {
   const kernel = new SimKernel()
   const network = await open(kernel)

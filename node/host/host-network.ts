@@ -35,9 +35,11 @@ import { soundTable } from '../../agent/network/sound-table.ts'
 import type { BridgeAddresses, ToldNetworks } from '../../agent/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type ConfigNetwork, parseMacvlanOptions } from '../../proto/config-network.ts'
+import { type ContainerInterface, DEFAULT_NETWORK } from '../../proto/container-interface.ts'
 import type { Network, NetworkAddress } from '../../proto/gen/objects.ts'
 import type { LinkOptions } from '../../proto/link-options.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
+import { isStandaloneId } from '../../proto/standalone-id.ts'
 import { HostLans } from './host-lans.ts'
 import { KnownKernel, withNetworks } from './known-kernel.ts'
 import { Rounds } from './rounds.ts'
@@ -178,7 +180,7 @@ export class HostNetwork {
    */
   async attach(
     taskId: string,
-    networks: readonly NetworkAddress[] = [],
+    networks: readonly ContainerInterface[] = [],
     isOnBridge: boolean = false,
   ): Promise<Attached> {
     // A macvlan network's parent interface might have been created since the kernel state was
@@ -206,9 +208,10 @@ export class HostNetwork {
    */
   async change(
     taskId: string,
-    networks: readonly NetworkAddress[],
+    interfaces: readonly ContainerInterface[],
     isOnBridge: boolean,
   ): Promise<Attached | undefined> {
+    const networks = interfaces.filter(({ networkId }) => networkId !== DEFAULT_NETWORK)
     const before = this.#links.get(taskId)
     if (before === undefined) return undefined
     const kept = before.networks.filter(({ networkId }) =>
@@ -536,7 +539,9 @@ export class HostNetwork {
     return [...(this.#told?.tables ?? []), ...this.#bridges, ...probes]
   }
 
-  #newLink(taskId: string, networks: readonly NetworkAddress[]): TaskLink {
+  #newLink(taskId: string, interfaces: readonly ContainerInterface[]): TaskLink {
+    const networks = interfaces.filter(({ networkId }) => networkId !== DEFAULT_NETWORK)
+    const settings = interfaces.find(({ networkId }) => networkId === DEFAULT_NETWORK)?.settings
     const known = new Map(this.#listTables().map((table) => [table.network.id, table.network]))
     const missing = networks.find(({ networkId }) => !known.has(networkId))
     if (missing !== undefined)
@@ -553,17 +558,19 @@ export class HostNetwork {
     this.#lastAddress = address
     this.#isRemoved = false
     const link = {
-      ...{ taskId, address, mtu: this.#kernel.view.mtu },
+      ...{ taskId, address, mtu: this.#kernel.view.mtu, ...(settings && { settings }) },
       isConfined: this.#isConfined(networks),
       networks: networks.map((network, place) =>
         this.#newNetworkLink(known.get(network.networkId), network, place),
       ),
     }
     const lans = link.networks.filter(isOnLan)
-    if (formatMark({ ...link, lans }).length > MARK_LENGTH_MAX)
+    if (formatMark({ ...link, lans, isOnBridge: isStandaloneId(taskId) }).length > MARK_LENGTH_MAX)
       throw new SwarmError(
         'failed-precondition',
-        `a task cannot be on ${lans.length} macvlan networks: put it on two at most`,
+        lans.length === 1
+          ? 'the container has too many link-local addresses on its macvlan network: use fewer'
+          : `a task cannot be on ${lans.length} macvlan networks: put it on two at most`,
       )
     return link
   }
@@ -574,7 +581,11 @@ export class HostNetwork {
     return networks.length > 0 && networks.every(({ networkId }) => ids.has(networkId))
   }
 
-  #newNetworkLink(network: Network | undefined, on: NetworkAddress, place: number): SegmentLink {
+  #newNetworkLink(
+    network: Network | undefined,
+    on: ContainerInterface,
+    place: number,
+  ): SegmentLink {
     if (network?.spec?.driver !== 'macvlan') return { ...on, place }
     // A macvlan network without `configFrom` is local to this node. Its settings are in its own
     // spec, not in a config-only network. The container's address has already been assigned.

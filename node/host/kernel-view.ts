@@ -267,7 +267,7 @@ async function readSegment(
       subnets: [],
     },
     tableVersion,
-    links: whole.map(({ taskId, place, addresses }) => ({ taskId, networkId, place, addresses })),
+    links: whole.map(({ link: _, ...mark }) => ({ ...mark, networkId })),
     remains: own
       .filter((link) => !whole.some((each) => each.link === link))
       .map((link) => ({ kind: 'remove-segment-link', namespace, link: link.name })),

@@ -5,12 +5,7 @@
  * the daemon adopts them when it restarts.
  */
 import { withAddresses, withJoined, withoutAddresses } from '../../agent/attachments.ts'
-import {
-  holdsAddress,
-  newAddressConflict,
-  newBridgeAddresses,
-  withBridgeAddresses,
-} from '../../agent/bridges.ts'
+import { holdsAddress, newAddressConflict, withBridgeAddresses } from '../../agent/bridges.ts'
 import { findCheck } from '../../agent/health.ts'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
 import type {
@@ -33,6 +28,7 @@ import {
   toRestart,
   withHealth,
 } from '../../agent/standalone.ts'
+import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type {
@@ -47,6 +43,7 @@ import type {
   WantedStandalone,
 } from '../../manager/api/backend.ts'
 import { newRandomName } from '../../manager/api/random-name.ts'
+import { DEFAULT_NETWORK } from '../../proto/container-interface.ts'
 import {
   type Attachment,
   emptyTask,
@@ -69,6 +66,13 @@ import { systemRandom } from '../io/random.ts'
 import type { Bridges } from './bridges.ts'
 import { HealthChecks } from './health-checks.ts'
 import { HeldContainer } from './held-container.ts'
+import {
+  checkSettings,
+  newAddresses,
+  refuseUsedMac,
+  type WantedConnection,
+  withSettings,
+} from './interfaces.ts'
 import { inStartOrder, withLinks, withLiveLinks } from './links.ts'
 import { newContainer } from './new-container.ts'
 import type { RecordFiles } from './record-files.ts'
@@ -88,8 +92,6 @@ export type StandaloneContainersOptions = {
   readonly log: Log
 }
 
-/** The id of the network that containers join by default. */
-const DEFAULT_NETWORK = 'bridge'
 const SHORT_ID_LENGTH = 12
 const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]+$/
 /**
@@ -355,6 +357,12 @@ export class NodeStandalone implements StandaloneContainers {
       const held = this.#get(id)
       const { spec } = held.container.task ?? emptyTask
       if (spec === undefined) return
+      const before = held.container.options?.resources?.blockLimits
+      // runc applies the limits for single devices only when a container starts.
+      if (isAlive(held.status) && !isEqual(before, options.resources?.blockLimits))
+        throw conflict(
+          'the block device limits of a running container cannot change: stop it first',
+        )
       const task = { ...emptyTask, ...held.container.task, spec: { ...spec, resources } }
       await this.#options.runtime.standalone.update(task, options)
       this.#change(held, { ...held.container, task, options, hostConfig })
@@ -443,7 +451,7 @@ export class NodeStandalone implements StandaloneContainers {
     await bridges.tell(this.#listPlanned())
   }
 
-  async connect(id: string, endpoint: WantedEndpoint): Promise<void> {
+  async connect(id: string, { settings, ...endpoint }: WantedConnection): Promise<void> {
     if (isAlive(this.#get(id).status)) await this.#reclaim(id, [endpoint])
     return this.#lock.run(id, async () => {
       const held = this.#get(id)
@@ -461,7 +469,7 @@ export class NodeStandalone implements StandaloneContainers {
           `endpoint with name ${container.name} already exists in network ${this.#networkName(networkId)}`,
         )
       this.#refuseLiveMacvlan(held, networkId)
-      const placed = this.#place(container, [endpoint])
+      const placed = this.#place(withSettings(container, networkId, settings), [endpoint])
       await this.#reconnect(held, isAlive(held.status) ? this.#withAllAddresses(placed) : placed)
       this.#tell(held, 'connect', { networkId, network: this.#networkName(networkId) })
     })
@@ -470,7 +478,7 @@ export class NodeStandalone implements StandaloneContainers {
   disconnect(id: string, networkId: string): Promise<void> {
     return this.#lock.run(id, async () => {
       const held = this.#get(id)
-      const { container } = held
+      const container = withSettings(held.container, networkId, undefined)
       const { task = emptyTask, options = emptyStandaloneOptions } = container
       if (networkId === DEFAULT_NETWORK ? !options.onBridge : !isOn(container, networkId))
         throw new SwarmError(
@@ -529,13 +537,15 @@ export class NodeStandalone implements StandaloneContainers {
    */
   #withAllAddresses(container: StandaloneContainer): StandaloneContainer {
     const others = this.#listPlanned().filter(({ id }) => id !== container.id)
-    return container.endpoints.reduce((known, { networkId, ofSwarm, ...wanted }) => {
+    const placed = container.endpoints.reduce((known, { networkId, ofSwarm, ...wanted }) => {
       const own = known.task?.networks.find((each) => each.networkId === networkId)
       if (ofSwarm || own === undefined || own.addresses.length > 0) return known
-      const addresses = newBridgeAddresses(this.#options.bridges.get(networkId), others, wanted)
+      const addresses = newAddresses(this.#options.bridges.get(networkId), others, wanted)
       if (addresses.length === 0) throw newAddressConflict()
       return withBridgeAddresses(known, { networkId, addresses })
     }, container)
+    refuseUsedMac(placed, this.list())
+    return placed
   }
 
   /**
@@ -555,7 +565,8 @@ export class NodeStandalone implements StandaloneContainers {
       // container starts.
       if (ofSwarm) return { networkId, addresses: [] }
       const network = this.#options.bridges.get(networkId)
-      return { networkId, addresses: newBridgeAddresses(network, others, wanted) }
+      checkSettings(network, options.interfaces.get(networkId))
+      return { networkId, addresses: newAddresses(network, others, wanted) }
     })
     const onBridge = options.onBridge || own.length < endpoints.length
     const joined = new Set(own.map(({ networkId }) => networkId))

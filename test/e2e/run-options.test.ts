@@ -1,14 +1,19 @@
 /**
- * Tests options of `docker run` that need a real kernel: port ranges, the owner of a tmpfs, and
- * shared namespaces. `standalone.test.ts` tests the life of standalone containers.
+ * Tests options of `docker run` that need a real kernel: port ranges, the owner of a tmpfs,
+ * namespaces, limits for disks and chosen addresses. `standalone.test.ts` tests the life of
+ * standalone containers.
  */
 import { execFile } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
+import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 
+const WAIT_MS = 30_000
 const run = promisify(execFile)
 let cluster: Cluster
 let host: Host
@@ -69,4 +74,99 @@ test('a container shares the processes and the memory of another', async () => {
   expect(again).toMatch(/^ipc:\S+\nsleep\n\d+$/)
   expect(await docker('exec db sh -c', look)).toBe(again)
   await docker('rm -f tool db')
+})
+
+test('a container can do without /dev/shm, protected paths and a cgroup namespace', async () => {
+  const flags = '--ipc none --cgroupns host --security-opt systempaths=unconfined'
+  const look = 'readlink /proc/self/ns/cgroup; grep -E " /(dev/shm|proc/)" /proc/mounts; true'
+
+  expect(await docker(`run --rm ${flags} ${IMAGE} sh -c`, look)).toBe(
+    readlinkSync('/proc/self/ns/cgroup'),
+  )
+})
+
+test('a container has limits for a single disk, and passes annotations to runc', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'disk-'))
+  writeFileSync(join(folder, 'disk'), Buffer.alloc(2 ** 20))
+  const disk = (await run('losetup', ['--find', '--show', join(folder, 'disk')])).stdout.trim()
+  onTestFinished(async () => {
+    await run('losetup', ['--detach', disk])
+    rmSync(folder, { recursive: true })
+  })
+  const limits = Object.entries({
+    'read-bps': '1m',
+    'write-bps': '2m',
+    'read-iops': 30,
+    'write-iops': 40,
+  }).map(([name, rate]) => `--device-${name}=${disk}:${rate}`)
+  // The first file exists with cgroup v2, and the others with cgroup v1.
+  const look = 'cd /sys/fs/cgroup; cat io.max || cat blkio/*_bps_device blkio/*_iops_device'
+
+  await mustTsswarm(
+    host,
+    'run',
+    '-d',
+    '--name=slow',
+    '--annotation=a=b',
+    ...limits,
+    IMAGE,
+    'sleep',
+    '1000',
+  )
+  await docker('update --cpu-shares 512 slow')
+
+  expect(await docker('exec slow sh -c', look)).toMatch(/^\d+:\d+ .*1048576.*2097152.*30.*40$/s)
+  const { runtimeRoot } = openHostPaths(host.stateDirectory)
+  const id = await docker('inspect -f {{.Id}} slow')
+  const { stdout } = await run('runc', ['--root', join(runtimeRoot, 'tsswarm'), 'state', id])
+  expect(JSON.parse(stdout)).toMatchObject({ annotations: { a: 'b' } })
+  await expect(docker(`run --rm --blkio-weight-device ${disk}:100 ${IMAGE} true`)).rejects.toThrow(
+    'needs the I/O scheduler bfq',
+  )
+  await docker('rm -f slow')
+})
+
+test('chosen addresses work on each kind of network, also after a new daemon repairs the links', async () => {
+  const mac = '02:00:00:00:00:0a'
+  const prefix = host.address.replace(/\d+$/, '')
+  await docker('network create app')
+  await docker(
+    `network create -d macvlan --subnet ${prefix}0/24 --ip-range ${prefix}64/27 -o parent=eth0 lan`,
+  )
+  const on = (network: string, last: number): string =>
+    `--network ${network}${network === 'bridge' ? '' : ` --link-local-ip 169.254.77.${last}`}`
+  const serve = `--mac-address ${mac} --hostname web ${IMAGE} httpd -f -p 80 -h /etc`
+  const asks: string[] = []
+  const pids: string[] = []
+  const startPair = async (network: string): Promise<void> => {
+    await docker(`run -d --name ${network}-server ${on(network, 1)} ${serve}`)
+    await docker(`run -d --name ${network}-client ${on(network, 2)} ${IMAGE} sleep 1000`)
+    const format = '{{.State.Pid}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}'
+    const [pid = '', address] = (await docker(`inspect ${network}-server -f`, format)).split(' ')
+    const get = `exec ${network}-client timeout 2 wget -qO-`
+    pids.push(pid)
+    asks.push(
+      `${get} http://${address}/hostname`,
+      `exec ${network}-server cat /sys/class/net/eth0/address`,
+    )
+    if (network === 'bridge') return
+    // Without a route for 169.254.0.0/16, the client's request would leave the network.
+    await docker(`exec ${network}-client grep 0000FEA9 /proc/net/route`)
+    asks.push(`${get} http://169.254.77.1/hostname`)
+    // Compose creates a replacement like this while the old container is running.
+    await docker(`rm ${await docker(`create --network ${network} ${serve}`)}`)
+  }
+  await Promise.all(['bridge', 'app', 'lan'].map(startPair))
+  const askAll = () => Promise.all(asks.map((ask) => docker(ask).catch(String)))
+  const answers = asks.map((ask) => (ask.includes('wget') ? 'web' : mac))
+  await expect.poll(askAll, { timeout: WAIT_MS }).toEqual(answers)
+
+  await cluster.end(host, 'SIGKILL')
+  await cluster.start(host)
+  expect(await docker('exec app-client timeout 2 wget -qO- http://169.254.77.1/hostname')).toBe(
+    'web',
+  )
+  for (const pid of pids) await run('nsenter', ['-t', pid, '-n', 'ip', 'link', 'delete', 'eth0'])
+
+  await expect.poll(askAll, { timeout: WAIT_MS, interval: 1_000 }).toEqual(answers)
 })

@@ -8,6 +8,7 @@
  * Most calls apply to one task and are idempotent, even across a daemon or keeper restart. The
  * keeper uses the task ID to recognize work that is already done.
  */
+import type { ContainerInterface } from '../../../proto/container-interface.ts'
 import type { ClosedPort, NetworkAddress, PathKey } from '../../../proto/gen/objects.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import type { LogLimits } from '../../../proto/log-driver.ts'
@@ -165,7 +166,7 @@ export type NetworkOptions = {
    * networks. If the managers assigned no address on a network, the node chooses one. Used only if
    * the container has its own network links (mode `link`).
    */
-  readonly networks: readonly NetworkAddress[]
+  readonly networks: readonly ContainerInterface[]
 }
 
 export type NetworkAttachment = {

@@ -7,6 +7,7 @@
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
+import { listInterfaces } from '../../../proto/container-interface.ts'
 import { findCpuList } from '../../../proto/cpu-list.ts'
 import { emptyContainer } from '../../../proto/gen/containerd/containers.ts'
 import { emptyOptions, encodeOptions } from '../../../proto/gen/containerd/runc.ts'
@@ -287,7 +288,12 @@ function newNetworkOptions(
     case 'container':
       return { ...options, mode: 'none' }
     case 'bridge':
-      return { ...options, mode: 'link', isOnBridge: standalone.onBridge }
+      return {
+        ...options,
+        mode: 'link',
+        isOnBridge: standalone.onBridge,
+        networks: listInterfaces(task.networks, standalone.interfaces),
+      }
     default:
       return standalone.network satisfies never
   }

@@ -15,7 +15,7 @@ import {
 import { emptyAny } from '../../../proto/gen/google/protobuf/any.ts'
 import type { NetworkAddress, Task } from '../../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec } from '../../../proto/gen/specs.ts'
-import type { StandaloneOptions } from '../../../proto/gen/standalone.ts'
+import type { BlockLimits, StandaloneOptions } from '../../../proto/gen/standalone.ts'
 import type {
   BridgeAddresses,
   BridgeNetworks,
@@ -24,6 +24,7 @@ import type {
   StandaloneStarted,
 } from '../runtime.ts'
 import { inputOf } from './attachment.ts'
+import { readBlockLimits } from './block-limits.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'
 import type { Host } from './host.ts'
 import { ignoreNotFound } from './image/content.ts'
@@ -92,18 +93,33 @@ export class ContainerdStandalone implements StandaloneRuntime {
     else {
       await host.detachNetwork(task.id)
       const { labels } = await this.#getRecord(task.id)
-      if (!labels.has(STARTED_LABEL)) await this.#renew(task, options)
+      if (!labels.has(STARTED_LABEL)) await this.#renew(task, withoutInterfaces(options))
     }
   }
 
   async prepare(task: Task, options: StandaloneOptions): Promise<void> {
-    await this.#options.preparation.prepare(task, FOREVER, { standalone: options })
+    await this.#options.preparation.prepare(task, FOREVER, {
+      standalone: withoutInterfaces(options),
+    })
   }
 
   async start(task: Task, options: StandaloneOptions): Promise<StandaloneStarted> {
+    const { host, lifecycle } = this.#options
     // Wait until the container's previous run is cleaned up. Otherwise the cleanup would remove the
     // new run's network.
-    await this.#options.lifecycle.settle(task.id)
+    await lifecycle.settle(task.id)
+    if (options.interfaces.size === 0) return this.#start(task, options)
+    // The links that the container got at its creation lack the settings, so they are replaced.
+    await host.detachNetwork(task.id)
+    try {
+      return await this.#start(task, options)
+    } catch (error) {
+      await host.detachNetwork(task.id).catch(() => undefined)
+      throw error
+    }
+  }
+
+  async #start(task: Task, options: StandaloneOptions): Promise<StandaloneStarted> {
     const record = await this.#getRecord(task.id)
     const isStale = record.labels.has(STARTED_LABEL) || lacksNetwork(record)
     if (isStale) await this.#renew(task, options)
@@ -115,6 +131,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
     if (options.pidContainer !== '') await this.#join(task.id, options.pidContainer, 'pid')
     if (options.ipcContainer !== '') await this.#join(task.id, options.ipcContainer, 'ipc')
     if (options.ipcContainer !== '' || options.ipcShareable) await this.#shareMemory(task, options)
+    const blockLimits = options.resources?.blockLimits
+    if (blockLimits !== undefined) await this.#limitBlockDevices(task.id, blockLimits)
     const started = await this.#options.processes.start(task, undefined, options.lastHostPorts)
     // If the container's network was recreated, reload its record to get the new address.
     const { labels } = isStale ? await this.#getRecord(task.id) : record
@@ -187,6 +205,15 @@ export class ContainerdStandalone implements StandaloneRuntime {
     })
   }
 
+  async #limitBlockDevices(id: string, limits: BlockLimits): Promise<void> {
+    const devices = await readBlockLimits(limits)
+    await this.#changeSpec(id, (spec) => {
+      const { resources } = spec.linux
+      const blockIO = { ...resources.blockIO, ...devices }
+      return { ...spec, linux: { ...spec.linux, resources: { ...resources, blockIO } } }
+    })
+  }
+
   /** Makes the container share the network of another container, which must be running. */
   async #shareNetwork(id: string, otherId: string): Promise<void> {
     await this.#join(id, otherId, 'network')
@@ -244,6 +271,15 @@ export class ContainerdStandalone implements StandaloneRuntime {
     if (container !== undefined) return container
     throw new SwarmError('not-found', `No such container: ${id}`)
   }
+}
+
+/**
+ * Returns the options for a container that does not run. Such a container must not occupy the
+ * addresses that its user chose, because Compose creates a replacement while the old container is
+ * still running.
+ */
+function withoutInterfaces(options: StandaloneOptions): StandaloneOptions {
+  return { ...options, interfaces: new Map() }
 }
 
 /**

@@ -12,6 +12,7 @@ export type OciSpec = {
   readonly hostname: string
   readonly mounts: readonly OciMount[]
   readonly hooks?: OciHooks
+  readonly annotations?: Readonly<Record<string, string>>
   readonly linux: OciLinux
 }
 
@@ -112,8 +113,22 @@ export type OciResources = {
     readonly shares?: number
   }
   readonly pids?: { readonly limit: number }
-  readonly blockIO?: { readonly weight: number }
+  readonly blockIO?: OciBlockIo
 }
+
+export type OciBlockIo = {
+  readonly weight?: number
+  readonly weightDevice?: readonly (OciBlockDevice & { readonly weight: number })[]
+  readonly throttleReadBpsDevice?: readonly OciThrottle[]
+  readonly throttleWriteBpsDevice?: readonly OciThrottle[]
+  readonly throttleReadIOPSDevice?: readonly OciThrottle[]
+  readonly throttleWriteIOPSDevice?: readonly OciThrottle[]
+}
+
+export type OciBlockDevice = { readonly major: number; readonly minor: number }
+
+/** The highest number of bytes or operations per second on one device. */
+export type OciThrottle = OciBlockDevice & { readonly rate: number }
 
 export type OciDeviceRule = {
   readonly allow: boolean
@@ -162,7 +177,9 @@ export function decodeProcess(spec: Uint8Array): OciProcess {
 
 export function decodeSpec(spec: Uint8Array): OciSpec {
   return JSON.parse(new TextDecoder().decode(spec), (key, value) =>
-    (key === 'soft' || key === 'hard') && value >= LIMIT_INFINITY ? Infinity : value,
+    (key === 'soft' || key === 'hard') && typeof value === 'number' && value >= LIMIT_INFINITY
+      ? Infinity
+      : value,
   )
 }
 

@@ -12,6 +12,7 @@ import {
   emptyTaskSpec,
   type ResourceRequirements,
 } from '../../../../proto/gen/specs.ts'
+import { emptyStandaloneOptions } from '../../../../proto/gen/standalone.ts'
 import { emptyResources } from '../../../../proto/gen/types.ts'
 import type { ImageConfig } from '../../../../proto/node-image.ts'
 import { NO_EDITS } from './device-edits.ts'
@@ -304,6 +305,26 @@ test('a container can use the host’s PID and IPC namespaces, or another size o
   ])
   expect(shm(shared)).toMatchObject([{ type: 'bind', source: '/dev/shm' }])
   expect(shm(spec({ spec: { shmSizeBytes: 9 } }))[0]?.options.at(-1)).toBe('size=9')
+})
+
+test('a standalone container can have no /dev/shm, but keeps its own IPC namespace', () => {
+  const { mounts, linux } = spec({ standalone: { ...emptyStandaloneOptions, ipcNone: true } })
+
+  expect(mounts.map(({ destination }) => destination)).not.toContain('/dev/shm')
+  expect(linux.namespaces).toContainEqual({ type: 'ipc' })
+})
+
+test('a standalone container chooses its cgroup namespace, protected paths and annotations', () => {
+  const made = spec({
+    standalone: {
+      ...{ ...emptyStandaloneOptions, cgroupnsHost: true, annotations: new Map([['a', 'b']]) },
+      ...{ maskedPaths: { paths: [] }, readonlyPaths: { paths: ['/proc/sys'] } },
+    },
+  })
+
+  expect(made.linux.namespaces).not.toContainEqual({ type: 'cgroup' })
+  expect(made.linux).toMatchObject({ maskedPaths: [], readonlyPaths: ['/proc/sys'] })
+  expect(made.annotations).toEqual({ a: 'b' })
 })
 
 test('a container is pinned to its CPUs', () => {

@@ -13,6 +13,7 @@ import {
   type TaskSpec,
 } from '../../../../proto/gen/specs.ts'
 import {
+  emptyStandaloneOptions,
   emptyStandaloneResources,
   type StandaloneOptions,
 } from '../../../../proto/gen/standalone.ts'
@@ -152,6 +153,7 @@ const NETWORK_SYSCTLS: Readonly<Record<string, string>> = {
 export function newSpec(input: SpecInput): OciSpec {
   const { container, host } = input
   const { privileged } = container
+  const { annotations, maskedPaths, readonlyPaths } = input.standalone ?? emptyStandaloneOptions
   const isUnconfined = privileged || container.apparmorDisabled
   const { devices, groups, hooks } = input.deviceEdits
   const capabilities = listCapabilities({
@@ -190,6 +192,7 @@ export function newSpec(input: SpecInput): OciSpec {
     },
     mounts: listMounts(input),
     ...(Object.keys(hooks).length === 0 ? {} : { hooks }),
+    ...(annotations.size === 0 ? {} : { annotations: Object.fromEntries(annotations) }),
     linux: {
       namespaces: listNamespaces(input),
       cgroupsPath: input.cgroupsPath,
@@ -202,8 +205,8 @@ export function newSpec(input: SpecInput): OciSpec {
           : {}),
         ...Object.fromEntries(container.sysctls),
       },
-      maskedPaths: privileged ? [] : MASKED_PATHS,
-      readonlyPaths: privileged ? [] : READONLY_PATHS,
+      maskedPaths: maskedPaths?.paths ?? (privileged ? [] : MASKED_PATHS),
+      readonlyPaths: readonlyPaths?.paths ?? (privileged ? [] : READONLY_PATHS),
       rootfsPropagation: input.rootPropagation,
       ...newSeccomp(container, { ...host, capabilities }),
     },
@@ -274,7 +277,9 @@ function listMounts(input: SpecInput): readonly OciMount[] {
     ...input.deviceEdits.mounts,
   ]
   const taken = new Set(theirs.map((mount) => mount.destination))
-  const system = listSystemMounts(input.container)
+  const system = listSystemMounts(input.container).filter(
+    ({ destination }) => destination !== SHM || !input.standalone?.ipcNone,
+  )
   const ours = [...system, ...own].filter((mount) => !taken.has(mount.destination))
   const init = input.initPath === undefined ? [] : [bindMount(input.initPath, INIT, 'ro')]
   return [...ours, ...theirs, ...init]
@@ -300,7 +305,8 @@ function listNamespaces({
     ...(container.pidHost ? [] : ['pid']),
     ...(container.ipcHost ? [] : ['ipc']),
     ...(standalone?.utsHost ? [] : ['uts']),
-    ...['mount', 'cgroup'],
+    'mount',
+    ...(standalone?.cgroupnsHost ? [] : ['cgroup']),
     ...(netnsPath === '' ? ['network'] : []),
   ].map((type) => ({ type }))
   return netnsPath ? [...own, { type: 'network', path: netnsPath }] : own

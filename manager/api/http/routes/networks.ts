@@ -40,6 +40,7 @@ import { type Answer, type Api, type Ask, done, json, type Route, readView } fro
 import { checkBridgeOptions } from '../shape/bridge-options.ts'
 import { configNetworkToJson, networkToJson, wantedNetwork } from '../shape/network.ts'
 import { type JsonObject, ZERO_TIME } from '../shape/objects.ts'
+import { showMac } from '../shape/standalone.ts'
 import { newUntilTest } from '../time.ts'
 
 const FILTERS = ['id', 'name', 'driver', 'label', 'scope', 'type', 'dangling']
@@ -332,7 +333,7 @@ function standaloneOn({ backend }: Api, { id }: Network): JsonObject {
     if (address === undefined && !isOn) return []
     const details = {
       ...{ Name: container.name, EndpointID: container.id, IPv4Address: address ?? '' },
-      ...{ MacAddress: macOf(address?.split('/')[0] ?? '') ?? '', IPv6Address: own6 },
+      ...{ MacAddress: showMac(container, id, address?.split('/')[0] ?? ''), IPv6Address: own6 },
     }
     return [[container.id, details] as const]
   })

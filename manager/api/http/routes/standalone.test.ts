@@ -5,6 +5,7 @@ import { newNodeImage } from '../../../../test/images.ts'
 
 const REMOVED_AND_RESTARTED = { AutoRemove: true, RestartPolicy: { Name: 'always' } }
 const OTHER_DEVICE = { DeviceRequests: [{ Driver: 'x', Count: 1, Capabilities: [['tpu']] }] }
+const MAC = '02:00:00:00:00:0a'
 const publish = (...ports: readonly string[]) => ({
   PortBindings: { '80/tcp': ports.map((HostPort) => ({ HostPort })) },
 })
@@ -225,6 +226,48 @@ describe('a standalone container', () => {
     },
   )
 
+  test('has limits for block devices, which can change only while it does not run', async () => {
+    const rate = (Rate: number) => [{ Path: '/dev/sda', Rate }]
+    const HostConfig = {
+      ...{ BlkioWeightDevice: [{ Path: '/dev/sda', Weight: 10 }], BlkioDeviceReadBps: rate(1) },
+      ...{
+        BlkioDeviceWriteBps: rate(2),
+        BlkioDeviceReadIOps: rate(3),
+        BlkioDeviceWriteIOps: rate(4),
+      },
+    }
+    await create({ Image: 'hello:1', HostConfig })
+    const update = async (body: object) =>
+      (await client.ask('POST /containers/web/update', body)).status
+    expect((await client.ask('GET /containers/web/json')).body).toMatchObject({ HostConfig })
+
+    expect(await update({ BlkioDeviceReadBps: rate(5) })).toBe(200)
+    await client.ask('POST /containers/web/start')
+    expect(await update({ BlkioDeviceReadBps: rate(6) })).toBe(409)
+    expect(await update({ BlkioDeviceReadBps: rate(5), CpuShares: 2 })).toBe(200)
+
+    const limit = (value: number) => [{ path: '/dev/sda', value }]
+    expect(client.backend.standalone.list()[0]?.options?.resources?.blockLimits).toEqual({
+      ...{ weights: limit(10), readBytes: limit(5), writeBytes: limit(2) },
+      ...{ readOperations: limit(3), writeOperations: limit(4) },
+    })
+  })
+
+  test('keeps and shows its namespaces, protected paths and annotations', async () => {
+    const HostConfig = {
+      ...{ IpcMode: 'none', CgroupnsMode: 'host', Annotations: { a: 'b' } },
+      ...{ MaskedPaths: [], ReadonlyPaths: ['/proc/sys'] },
+    }
+    await create({ Image: 'hello:1', HostConfig })
+
+    expect((await client.ask('POST /containers/web/update', { CpuShares: 2 })).status).toBe(200)
+    expect((await client.ask('GET /containers/web/json')).body).toMatchObject({ HostConfig })
+    expect(client.backend.standalone.list()[0]?.options).toMatchObject({
+      ...{ ipcNone: true, cgroupnsHost: true, annotations: new Map([['a', 'b']]) },
+      ...{ maskedPaths: { paths: [] }, readonlyPaths: { paths: ['/proc/sys'] } },
+    })
+  })
+
   test('gets GPUs and CDI devices by their names', async () => {
     const gpus = { Driver: '', Count: -1, DeviceIDs: null, Capabilities: [['gpu']], Options: {} }
     const cdi = { Driver: 'cdi', DeviceIDs: ['vendor.com/net=eth1'] }
@@ -241,7 +284,22 @@ describe('a standalone container', () => {
   test.each([
     [{ Image: 'none' }, 404, 'No such image: none:latest'],
     [{}, 400, 'no image specified'],
-    [{ Image: 'hello:1', MacAddress: 'x' }, 501, 'MacAddress is not supported yet'],
+    [{ Image: 'hello:1', MacAddress: 'x' }, 400, 'MacAddress: invalid MAC address x'],
+    [{ Image: 'hello:1', MacAddress: '03:00:00:00:00:01' }, 400, 'use a unicast address'],
+    [{ Image: 'hello:1', MacAddress: '00:00:00:00:00:00' }, 400, 'use a unicast address'],
+    [{ Image: 'hello:1', MacAddress: '02:00:00:00:00:0g' }, 400, 'invalid MAC address'],
+    [
+      { Image: 'hello:1', MacAddress: MAC, HostConfig: { NetworkMode: 'host' } },
+      400,
+      'conflicting',
+    ],
+    [{ Image: 'hello:1', HostConfig: { IpcMode: 'none', ShmSize: 1 } }, 400, 'IPC mode none'],
+    [{ Image: 'hello:1', HostConfig: { BlkioDeviceReadBps: [{ Rate: 1 }] } }, 400, 'Path: must be'],
+    [
+      { Image: 'hello:1', HostConfig: { BlkioWeightDevice: [{ Path: '/a', Weight: 5 }] } },
+      400,
+      'between 10 and',
+    ],
     [{ Image: 'hello:1', Hostname: 'x', HostConfig: { UTSMode: 'host' } }, 400, 'the UTS mode'],
     [
       { Image: 'hello:1', HostConfig: { DeviceCgroupRules: ['c 7'] } },
@@ -249,7 +307,7 @@ describe('a standalone container', () => {
       'invalid device cgroup',
     ],
     [{ Image: 'hello:1', HostConfig: { CgroupParent: 'x' } }, 501, 'HostConfig.CgroupParent is'],
-    [{ Image: 'hello:1', HostConfig: { MaskedPaths: [] } }, 501, 'HostConfig.MaskedPaths is'],
+    [{ Image: 'hello:1', HostConfig: { MaskedPaths: ['a'] } }, 400, 'not an absolute path'],
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:b'] } }, 400, "mount path: 'b' mount path must"],
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:/b:x'] } }, 400, 'invalid mode: x'],
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:/b', 'c:/b/'] } }, 400, 'Duplicate mount point'],
@@ -270,6 +328,94 @@ describe('a standalone container', () => {
     [{ Image: 'hello:1', HostConfig: publish('9-8') }, 400, 'invalid port specification: "9-8"'],
     [{ Image: 'hello:1', HostConfig: publish('0-8') }, 400, 'invalid port specification: "0-8"'],
     [{ Image: 'hello:1', HostConfig: publish('9-65536') }, 400, 'invalid port specification'],
+  ])('is refused for %j', async (body, status, message) => {
+    expect(await client.ask('POST /containers/create', body)).toMatchObject({
+      ...{ status, body: { message: expect.stringContaining(message) } },
+    })
+  })
+})
+
+describe('an interface of a container', () => {
+  const on = (NetworkMode: string, endpoint: object) => ({
+    ...{ Image: 'hello:1', HostConfig: { NetworkMode } },
+    NetworkingConfig: { EndpointsConfig: { [NetworkMode]: endpoint } },
+  })
+  const linkLocal = (...LinkLocalIPs: readonly string[]) => ({ IPAMConfig: { LinkLocalIPs } })
+  const show = async (name: string) =>
+    member((await client.ask(`GET /containers/${name}/json`)).body, 'NetworkSettings')
+  const change = async (path: string, EndpointConfig: object = {}) =>
+    (await client.ask(`POST /networks/${path}`, { Container: 'web', EndpointConfig })).status
+
+  beforeEach(async () => {
+    await client.ask('POST /networks/create', { Name: 'app' })
+    await client.ask('POST /networks/create', { Name: 'shop', Driver: 'overlay', Attachable: true })
+  })
+
+  test.each([
+    ['bridge', { Image: 'hello:1', MacAddress: '02-00-00-00-00-0A' }],
+    ['bridge', on('default', { MacAddress: '0200.0000.000a' })],
+    ['app', { ...on('app', { Aliases: ['www'] }), MacAddress: MAC }],
+    ['app', { ...on('app', { MacAddress: MAC }), MacAddress: MAC }],
+  ])('has the chosen MAC address on %s with %j', async (name, body) => {
+    const id = await create(body)
+    await client.ask('POST /containers/web/start')
+
+    expect(await show('web')).toMatchObject({ Networks: { [name]: { MacAddress: MAC } } })
+    expect((await client.ask(`GET /networks/${name}`)).body).toMatchObject({
+      Containers: { [id]: { MacAddress: MAC } },
+    })
+  })
+
+  test('gets its settings when it is connected, and loses them when it is disconnected', async () => {
+    await create({ Image: 'hello:1' })
+    await client.ask('POST /containers/web/start')
+    const app = { MacAddress: MAC, ...linkLocal('169.254.1.1') }
+
+    expect(await change('app/connect', app)).toBe(200)
+    expect(await show('web')).toMatchObject({ Networks: { app } })
+    expect(await change('app/disconnect')).toBe(200)
+    expect(client.backend.standalone.list()[0]?.options?.interfaces.size).toBe(0)
+  })
+
+  test('keeps its MAC address on the default network while the container runs', async () => {
+    await create({ Image: 'hello:1', MacAddress: MAC })
+    await client.ask('POST /containers/web/start')
+    await change('bridge/disconnect')
+
+    expect(await change('bridge/connect', { MacAddress: '02:00:00:00:00:0b' })).toBe(409)
+    expect(await change('bridge/connect')).toBe(200)
+    expect(await show('web')).toMatchObject({ MacAddress: MAC })
+  })
+
+  test('can have the MAC address of another container only when that one has stopped', async () => {
+    for (const name of ['old', 'new']) await create(on('app', { MacAddress: MAC }), name)
+    await client.ask('POST /containers/old/start')
+
+    expect(await client.ask('POST /containers/new/start')).toMatchObject({
+      ...{ status: 409, body: { message: expect.stringContaining('container old has it') } },
+    })
+    await client.ask('POST /containers/old/stop')
+    expect((await client.ask('POST /containers/new/start')).status).toBe(204)
+  })
+
+  test('gets no address whose MAC address another container has chosen', async () => {
+    await create(on('app', { MacAddress: '02:42:ac:12:00:03' }), 'copy')
+    await create(on('app', {}))
+    await client.ask('POST /containers/web/start')
+
+    expect(await show('web')).toMatchObject({ Networks: { app: { IPAddress: '172.18.0.4' } } })
+  })
+
+  test.each([
+    [{ ...on('app', { MacAddress: '02:00:00:00:00:0b' }), MacAddress: MAC }, 400, 'must match'],
+    [on('app', { MacAddress: '02:44:00:00:00:01' }), 400, 'belongs to the gateway'],
+    [on('shop', { MacAddress: MAC }), 501, 'on a network of the swarm'],
+    [on('none', { MacAddress: MAC }), 400, 'conflicting options'],
+    [on('app', linkLocal('10.0.0.1')), 400, 'invalid link local IP address: 10.0.0.1'],
+    [on('app', linkLocal(...[1, 2, 3, 4, 5].map((at) => `169.254.1.${at}`))), 400, 'too many'],
+    [on('app', linkLocal('fe80::1')), 501, 'not supported on a bridge network'],
+    [on('bridge', linkLocal('169.254.1.1')), 501, 'LinkLocalIPs is not supported'],
+    [on('shop', linkLocal('169.254.1.1')), 501, 'LinkLocalIPs is not supported'],
   ])('is refused for %j', async (body, status, message) => {
     expect(await client.ask('POST /containers/create', body)).toMatchObject({
       ...{ status, body: { message: expect.stringContaining(message) } },

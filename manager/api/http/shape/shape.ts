@@ -171,19 +171,6 @@ export function unsupported<T>(...harmless: readonly unknown[]): Field<T> {
 }
 
 /**
- * Describes an unsupported field where even an empty value is meaningful. Any request that contains
- * the field is rejected.
- */
-export function refused<T>(): Field<T> {
-  return {
-    read: (_value, _json, path) => {
-      throw new SwarmError('unimplemented', `${path} is not supported yet`)
-    },
-    write: () => undefined,
-  }
-}
-
-/**
  * Describes a read-only field with a constant value. A request must either repeat that value or
  * leave the field empty.
  */

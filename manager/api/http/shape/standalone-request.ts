@@ -17,8 +17,14 @@ import {
   type ResourceRequirements,
 } from '../../../../proto/gen/specs.ts'
 import {
+  type BlockLimit,
+  type BlockLimits,
+  emptyBlockLimit,
+  emptyBlockLimits,
   emptyStandaloneOptions,
   emptyStandaloneResources,
+  type InterfaceSettings,
+  type PathList,
   type StandaloneOptions,
   type StandaloneResources,
 } from '../../../../proto/gen/standalone.ts'
@@ -42,12 +48,12 @@ import {
   list,
   maybe,
   object,
-  refused,
   type Shape,
   text,
   unlessBlank,
   unsupported,
 } from './shape.ts'
+import { linkLocalAddresses, macAddress } from './standalone-interface.ts'
 import { type Binding, bindings } from './standalone-ports.ts'
 import { withSecurityOption } from './standalone-security.ts'
 
@@ -76,6 +82,8 @@ export type ContainerRequest = {
    */
   readonly memorySwap: number
   readonly networkMode: string
+  /** The MAC address on the network that `networkMode` names. Older clients send it here. */
+  readonly macAddress: string
   /** Whether the container has no network, whatever `networkMode` and `endpoints` say. */
   readonly isNetworkDisabled: boolean
   /** The settings for each network of the container, by the name or ID of the network. */
@@ -105,6 +113,7 @@ const NO_REQUEST: ContainerRequest = {
   ...{
     memorySwap: 0,
     networkMode: '',
+    macAddress: '',
     isNetworkDisabled: false,
     endpoints: new Map(),
     exposed: [],
@@ -188,7 +197,7 @@ const configFields: Fields<ContainerRequest> = {
   WorkingDir: into('container', ofContainer.some('dir', text)),
   Entrypoint: of.some('entrypoint', maybe(words)),
   NetworkDisabled: of.some('isNetworkDisabled', flag),
-  MacAddress: unsupported(),
+  MacAddress: of.some('macAddress', macAddress),
   // `OnBuild` applies only to image builds, so it is accepted only if empty.
   OnBuild: unsupported(),
   Labels: into('container', ofContainer.some('labels', labels)),
@@ -208,17 +217,75 @@ const restartFields: Fields<ContainerRequest> = {
   MaximumRetryCount: into('options', ofOptions.some('restartsMax', count)),
 }
 
+const WEIGHT_MIN = 10
+const WEIGHT_MAX = 1_000
+
+const weight: Shape<number> = {
+  ...count,
+  read: (json, path) => {
+    const value = count.read(json, path)
+    if (value === 0 || (value >= WEIGHT_MIN && value <= WEIGHT_MAX)) return value
+    throw new SwarmError(
+      'invalid-argument',
+      `${path}: ${value} is not between ${WEIGHT_MIN} and ${WEIGHT_MAX}`,
+    )
+  },
+}
+
+const absolutePath: Shape<string> = {
+  ...text,
+  read: (json, path) => {
+    const value = text.read(json, path)
+    if (value.startsWith('/')) return value
+    throw new SwarmError('invalid-argument', `${path}: "${value}" is not an absolute path`)
+  },
+}
+
+/** Describes a list of limits for single block devices. It is stored in `key`. */
+function blockLimits(key: keyof BlockLimits): Field<ContainerRequest> {
+  const ofLimit = fieldsOf<BlockLimit>()
+  const amount =
+    key === 'weights'
+      ? { Weight: ofLimit.some('value', weight) }
+      : { Rate: ofLimit.some('value', count) }
+  const limit = object(
+    emptyBlockLimit,
+    { Path: ofLimit.some('path', absolutePath), ...amount },
+    { required: ['Path'] },
+  )
+  return unlessBlank(
+    into('own', {
+      read: (value, json, path) => ({
+        ...value,
+        blockLimits: {
+          ...emptyBlockLimits,
+          ...value.blockLimits,
+          [key]: list(limit).read(json, path),
+        },
+      }),
+      write: () => undefined,
+    }),
+  )
+}
+
+/** A list of paths that replaces a default list, even if it is empty. */
+const pathList: Shape<PathList | undefined> = maybe({
+  read: (json, path) => ({ paths: list(absolutePath).read(json, path) }),
+  write: ({ paths }) => paths,
+  isEmpty: () => false,
+})
+
 /** The resource limits and other settings that `docker update` can change. */
 const resourceFields: Fields<ContainerRequest> = {
   CpuShares: into('own', ofOwn.some('cpuShares', count)),
   Memory: into('limits', ofAmount.some('memoryBytes', count)),
   CgroupParent: unsupported(),
   BlkioWeight: into('own', ofOwn.some('blkioWeight', count32)),
-  BlkioWeightDevice: unsupported(),
-  BlkioDeviceReadBps: unsupported(),
-  BlkioDeviceWriteBps: unsupported(),
-  BlkioDeviceReadIOps: unsupported(),
-  BlkioDeviceWriteIOps: unsupported(),
+  BlkioWeightDevice: blockLimits('weights'),
+  BlkioDeviceReadBps: blockLimits('readBytes'),
+  BlkioDeviceWriteBps: blockLimits('writeBytes'),
+  BlkioDeviceReadIOps: blockLimits('readOperations'),
+  BlkioDeviceWriteIOps: blockLimits('writeOperations'),
   CpuPeriod: into('own', ofOwn.some('cpuPeriodUs', count)),
   CpuQuota: into('own', ofOwn.some('cpuQuotaUs', integer)),
   CpuRealtimePeriod: unsupported(),
@@ -282,15 +349,12 @@ function namespaceMode(
 
 const ipcMode: Field<ContainerRequest> = {
   read: (value, json, path) => {
-    const modes = choice(['private', 'shareable', 'host'], {
-      fallback: 'private',
-      unsupported: ['none'],
-    })
+    const modes = choice(['private', 'shareable', 'host', 'none'], { fallback: 'private' })
     const mode = modes.read(json, path)
     return {
       ...value,
       container: { ...value.container, ipcHost: mode === 'host' },
-      options: { ...value.options, ipcShareable: mode === 'shareable' },
+      options: { ...value.options, ipcShareable: mode === 'shareable', ipcNone: mode === 'none' },
     }
   },
   write: () => undefined,
@@ -310,10 +374,10 @@ const hostFields: Fields<ContainerRequest> = {
   VolumesFrom: of.some('volumesFrom', list(text)),
   Mounts: of.some('mounts', list(mount)),
   ConsoleSize: of.some('consoleSize', list(count32)),
-  Annotations: unsupported(),
+  Annotations: into('options', ofOptions.some('annotations', labels)),
   CapAdd: into('container', ofContainer.some('capabilityAdd', list(text))),
   CapDrop: into('container', ofContainer.some('capabilityDrop', list(text))),
-  CgroupnsMode: unsupported('private'),
+  CgroupnsMode: into('options', ofOptions.some('cgroupnsHost', either('private', 'host', []))),
   Dns: into('dns', ofDns.some('nameservers', list(text))),
   DnsOptions: into('dns', ofDns.some('options', list(text))),
   DnsSearch: into('dns', ofDns.some('search', list(text))),
@@ -346,26 +410,32 @@ const hostFields: Fields<ContainerRequest> = {
   Sysctls: into('container', ofContainer.some('sysctls', labels)),
   Runtime: unsupported('runc', 'io.containerd.runc.v2'),
   Isolation: unsupported('default'),
-  // `MaskedPaths` is rejected even if it is an empty list. In Docker, an empty list unmasks all
-  // sensitive paths in the container, which tsswarm does not support.
-  MaskedPaths: refused(),
-  ReadonlyPaths: refused(),
+  MaskedPaths: into('options', ofOptions.some('maskedPaths', pathList)),
+  ReadonlyPaths: into('options', ofOptions.some('readonlyPaths', pathList)),
 }
 
 /** The settings for the container's connection to one network. */
-export type EndpointRequest = Pick<WantedEndpoint, 'aliases' | 'address' | 'address6' | 'links'>
+export type EndpointRequest = Pick<WantedEndpoint, 'aliases' | 'address' | 'address6' | 'links'> &
+  InterfaceSettings
 
-export const NO_ENDPOINT: EndpointRequest = { aliases: [], address: '', address6: '', links: [] }
+export const NO_ENDPOINT: EndpointRequest = {
+  aliases: [],
+  address: '',
+  address6: '',
+  links: [],
+  macAddress: '',
+  linkLocalAddresses: [],
+}
 
 const ofEndpoint = fieldsOf<EndpointRequest>()
 export const endpointRequest: Shape<EndpointRequest> = object<EndpointRequest>(NO_ENDPOINT, {
   IPAMConfig: group({
     IPv4Address: ofEndpoint.some('address', text),
     IPv6Address: ofEndpoint.some('address6', text),
-    LinkLocalIPs: unsupported(),
+    LinkLocalIPs: ofEndpoint.some('linkLocalAddresses', linkLocalAddresses),
   }),
   Links: ofEndpoint.some('links', list(text)),
-  MacAddress: unsupported(),
+  MacAddress: ofEndpoint.some('macAddress', macAddress),
   Aliases: ofEndpoint.some('aliases', list(text)),
   DriverOpts: unsupported(),
   GwPriority: unsupported(),

@@ -5,6 +5,7 @@
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { isObject } from '../../../../lib/json.ts'
+import { DEFAULT_NETWORK } from '../../../../proto/container-interface.ts'
 import { parseDeviceRule } from '../../../../proto/device-rule.ts'
 import {
   emptyTaskSpec,
@@ -12,7 +13,11 @@ import {
   type ResourceRequirements,
   type TaskSpec,
 } from '../../../../proto/gen/specs.ts'
-import type { StandaloneLink, StandaloneOptions } from '../../../../proto/gen/standalone.ts'
+import type {
+  InterfaceSettings,
+  StandaloneLink,
+  StandaloneOptions,
+} from '../../../../proto/gen/standalone.ts'
 import type { ImageDetails, NodeImage } from '../../../../proto/node-image.ts'
 import type { WantedEndpoint, WantedStandalone } from '../../backend.ts'
 import { checkTask } from '../../validate.ts'
@@ -79,6 +84,7 @@ const CONFIG_OPTIONS = [
   'StopTimeout',
   'Shell',
   'NetworkDisabled',
+  'MacAddress',
 ]
 
 const HOST_CONFIG: JsonObject = {
@@ -98,9 +104,20 @@ const HOST_CONFIG: JsonObject = {
   ...{ OomKillDisable: false, PidsLimit: null, Ulimits: [] },
   ...{ CpuCount: 0, CpuPercent: 0, IOMaximumIOps: 0, IOMaximumBandwidth: 0 },
 }
-const HOST_CONFIG_OPTIONS = ['Mounts', 'Tmpfs', 'Sysctls', 'StorageOpt', 'Init', 'MemorySwappiness']
+const HOST_CONFIG_OPTIONS = [
+  'Mounts',
+  'Tmpfs',
+  'Sysctls',
+  'StorageOpt',
+  'Init',
+  'MemorySwappiness',
+  'Annotations',
+]
 
 export type NetworkReference = Pick<WantedEndpoint, 'ofSwarm'> & { readonly id: string }
+
+/** A container's endpoint on a network, with the settings that the user chose for its interface. */
+export type Connection = WantedEndpoint & { readonly settings?: InterfaceSettings }
 
 /**
  * Builds the description of the container to create. `json` is the raw request body, and `given`
@@ -117,7 +134,7 @@ export function newWantedStandalone(
   const { details, image, name, imageName } = sources
   const command = newCommand(request, details)
   const network = newNetwork(request, sources)
-  const endpoints = newEndpoints(request, sources)
+  const connections = newConnections(request, sources)
   const shared = newSharedNamespaces(request, sources)
   const isOnHost = network.network === 'host'
   const exposed = [...new Set([...request.exposed, ...details.ports].map(withProtocol))]
@@ -173,6 +190,8 @@ export function newWantedStandalone(
     NetworkMode: BRIDGE.includes(request.networkMode) ? 'bridge' : request.networkMode,
     ...(shared.pidContainer === '' ? {} : { PidMode: `container:${shared.pidContainer}` }),
     ...(shared.ipcContainer === '' ? {} : { IpcMode: `container:${shared.ipcContainer}` }),
+    MaskedPaths: request.options.maskedPaths?.paths,
+    ReadonlyPaths: request.options.readonlyPaths?.paths,
     LogConfig: {
       Type: request.logDriver?.name || 'json-file',
       Config: Object.fromEntries(request.logDriver?.options ?? []),
@@ -182,12 +201,19 @@ export function newWantedStandalone(
     ...{ name, imageId: image.id, spec, ports },
     options: {
       ...{ ...newOptions(request), ...network, ...shared, links: newLinks(request, sources) },
+      interfaces: new Map(
+        connections.flatMap(({ networkId, settings }) =>
+          settings === undefined ? [] : [[networkId, settings]],
+        ),
+      ),
       lastHostPorts: wantedPorts.map(({ last }) => last),
       tmpfsOwners: [...request.tmpfs].flatMap(
         ([target, text]) => findTmpfsOwner(target, text) ?? [],
       ),
     },
-    endpoints,
+    endpoints: connections
+      .filter(({ networkId }) => networkId !== DEFAULT_NETWORK)
+      .map(({ settings: _, ...endpoint }) => endpoint),
     config: JSON.stringify(config),
     hostConfig: JSON.stringify(hostConfig),
   }
@@ -300,6 +326,8 @@ function newSharedNamespaces(
   // A client that copies the settings of another container sends the default size.
   if (ipc !== undefined && ![0, SHM_BYTES].includes(container.shmSizeBytes))
     throw refusal('conflicting options: the size of /dev/shm and the container type IPC mode')
+  if (options.ipcNone && ![0, SHM_BYTES].includes(container.shmSizeBytes))
+    throw refusal('conflicting options: the size of /dev/shm and the IPC mode none')
   if (ipc !== undefined && !ipc.isIpcShareable)
     throw refusal(
       `can't join IPC of container ${options.ipcContainer}: non-shareable IPC (hint: use IpcMode:shareable for the donor container)`,
@@ -307,29 +335,32 @@ function newSharedNamespaces(
   return { pidContainer: pid?.id ?? '', ipcContainer: ipc?.id ?? '' }
 }
 
-/**
- * Returns the container's endpoints on user-defined networks. The network chosen with `--network`
- * comes first.
- */
-function newEndpoints(
-  { networkMode, endpoints, links }: ContainerRequest,
+/** Returns the container's endpoints. The network chosen with `--network` comes first. */
+function newConnections(
+  { networkMode, endpoints, links, macAddress }: ContainerRequest,
   { findNetwork }: StandaloneSources,
-): readonly WantedEndpoint[] {
+): readonly Connection[] {
   const isShared = isSharedMode(networkMode)
-  const wanted = new Map<string, WantedEndpoint>()
-  const add = (name: string, endpoint: EndpointRequest): void => {
-    const all = name === networkMode ? [...links, ...endpoint.links] : endpoint.links
-    const network = findNetwork(name)
+  if (isShared && [{ ...NO_ENDPOINT, macAddress }, ...endpoints.values()].some(hasSettings))
+    throw refusal('conflicting options: mac-address or link-local-ip and the network mode')
+  const find = (name: string): NetworkReference =>
+    BRIDGE.includes(name) ? { id: DEFAULT_NETWORK, ofSwarm: false } : findNetwork(name)
+  const mainId = isShared ? '' : find(networkMode).id
+  const wanted = new Map<string, Connection>()
+  const add = (name: string, given: EndpointRequest): void => {
+    const all = name === networkMode ? [...links, ...given.links] : given.links
+    const network = find(name)
+    const endpoint = network.id === mainId ? withMac(given, macAddress) : given
     wanted.set(network.id, newEndpoint(network, { ...endpoint, links: [...new Set(all)] }))
   }
-  if (!isShared && !BRIDGE.includes(networkMode)) add(networkMode, NO_ENDPOINT)
+  if (!isShared) add(networkMode, NO_ENDPOINT)
   for (const [name, endpoint] of endpoints) {
     if (BRIDGE.includes(name) || name === networkMode) {
       if (BRIDGE.includes(networkMode) && (endpoint.aliases.length > 0 || endpoint.address !== ''))
         throw refusal(
           'invalid config for network bridge: user specified addresses and aliases are supported on user-defined networks only',
         )
-      if (BRIDGE.includes(name) || isShared) continue
+      if (isShared) continue
     }
     if (isShared)
       throw refusal(`conflicting options: network ${name} and network mode ${networkMode}`)
@@ -338,15 +369,39 @@ function newEndpoints(
   return [...wanted.values()]
 }
 
-/** Returns a container's endpoint on a user-defined network. */
+/** Gives the endpoint on the container's main network the MAC address of the whole container. */
+function withMac(endpoint: EndpointRequest, macAddress: string): EndpointRequest {
+  if (macAddress === '') return endpoint
+  if (['', macAddress].includes(endpoint.macAddress)) return { ...endpoint, macAddress }
+  throw refusal(
+    'the container-wide MAC address must match the endpoint-specific MAC address for the main network, or be left empty',
+  )
+}
+
+function hasSettings({ macAddress, linkLocalAddresses }: InterfaceSettings): boolean {
+  return macAddress !== '' || linkLocalAddresses.length > 0
+}
+
+/** Returns a container's endpoint on a network. */
 export function newEndpoint(
   { id, ofSwarm }: NetworkReference,
-  endpoint: EndpointRequest,
-): WantedEndpoint {
+  { macAddress, linkLocalAddresses, ...endpoint }: EndpointRequest,
+): Connection {
+  const settings = { macAddress, linkLocalAddresses }
+  if (ofSwarm && macAddress !== '')
+    throw new SwarmError(
+      'unimplemented',
+      'MacAddress is not supported on a network of the swarm, where it is derived from the IP address',
+    )
+  if ((ofSwarm || id === DEFAULT_NETWORK) && linkLocalAddresses.length > 0)
+    throw new SwarmError(
+      'unimplemented',
+      'IPAMConfig.LinkLocalIPs is not supported on this network: use a bridge or macvlan network from "docker network create"',
+    )
   if (ofSwarm && endpoint.address6 !== '')
     throw refusal('IPAMConfig.IPv6Address: the managers choose it on a network of the swarm')
   const links = endpoint.links.map((link) => parseLink(link).join(':'))
-  return { ...endpoint, networkId: id, ofSwarm, links }
+  return { ...endpoint, networkId: id, ofSwarm, links, ...(hasSettings(settings) && { settings }) }
 }
 
 /**

@@ -4,6 +4,7 @@
  */
 import { isObject } from '../../../../lib/json.ts'
 import { bridgeMacOf, macOf } from '../../../../lib/mac.ts'
+import { DEFAULT_NETWORK } from '../../../../proto/container-interface.ts'
 import { emptyContainerSpec } from '../../../../proto/gen/specs.ts'
 import {
   emptyStandaloneEndpoint,
@@ -147,7 +148,7 @@ function networksToJson(
   const [, length = '0'] = (bridge?.subnet ?? '').split('/')
   const settings = {
     ...{ IPAMConfig: null, Links: null, Aliases: null, DriverOpts: null, DNSNames: null },
-    MacAddress: bridgeMacOf(address) ?? '',
+    MacAddress: showMac(container, options.network, address),
     ...{ NetworkID: options.network, EndpointID: status.pid > 0 ? id : '' },
     Gateway: address === '' ? '' : (bridge?.gateway ?? ''),
     ...{ IPAddress: address, IPPrefixLen: address === '' ? 0 : Number(length) },
@@ -156,10 +157,9 @@ function networksToJson(
   return { [options.network]: settings, ...Object.fromEntries(own) }
 }
 
-function endpointToJson(
-  { id, endpoints, status = emptyStandaloneStatus }: StandaloneContainer,
-  network: ContainerNetwork,
-): JsonObject {
+function endpointToJson(container: StandaloneContainer, network: ContainerNetwork): JsonObject {
+  const { id, endpoints, options, status = emptyStandaloneStatus } = container
+  const linkLocal = options?.interfaces.get(network.id)?.linkLocalAddresses ?? []
   const [own = '', own6 = ''] = status.pid > 0 ? network.addresses : []
   const [address = '', length = '0'] = own.split('/')
   const [address6 = '', length6 = '0'] = own6.split('/')
@@ -170,15 +170,29 @@ function endpointToJson(
     IPAMConfig: {
       ...(wanted?.address ? { IPv4Address: wanted.address } : {}),
       ...(wanted?.address6 ? { IPv6Address: wanted.address6 } : {}),
+      ...(linkLocal.length > 0 ? { LinkLocalIPs: linkLocal } : {}),
     },
     ...{ Links: links.length === 0 ? null : links, Aliases: [...new Set([...aliases, shortId])] },
     ...{ DriverOpts: null, DNSNames: [...new Set([...aliases, shortId])] },
-    MacAddress: address === '' ? '' : (macOf(address) ?? ''),
+    MacAddress: showMac(container, network.id, address),
     ...{ NetworkID: network.id, EndpointID: status.pid > 0 ? id : '' },
     Gateway: address === '' ? '' : network.gateway,
     ...{ IPAddress: address, IPPrefixLen: Number(length) },
     ...{ IPv6Gateway: '', GlobalIPv6Address: address6, GlobalIPv6PrefixLen: Number(length6) },
   }
+}
+
+/**
+ * Returns the container's MAC address on a network, where it has the IPv4 `address`. The result is
+ * empty if the container has no address and the user chose no MAC address.
+ */
+export function showMac(
+  { options }: StandaloneContainer,
+  networkId: string,
+  address: string,
+): string {
+  const derived = networkId === DEFAULT_NETWORK ? bridgeMacOf(address) : macOf(address)
+  return options?.interfaces.get(networkId)?.macAddress || (derived ?? '')
 }
 
 /**

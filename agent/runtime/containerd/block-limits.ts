@@ -1,0 +1,69 @@
+/**
+ * Converts a standalone container's limits for single block devices to the OCI runtime spec. The
+ * user names a device by its path, but the kernel needs its number. The number can change at a
+ * reboot, so `standalone.ts` looks it up before each start.
+ */
+import { existsSync } from 'node:fs'
+import { readFile, realpath } from 'node:fs/promises'
+import { join } from 'node:path'
+import { SwarmError } from '../../../lib/errors.ts'
+import type { BlockLimit, BlockLimits } from '../../../proto/gen/standalone.ts'
+import { findNode } from './device-nodes.ts'
+import type { OciBlockDevice, OciBlockIo, OciThrottle } from './spec/oci.ts'
+
+const DEVICES = '/sys/dev/block'
+/** Matches the list of a device's I/O schedulers if the active one supports weights. */
+const WEIGHING = /\[(?:bfq|cfq)\]/
+
+/**
+ * Returns the limits with the numbers of their devices. `folder` has the kernel's description of
+ * each device. Throws SwarmError `failed-precondition` if a device cannot have its limit.
+ */
+export async function readBlockLimits(
+  limits: BlockLimits,
+  folder: string = DEVICES,
+): Promise<OciBlockIo> {
+  const readRates = (rates: readonly BlockLimit[]): Promise<readonly OciThrottle[]> =>
+    Promise.all(
+      withoutZeros(rates).map(async ({ path, value }) => {
+        return { ...(await readDisk(path, folder)), rate: value }
+      }),
+    )
+  return {
+    weightDevice: await Promise.all(
+      withoutZeros(limits.weights).map(async ({ path, value }) => {
+        return { ...(await readWeighingDisk(path, folder)), weight: value }
+      }),
+    ),
+    throttleReadBpsDevice: await readRates(limits.readBytes),
+    throttleWriteBpsDevice: await readRates(limits.writeBytes),
+    throttleReadIOPSDevice: await readRates(limits.readOperations),
+    throttleWriteIOPSDevice: await readRates(limits.writeOperations),
+  }
+}
+
+/** Zero means no limit in Docker's API, but cgroup v2 refuses that value. */
+function withoutZeros(limits: readonly BlockLimit[]): readonly BlockLimit[] {
+  return limits.filter(({ value }) => value > 0)
+}
+
+async function readDisk(path: string, folder: string): Promise<OciBlockDevice> {
+  const node = await findNode(await realpath(path).catch(() => path), path)
+  if (node?.type !== 'b') throw refusal(path, 'this node has no block device at that path')
+  const { major, minor } = node
+  if (existsSync(join(folder, `${major}:${minor}`, 'partition')))
+    throw refusal(path, 'it is a partition, name the whole disk')
+  return { major, minor }
+}
+
+/** The scheduler is checked here, because runc ignores a weight on a kernel without BFQ. */
+async function readWeighingDisk(path: string, folder: string): Promise<OciBlockDevice> {
+  const disk = await readDisk(path, folder)
+  const file = join(folder, `${disk.major}:${disk.minor}`, 'queue/scheduler')
+  if (WEIGHING.test(await readFile(file, 'utf8').catch(() => ''))) return disk
+  throw refusal(path, `a weight needs the I/O scheduler bfq, choose it in ${file}`)
+}
+
+function refusal(path: string, reason: string): SwarmError {
+  return new SwarmError('failed-precondition', `cannot limit the I/O on ${path}: ${reason}`)
+}

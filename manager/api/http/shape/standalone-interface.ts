@@ -1,0 +1,55 @@
+/**
+ * Reads the settings that a user can choose for one network interface of a standalone container:
+ * the MAC address and link-local addresses. `standalone-request.ts` reads the rest of the request.
+ */
+import { findHostAddress } from '../../../../lib/cidr.ts'
+import { SwarmError } from '../../../../lib/errors.ts'
+import { findMac } from '../../../../lib/mac.ts'
+import { list, type Shape, text } from './shape.ts'
+
+/** The host stores the addresses in the alias of a link, which has room for only a few. */
+const LINK_LOCAL_MAX = 4
+/** Matches the addresses of 169.254.0.0/16 and fe80::/10 in their shortest notation. */
+const LINK_LOCAL = /^(?:169\.254\.|fe[89ab][0-9a-f]:)/
+/** Matches a multicast MAC address, whose first byte is odd, and the address of only zeros. */
+const UNUSABLE_MAC = /^(?:.[13579bdf]|[0:]+$)/
+
+/** A MAC address. It is stored in lowercase with colons. */
+export const macAddress: Shape<string> = {
+  ...text,
+  read: (json, path) => {
+    const given = text.read(json, path)
+    const mac = given === '' ? '' : findMac(given)
+    if (mac !== undefined && !UNUSABLE_MAC.test(mac)) return mac
+    throw refusal(
+      `${path}: invalid MAC address ${given}, use a unicast address like 02:00:00:00:00:01`,
+    )
+  },
+}
+
+const linkLocalAddress: Shape<string> = {
+  ...text,
+  read: (json, path) => {
+    const given = text.read(json, path)
+    const address = findHostAddress(given)
+    if (address !== undefined && LINK_LOCAL.test(address)) return address
+    throw refusal(
+      `${path}: invalid link local IP address: ${given}, use one in 169.254.0.0/16 or fe80::/10`,
+    )
+  },
+}
+
+export const linkLocalAddresses: Shape<readonly string[]> = {
+  ...list(text),
+  read: (json, path) => {
+    const addresses = [...new Set(list(linkLocalAddress).read(json, path))]
+    if (addresses.length <= LINK_LOCAL_MAX) return addresses
+    throw refusal(
+      `${path}: ${addresses.length} addresses are too many, use ${LINK_LOCAL_MAX} at most`,
+    )
+  },
+}
+
+function refusal(message: string): SwarmError {
+  return new SwarmError('invalid-argument', message)
+}
