@@ -50,6 +50,11 @@ export const STOP_SIGNAL_LABEL = 'io.containerd.image.config.stop-signal'
  */
 export const AIRGAP_LABEL = 'io.tsswarm.airgap'
 /**
+ * Marks an image that `docker build`, `commit` or `import` created on this node. The image also has
+ * `AIRGAP_LABEL`.
+ */
+export const BUILT_LABEL = 'io.tsswarm.built'
+/**
  * Marks an image that was pulled without credentials, so other nodes can fetch it without
  * credentials too. Images pulled by older versions lack this label and are treated as private.
  */
@@ -61,11 +66,16 @@ export const PUSHED_LABEL = 'io.tsswarm.pushed'
 /** Marks an image imported from a Docker Engine. The value is the Engine's ID for the image. */
 export const ENGINE_LABEL = 'io.tsswarm.engine'
 
-type LabelledImage = { readonly name: string; readonly labels: ReadonlyMap<string, string> }
+export type LabelledImage = { readonly name: string; readonly labels: ReadonlyMap<string, string> }
 
 /** Whether the image was built or loaded on this node rather than pulled from a registry. */
 export function isOwnImage({ name, labels }: LabelledImage): boolean {
   return labels.has(AIRGAP_LABEL) || name.startsWith(`${UNNAMED}@`)
+}
+
+/** Whether the image was loaded from an archive or copied from a Docker Engine. */
+export function isLoadedImage({ labels }: LabelledImage): boolean {
+  return labels.has(AIRGAP_LABEL) && !labels.has(BUILT_LABEL)
 }
 
 /** Whether other nodes are allowed to fetch the image without credentials. */

@@ -96,7 +96,7 @@ type KnownUser = ImageContainer & { readonly imageName: string }
 type Surroundings = {
   readonly sizes: Map<string, Promise<number>>
   readonly users: ReadonlyMap<string, readonly KnownUser[]>
-  /** The names of the images that are exempt from automatic pruning. */
+  /** The names of the images that `docker image prune` must keep. */
   readonly kept: ReadonlySet<string>
 }
 

@@ -10,7 +10,7 @@ import { SwarmError } from '../../../../lib/errors.ts'
 import { silentLog } from '../../../../lib/log.ts'
 import { UNNAMED } from '../../../../proto/node-image.ts'
 import type { ContainerdClient } from '../client.ts'
-import { AIRGAP_LABEL } from '../labels.ts'
+import { AIRGAP_LABEL, BUILT_LABEL } from '../labels.ts'
 import { Images, type ImagesOptions } from './images.ts'
 import { Pruner } from './pruner.ts'
 import type { Registry } from './registry.ts'
@@ -93,6 +93,28 @@ test('an imported image that gets its first name is kept like a loaded one', asy
   await images.tag(`${UNNAMED}@${OLD}`, 'shop:7')
 
   expect(known.get('docker.io/library/shop:7')?.labels.has(AIRGAP_LABEL)).toBe(true)
+})
+
+test('a user can prune a built image, but not a loaded one', async () => {
+  const loaded = record('docker.io/library/db:1', NEW, AIRGAP_LABEL)
+  const { images, pruner, known } = newImages([record(`${UNNAMED}@${OLD}`, OLD), loaded])
+
+  await images.tag(`${UNNAMED}@${OLD}`, 'shop:7')
+  known.delete(`${UNNAMED}@${OLD}`)
+  await images.tag('docker.io/library/shop:7', 'shop:8')
+  await images.tag(loaded.name, 'db:2')
+
+  expect([...(await pruner.listKept())]).toEqual([loaded.name, 'docker.io/library/db:2'])
+})
+
+test('a built image is never removed automatically, even if the disk is full', async () => {
+  const built = record('docker.io/library/shop:7', OLD, AIRGAP_LABEL, BUILT_LABEL)
+  const { pruner, known } = newImages([built], 2)
+
+  await pruner.noteUnused(built.name)
+  await pruner.prune()
+
+  expect(known.has(built.name)).toBe(true)
 })
 
 test.each([

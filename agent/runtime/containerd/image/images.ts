@@ -29,7 +29,15 @@ import {
 import type { ImagePeers } from '../../image-sharing.ts'
 import type { PullProgress } from '../../runtime.ts'
 import { type ContainerdClient, inNamespace } from '../client.ts'
-import { AIRGAP_LABEL, isOwnImage, isPublicImage, PUBLIC_LABEL, PUSHED_LABEL } from '../labels.ts'
+import {
+  AIRGAP_LABEL,
+  BUILT_LABEL,
+  isLoadedImage,
+  isOwnImage,
+  isPublicImage,
+  PUBLIC_LABEL,
+  PUSHED_LABEL,
+} from '../labels.ts'
 import { Content, ignoreNotFound, isCode } from './content.ts'
 import { DOCUMENT_BYTES_MAX, readDocument } from './document.ts'
 import { type Download, Downloads } from './downloads.ts'
@@ -390,7 +398,10 @@ export class Images {
     // some of the image's names. The name `from` might lack the label, for example if it is a
     // reference by digest. So check all of the image's names.
     const same = await this.#listByDigest(record.target.digest)
-    if (same.some(isOwnImage)) labels.set(AIRGAP_LABEL, to)
+    if (same.some(isOwnImage)) {
+      labels.set(AIRGAP_LABEL, to)
+      if (!same.some(isLoadedImage)) labels.set(BUILT_LABEL, 'yes')
+    }
     await this.#record(name, record.target, labels)
   }
 

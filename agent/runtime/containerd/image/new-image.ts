@@ -13,7 +13,7 @@ import { constants, createGzip } from 'node:zlib'
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { JsonObject } from '../../../../lib/json.ts'
 import { type ImportRequest, UNNAMED } from '../../../../proto/node-image.ts'
-import { AIRGAP_LABEL } from '../labels.ts'
+import { AIRGAP_LABEL, BUILT_LABEL } from '../labels.ts'
 import { decompress, type Unpacking } from './compression.ts'
 import { applyChanges } from './config-changes.ts'
 import { isCode } from './content.ts'
@@ -151,7 +151,12 @@ export async function storeImage(
     ...work,
     // Label a named image so that it is never pruned automatically. It exists in no registry, so it
     // could not be pulled again. Unnamed images get no label and are pruned when unused.
-    labels: isNamed ? new Map([[AIRGAP_LABEL, image.name]]) : NO_LABELS,
+    labels: isNamed
+      ? new Map([
+          [AIRGAP_LABEL, image.name],
+          [BUILT_LABEL, 'yes'],
+        ])
+      : NO_LABELS,
   })
   return id
 }

@@ -12,7 +12,7 @@ import { integerAt, objectAt, parseJsonObject } from '../../../../lib/json.ts'
 import type { Log } from '../../../../lib/log.ts'
 import { type ContainerdClient, inNamespace } from '../client.ts'
 import { listRecords } from '../container-records.ts'
-import { AIRGAP_LABEL, SERVICE_ID_LABEL } from '../labels.ts'
+import { AIRGAP_LABEL, isLoadedImage, type LabelledImage, SERVICE_ID_LABEL } from '../labels.ts'
 import { ignoreNotFound } from './content.ts'
 import { type ImageUse, type ImageUser, listSpare } from './retention.ts'
 
@@ -144,7 +144,7 @@ export class Pruner {
   }
 
   /**
-   * Returns the names of the images that are exempt from pruning:
+   * Returns the names of the images that `docker image prune` must keep:
    * - Images that containers use.
    * - Images that a service might roll back to.
    * - Images imported from offline archives (`airgap.ts`).
@@ -152,7 +152,8 @@ export class Pruner {
   async listKept(): Promise<ReadonlySet<string>> {
     await this.#loaded
     const users = await this.#listUsers()
-    const spare = new Set(listSpare(await this.#listImages(users), users).map(({ name }) => name))
+    const prunable = await this.#listImages(users, isLoadedImage)
+    const spare = new Set(listSpare(prunable, users).map(({ name }) => name))
     const { images } = await this.#client.images.list({ filters: [] }, inNamespace())
     return new Set(images.map(({ name }) => name).filter((name) => !spare.has(name)))
   }
@@ -184,7 +185,7 @@ export class Pruner {
     await this.#loaded
     const { unusedMsMax, settledMs, freeRatioMin, freeRatioWanted } = this.#options.retention
     const users = await this.#listUsers()
-    const images = await this.#listImages(users)
+    const images = await this.#listImages(users, ({ labels }) => labels.has(AIRGAP_LABEL))
     let isFull = (await this.#freeRatio()) < freeRatioMin
     for (const { name, usedMs } of listSpare(images, users)) {
       const isWanted = this.#uses.get(name)?.usedMs !== usedMs
@@ -207,9 +208,12 @@ export class Pruner {
 
   /**
    * Returns all images with their last-used times. An image with no recorded time is treated as
-   * just used. Images imported from offline archives (the airgap folder) are left out.
+   * just used. Images for which `isExempt` returns true are left out.
    */
-  async #listImages(users: readonly ImageUser[]): Promise<readonly ImageUse[]> {
+  async #listImages(
+    users: readonly ImageUser[],
+    isExempt: (image: LabelledImage) => boolean,
+  ): Promise<readonly ImageUse[]> {
     const { images } = await this.#client.images.list({ filters: [] }, inNamespace())
     const nowMs = Date.now()
     for (const { image } of users) {
@@ -218,7 +222,7 @@ export class Pruner {
     }
     this.#forget(new Set(images.map(({ name }) => name)), users)
     return images
-      .filter(({ labels }) => !labels.has(AIRGAP_LABEL))
+      .filter((image) => !isExempt(image))
       .map(({ name }) => {
         const use = this.#uses.get(name) ?? { usedMs: nowMs, services: new Map() }
         this.#uses.set(name, use)
