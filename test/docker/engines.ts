@@ -1,7 +1,7 @@
 /**
  * Starts two real Docker Engines, `alpha` and `beta`, to record their output. Each has its own
  * network namespace, host name and mounts, so the machine's networks stay unchanged. A virtual link
- * connects the two.
+ * connects the two. Its name is `eth0`, as on the hosts of the end-to-end tests.
  *
  * Both Engines run in one PID namespace, whose PID 1 exits when the recording process closes its
  * stdin. The kernel then kills the Engines. They therefore never outlive the recording process,
@@ -27,8 +27,9 @@ mount -t tmpfs none /run
 hostname $1
 ip link set lo up
 until ip link show $2 >/dev/null 2>&1; do sleep 0.05; done
-ip address add $3/24 dev $2
-ip link set $2 up
+ip link set $2 name eth0
+ip address add $3/24 dev eth0
+ip link set eth0 up
 exec dockerd -H unix://$FOLDER/$1/docker.sock --pidfile $FOLDER/$1/pid \\
   --data-root $FOLDER/$1/data --exec-root $FOLDER/$1/exec >$FOLDER/$1/log 2>&1`
 

@@ -18,6 +18,11 @@ import {
 } from './transcript.ts'
 
 const FOLDER = join(import.meta.dirname, 'transcripts')
+/**
+ * This transcript tests Docker Compose and the Python package, so one docker CLI is enough. It uses
+ * the oldest one, which comes with the Engine.
+ */
+const OF_OTHER_CLIENTS = 'clients.txt'
 
 async function main(names: readonly string[]): Promise<void> {
   const files = readdirSync(FOLDER).filter(
@@ -30,7 +35,7 @@ async function main(names: readonly string[]): Promise<void> {
       const path = join(FOLDER, file)
       const { steps } = parseTranscript(readFileSync(path, 'utf8'))
       const outputs = new Map<string, readonly Output[]>()
-      for (const client of findClients())
+      for (const client of findClients().slice(file === OF_OTHER_CLIENTS ? -1 : 0))
         outputs.set(client.version, await record(engines, client, steps))
       const clients = [...outputs.keys()]
       const recorded = steps.map((step, at) => withOutputs(step, at, outputs))

@@ -25,8 +25,10 @@ const FOLDER = join(import.meta.dirname, 'transcripts')
  * containers.
  */
 export const WITH_CONTAINERS: readonly string[] = [
+  'clients',
   'containers',
   'operator',
+  'options',
   'registry',
   'single',
   'standalone',
