@@ -112,7 +112,10 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     also: { 409: { query: 'name=idle' } },
   },
   'POST /containers/{id}/update': { id: 'busy', body: { Memory: 2 ** 25 } },
-  'DELETE /containers/{id}': { id: 'idle', also: { 409: { id: 'busy' } } },
+  'DELETE /containers/{id}': {
+    id: 'idle',
+    also: { 400: { query: 'link=1' }, 409: { id: 'busy' } },
+  },
   'POST /containers/{id}/resize': { id: 'here', query: 'h=1&w=1' },
   'POST /containers/{id}/stop': { id: 'here', also: { 304: { id: 'ended' } } },
   'POST /containers/{id}/kill': { id: 'here', also: { 409: { id: 'ended' } } },
@@ -120,6 +123,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     ...{ id: 'here', query: 'stream=1&stdout=1' },
     also: { 400: { query: 'stream=1&detachKeys=xx' } },
   },
+  // Only the request for status 101 is a WebSocket handshake. Any other request gets status 400.
+  'GET /containers/{id}/attach/ws': { id: 'here', query: 'stream=1&stdout=1' },
   'POST /containers/{id}/wait': { id: 'ended', also: { 400: { query: 'condition=x' } } },
   'HEAD /containers/{id}/archive': {
     id: 'here',

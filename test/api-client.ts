@@ -24,6 +24,12 @@ export type Reply = {
 
 const METHODS = ['POST', 'PUT', 'DELETE', 'HEAD'] as const
 
+/** The headers of a valid WebSocket handshake. */
+export const WEBSOCKET_HEADERS: Readonly<Record<string, string>> = {
+  ...{ Connection: 'Upgrade', Upgrade: 'websocket', 'Sec-WebSocket-Version': '13' },
+  'Sec-WebSocket-Key': Buffer.alloc(16).toString('base64'),
+}
+
 export class ApiClient {
   readonly backend: TestBackend
   readonly #api: ApiServer

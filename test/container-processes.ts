@@ -13,6 +13,7 @@ import type {
   Diagnosis,
   Exec,
   FileTaker,
+  FileWriting,
   OutputPiece,
   RuntimeDescription,
   Session,
@@ -198,7 +199,11 @@ class TestInspection implements ContainerInspection {
    * Changing a file's owner requires root. The unpacked files are therefore owned by the user
    * running the test, and the requested owners are only recorded.
    */
-  writeFiles(_taskId: string, folder: string, archive: AsyncIterable<Uint8Array>): Promise<void> {
+  writeFiles(
+    _taskId: string,
+    { folder, replacesKinds }: FileWriting,
+    archive: AsyncIterable<Uint8Array>,
+  ): Promise<void> {
     const { owners } = this.#containers
     const own = { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 }
     const owned = writeTar(async ({ add }) => {
@@ -207,7 +212,7 @@ class TestInspection implements ContainerInspection {
         await add({ ...entry, ...own }, data)
       }
     })
-    return unpack(this.#root, folder, owned)
+    return unpack(this.#root, folder, owned, { replacesKinds })
   }
 
   readCounters(): { readonly cpuUs: number; readonly memoryBytes: number } {

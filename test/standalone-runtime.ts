@@ -74,6 +74,8 @@ export class TestStandaloneRuntime implements StandaloneRuntime {
 
   async resume(): Promise<void> {}
 
+  async removeVariables(): Promise<void> {}
+
   async setNetworks(): Promise<void> {}
 
   findAddress(_id: string, network: string): NetworkAddress | undefined {

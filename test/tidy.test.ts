@@ -77,7 +77,7 @@ const HOMES: Readonly<Record<string, readonly string[]>> = {
   protobufjs: ['proto/generate.ts', 'proto/wire.ts', 'proto/generate.test.ts', 'bench/'],
   '@grpc/grpc-js': ['proto/grpc.ts', 'node/io/network.ts', 'proto/grpc.test.ts', 'bench/'],
   fastify: ['manager/api/http/server/server.ts'],
-  ws: ['manager/api/http/server/websocket.ts'],
+  ws: ['manager/api/http/server/websocket.ts', 'test/websocket-client.ts'],
   commander: ['cli/'],
   pino: ['node/io/log.ts'],
   '@peculiar/x509': ['node/io/signer.ts', 'test/', 'proto/grpc.test.ts'],

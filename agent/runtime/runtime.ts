@@ -14,6 +14,7 @@ import type {
   OpenProbe,
   ProbedPeer,
   ProcessTable,
+  WriteFiles,
 } from '../../proto/gen/container-streams.ts'
 import type { ClosedPort, NetworkAddress, PathKey, Plugin, Task } from '../../proto/gen/objects.ts'
 import type { Healthcheck } from '../../proto/gen/specs.ts'
@@ -145,6 +146,11 @@ export interface StandaloneRuntime {
   connect(task: Task, options: StandaloneOptions): Promise<void>
   /** Applies the new resource limits. This also works for a running container. */
   update(task: Task, options: StandaloneOptions): Promise<void>
+  /**
+   * Removes the matching entries (`NAME=VALUE`) from the container's environment. Running processes
+   * keep them.
+   */
+  removeVariables(id: string, isRemoved: (entry: string) => boolean): Promise<void>
   /**
    * Registers `onExit`, which is called for each standalone container that exits. `Runtime.watch`
    * reports only task exits.
@@ -450,8 +456,8 @@ export interface ContainerInspection {
    * by path.
    */
   listChanges(taskId: string): Promise<readonly FileChange[]>
-  /** Unpacks an archive in a folder of the running container. */
-  writeFiles(taskId: string, folder: string, archive: AsyncIterable<Uint8Array>): Promise<void>
+  /** Unpacks an archive, which may be compressed, in a folder of the container. */
+  writeFiles(taskId: string, wanted: FileWriting, archive: AsyncIterable<Uint8Array>): Promise<void>
   /** Returns the container's resource usage, or undefined if the container has exited. */
   measure(taskId: string): Promise<ContainerUsage | undefined>
   /**
@@ -465,6 +471,8 @@ export interface ContainerInspection {
    */
   listProcesses(taskId: string, psArgs: string): Promise<ProcessTable>
 }
+
+export type FileWriting = Omit<WriteFiles, 'taskId'>
 
 export type FileTaker = {
   readonly found: (stat: FileStat) => Promise<void>

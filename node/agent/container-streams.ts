@@ -170,8 +170,8 @@ export class ContainerStreams {
         return stream.send(DONE)
       }
       case 'writeFiles': {
-        const { taskId, folder } = wanted.writeFiles
-        await inspection.writeFiles(taskId, folder, inputOf(orders))
+        const { taskId, ...writing } = wanted.writeFiles
+        await inspection.writeFiles(taskId, writing, inputOf(orders))
         return stream.send(DONE)
       }
       case 'readUsage':

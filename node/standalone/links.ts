@@ -76,7 +76,7 @@ function listVariables(
 ): readonly string[] {
   const other = containers.find(({ id }) => id === containerId)
   if (other === undefined || (container.task?.networks.length ?? 0) > 0) return []
-  const prefix = alias.toUpperCase().replaceAll('-', '_')
+  const prefix = formatPrefix(alias)
   const address = findAddress(container, other)
   const config = parseJson(other.config)
   const ports = Object.keys(objectAt(config, 'ExposedPorts'))
@@ -100,6 +100,24 @@ function listVariables(
       .filter((entry) => !/^(?:HOME|PATH)=/.test(entry))
       .map((entry) => `${prefix}_ENV_${entry}`),
   ]
+}
+
+/** Returns whether an entry (`NAME=VALUE`) of the container's environment comes from this link. */
+export function isLinkVariable(
+  entry: string,
+  { alias }: StandaloneLink,
+  container: StandaloneContainer,
+): boolean {
+  const prefix = `${formatPrefix(alias)}_`
+  return (
+    entry.startsWith(prefix) &&
+    /^(?:NAME=|PORT=|PORT_\d+_|ENV_)/.test(entry.slice(prefix.length)) &&
+    !textsAt(parseJson(container.config), 'Env').includes(entry)
+  )
+}
+
+function formatPrefix(alias: string): string {
+  return alias.toUpperCase().replaceAll('-', '_')
 }
 
 /**

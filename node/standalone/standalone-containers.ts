@@ -58,6 +58,7 @@ import {
   emptyStandaloneEndpoint,
   emptyStandaloneOptions,
   type StandaloneContainer,
+  type StandaloneLink,
   type StandaloneStatus,
 } from '../../proto/gen/standalone.ts'
 import { parseSignal, SIGKILL } from '../../proto/signal.ts'
@@ -73,7 +74,7 @@ import {
   type WantedConnection,
   withSettings,
 } from './interfaces.ts'
-import { inStartOrder, withLinks, withLiveLinks } from './links.ts'
+import { inStartOrder, isLinkVariable, withLinks, withLiveLinks } from './links.ts'
 import { newContainer } from './new-container.ts'
 import type { RecordFiles } from './record-files.ts'
 import { newStartFailure } from './start-failure.ts'
@@ -352,11 +353,16 @@ export class NodeStandalone implements StandaloneContainers {
     })
   }
 
-  update(id: string, { resources, options, hostConfig }: StandaloneUpdate): Promise<void> {
+  update(id: string, { resources, options: given, hostConfig }: StandaloneUpdate): Promise<void> {
     return this.#lock.run(id, async () => {
       const held = this.#get(id)
       const { spec } = held.container.task ?? emptyTask
       if (spec === undefined) return
+      // An update can remove links but never adds one, so one removal cannot undo another.
+      const { links } = held.container.options ?? emptyStandaloneOptions
+      const removed = links.filter((link) => !given.links.some((each) => isEqual(each, link)))
+      if (removed.length > 0) return this.#removeLinks(held, removed, hostConfig)
+      const options = { ...given, links }
       const before = held.container.options?.resources?.blockLimits
       // runc applies the limits for single devices only when a container starts.
       if (isAlive(held.status) && !isEqual(before, options.resources?.blockLimits))
@@ -501,6 +507,21 @@ export class NodeStandalone implements StandaloneContainers {
   watch(onEvent: (event: StandaloneEvent) => void): () => void {
     this.#watchers.add(onEvent)
     return () => this.#watchers.delete(onEvent)
+  }
+
+  /** Removes links together with their entries in /etc/hosts and their environment variables. */
+  async #removeLinks(
+    held: HeldContainer,
+    removed: readonly StandaloneLink[],
+    hostConfig: string,
+  ): Promise<void> {
+    const { container } = held
+    const { id, options = emptyStandaloneOptions } = container
+    const links = options.links.filter((link) => !removed.includes(link))
+    await this.#options.runtime.standalone.removeVariables(id, (entry) =>
+      removed.some((link) => isLinkVariable(entry, link, container)),
+    )
+    await this.#reconnect(held, { ...container, hostConfig, options: { ...options, links } })
   }
 
   #networkName(id: string): string {

@@ -2,13 +2,14 @@
  * Tests standalone (`docker run`) containers on a manager and on a worker: output, exit codes,
  * ports, volumes, networks, daemon crashes and power failures.
  */
-import { execFile, spawn } from 'node:child_process'
+import { execFile, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { WebSocketClient } from '../websocket-client.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { makeNewerTree } from './newer-tree.ts'
 
@@ -170,6 +171,51 @@ test('a container keeps its files and logs when it is started again', async () =
   expect(await must(worker, 'exec', 'again', 'cat', '/runs')).toBe('run\nrun')
   await must(worker, 'rm', '-f', 'again')
   expect(await docker(worker, ['inspect', 'again'])).toMatchObject({ code: 1 })
+})
+
+test('a WebSocket gets old and new output, and closing it ends the input', async () => {
+  await must(worker, 'create', '-i', '--name', 'ws', IMAGE, 'cat')
+  await docker(worker, ['start', '-ai', 'ws'], 'old\n')
+  await untilState(worker, 'ws', 'exited')
+  const path = '/containers/ws/attach/ws?logs=1&stream=1&stdin=1&stdout=1'
+  const client = await WebSocketClient.open(worker.socket, path)
+  await expect.poll(() => client.output, { timeout: WAIT_MS }).toBe('old\n')
+  await must(worker, 'start', 'ws')
+  client.send('new\n')
+  await expect.poll(() => client.output, { timeout: WAIT_MS }).toBe('old\nnew\n')
+
+  client.send('last\n')
+  client.close()
+
+  await untilState(worker, 'ws', 'exited')
+  expect(await must(worker, 'logs', 'ws')).toBe('old\nnew\nlast')
+  await must(worker, 'rm', 'ws')
+})
+
+test('a link is removed, and copied files get their owner and spare a volume', async () => {
+  await must(worker, 'run', '-d', '--name', 'db', IMAGE, 'sleep', '1000')
+  const options = ['--link', 'db:one', '--link', 'db:two', '-u', '12:34', '-v', '/top/own']
+  await must(worker, 'run', '-d', '--name', 'app', ...options, IMAGE, 'sleep', '1000')
+  const look = ['exec', 'app', 'sh', '-c', 'grep -ow -e one -e two /etc/hosts; env | grep _NAME=']
+
+  await must(worker, 'rm', '--link', 'app/one')
+
+  expect(await must(worker, ...look)).toBe('two\nTWO_NAME=/app/two')
+  const source = mkdtempSync(join(folder, 'copy-'))
+  writeFileSync(join(source, 'top'), '')
+  await must(worker, 'cp', '-a', join(source, 'top'), 'app:/top/own')
+  const archive = execFileSync('tar', ['-czC', source, 'top'])
+  const put = [
+    '-s',
+    '--unix-socket',
+    worker.socket,
+    '-T',
+    '-',
+    'http://x/containers/app/archive?path=/',
+  ]
+  expect(String(execFileSync('curl', put, { input: archive }))).toContain('something is mounted')
+  expect(await must(worker, 'exec', 'app', 'stat', '-c', '%u:%g', '/top/own/top')).toBe('12:34')
+  await must(worker, 'rm', '-fv', 'app', 'db')
 })
 
 test('published ports, volumes and the network of another container', async () => {

@@ -16,7 +16,14 @@ import type {
   ProcessTable,
 } from '../../../proto/gen/container-streams.ts'
 import { isStandaloneId } from '../../../proto/standalone-id.ts'
-import type { Attach, ContainerInspection, FileTaker, Session, Stop } from '../runtime.ts'
+import type {
+  Attach,
+  ContainerInspection,
+  FileTaker,
+  FileWriting,
+  Session,
+  Stop,
+} from '../runtime.ts'
 import { Attachment, inputOf } from './attachment.ts'
 import type { Cgroups } from './cgroup.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'
@@ -25,7 +32,8 @@ import { EndedMounts } from './ended-mounts.ts'
 import type { ExecProcesses } from './exec-processes.ts'
 import { type FindMounted, type Found, itself, O_PATH, openInRoot } from './files/open-in-root.ts'
 import { pack } from './files/pack.ts'
-import { unpack } from './files/unpack.ts'
+import { usingPlainArchive } from './files/plain-archive.ts'
+import { type UnpackRules, unpack } from './files/unpack.ts'
 import type { Host } from './host.ts'
 import { ignoreNotFound } from './image/content.ts'
 import { EXIT_LABEL } from './labels.ts'
@@ -34,7 +42,7 @@ import type { LimitedRoots } from './limited-roots.ts'
 import { parseProcessTable } from './process-table.ts'
 import type { Processes } from './processes.ts'
 import type { Rootfs } from './rootfs.ts'
-import { decodeMounts } from './spec/oci.ts'
+import { decodeMounts, decodeSpec } from './spec/oci.ts'
 import { parseCounters, parseUsage } from './usage.ts'
 import { isWithin } from './volume/mount-table.ts'
 import type { VolumeStore } from './volume/volume-store.ts'
@@ -125,16 +133,28 @@ export class ContainerdInspection implements ContainerInspection {
 
   async writeFiles(
     taskId: string,
-    folder: string,
-    archive: AsyncIterable<Uint8Array>,
+    { folder, replacesKinds, isForUser }: FileWriting,
+    given: AsyncIterable<Uint8Array>,
   ): Promise<void> {
-    const root = await this.#openRunning(taskId)
-    if (root === undefined) return this.#writeKept(taskId, folder, archive)
-    try {
-      await unpack(itself(root), folder, archive)
-    } finally {
-      await root.close()
-    }
+    const { host, taskDirectory } = this.#options
+    const rules = { replacesKinds, owner: isForUser ? await this.#findUser(taskId) : undefined }
+    await usingPlainArchive(
+      given,
+      { host, folder: join(taskDirectory, taskId) },
+      async (archive) => {
+        await using root = await this.#openRunning(taskId)
+        if (root === undefined) await this.#writeKept(taskId, folder, archive, rules)
+        else await unpack(itself(root), folder, archive, rules)
+      },
+    )
+  }
+
+  /** Returns the user that the container runs as, or undefined if that is root. */
+  async #findUser(taskId: string): Promise<UnpackRules['owner']> {
+    const { spec } = await this.#options.processes.getRecord(taskId)
+    if (spec === undefined) return undefined
+    const { uid, gid } = decodeSpec(spec.value).process.user
+    return uid === 0 && gid === 0 ? undefined : { uid, gid }
   }
 
   /**
@@ -145,6 +165,7 @@ export class ContainerdInspection implements ContainerInspection {
     taskId: string,
     folder: string,
     archive: AsyncIterable<Uint8Array>,
+    unpacking: UnpackRules,
   ): Promise<void> {
     if (!isStandaloneId(taskId)) throw notRunning(taskId)
     const { processes, lifecycle, rootfs, roots, store, taskDirectory } = this.#options
@@ -162,8 +183,8 @@ export class ContainerdInspection implements ContainerInspection {
           const mount = planned.findLast(({ destination }) => isWithin(found.path, destination))
           if (mount?.options.some((option) => option === 'ro' || option === 'rro') === true)
             throw new SwarmError('permission-denied', 'mounted volume is marked read-only')
-          if (mount === undefined) await unpack(root, folder, archive)
-          else await unpack(itself(found.handle), '/', archive)
+          if (mount === undefined) await unpack(root, folder, archive, unpacking)
+          else await unpack(itself(found.handle), '/', archive, unpacking)
         } finally {
           await found.handle.close()
         }

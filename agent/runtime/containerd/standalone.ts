@@ -168,6 +168,13 @@ export class ContainerdStandalone implements StandaloneRuntime {
     await client.tasks.update({ containerId: task.id, resources }, inNamespace())
   }
 
+  async removeVariables(id: string, isRemoved: (entry: string) => boolean): Promise<void> {
+    await this.#changeSpec(id, (spec) => {
+      const env = spec.process.env.filter((entry) => !isRemoved(entry))
+      return { ...spec, process: { ...spec.process, env } }
+    })
+  }
+
   watch(onExit: (exit: Exit) => void): void {
     this.#options.lifecycle.watchStandalone(onExit)
   }

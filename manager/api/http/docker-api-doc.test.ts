@@ -9,6 +9,7 @@ import { describe, expect, test } from 'vitest'
 import { ApiClient } from '../../../test/api-client.ts'
 import { EngineDefinition } from '../../../test/engine-definition.ts'
 import { FIELD_TESTS } from '../../../test/field-tests.ts'
+import { ROUTES } from './routes/all-routes.ts'
 
 const PAGE = readFileSync(join(import.meta.dirname, '../../../docs/docker-api.md'), 'utf8')
 const ROWS = [...PAGE.matchAll(/^\| `([A-Z]+ \/[^`]*)` \| (done|404|501) \| (.*) \|$/gm)].map(
@@ -54,6 +55,21 @@ describe('docs/docker-api.md', () => {
     expect(ROWS.map((row) => row.operation)).toEqual(operations)
     expect(ROWS.filter(({ status, why }) => status !== 'done' && why === '')).toEqual([])
   })
+
+  test.skipIf(EngineDefinition.find() === undefined)(
+    'every operation on containers has a route, and is listed as done',
+    () => {
+      const routes = ROUTES.map(({ method, path }) => `${method} ${path.replace(':id', '{id}')}`)
+      const operations = (EngineDefinition.find()?.listOperations() ?? []).filter((each) =>
+        each.includes(' /containers/'),
+      )
+      const done = ROWS.filter(({ status }) => status === 'done').map((row) => row.operation)
+
+      expect(operations.length).toBeGreaterThan(20)
+      expect(routes).toEqual(expect.arrayContaining(operations))
+      expect(done).toEqual(expect.arrayContaining(operations))
+    },
+  )
 
   test.each(ROWS)('says of $operation what the server does: $status', async (row) => {
     const path = row.operation.replaceAll(/\{\w+\}/g, 'x').replace('/events', '/events?until=1')

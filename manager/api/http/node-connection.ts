@@ -2,6 +2,7 @@
  * Opens a connection to another node's HTTP API. The data is tunnelled over the target node's
  * existing connection to a manager, and delivered to the target's local API socket.
  */
+import { request as httpRequest, type IncomingMessage } from 'node:http'
 import { Duplex, Readable, Writable } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { ContainerStream } from '../backend.ts'
@@ -11,6 +12,21 @@ export async function connectApi(api: Api, id: string): Promise<Duplex> {
   const stream = await api.backend.openContainer(id)
   await stream.send({ body: { kind: 'connectApi', connectApi: {} } })
   return toDuplex(stream)
+}
+
+/** Sends a GET request to another node's API. The request has an administrator's rights there. */
+export async function getFromNode(
+  api: Api,
+  id: string,
+  options: { readonly path: string; readonly signal: AbortSignal },
+): Promise<IncomingMessage> {
+  const connection = await connectApi(api, id)
+  return new Promise((resolve, reject) => {
+    httpRequest({ ...options, createConnection: () => connection }, resolve)
+      .on('error', reject)
+      .on('close', () => connection.destroy())
+      .end()
+  })
 }
 
 function toDuplex(stream: ContainerStream): Duplex {

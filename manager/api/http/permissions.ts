@@ -52,9 +52,11 @@ const ROUTES_BY_PERMISSION: readonly (readonly [RoutePermission, ...string[]])[]
   ['container:update', 'POST /containers/:id/pause', 'POST /containers/:id/unpause'],
   ['container:update', 'POST /containers/:id/rename', 'POST /networks/:id/disconnect'],
   ['container:delete', 'DELETE /containers/:id', 'POST /containers/prune'],
+  ['container:delete', 'DELETE /containers/:id/:alias'],
   ['container:exec', 'POST /containers/:id/exec', 'POST /exec/:id/start'],
   ['container:exec', 'POST /exec/:id/resize', 'GET /exec/:id/json'],
   ['container:exec', 'POST /containers/:id/attach', 'POST /containers/:id/resize'],
+  ['container:exec', 'GET /containers/:id/attach/ws'],
   // Access to a container's files needs the permission `container:exec`, because it is as powerful
   // as a shell in the container.
   ['container:exec', 'GET /containers/:id/archive', 'HEAD /containers/:id/archive'],

@@ -153,6 +153,13 @@ export type Takeover = {
   /** The value of the `Upgrade` header in the reply. The default is `tcp`. */
   readonly protocol?: 'h2c'
   readonly contentType: string
+  /** If true, a WebSocket sends the output as text messages instead of binary messages. */
+  readonly isText?: boolean
+  /**
+   * If true, a client that closes its WebSocket ends the input, like a client that half-closes a
+   * plain connection. Otherwise the client counts as disconnected at once.
+   */
+  readonly endsInput?: boolean
   /**
    * Exchanges data with the client over the connection. The promise resolves when the connection
    * can be closed.

@@ -22,7 +22,7 @@ import {
   toRequest,
   toUrl,
 } from '../../../test/api-calls.ts'
-import { ApiClient } from '../../../test/api-client.ts'
+import { ApiClient, WEBSOCKET_HEADERS } from '../../../test/api-client.ts'
 import type { TestBackend } from '../../../test/backend.ts'
 import { EngineDefinition } from '../../../test/engine-definition.ts'
 import { newApi } from './server/server.ts'
@@ -34,11 +34,12 @@ import { newApi } from './server/server.ts'
 const NEVER: Readonly<Record<string, string>> = {
   'POST /containers/{id}/attach 200':
     'without the headers of an upgrade it is refused, for Node has no other way to give a connection away',
+  'GET /containers/{id}/attach/ws 200':
+    'Docker too refuses a request that is no WebSocket handshake',
   'GET /swarm 404': 'Docker too answers 503 where there is no swarm',
   'POST /auth 204': 'Docker too answers 200 with a status',
   'POST /images/{name}/push 404': 'an error is a line of the output, as in Docker',
   'POST /images/{name}/tag 409': 'a name that another image has passes to this one, as in Docker',
-  'DELETE /containers/{id} 400': 'none of its parameters can be wrong',
   'GET /exec/{id}/json 500': 'reads a table in memory, and nothing behind it',
   'POST /exec/{id}/resize 500': 'the way to the command is open already',
 }
@@ -136,10 +137,12 @@ async function upgrade(backend: TestBackend, path: string): Promise<number | und
   const socketPath = join(folder, 'docker.sock')
   const api = newApi({ backend, log: silentLog })
   await api.listen({ kind: 'unix', path: socketPath })
-  const headers = { Connection: 'Upgrade', Upgrade: 'tcp' }
+  const isWebSocket = path.includes('/ws?')
+  const method = isWebSocket ? 'GET' : 'POST'
+  const headers = isWebSocket ? WEBSOCKET_HEADERS : { Connection: 'Upgrade', Upgrade: 'tcp' }
   try {
     return await new Promise((resolve, reject) => {
-      const request = httpRequest({ socketPath, path, method: 'POST', headers, agent: false })
+      const request = httpRequest({ socketPath, path, method, headers, agent: false })
       request.on('upgrade', ({ statusCode }, socket) => {
         socket.destroy()
         resolve(statusCode)

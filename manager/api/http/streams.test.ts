@@ -295,6 +295,21 @@ describe('logs', () => {
     expect(client.backend.logsRequest).toMatchObject({ untilMs: 1_700_000_001_000 })
   })
 
+  test('are followed until the requested time', async () => {
+    const client = new ApiClient(new TestBackend(world))
+    await client.ask('GET /services/web/logs?stdout=1&follow=1&until=5')
+    expect(client.backend.logsRequest).toMatchObject({ follow: false, untilMs: 5_000 })
+    client.backend.logs = async function* ({ follow, signal }) {
+      yield line('t1', `follows: ${follow}`)
+      await new Promise((resolve) => signal.addEventListener('abort', resolve))
+    }
+
+    const until = (WALL_MS + 10) / 1_000
+    const reply = await client.ask(`GET /services/web/logs?stdout=1&follow=1&until=${until}`)
+
+    expect(framesOf(reply)).toEqual([[1, 'follows: true\n']])
+  })
+
   test('end with an error for missing lines, and keep partial lines together', async () => {
     const client = new ApiClient(new TestBackend(world))
     client.backend.logEvents = [
@@ -320,7 +335,6 @@ describe('logs', () => {
       ['/services/web/logs?stdout=1&tail=x', 400, 'tail value must be'],
       ['/services/web/logs?stdout=1&since=x', 400, 'since: "x"'],
       ['/services/web/logs?stdout=1&until=x', 400, 'until: "x"'],
-      ['/services/web/logs?stdout=1&until=5&follow=1', 400, 'until'],
       ['/services/api/logs?stdout=1', 404, 'service api not found'],
       ['/tasks/t9/logs?stdout=1', 404, 'task t9 not found'],
       ['/containers/t9/logs?stdout=1', 404, 'No such container: t9'],

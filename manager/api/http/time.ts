@@ -66,3 +66,11 @@ function parseRfc(text: string): number {
     ? Date.parse(text)
     : Number.NaN
 }
+
+/**
+ * Starts a timer, unless the delay is longer than the maximum for timers in Node.js, which is about
+ * 25 days.
+ */
+export function setTimer(onTime: () => void, delayMs: number): NodeJS.Timeout | undefined {
+  return delayMs < 2 ** 31 ? setTimeout(onTime, Math.max(0, delayMs)) : undefined
+}

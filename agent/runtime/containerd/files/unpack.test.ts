@@ -17,11 +17,15 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { gzipSync } from 'node:zlib'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { type TarEntry, writeTar } from '../../../../lib/tar.ts'
 import { openInRoot } from './open-in-root.ts'
 import { pack } from './pack.ts'
+import { usingPlainArchive } from './plain-archive.ts'
 import { unpack } from './unpack.ts'
 
 let top: string
@@ -175,6 +179,36 @@ test.each<[string, Given, string]>([
 
   await expect(unpacked).rejects.toThrow(message)
   await expect(unpacked).rejects.toBeInstanceOf(SwarmError)
+})
+
+test('files and folders can replace each other, without following links', async () => {
+  mkdirSync(join(root, 'data/deep'))
+  symlinkSync(outside, join(root, 'data/deep/out'))
+  writeFileSync(join(root, 'file'), '')
+  const entries = archive({ name: 'data', data: 'now a file' }, { name: 'file', kind: 'folder' })
+
+  await unpack(root, '/', entries, { replacesKinds: true })
+
+  expect(readFileSync(join(root, 'data'), 'utf8')).toBe('now a file')
+  expect(lstatSync(join(root, 'file')).isDirectory()).toBe(true)
+  expect(readdirSync(outside)).toEqual(['a'])
+})
+
+test('an archive is decompressed, unless only its first name looks compressed', async () => {
+  const host = { run: () => Promise.reject(new Error('no program is needed')) }
+  const write = (bytes: Buffer): Promise<void> =>
+    usingPlainArchive(Readable.from([bytes]), { host, folder: outside }, (plain) =>
+      unpack(root, '/', plain),
+    )
+  const packed = gzipSync(await buffer(archive({ name: 'b', data: 'packed' })))
+
+  await write(packed)
+  await write(await buffer(archive({ name: 'BZh9' })))
+  await write(Buffer.alloc(0))
+
+  await expect(write(packed.subarray(0, 30))).rejects.toMatchObject({ code: 'invalid-argument' })
+  expect(readdirSync(root).toSorted()).toEqual(['BZh9', 'b', 'data'])
+  expect(readdirSync(outside)).toEqual(['a'])
 })
 
 test('a truncated archive is refused', async () => {

@@ -4,13 +4,30 @@
  * outside the container can be written.
  */
 import { constants } from 'node:fs'
-import { type FileHandle, link, mkdir, open, symlink, unlink } from 'node:fs/promises'
+import {
+  type FileHandle,
+  lchown,
+  link,
+  lstat,
+  mkdir,
+  open,
+  symlink,
+  unlink,
+} from 'node:fs/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { readTar, type TarEntry } from '../../../../lib/tar.ts'
 import { entryOf, namesOf, O_PATH, openInRoot, toRefusal } from './open-in-root.ts'
+import { removeTree } from './remove-tree.ts'
 
 const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = constants
 const FOLDER_MODE = 0o755
+
+export type UnpackRules = {
+  /** Whether a file may replace a folder with all its contents, and a folder a file. */
+  readonly replacesKinds?: boolean
+  /** The owner of all unpacked files. If undefined, they keep the owners in the archive. */
+  readonly owner?: Pick<TarEntry, 'uid' | 'gid'> | undefined
+}
 
 /**
  * Unpacks the archive in `folder`, a path within `root`. If an error occurs, the files that were
@@ -20,6 +37,7 @@ export async function unpack(
   root: string,
   folder: string,
   archive: AsyncIterable<Uint8Array>,
+  { replacesKinds = false, owner }: UnpackRules = {},
 ): Promise<void> {
   const { handle } = await openInRoot(root, folder, { isLastFollowed: true })
   try {
@@ -33,8 +51,9 @@ export async function unpack(
   const first = await pieces.next()
   if (first.done === true) return
   try {
-    for await (const { entry, data } of readTar(joined(first.value, pieces))) {
-      const file = await make(root, folder, entry)
+    for await (const { entry: given, data } of readTar(joined(first.value, pieces))) {
+      const entry = { ...given, ...owner }
+      const file = await make(root, folder, entry, replacesKinds)
       if (file === undefined) continue
       try {
         for await (const piece of data) await file.appendFile(piece)
@@ -56,6 +75,7 @@ async function make(
   root: string,
   folder: string,
   entry: TarEntry,
+  replacesKinds: boolean,
 ): Promise<FileHandle | undefined> {
   const names = namesOf(entry.name)
   const name = names.at(-1)
@@ -66,6 +86,7 @@ async function make(
   const parent = await openFolder(root, [folder, ...names.slice(0, -1)])
   try {
     const path = entryOf(parent, name)
+    if (replacesKinds) await removeOtherKind(parent, name, entry)
     switch (entry.kind) {
       case 'folder':
         return await makeFolder(path, entry)
@@ -75,6 +96,7 @@ async function make(
       case 'link':
         await makeRoom(path, entry)
         await symlink(entry.target, path)
+        await lchown(path, entry.uid, entry.gid)
         return undefined
       case 'same':
         await makeRoom(path, entry)
@@ -90,6 +112,20 @@ async function make(
   } finally {
     await parent.close()
   }
+}
+
+/**
+ * Removes a folder that is in the way of a file, or a file that is in the way of a folder. A
+ * symbolic link stays, because it may point to a folder.
+ */
+async function removeOtherKind(
+  parent: FileHandle,
+  name: string,
+  { kind }: TarEntry,
+): Promise<void> {
+  const there = await lstat(entryOf(parent, name)).catch(() => undefined)
+  if (there === undefined || there.isSymbolicLink() || kind === 'other') return
+  if (there.isDirectory() !== (kind === 'folder')) await removeTree(parent, name)
 }
 
 /** Opens a folder, creating any missing folders along the path. */
@@ -128,8 +164,8 @@ async function makeFolder(path: string, entry: TarEntry): Promise<undefined> {
 }
 
 /**
- * Removes an existing file or link to make room for an archive entry. As in Docker, this throws if
- * the path is a folder, because a non-empty folder cannot be replaced atomically.
+ * Removes an existing file or link to make room for an archive entry. Throws if the path is a
+ * folder.
  */
 async function makeRoom(path: string, { name }: TarEntry): Promise<void> {
   try {
@@ -173,7 +209,8 @@ function isCode(error: unknown, code: string): boolean {
   return error instanceof Error && 'code' in error && error.code === code
 }
 
-async function* joined(
+/** Yields `first`, and then the rest of the stream that it was taken from. */
+export async function* joined(
   first: Uint8Array,
   others: AsyncIterator<Uint8Array>,
 ): AsyncGenerator<Uint8Array> {

@@ -73,6 +73,12 @@ export async function decompress(
   return true
 }
 
+/** Returns whether an archive that begins with these bytes is compressed in a known format. */
+export function isCompressed(head: Buffer): boolean {
+  const hex = head.toString('hex', 0, HEAD_BYTES)
+  return [GZIP, ZSTD, ...PROGRAMS.map(([start]) => start)].some((start) => hex.startsWith(start))
+}
+
 async function runProgram(
   { argv, packageName }: Program,
   { path, target, host, signal }: Unpacking & { readonly path: string; readonly target: string },

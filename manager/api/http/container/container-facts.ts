@@ -43,6 +43,12 @@ export async function readFacts(api: Api): Promise<FactsReader> {
   const configs = await readConfigs(backend.images, images)
   const mountpoints = new Map(volumes.map(({ name, mountpoint }) => [name, mountpoint]))
   const standalone = new Map(backend.standalone.list().map((each) => [each.id, each]))
+  const links = [...standalone.values()].flatMap(({ id: ownerId, name, options }) =>
+    (options?.links ?? []).map(({ containerId: targetId, alias }) => ({
+      ...{ ownerId, name: `/${name}/${alias}`, targetId },
+      targetName: standalone.get(targetId)?.name ?? targetId,
+    })),
+  )
   const { bridge } = backend.standalone
   const { nodeId } = backend.local()
   return {
@@ -56,7 +62,7 @@ export async function readFacts(api: Api): Promise<FactsReader> {
         imageLabels: image?.labels ?? new Map(),
         networks: listNetworks(networks, task),
         place: own !== undefined || task.nodeId === nodeId ? backend.findPlace(task.id) : undefined,
-        ...{ mountpoints, bridge, standalone: own },
+        ...{ mountpoints, bridge, links, standalone: own },
       }
     },
   }

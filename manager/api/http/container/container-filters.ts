@@ -24,7 +24,7 @@ import type { FactsReader } from './container-facts.ts'
 
 export const CONTAINER_FILTERS: readonly string[] = [
   ...['id', 'name', 'label', 'status', 'ancestor', 'health', 'exited', 'volume', 'is-task'],
-  ...['network', 'before', 'since', 'publish', 'expose'],
+  ...['network', 'before', 'since', 'publish', 'expose', 'isolation'],
 ]
 
 const PORT_MAX = 65_535
@@ -81,6 +81,8 @@ export function filterContainers(
           return isPort(value, 'expose', { number: Number(number), protocol })
         }),
       ) &&
+      // The other kinds of isolation exist only on Windows.
+      passes(filters, 'isolation', (value) => value === 'default') &&
       (isTask === undefined || isTask !== isStandaloneId(task.id)) &&
       passes(filters, 'health', (value) => (task.status?.health?.state ?? 'none') === value) &&
       passesLabels(filters, 'label', listContainerLabels(task, factsOf(task))),

@@ -75,8 +75,12 @@ export class Visitor {
    * disconnected.
    */
   async show(kind: 'stdout' | 'stderr', data: Uint8Array): Promise<void> {
+    await this.showFormatted(this.#options.isFramed ? frame(STREAMS[kind], data) : data)
+  }
+
+  /** Like `show`, but for output that already has its frames, if the client wants any. */
+  async showFormatted(bytes: Uint8Array): Promise<void> {
     if (this.gone.aborted || this.#isDetached) return
-    const bytes = this.#options.isFramed ? frame(STREAMS[kind], data) : data
     if (this.#connection.write(bytes)) return
     await once(this.#connection, 'drain', { signal: this.gone }).catch(() => undefined)
   }

@@ -123,6 +123,19 @@ describe('files', () => {
     expect(reply).toMatchObject({ status: code, text: expect.stringContaining(message) })
   })
 
+  test.each([
+    ['&noOverwriteDirNonDir=true', 'docker', 400],
+    ['', 'tsswarm', 400],
+    ['&noOverwriteDirNonDir=false', 'tsswarm', 200],
+    ['', 'docker', 200],
+  ])('replace a folder with "%s" from %s: %i', async (query, agent, code) => {
+    const operation = `PUT /containers/there/archive?path=/${query}`
+    const headers = { ...TAR, 'user-agent': agent }
+
+    expect((await client.ask(operation, await archive('data', 'x'), headers)).status).toBe(code)
+    expect(readFileSync(join(root, code === 200 ? 'data' : 'data/a'), 'utf8')).not.toBe('')
+  })
+
   test('what is no archive is refused', async () => {
     const operation = 'PUT /containers/there/archive?path=/data'
 

@@ -16,6 +16,7 @@ import { isBytes } from '../body.ts'
 import { nextOf } from '../container/container-messages.ts'
 import { findStandalone } from '../container/standalone-task.ts'
 import { tellContainer } from '../container/tell-event.ts'
+import { isSet } from '../query.ts'
 import { type Answer, type Api, type Ask, done, json, type Route } from '../route.ts'
 import { formatTime } from '../shape/objects.ts'
 import { findContainer, getRunning } from './containers.ts'
@@ -112,8 +113,10 @@ async function writeFiles(api: Api, ask: Ask): Promise<Answer> {
   const task = findStandalone(api, found) === undefined ? await getRunning(api, found.id) : found
   const stream = await api.backend.openContainer(task.nodeId)
   try {
-    const order = { kind: 'writeFiles', writeFiles: { taskId: task.id, folder } } as const
-    await stream.send({ body: order })
+    const rules = { replacesKinds: mayReplaceKinds(ask), isForUser: isSet(ask.query, 'copyUIDGID') }
+    await stream.send({
+      body: { kind: 'writeFiles', writeFiles: { taskId: task.id, folder, ...rules } },
+    })
     const sending = sendInput(stream, ask.body)
     // Ignore errors from sending the archive. Sending can fail because the container's node
     // rejected the archive, and then the node's reply has the more useful error.
@@ -131,6 +134,15 @@ async function writeFiles(api: Api, ask: Ask): Promise<Answer> {
   } finally {
     stream.close()
   }
+}
+
+/**
+ * Returns whether a file may replace a folder, and a folder a file. Docker allows this by default.
+ * The `tsswarm` command sends no parameter and expects a refusal, so that a typo deletes no folder.
+ */
+function mayReplaceKinds({ query, headers }: Ask): boolean {
+  const name = 'noOverwriteDirNonDir'
+  return query.has(name) ? !isSet(query, name) : headers['user-agent'] !== 'tsswarm'
 }
 
 /**

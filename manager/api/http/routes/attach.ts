@@ -18,6 +18,7 @@ import {
   emptyStandaloneStatus,
   type StandaloneContainer,
 } from '../../../../proto/gen/standalone.ts'
+import type { StandaloneWait } from '../../backend.ts'
 import { askOnce } from '../container/container-messages.ts'
 import { streamType } from '../container/frame.ts'
 import { findStandalone } from '../container/standalone-task.ts'
@@ -36,21 +37,34 @@ import {
 } from '../route.ts'
 import { containerState } from '../shape/container.ts'
 import { findContainer, getRunning } from './containers.ts'
-import { showContainerLogs } from './logs.ts'
+import { type PastOutput, readPastOutput } from './logs.ts'
 
 const PATH = '/containers/:id/attach'
+/** The first API version (1.28) that sends binary messages over a WebSocket instead of text. */
+const BINARY_VERSION = 128
+/**
+ * The first API version (1.42) in which the client of a WebSocket chooses its streams. Older
+ * versions always attach stdin, stdout and stderr.
+ */
+const CHOICE_VERSION = 142
 
 /** How long to wait for a process's exit code to appear in the cluster state, in milliseconds. */
 const NOTED_MS = 10_000
 const POLL_MS = 50
+/** How often a waiting client checks whether a task was deleted, in milliseconds. */
+const REMOVAL_POLL_MS = 1_000
 
 export const attachRoutes: readonly Route[] = [
   { method: 'POST', path: PATH, answer: attachReader },
+  { method: 'GET', path: `${PATH}/ws`, answer: refusePlainRequest },
   { method: 'POST', path: '/containers/:id/resize', answer: resizeContainer },
   { method: 'POST', path: '/containers/:id/wait', answer: waitForContainer },
 ]
 
-export const attachTakeovers: readonly TakeoverRoute[] = [{ path: PATH, take: takeAttach }]
+export const attachTakeovers: readonly TakeoverRoute[] = [
+  { path: PATH, take: takeAttach },
+  { path: `${PATH}/ws`, isWebSocket: true, take: takeWebSocket },
+]
 
 /**
  * Handles an attach request without a connection upgrade. The client gets the process's output but
@@ -75,39 +89,98 @@ async function attachReader(api: Api, ask: Ask): Promise<Answer> {
   }
 }
 
+async function refusePlainRequest(api: Api, { params }: Ask): Promise<Answer> {
+  await findContainer(api, params['id'] ?? '')
+  throw new SwarmError(
+    'invalid-argument',
+    'this path needs a WebSocket: send the headers "Connection: Upgrade" and "Upgrade: websocket"',
+  )
+}
+
+/** How the client wants to be connected. */
+type Wanted = Pick<ContainerAttach, 'hasInput' | 'hasStdout' | 'hasStderr'> & {
+  /** Whether each piece of output has a header that names its stream. */
+  readonly isFramed: boolean
+}
+
+function readStreams({ query }: Ask): Omit<Wanted, 'isFramed'> {
+  return {
+    hasInput: isSet(query, 'stdin'),
+    hasStdout: isSet(query, 'stdout'),
+    hasStderr: isSet(query, 'stderr'),
+  }
+}
+
 async function takeAttach(api: Api, ask: Ask): Promise<Takeover> {
-  const { params, query, version } = ask
-  const found = await findContainer(api, params['id'] ?? '')
-  const standalone = findStandalone(api, found)
-  if (!isSet(query, 'stream')) return takeOutput(api, ask, found)
-  const task = standalone === undefined ? await getRunning(api, found.id) : found
+  const task = await findContainer(api, ask.params['id'] ?? '')
+  const isFramed = task.spec?.container?.tty !== true
+  return newTakeover(api, ask, task, { ...readStreams(ask), isFramed })
+}
+
+/** Attaches over a WebSocket. As in Docker, the messages do not say which stream they are from. */
+async function takeWebSocket(api: Api, ask: Ask): Promise<Takeover> {
+  const task = await findContainer(api, ask.params['id'] ?? '')
+  const { openStdin } = task.spec?.container ?? emptyContainerSpec
+  const streams =
+    ask.version >= CHOICE_VERSION
+      ? readStreams(ask)
+      : { hasInput: openStdin, hasStdout: true, hasStderr: true }
+  return {
+    ...newTakeover(api, ask, task, { ...streams, isFramed: false }),
+    isText: ask.version < BINARY_VERSION,
+    endsInput: streams.hasInput && openStdin,
+  }
+}
+
+function newTakeover(api: Api, ask: Ask, task: Task, wanted: Wanted): Takeover {
+  const { query, version } = ask
+  const { hasStdout, hasStderr, isFramed } = wanted
+  const standalone = findStandalone(api, task)
+  const detachKeys = query.get('detachKeys') ?? ''
+  checkDetachKeys(detachKeys)
+  if (standalone !== undefined) checkAttachable(standalone)
+  const contentType = streamType(version, isFramed)
+  const isRunning = containerState(task) === 'running'
+  const isStreamed = isSet(query, 'stream')
+  const fromStart = isSet(query, 'logs')
+  // The node replays the past output of a running container as part of the stream.
+  const hasPast = fromStart && (hasStdout || hasStderr) && !(isStreamed && isRunning)
+  if (!isStreamed) {
+    const past = hasPast ? readPastOutput(api, task, wanted) : undefined
+    return {
+      contentType,
+      run: (connection) => showAll(new Visitor(connection, { isFramed, keys: undefined }), past),
+    }
+  }
+  if (standalone === undefined && !isRunning)
+    throw new SwarmError('already-exists', `container ${task.id} is not running`)
   const { tty, openStdin } = task.spec?.container ?? emptyContainerSpec
   // If a standalone container was created without `--interactive`, the client's input is ignored,
   // as in Docker.
-  const hasInput = isSet(query, 'stdin') && (standalone === undefined || openStdin)
+  const hasInput = wanted.hasInput && (standalone === undefined || openStdin)
   if (hasInput && !openStdin)
     throw new SwarmError(
       'failed-precondition',
       `container ${task.id} takes no input: its service has no ContainerSpec.OpenStdin`,
     )
-  const detachKeys = query.get('detachKeys') ?? ''
-  checkDetachKeys(detachKeys)
   const attach = {
-    ...{ ...emptyContainerAttach, taskId: task.id, hasInput, fromStart: isSet(query, 'logs') },
-    ...{ hasStdout: isSet(query, 'stdout'), hasStderr: isSet(query, 'stderr') },
+    ...{ ...emptyContainerAttach, taskId: task.id },
+    ...{ hasInput, hasStdout, hasStderr, fromStart },
   }
+  const hasRun = (standalone?.status?.runs ?? 0) > 0
   return {
-    contentType: streamType(version, !tty),
+    contentType,
     run: async (connection) => {
       tellContainer(api, task.id, 'attach')
       const keys = hasInput && tty ? new DetachKeys(detachKeys) : undefined
-      const visitor = new Visitor(connection, { isFramed: !tty, keys })
+      const visitor = new Visitor(connection, { isFramed, keys })
       const following = { attach, visitor, signal: visitor.gone }
-      const follow =
-        standalone === undefined
-          ? followTask(api, task, following)
-          : followStandalone(api, task, { ...following, standalone })
-      const ended = follow.catch((error: unknown) => {
+      const show = async (): Promise<unknown> => {
+        if (standalone === undefined) return followTask(api, task, following)
+        if (hasPast && hasRun) await showAll(visitor, readPastOutput(api, task, wanted))
+        return followStandalone(api, task, { ...following, standalone })
+      }
+      const ended = show().catch((error: unknown) => {
         if (visitor.gone.aborted) return undefined
         const { message } = toHttpError(error, api.log)
         return visitor.show('stderr', Buffer.from(`${message}\r\n`))
@@ -118,23 +191,21 @@ async function takeAttach(api: Api, ask: Ask): Promise<Takeover> {
   }
 }
 
-/**
- * Handles a non-streaming attach request. If the client asked for logs, it gets the container's
- * output so far.
- */
-async function takeOutput(api: Api, ask: Ask, { spec }: Task): Promise<Takeover> {
-  const { query, version } = ask
-  const isWanted = isSet(query, 'logs') && (isSet(query, 'stdout') || isSet(query, 'stderr'))
-  const logs = isWanted ? await showContainerLogs(api, ask) : undefined
-  return {
-    contentType: streamType(version, spec?.container?.tty !== true),
-    run: async (connection) => {
-      if (logs?.kind !== 'stream') return
-      const gone = new AbortController()
-      connection.once('close', () => gone.abort())
-      for await (const data of logs.open(gone.signal)) connection.write(data)
-    },
-  }
+function checkAttachable({ name, status = emptyStandaloneStatus }: StandaloneContainer): void {
+  if (status.state === 'paused')
+    throw new SwarmError(
+      'already-exists',
+      `container ${name} is paused, unpause the container before attach`,
+    )
+  if (status.state === 'restarting')
+    throw new SwarmError(
+      'already-exists',
+      `container ${name} is restarting, wait until the container is running`,
+    )
+}
+
+async function showAll(visitor: Visitor, output: PastOutput | undefined): Promise<void> {
+  for await (const data of output?.(visitor.gone) ?? []) await visitor.showFormatted(data)
 }
 
 type Following = {
@@ -210,15 +281,9 @@ async function resizeContainer(api: Api, ask: Ask): Promise<Answer> {
 }
 
 async function waitForContainer(api: Api, ask: Ask): Promise<Answer> {
-  const condition = ask.query.get('condition') ?? ''
-  const found = await findContainer(api, ask.params['id'] ?? '')
-  if (findStandalone(api, found) !== undefined) return waitForStandalone(api, found.id, condition)
-  if (!['', 'not-running', 'next-exit'].includes(condition))
-    throw new SwarmError(
-      condition === 'removed' ? 'unimplemented' : 'invalid-argument',
-      `condition: "${condition}" cannot be waited for: use not-running or next-exit`,
-    )
-  const task = found
+  const condition = parseCondition(ask.query.get('condition') ?? '')
+  const task = await findContainer(api, ask.params['id'] ?? '')
+  if (findStandalone(api, task) !== undefined) return waitForStandalone(api, task.id, condition)
   const isRunning = containerState(task) === 'running'
   if (!isRunning && condition === 'next-exit')
     throw new SwarmError('already-exists', `container ${task.id} is not running, and never will`)
@@ -232,17 +297,27 @@ async function waitForContainer(api: Api, ask: Ask): Promise<Answer> {
             (error: unknown) => findExitCode(api, task.id, { error, signal }),
           )
         : (task.status?.container?.exitCode ?? 0)
+      if (condition === 'removed') await untilRemoved(api, task.id, signal)
       yield Buffer.from(`${JSON.stringify({ StatusCode: exitCode })}\n`)
     },
   }
 }
 
-function waitForStandalone(api: Api, id: string, given: string): Answer {
+async function untilRemoved(api: Api, taskId: string, signal: AbortSignal): Promise<void> {
+  while ((await findContainer(api, taskId).catch(ignoreMissing)) !== undefined)
+    await delay(REMOVAL_POLL_MS, undefined, { signal })
+}
+
+function parseCondition(given: string): StandaloneWait {
   const condition = (['not-running', 'next-exit', 'removed'] as const).find(
     (each) => each === (given || 'not-running'),
   )
   if (condition === undefined)
     throw new SwarmError('invalid-argument', `invalid condition: "${given}"`)
+  return condition
+}
+
+function waitForStandalone(api: Api, id: string, condition: StandaloneWait): Answer {
   const over = new AbortController()
   // Start waiting for the container's exit before sending the reply headers. Otherwise the
   // container could exit in between, and the server would miss it.

@@ -4,7 +4,7 @@
  * node's entries are unavailable, the output includes a `Warning` line.
  */
 import { once, setMaxListeners } from 'node:events'
-import { request as httpRequest, type IncomingMessage } from 'node:http'
+import type { IncomingMessage } from 'node:http'
 import { createInterface } from 'node:readline'
 import { PassThrough, Readable } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -14,7 +14,7 @@ import type { Node } from '../../../../proto/gen/objects.ts'
 import { checkMay } from '../../../model/access.ts'
 import { nameOfNode } from '../../../model/node.ts'
 import type { AuditQuery } from '../../audit-log.ts'
-import { connectApi } from '../node-connection.ts'
+import { getFromNode } from '../node-connection.ts'
 import { isSet } from '../query.ts'
 import type { Answer, Api, Ask, Route } from '../route.ts'
 import { parseTime } from '../time.ts'
@@ -171,15 +171,8 @@ async function* readNode(
 async function askNode(api: Api, node: Node, query: AuditQuery): Promise<IncomingMessage> {
   if (node.status?.state === 'down') throw new SwarmError('unavailable', 'the node is down')
   const { sinceMs, tail, follow, signal } = query
-  const connection = await connectApi(api, node.id)
   const path = `${PATH}?local=1&since=${(sinceMs / 1_000).toFixed(3)}&tail=${tail}&follow=${follow}`
-  const reply = await new Promise<IncomingMessage>((resolve, reject) => {
-    const request = httpRequest({ path, signal, createConnection: () => connection }, resolve)
-    request
-      .on('error', reject)
-      .on('close', () => connection.destroy())
-      .end()
-  })
+  const reply = await getFromNode(api, node.id, { path, signal })
   if (reply.statusCode === 200) return reply
   reply.destroy()
   throw new SwarmError('unimplemented', 'the node has an older version without an audit log')

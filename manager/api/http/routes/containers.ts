@@ -7,7 +7,9 @@
  * container, a manager searches the whole cluster. A worker searches only its own containers
  * (docs/exec.md).
  */
+import { json as readJson } from 'node:stream/consumers'
 import { SwarmError } from '../../../../lib/errors.ts'
+import { isObject } from '../../../../lib/json.ts'
 import type { Task } from '../../../../proto/gen/objects.ts'
 import { type NodeImage, sizeOf } from '../../../../proto/node-image.ts'
 import type { TemplateHost } from '../../../../proto/task-template.ts'
@@ -16,6 +18,7 @@ import type { View } from '../../../store/view.ts'
 import { findImage, readFacts } from '../container/container-facts.ts'
 import { CONTAINER_FILTERS, filterContainers } from '../container/container-filters.ts'
 import { asTask } from '../container/standalone-task.ts'
+import { getFromNode } from '../node-connection.ts'
 import { findObject, getFilters, isSet } from '../query.ts'
 import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
 import {
@@ -26,6 +29,9 @@ import {
 } from '../shape/container.ts'
 import type { JsonObject } from '../shape/objects.ts'
 import { standaloneSummaryToJson, standaloneToJson } from '../shape/standalone.ts'
+
+/** How long another node may take to measure a container, in milliseconds. */
+const MEASURE_MS = 20_000
 
 export const containerRoutes: readonly Route[] = [
   { method: 'GET', path: '/containers/json', answer: listContainers },
@@ -125,12 +131,27 @@ export async function measure(
   return { SizeRw: written, SizeRootFs: written + (image === undefined ? 0 : sizeOf(image)) }
 }
 
+/** Asks the container's node for the sizes, because only that node has the container's files. */
+async function measureElsewhere(api: Api, { id, nodeId }: Task): Promise<JsonObject> {
+  const signal = AbortSignal.timeout(MEASURE_MS)
+  try {
+    const reply = await getFromNode(api, nodeId, { path: `/containers/${id}/json?size=1`, signal })
+    const body = await readJson(reply)
+    return isObject(body) ? { SizeRw: body['SizeRw'], SizeRootFs: body['SizeRootFs'] } : {}
+  } catch (cause) {
+    const message = `size: node ${nodeId} did not report the size of container ${id}`
+    throw new SwarmError('unavailable', message, { cause })
+  }
+}
+
 async function inspectContainer(api: Api, ask: Ask): Promise<Answer> {
   const task = await findContainer(api, ask.params['id'] ?? '')
   const health = api.backend.findHealth(task.id) ?? task.status?.health
   const { images, factsOf } = await readFacts(api)
   const isHere = task.nodeId === api.backend.local().nodeId
-  const sizes = isSet(ask.query, 'size') && isHere ? await measure(api, task, images) : {}
+  const sizes = isSet(ask.query, 'size')
+    ? await (isHere ? measure(api, task, images) : measureElsewhere(api, task))
+    : {}
   const facts = factsOf(task)
   if (facts.standalone !== undefined)
     return json({ ...standaloneToJson(facts.standalone, facts), ...sizes })

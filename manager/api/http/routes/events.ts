@@ -17,7 +17,7 @@ import { formatLocalEvent, isLocalWanted } from '../local-events.ts'
 import { type Filters, getFilters, passes, passesLabels } from '../query.ts'
 import type { Answer, Api, Ask, Route } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
-import { parseTime } from '../time.ts'
+import { parseTime, setTimer } from '../time.ts'
 
 const OBJECT_FILTERS = ['service', 'node', 'secret', 'config', 'container'] as const
 const OTHER_FILTERS = ['daemon', 'image', 'network', 'plugin', 'volume']
@@ -168,14 +168,6 @@ function maySee(caller: ApiCaller, { type, labels, serviceLabels }: LoggedEvent)
   if (type === 'node') return may(caller, 'node:read')
   if (type === 'task') return may(caller, 'service:read', serviceLabels ?? NO_LABELS)
   return may(caller, `${type}:read`, labels)
-}
-
-/**
- * Starts a timer, unless the delay is longer than the maximum for timers in Node.js, which is about
- * 25 days.
- */
-function setTimer(onTime: () => void, delayMs: number): NodeJS.Timeout | undefined {
-  return delayMs < 2 ** 31 ? setTimeout(onTime, Math.max(0, delayMs)) : undefined
 }
 
 /**

@@ -9,12 +9,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { silentLog } from '../../../../lib/log.ts'
+import { emptyLogLine } from '../../../../proto/gen/logs.ts'
 import { emptyMount } from '../../../../proto/gen/specs.ts'
 import { ApiClient, filters, member, type Reply } from '../../../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../../../test/backend.ts'
 import { task } from '../../../../test/build.ts'
 import { TestContainers } from '../../../../test/container-processes.ts'
 import { EngineDefinition } from '../../../../test/engine-definition.ts'
+import { WebSocketClient } from '../../../../test/websocket-client.ts'
 import { frame } from '../container/frame.ts'
 import { type ApiServer, newApi } from '../server/server.ts'
 
@@ -288,6 +290,64 @@ describe('a command', () => {
   })
 })
 
+describe('who attaches over a WebSocket', () => {
+  const open = (target: string, version = '1.50'): Promise<WebSocketClient> =>
+    WebSocketClient.open(path, `/v${version}/containers/${target}`)
+
+  test('types into a task on another node, and detaches with its own keys', async () => {
+    const client = await open('shell/attach/ws?stream=1&stdin=1&stdout=1&detachKeys=ctrl-x')
+    client.send('typed')
+    await expect.poll(() => client.output).toBe('typed')
+    client.send('\x18')
+
+    expect(await client.closed).toBe(1_000)
+    expect(opened).toEqual(['node2'])
+    await expect.poll(() => containers.processes[0]?.isClosed).toBe(true)
+  })
+
+  test.each([
+    ['1.27', 'text', true],
+    ['1.28', 'binary', true],
+    ['1.41', 'binary', true],
+    ['1.42', 'binary', false],
+  ])('with version %s gets %s messages without frames', async (version, kind, hasStderr) => {
+    const client = await open('there/attach/ws?stream=1&stdout=1', version)
+    await expect.poll(() => containers.processes).toHaveLength(1)
+    await containers.processes[0]?.write(Buffer.from('shown'))
+    await expect.poll(() => client.output).toBe('shown')
+    client.close()
+
+    expect([...client.kinds]).toEqual([kind])
+    expect(containers.processes[0]?.attached).toMatchObject([{ hasInput: false, hasStderr }])
+    await expect.poll(() => containers.processes[0]?.isClosed).toBe(true)
+  })
+
+  test('gets whole characters in text messages', async () => {
+    const client = await open('there/attach/ws?stream=1', '1.24')
+    await expect.poll(() => containers.processes).toHaveLength(1)
+    for (const byte of Buffer.from('é')) await containers.processes[0]?.write(Buffer.from([byte]))
+
+    await expect.poll(() => client.output).toBe('é')
+  })
+
+  test('gets only the past output without `stream`', async () => {
+    const line = { ...emptyLogLine, text: Buffer.from('old\n') }
+    backend.logEvents = [{ kind: 'line', nodeId: 'node1', taskId: 'ended', line }]
+    const client = await open('ended/attach/ws?logs=1&stdout=1')
+
+    expect([await client.closed, client.output]).toEqual([1_000, 'old\n'])
+  })
+
+  test.each([
+    ['none/attach/ws?stream=1', 404],
+    ['ended/attach/ws?stream=1', 409],
+    ['there/attach/ws?stream=1&stdin=1', 400],
+    ['shell/attach/ws?detachKeys=xx', 400],
+  ])('is refused at %s before the upgrade: %i', async (target, status) => {
+    await expect(open(target)).rejects.toThrow(`Unexpected server response: ${status}`)
+  })
+})
+
 describe('who attaches', () => {
   const ALL = 'stream=1&stdin=1&stdout=1&stderr=1'
 
@@ -348,6 +408,16 @@ describe('who attaches', () => {
     expect(JSON.parse((await waiting).text)).toEqual({ StatusCode: 143 })
   })
 
+  test('can wait until a task is deleted', async () => {
+    const waiting = ask('POST /containers/ended/wait?condition=removed')
+    const other = ask('POST /containers/ended/wait').then(() => 'still waiting')
+    expect(await Promise.race([waiting, other])).toBe('still waiting')
+
+    backend.commit([{ kind: 'remove', table: 'tasks', id: 'ended' }])
+
+    expect(JSON.parse((await waiting).text)).toEqual({ StatusCode: 3 })
+  })
+
   test.each([
     [`there/attach?${ALL}`, 400, 'takes no input'],
     ['ended/attach?stream=1', 409, 'is not running'],
@@ -362,7 +432,8 @@ describe('who attaches', () => {
 
   test.each([
     ['POST /containers/shell/attach?stream=1&stdin=1', 400, 'Connection: Upgrade'],
-    ['POST /containers/shell/wait?condition=removed', 501, 'condition: \\"removed\\"'],
+    ['POST /containers/shell/wait?condition=x', 400, 'invalid condition'],
+    ['GET /containers/shell/attach/ws?stream=1', 400, 'Upgrade: websocket'],
     ['POST /containers/ended/wait?condition=next-exit', 409, 'never will'],
   ])('%s is refused: %i %s', async (operation, code, message) => {
     expect(await ask(operation)).toMatchObject({

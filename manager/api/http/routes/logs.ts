@@ -12,10 +12,13 @@ import { frame, HEADER_BYTES, STREAMS, streamType, writeHeader } from '../contai
 import { withNames } from '../named-ids.ts'
 import { isSet } from '../query.ts'
 import { type Answer, type Api, type Ask, type Route, readView } from '../route.ts'
-import { parseTime } from '../time.ts'
+import { parseTime, setTimer } from '../time.ts'
 import { findContainer } from './containers.ts'
 import { findService } from './services.ts'
 import { findTask } from './tasks.ts'
+
+/** How long to wait for lines that are still on their way at the `until` time, in milliseconds. */
+const LATE_LINES_MS = 1_000
 
 export const logRoutes: readonly Route[] = [
   { method: 'GET', path: '/services/:id/logs', answer: showServiceLogs },
@@ -49,8 +52,28 @@ async function showTaskLogs(api: Api, ask: Ask): Promise<Answer> {
   return showLogsOf(api, ask, task, task.serviceId)
 }
 
-export async function showContainerLogs(api: Api, ask: Ask): Promise<Answer> {
+async function showContainerLogs(api: Api, ask: Ask): Promise<Answer> {
   return showLogsOf(api, ask, await findContainer(api, ask.params['id'] ?? ''), undefined)
+}
+
+export type PastOutput = (signal: AbortSignal) => AsyncIterable<Uint8Array>
+
+/**
+ * Returns a function that reads a container's output so far, for a client that attaches. Throws if
+ * the container's log driver keeps no output.
+ */
+export function readPastOutput(
+  api: Api,
+  task: Task,
+  wanted: { readonly hasStdout: boolean; readonly hasStderr: boolean; readonly isFramed: boolean },
+): PastOutput {
+  const { hasStdout: stdout, hasStderr: stderr, isFramed } = wanted
+  const request = {
+    ...{ taskIds: listReadable([task]), serviceId: '', follow: false, stdout, stderr },
+    ...{ tail: -1, sinceMs: 0, untilMs: 0 },
+  }
+  const format = { ownerId: undefined, isFramed, hasTime: false, hasDetails: false }
+  return (signal) => streamLogs(api, { ...request, signal }, { ...format, attributes: new Map() })
 }
 
 function showLogsOf(api: Api, ask: Ask, task: Task, ownerId: string | undefined): Answer {
@@ -60,18 +83,17 @@ function showLogsOf(api: Api, ask: Ask, task: Task, ownerId: string | undefined)
 
 function showLogs(api: Api, ask: Ask, { tasks, serviceId, ownerId, hasTerminal }: Subject): Answer {
   const { query, version } = ask
+  const untilMs = parseTime(query.get('until') ?? '', 'until') ?? 0
   const wanted = {
-    ...{ taskIds: listReadable(tasks), serviceId },
-    follow: isSet(query, 'follow'),
+    ...{ taskIds: listReadable(tasks), serviceId, untilMs },
+    follow: isSet(query, 'follow') && (untilMs === 0 || untilMs > api.wallMs()),
     stdout: isSet(query, 'stdout'),
     stderr: isSet(query, 'stderr'),
     tail: parseTail(query.get('tail') ?? '', ownerId === undefined),
     sinceMs: parseTime(query.get('since') ?? '', 'since') ?? 0,
-    untilMs: parseTime(query.get('until') ?? '', 'until') ?? 0,
   }
   if (!wanted.stdout && !wanted.stderr)
     throw refusal('Bad parameters: you must choose at least one stream')
-  if (wanted.follow && wanted.untilMs > 0) throw refusal('until: cannot be combined with follow')
   const format = {
     ownerId,
     isFramed: !hasTerminal,
@@ -116,7 +138,8 @@ async function* streamLogs(
   format: Format,
 ): AsyncGenerator<Uint8Array> {
   const gaps: string[] = []
-  for await (const event of api.backend.logs(request)) {
+  const hasEnd = request.follow && request.untilMs > 0
+  for await (const event of hasEnd ? followUntil(api, request) : api.backend.logs(request)) {
     if (event.kind === 'gap') gaps.push(event.message)
     else yield formatLines(event, format)
   }
@@ -128,6 +151,27 @@ async function* streamLogs(
     `Error grabbing logs: warning: incomplete log stream. some logs could not be retrieved for the following reasons: ${reasons}\n`,
   )
   yield format.isFramed ? frame(STREAMS.error, warning) : warning
+}
+
+/**
+ * Follows logs until the requested time. The nodes leave out later lines but do not end their
+ * streams. The timer runs only while no line is waiting, so that a slow client gets all lines.
+ */
+async function* followUntil(api: Api, request: LogsRequest): AsyncGenerator<LogEvent> {
+  const over = new AbortController()
+  const signal = AbortSignal.any([request.signal, over.signal])
+  const startTimer = (): NodeJS.Timeout | undefined =>
+    setTimer(() => over.abort(), Math.max(0, request.untilMs - api.wallMs()) + LATE_LINES_MS)
+  let timer = startTimer()
+  try {
+    for await (const event of api.backend.logs({ ...request, signal })) {
+      clearTimeout(timer)
+      yield event
+      timer = startTimer()
+    }
+  } finally {
+    clearTimeout(timer)
+  }
 }
 
 /**

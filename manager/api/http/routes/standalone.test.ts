@@ -117,6 +117,35 @@ describe('a standalone container', () => {
     expect(await ask('GET /containers/new/json')).toBe(404)
   })
 
+  test('shows its links, which can be removed at the same time', async () => {
+    await create({ Image: 'hello:1' }, 'db')
+    await create({ Image: 'hello:1', HostConfig: { Links: ['db:a', 'db:b', 'db:c'] } })
+    const remove = async (name: string): Promise<number> =>
+      (await client.ask(`DELETE /containers/${name}`)).status
+    const readLinks = async (): Promise<unknown> =>
+      member((await client.ask('GET /containers/web/json')).body, 'HostConfig.Links')
+
+    expect(await Promise.all(['web/a?link=1', '%2Fweb%2Fb?link=1'].map(remove))).toEqual([204, 204])
+
+    expect(await readLinks()).toEqual(['/db:/web/c'])
+    const { body } = await client.ask(`GET /containers/json?all=1&${filters({ name: ['db'] })}`)
+    expect(body).toMatchObject([{ Names: ['/db', '/web/c'] }])
+    const refused = ['web/a?link=1', 'none/a?link=1', 'web?link=1', 'web/c']
+    expect(await Promise.all(refused.map(remove))).toEqual([404, 404, 400, 404])
+    expect([await remove('web/c?link=1'), await readLinks()]).toEqual([204, null])
+    expect(client.backend.standalone.list()).toHaveLength(2)
+  })
+
+  test('has the default isolation, and refuses to attach while it is paused', async () => {
+    await create({ Image: 'hello:1' })
+    for (const action of ['start', 'pause']) await client.ask(`POST /containers/web/${action}`)
+    const list = async (isolation: string): Promise<unknown> =>
+      (await client.ask(`GET /containers/json?${filters({ isolation: [isolation] })}`)).body
+
+    expect([await list('default'), await list('hyperv')]).toMatchObject([[{}], []])
+    expect((await client.ask('POST /containers/web/attach?stream=1')).status).toBe(409)
+  })
+
   test('is pruned when it does not run', async () => {
     const id = await create({ Image: 'hello:1' })
     await create({ Image: 'hello:1' }, 'other')

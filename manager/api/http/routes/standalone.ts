@@ -7,7 +7,7 @@
 import { SwarmError } from '../../../../lib/errors.ts'
 import { formatReference, parseReference } from '../../../../lib/image-reference.ts'
 import type { Network } from '../../../../proto/gen/objects.ts'
-import { emptyContainerSpec } from '../../../../proto/gen/specs.ts'
+import { emptyContainerSpec, emptyResourceRequirements } from '../../../../proto/gen/specs.ts'
 import {
   emptyStandaloneOptions,
   emptyStandaloneStatus,
@@ -73,6 +73,8 @@ export const standaloneRoutes: readonly Route[] = [
   { method: 'POST', path: `${PATH}/rename`, answer: renameContainer },
   { method: 'POST', path: `${PATH}/update`, answer: updateContainer },
   { method: 'DELETE', path: PATH, answer: removeContainer, isPatient: true },
+  // The name of a link is `CONTAINER/ALIAS`, and Docker's clients do not escape its slash.
+  { method: 'DELETE', path: `${PATH}/:alias`, answer: removeContainer, isPatient: true },
   { method: 'POST', path: '/containers/prune', answer: pruneContainers, isPatient: true },
   { method: 'POST', path: '/networks/:id/connect', answer: connectContainer },
   { method: 'POST', path: '/networks/:id/disconnect', answer: disconnectContainer },
@@ -159,10 +161,36 @@ async function updateContainer(api: Api, { params, body }: Ask): Promise<Answer>
 }
 
 async function removeContainer(api: Api, { params, query }: Ask): Promise<Answer> {
-  if (isSet(query, 'link')) throw new SwarmError('unimplemented', 'link is not supported yet')
-  const { id } = await getStandalone(api, params)
+  const name = [params['id'], params['alias']].filter((part) => part !== undefined).join('/')
+  if (isSet(query, 'link')) return removeLink(api, name)
+  const { id } = await getStandalone(api, { id: name })
   const options = { isForced: isSet(query, 'force'), hasVolumes: isSet(query, 'v') }
   await api.backend.standalone.remove(id, options)
+  return done(204)
+}
+
+/** Removes the link named `CONTAINER/ALIAS` (`docker rm --link`). Both containers remain. */
+async function removeLink(api: Api, name: string): Promise<Answer> {
+  const [, owner, alias] = /^\/?([^/]+)\/(.+)$/.exec(name) ?? []
+  if (owner === undefined) {
+    await findContainer(api, name)
+    throw new SwarmError(
+      'invalid-argument',
+      `cannot remove the default link name of the container ${name}: name a link as CONTAINER/ALIAS`,
+    )
+  }
+  const { standalone } = api.backend
+  const container = standalone.list().find((each) => each.name === owner)
+  const options = container?.options ?? emptyStandaloneOptions
+  const links = options.links.filter((link) => link.alias !== alias)
+  if (container === undefined || links.length === options.links.length)
+    throw new SwarmError('not-found', `No such container: ${name}`)
+  await standalone.update(container.id, {
+    // Replies list the remaining links from the options, so the request's own list is obsolete.
+    hostConfig: JSON.stringify({ ...JSON.parse(container.hostConfig), Links: null }),
+    resources: container.task?.spec?.resources ?? emptyResourceRequirements,
+    options: { ...options, links },
+  })
   return done(204)
 }
 

@@ -20,7 +20,7 @@ import {
 import type { View } from '../../../store/view.ts'
 import { findSessionSecret } from '../browser-sessions.ts'
 import type { Api } from '../route.ts'
-import { checkSameOrigin } from './cross-site.ts'
+import { checkSameOrigin, isWebSocket } from './cross-site.ts'
 import { findForwarded } from './forwarded-caller.ts'
 import { findAdmissionError, isTrusted } from './listen.ts'
 
@@ -35,8 +35,10 @@ export async function authenticate(gate: Gate, request: IncomingMessage): Promis
   const refusal = findAdmissionError(socket)
   if (refusal !== undefined) throw refusal
   // The same-origin check is skipped on the local Unix socket: browsers cannot connect to it, and a
-  // proxy in front of it makes its own checks.
-  if (socket instanceof TLSSocket || !isTrusted(socket)) checkSameOrigin(request)
+  // proxy in front of it makes its own checks. WebSockets are checked there too, because a plain
+  // port forwarder would otherwise give every web page a way into the containers.
+  if (socket instanceof TLSSocket || !isTrusted(socket) || isWebSocket(request))
+    checkSameOrigin(request)
   const secret = findSessionSecret(request.headers)
   const session = secret === undefined ? undefined : gate.sessions.getIdentity(secret)
   if (session?.tokenId === '') return getLocalCaller(session.narrowedTo)

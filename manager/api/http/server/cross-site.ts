@@ -15,6 +15,14 @@ export function checkSameOrigin(
     throw new SwarmError('permission-denied', 'pages of other sites may not use this API')
 }
 
+/**
+ * Returns whether the request opens a WebSocket. A browser lets any page open one to any site, and
+ * read its messages.
+ */
+export function isWebSocket({ headers }: Pick<IncomingMessage, 'headers'>): boolean {
+  return /websocket/i.test(headers.upgrade ?? '')
+}
+
 function isCrossOrigin({
   method,
   url = '',
@@ -26,8 +34,10 @@ function isCrossOrigin({
   // contains no cluster data.
   if (site !== undefined) return !(method === 'GET' && /^\/ui\/?(?:\?|$)/.test(url))
   // Browsers omit Sec-Fetch-Site for WebSockets and non-TLS pages, so compare Origin with Host
-  // instead. Do this only for requests from a signed-in dashboard user. Other requests could fail
-  // the comparison by mistake, because proxies such as Portainer forward Origin but rewrite Host.
-  if (headers.origin === undefined || findSessionSecret(headers) === undefined) return false
+  // instead. Do this only for WebSockets and for requests from a signed-in dashboard user. Other
+  // requests could fail the comparison by mistake, because proxies such as Portainer forward Origin
+  // but rewrite Host.
+  if (headers.origin === undefined) return false
+  if (!isWebSocket({ headers }) && findSessionSecret(headers) === undefined) return false
   return URL.parse(headers.origin)?.host !== headers.host
 }

@@ -7,10 +7,11 @@
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import type { IncomingMessage } from 'node:http'
+import { request as httpRequest } from 'node:http'
 import { Agent, request as httpsRequest, type RequestOptions } from 'node:https'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { connectPinned } from '../../../../cli/pinned-tls.ts'
 import { parseApiToken } from '../../../../lib/api-token.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -21,7 +22,8 @@ import { lazyApiSigner } from '../../../../node/io/lazy-signer.ts'
 import { TlsGate } from '../../../../node/io/tls-gate.ts'
 import { newStreamPair } from '../../../../node/stream-pair.ts'
 import type { FromContainer, ToContainer } from '../../../../proto/gen/container-streams.ts'
-import { member } from '../../../../test/api-client.ts'
+import { member, WEBSOCKET_HEADERS } from '../../../../test/api-client.ts'
+import { task } from '../../../../test/build.ts'
 import { listNodeMethods } from '../../../../test/node-methods.ts'
 import { TokenWorld } from '../../../../test/token-world.ts'
 import { ADMIN } from '../../../model/access.ts'
@@ -251,6 +253,41 @@ test.each([
     const { statusCode } = (await open('GET', path, { headers: bearer(column) })).resume()
     expect([401, 403, 404]).toContain(statusCode)
   }
+})
+
+test('a page of another site cannot attach over a WebSocket, even with a client certificate', async () => {
+  const wanted = { Name: 'bob', Role: 'admin', ClientCertificate: true }
+  const created = await world.succeed('POST /tsswarm/v1/tokens', wanted)
+  const tls = { cert: String(member(created, 'Certificate')), key: String(member(created, 'Key')) }
+  const path = '/containers/none/attach/ws?stream=1'
+  const statusesFor = async (given: Headers): Promise<readonly unknown[]> => {
+    const headers = { ...WEBSOCKET_HEADERS, Host: `127.0.0.1:${port}`, ...given }
+    const [local] = await once(httpRequest({ socketPath, path, headers }).end(), 'response')
+    const remote = await open('GET', path, { ...tls, headers })
+    return [local.resume().statusCode, remote.resume().statusCode]
+  }
+
+  for (const Origin of ['https://other.example', 'https://127.0.0.1:1', 'null']) {
+    expect(await statusesFor({ Origin })).toEqual([403, 403])
+    expect(await statusesFor({ Origin, 'Tsswarm-Node': 'beta' })).toEqual([403, 403])
+  }
+  expect(await statusesFor({ Origin: `https://127.0.0.1:${port}` })).toEqual([404, 404])
+  expect(await statusesFor({ 'Tsswarm-Node': 'beta' })).toEqual([404, 404])
+  expect(await statusesFor({ 'Sec-WebSocket-Key': 'x' })).toEqual([400, 400])
+})
+
+test('a container on another node is measured by that node', async () => {
+  const status = { state: 'running', container: { containerId: 'far' } } as const
+  const far = task({ id: 'far', nodeId: 'node2', status })
+  world.backend.commit([{ kind: 'create', table: 'tasks', object: far }])
+  const { node } = world.backend
+  world.backend.container = () => {
+    world.backend.node = { ...node, nodeId: 'node2' }
+    return connectNode()
+  }
+  onTestFinished(() => void Object.assign(world.backend, { node, container: connectNode }))
+
+  expect(await world.succeed('GET /containers/far/json?size=1')).toHaveProperty('SizeRw')
 })
 
 test('a client certificate has the rights of its token, and streams end with the token', async () => {

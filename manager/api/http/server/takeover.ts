@@ -110,9 +110,24 @@ async function find(
       body: parseBody(body, headers['content-type'] ?? ''),
       version: version === undefined ? API_VERSION_MAX : parseApiVersion(version, api.versionMin),
     }
-    return route.take(api, await guard.prepare(request, api, ask))
+    const prepared = await guard.prepare(request, api, ask)
+    if (route.isWebSocket) checkHandshake(headers)
+    return route.take(api, prepared)
   }
   throw new SwarmError('unimplemented', `${method} ${path}: this connection cannot be upgraded`)
+}
+
+/**
+ * Refuses an invalid WebSocket handshake. The WebSocket library would refuse it only after the
+ * route has run and the audit log has recorded a success.
+ */
+function checkHandshake(headers: IncomingMessage['headers']): void {
+  const hasKey = /^[+/0-9A-Za-z]{22}==$/.test(headers['sec-websocket-key'] ?? '')
+  if (!hasKey || !['8', '13'].includes(headers['sec-websocket-version'] ?? ''))
+    throw new SwarmError(
+      'invalid-argument',
+      'a WebSocket needs the headers "Sec-WebSocket-Key" and "Sec-WebSocket-Version: 13"',
+    )
 }
 
 function splitUrl(url: string): {

@@ -5,11 +5,17 @@
  */
 import type { IncomingMessage } from 'node:http'
 import { Duplex } from 'node:stream'
-import { createWebSocketStream, type WebSocket, WebSocketServer } from 'ws'
+import { StringDecoder } from 'node:string_decoder'
+import { type WebSocket, WebSocketServer } from 'ws'
 import type { Takeover } from '../route.ts'
 
 const PROTOCOL = 'tsswarm'
 const MESSAGE_BYTES_MAX = 1_048_576
+/** The WebSocket close codes for a normal end and for a lost connection. */
+const CLOSED = 1_000
+const LOST = 1_006
+/** How long a route can still read the last input of a closed WebSocket, in milliseconds. */
+const LINGER_MS = 2_000
 
 const server = new WebSocketServer({
   noServer: true,
@@ -18,10 +24,7 @@ const server = new WebSocketServer({
   handleProtocols: (offered) => offered.has(PROTOCOL) && PROTOCOL,
 })
 
-/**
- * Completes the WebSocket handshake and runs the route's handler on the resulting stream. The
- * WebSocket library refuses an invalid handshake.
- */
+/** Completes the WebSocket handshake and runs the route's handler on the resulting stream. */
 export async function runOverWebSocket(
   takeover: Takeover,
   { request, connection }: { readonly request: IncomingMessage; readonly connection: Duplex },
@@ -33,9 +36,47 @@ export async function runOverWebSocket(
     connection.once('close', () => resolve(undefined))
     server.handleUpgrade(request, connection, Buffer.alloc(0), resolve)
   })
-  const stream = socket === undefined ? new Duplex().destroy() : createWebSocketStream(socket)
-  stream.on('error', () => connection.destroy())
-  socket?.once('close', () => stream.destroy())
+  const stream = socket === undefined ? new Duplex().destroy() : toStream(socket, takeover)
   await takeover.run(stream)
   stream.end()
+}
+
+function toStream(socket: WebSocket, { isText, endsInput }: Takeover): Duplex {
+  // Clients reject a text message that is not valid UTF-8, and the output can be split in the
+  // middle of a character.
+  const decoder = isText === true ? new StringDecoder() : undefined
+  const stream = new Duplex({
+    read: () => socket.resume(),
+    write: (data: Buffer, _encoding, done) => {
+      const message = decoder?.write(data) ?? data
+      // A failed send needs no handling, because the socket then closes.
+      if (message.length > 0 && socket.readyState === socket.OPEN)
+        socket.send(message, () => done())
+      else done()
+    },
+    final: (done) => {
+      // Discard unread input, because the client's answer to the close message comes after it.
+      socket.removeAllListeners('message').resume()
+      socket.close(CLOSED)
+      done()
+    },
+    destroy: (error, done) => {
+      socket.terminate()
+      done(error)
+    },
+  })
+  stream.on('error', () => socket.terminate())
+  socket.on('message', (data) => {
+    if (!stream.push(data)) socket.pause()
+  })
+  // After an error, the WebSocket library tells the client the reason and closes the socket.
+  socket.on('error', () => undefined)
+  socket.once('close', (code) => {
+    if (endsInput !== true || code === LOST || stream.writableEnded) stream.destroy()
+    else {
+      stream.push(null)
+      setTimeout(() => stream.destroy(), LINGER_MS).unref()
+    }
+  })
+  return stream
 }

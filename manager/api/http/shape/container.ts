@@ -52,6 +52,8 @@ export type ContainerFacts = {
    * a service.
    */
   readonly standalone?: StandaloneContainer | undefined
+  /** The links (`--link`) between this node's standalone containers on the default network. */
+  readonly links?: readonly ContainerLink[]
   readonly bridge?: StandaloneContainers['bridge']
   /**
    * The container's details on its host: the IP address of the interface that faces the host, and
@@ -59,6 +61,16 @@ export type ContainerFacts = {
    * node.
    */
   readonly place?: ContainerPlace | undefined
+}
+
+export type ContainerLink = {
+  /** The ID of the container that has the link. */
+  readonly ownerId: string
+  /** The link's name, such as `/web/db`. */
+  readonly name: string
+  readonly targetId: string
+  /** The name of the linked container, or its ID if it was removed. */
+  readonly targetName: string
 }
 
 export type ContainerState = 'created' | 'running' | 'exited'

@@ -35,9 +35,10 @@ export function standaloneSummaryToJson(
   const { mounts, labels } = task?.spec?.container ?? emptyContainerSpec
   const config = parse(container.config)
   const hostConfig = parse(container.hostConfig)
+  const linked = (facts.links ?? []).filter(({ targetId }) => targetId === id)
   return {
     Id: id,
-    Names: [`/${name}`],
+    Names: [`/${name}`, ...linked.map((link) => link.name)],
     Image: config['Image'],
     ImageID: imageId,
     Command: listCommand(config).map(quote).join(' '),
@@ -62,6 +63,9 @@ export function standaloneToJson(
   const [path = '', ...args] = listCommand(config)
   const networks = networksToJson(container, facts)
   const isOn = status.state === 'running' || status.state === 'paused'
+  const links = (facts.links ?? [])
+    .filter(({ ownerId }) => ownerId === id)
+    .map((link) => `/${link.targetName}:${link.name}`)
   return {
     Id: id,
     Created: formatTime(createdMs),
@@ -75,7 +79,7 @@ export function standaloneToJson(
     Driver: 'overlayfs',
     Platform: 'linux',
     ...{ MountLabel: '', ProcessLabel: '', AppArmorProfile: '', ExecIDs: null },
-    HostConfig: parse(container.hostConfig),
+    HostConfig: { ...parse(container.hostConfig), ...(links.length > 0 && { Links: links }) },
     GraphDriver: { Name: 'overlayfs', Data: null },
     Mounts: mounts.map((mount) => mountToJson(mount, facts)),
     Config: { ...config, Hostname: config['Hostname'] || id.slice(0, HOSTNAME_LENGTH) },
