@@ -410,7 +410,7 @@ export class Agent {
     // the version (`mark`) of the last list that the manager sent. If the agent's version is older,
     // open a new session to get the full list.
     if (mark !== undefined && compareMarks(mark, this.#worker.mark) > 0)
-      this.#session.reopen('assignments were lost on the way', 'good')
+      this.#session.reopen('assignments were lost in transit', 'good')
     else if (ready) this.#contact.answered(sequence, this.#worker.isSynced)
   }
 
@@ -427,12 +427,15 @@ export class Agent {
         this.#setsRefused += 1
         this.#options.log.warn(
           { mark: this.#worker.mark.index, offered: message.mark?.index },
-          'older assignments refused',
+          'refused outdated assignments',
         )
-        this.#session.reopen('the manager is behind what was accepted before', 'bad')
+        this.#session.reopen(
+          'the manager sent assignments older than those already accepted',
+          'bad',
+        )
         break
       case 'gap':
-        this.#session.reopen('assignments do not follow on those known', 'good')
+        this.#session.reopen('there is a gap in the assignments', 'good')
         break
       default:
         verdict satisfies never

@@ -86,7 +86,7 @@ const GOODBYE_TIMEOUT_MS = 2_000
 const LOST_MS = 5 * 60_000
 const LOST_AGAIN_MS = 60 * 60_000
 const LOST_REMEDY =
-  'if the managers of the swarm are well, they are others than those that this node knows: ' +
+  'if the swarm has healthy managers, they are not the ones that this node knows: ' +
   'leave with "tsswarm leave --force" and join again'
 
 export type SessionEffect =
@@ -293,7 +293,7 @@ export class Session {
     // message only after its confirmation, so the confirmation must have been lost. Open a new
     // session.
     if (body.kind !== 'heartbeatAck' || body.heartbeatAck.mark !== undefined)
-      this.reopen('the start of the session was lost on the way', 'good')
+      this.reopen('the start of the session was lost in transit', 'good')
     return undefined
   }
 
@@ -394,7 +394,7 @@ export class Session {
       return
     }
     if (this.#nowMs - stream.answeredMs >= UNANSWERED_PERIODS * this.#periodMs) {
-      this.#leave('no answer of a leader for four heartbeat periods')
+      this.#leave('no answer from a leader for four heartbeat periods')
       return
     }
     if (this.#nowMs < stream.beatMs) return

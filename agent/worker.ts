@@ -472,7 +472,7 @@ export class Worker {
 
   #removeLeftovers(wallMs: number): void {
     for (const [taskId, container] of this.#leftovers) {
-      this.#log.info({ task: taskId }, 'container without a task found')
+      this.#log.info({ task: taskId }, 'found a container without a task')
       const record = forget(newRecord({ ...emptyTask, id: taskId }, container, wallMs))
       this.#entries.set(taskId, newEntry(record, this.#durable.touch()))
     }
@@ -540,7 +540,10 @@ export class Worker {
     for (;;) {
       const step = planFence(entry.record, now.wallMs)
       if (step?.kind === 'become') {
-        this.#log.warn({ task: entry.record.task.id }, 'task is stopped, no manager was reached')
+        this.#log.warn(
+          { task: entry.record.task.id },
+          'stopping the task because no manager could be reached',
+        )
         this.#update(entry, step.record)
       } else {
         const isDue = entry.record.failures === 0 || now.nowMs >= entry.retryMs

@@ -17,7 +17,7 @@ export class Fields {
 
   text(name: string): string {
     const value = this.#values[name]
-    if (typeof value !== 'string') throw wrongType(name, 'a text')
+    if (typeof value !== 'string') throw wrongType(name, 'a string')
     return value
   }
 
@@ -52,7 +52,7 @@ export class Fields {
 
   texts(name: string): readonly string[] {
     return this.#list(name).map((value) => {
-      if (typeof value !== 'string') throw wrongType(name, 'a list of texts')
+      if (typeof value !== 'string') throw wrongType(name, 'a list of strings')
       return value
     })
   }
@@ -65,7 +65,7 @@ export class Fields {
     return this.#list(name).map((value) => {
       const [key, text]: readonly unknown[] = Array.isArray(value) ? value : []
       if (typeof key !== 'string' || typeof text !== 'string')
-        throw wrongType(name, 'a list of pairs of texts')
+        throw wrongType(name, 'a list of pairs of strings')
       return [key, text]
     })
   }

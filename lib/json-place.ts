@@ -48,7 +48,10 @@ export function wordOf<const V extends string>(place: JsonPlace, words: readonly
   const text = textOf(place)
   const word = words.find((each) => each === text)
   if (word !== undefined) return word
-  throw refuse(place, text === '' ? 'must be given' : `"${text}" is none of ${words.join(', ')}`)
+  throw refuse(
+    place,
+    text === '' ? 'must be given' : `"${text}" must be one of ${words.join(', ')}`,
+  )
 }
 
 /** Returns an error that names the value's path. The caller throws it. */

@@ -19,5 +19,5 @@ test('an expression that backtracks for hours elsewhere ends at once', () => {
 })
 
 test.each(['(', '(?=a)', '(a)\\1'])('%s is refused', (text) => {
-  expect(() => compileLinear(text)).toThrow(`"${text}" is no regular expression`)
+  expect(() => compileLinear(text)).toThrow(`"${text}" is not a valid regular expression`)
 })

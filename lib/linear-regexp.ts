@@ -29,8 +29,12 @@ export function compileLinear(text: string): LinearRegExp {
     return { test: (tried) => expression.test(ignoresCase ? tried.toLowerCase() : tried) }
   } catch (cause) {
     const reason = cause instanceof Error ? cause.message : String(cause)
-    throw new SwarmError('invalid-argument', `"${text}" is no regular expression: ${reason}`, {
-      cause,
-    })
+    throw new SwarmError(
+      'invalid-argument',
+      `"${text}" is not a valid regular expression: ${reason}`,
+      {
+        cause,
+      },
+    )
   }
 }

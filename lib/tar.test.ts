@@ -89,7 +89,7 @@ test.each([
   const bytes = change(await write([one]))
 
   await expect(read(bytes, 100)).rejects.toMatchObject({
-    ...{ code: 'invalid-argument', message: expect.stringContaining('no tar archive') },
+    ...{ code: 'invalid-argument', message: expect.stringContaining('not a tar archive') },
   })
 })
 

@@ -76,7 +76,7 @@ export async function* readTar(archive: Pieces): AsyncGenerator<TarPart> {
   }
   const toError = (cause: unknown): unknown => {
     const reason = cause instanceof Error ? cause.message : String(cause)
-    const message = `this is no tar archive, or a damaged one: ${reason}`
+    const message = `this is not a tar archive, or is damaged: ${reason}`
     return failure ?? new SwarmError('invalid-argument', message, { cause })
   }
   const ending = new AbortController()

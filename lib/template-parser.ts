@@ -74,7 +74,8 @@ class Parser {
 
   parse(): readonly TemplateNode[] {
     const { nodes, end } = this.#parseNodes()
-    if (end !== undefined) throw this.#fault(end.at, 'this stands outside of if, range and with')
+    if (end !== undefined)
+      throw this.#fault(end.at, 'this is only allowed inside if, range or with')
     return nodes
   }
 
@@ -201,7 +202,7 @@ class Parser {
   #enter(at: number): void {
     this.#depth += 1
     if (this.#depth > DEPTH_MAX)
-      throw this.#fault(at, `more than ${DEPTH_MAX} blocks and parentheses in each other`)
+      throw this.#fault(at, `more than ${DEPTH_MAX} nested blocks and parentheses`)
   }
 
   #fault(at: number, reason: string): Error {

@@ -26,7 +26,9 @@ describe('parseAddress()', () => {
   test.each(['10.0.0.1:65536', '10.0.0.1:x', '10.0.0.1:', 'a:b:c', '[fd00::1', '[]:1', 'a b:1x'])(
     'refuses %s by its text',
     (text) => {
-      expect(() => parseAddress(text, 1)).toThrow(`"${text}" is no address: write HOST:PORT`)
+      expect(() => parseAddress(text, 1)).toThrow(
+        `"${text}" is not a valid address: write HOST:PORT`,
+      )
     },
   )
 
@@ -50,9 +52,9 @@ test.each([
 })
 
 test.each(['', ' ', ':2377', '0.0.0.0', '::', '10.0.0.1:0', '10.0.0.1:', 'a b', 'http://m1/swarm'])(
-  '%j is no address of a manager',
+  '%j is not a valid manager address',
   (text) => {
-    expect(() => parseManagerAddress(text)).toThrow(`"${text}" is no address of a manager`)
+    expect(() => parseManagerAddress(text)).toThrow(`"${text}" is not a valid manager address`)
   },
 )
 
@@ -149,7 +151,7 @@ describe('the advertised address', () => {
     ['0.0.0.0', /non-zero IP address/],
     ['[::]:2377', /non-zero IP address/],
     ['eth9', /"eth9" is neither an IP address nor an interface/],
-    ['10.0.0.1:99999', /is no address/],
+    ['10.0.0.1:99999', /is not a valid address/],
   ])('%s is refused', (text, message) => {
     const interfaces = machine({ eth0: ['192.168.0.7'] })
 

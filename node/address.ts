@@ -19,7 +19,7 @@ export function parseAddress(text: string, portDefault?: number): Address {
   const host = match?.[1] ?? match?.[2]
   const port = match?.[3] === undefined ? portDefault : Number(match[3])
   if (host === undefined || port === undefined || port > 65_535 || (isV6 && isIP(host) !== 6))
-    throw new SwarmError('invalid-argument', `"${text}" is no address: write HOST:PORT`)
+    throw new SwarmError('invalid-argument', `"${text}" is not a valid address: write HOST:PORT`)
   return { host: host === '' ? '0.0.0.0' : host, port }
 }
 
@@ -33,7 +33,7 @@ const URL_PARTS = /^(?:[a-z][a-z0-9+.-]*:\/\/)?(.*?)\/?$/i
  */
 export function parseManagerAddress(text: string): string {
   const [, bare = ''] = URL_PARTS.exec(text.trim()) ?? []
-  const refusal = `"${text}" is no address of a manager: write HOST or HOST:PORT, as in 10.0.0.1:${PORT_DEFAULT}`
+  const refusal = `"${text}" is not a valid manager address: write HOST or HOST:PORT, as in 10.0.0.1:${PORT_DEFAULT}`
   let address: Address
   try {
     address = parseAddress(bare, PORT_DEFAULT)

@@ -106,7 +106,7 @@ const noImages: LocalImages = {
   resolve: async ({ image }) => {
     throw new SwarmError(
       'unimplemented',
-      `no registry is asked for ${image}: nothing is pulled here`,
+      `cannot look up ${image} in a registry: this node does not pull images`,
     )
   },
   login: async () => refuseImages(),

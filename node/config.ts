@@ -205,7 +205,7 @@ function readConfigFile(path: string): Values {
       ([name]) => name === key && !FLAGS_ONLY.includes(name),
     )
     if (option === undefined)
-      throw new SwarmError('invalid-argument', `--config ${path}: "${key}" is no setting`)
+      throw new SwarmError('invalid-argument', `--config ${path}: "${key}" is not a known setting`)
     const isList = 'multiple' in option[1]
     if (isList && Array.isArray(value) && value.every((item) => typeof item === 'string'))
       values[key] = value
@@ -213,7 +213,7 @@ function readConfigFile(path: string): Values {
     else
       throw new SwarmError(
         'invalid-argument',
-        `--config ${path}: "${key}" must be ${isList ? 'a list of texts' : 'a text'}`,
+        `--config ${path}: "${key}" must be ${isList ? 'a list of strings' : 'a string'}`,
       )
   }
   return values
@@ -234,9 +234,13 @@ function addressOf(values: Values, name: string, portDefault?: number): string |
   try {
     return formatAddress(parseAddress(text, portDefault))
   } catch (cause) {
-    throw new SwarmError('invalid-argument', `--${name} "${text}" is no address: write HOST:PORT`, {
-      cause,
-    })
+    throw new SwarmError(
+      'invalid-argument',
+      `--${name} "${text}" is not a valid address: write HOST:PORT`,
+      {
+        cause,
+      },
+    )
   }
 }
 
@@ -246,7 +250,7 @@ function checkManager(text: string): string {
   } catch (cause) {
     throw new SwarmError(
       'invalid-argument',
-      `--manager-addr "${text}" is no address: write HOST or HOST:PORT`,
+      `--manager-addr "${text}" is not a valid address: write HOST or HOST:PORT`,
       { cause },
     )
   }
@@ -269,7 +273,7 @@ function choiceOf<T extends string>(
   if (found === undefined)
     throw new SwarmError(
       'invalid-argument',
-      `--${name} "${value}" is none of ${choices.join(', ')}`,
+      `--${name} "${value}" must be one of ${choices.join(', ')}`,
     )
   return found
 }
@@ -295,14 +299,17 @@ function engineSocketOf(values: Values): string | undefined {
 
 function checkApiName(name: string): string {
   if (isIP(name) !== 0 || /^[a-z0-9][a-z0-9.-]{0,252}$/i.test(name)) return name
-  throw new SwarmError('invalid-argument', `--api-name "${name}" is no host name or IP address`)
+  throw new SwarmError(
+    'invalid-argument',
+    `--api-name "${name}" is not a valid host name or IP address`,
+  )
 }
 
 function checkMirror(address: string): string {
   if (/^https?:\/\/[^/]/.test(address)) return address
   throw new SwarmError(
     'invalid-argument',
-    `--registry-mirror "${address}" is no URL: write https://HOST or http://HOST`,
+    `--registry-mirror "${address}" is not a valid URL: write https://HOST or http://HOST`,
   )
 }
 
@@ -329,7 +336,7 @@ function tlsOf(values: Values): Config['apiTls'] {
   if (ca === undefined || cert === undefined || key === undefined)
     throw new SwarmError(
       'invalid-argument',
-      '--api-tls-ca, --api-tls-cert and --api-tls-key go together',
+      '--api-tls-ca, --api-tls-cert and --api-tls-key must be used together',
     )
   return { ca, cert, key }
 }
@@ -342,7 +349,7 @@ function apiVersionOf(values: Values): number {
     if (version >= API_VERSION_MIN && version <= API_VERSION_MAX) return version
   }
   const range = `${formatApiVersion(API_VERSION_MIN)} to ${formatApiVersion(API_VERSION_MAX)}`
-  throw new SwarmError('invalid-argument', `--min-api-version "${text}" is none of ${range}`)
+  throw new SwarmError('invalid-argument', `--min-api-version "${text}" must be one of ${range}`)
 }
 
 function wireguardPortOf(values: Values): number {
@@ -353,7 +360,7 @@ function wireguardPortOf(values: Values): number {
   if (/^\d+$/.test(text) && port > 0 && port <= last) return port
   throw new SwarmError(
     'invalid-argument',
-    `--wireguard-port "${text}" is no UDP port from 1 to ${last}`,
+    `--wireguard-port "${text}" is not a UDP port from 1 to ${last}`,
   )
 }
 
@@ -378,7 +385,7 @@ function amountOf(
   if (amount !== undefined) return amount
   throw new SwarmError(
     'invalid-argument',
-    `--${name} "${text}" is no amount: write a number ${example}`,
+    `--${name} "${text}" is not a valid amount: write a number ${example}`,
   )
 }
 

@@ -58,7 +58,7 @@ test('a container that does not stop delays the host no longer than allowed', as
 
   await stopContainers(runtime, [task('stuck'), task('gone')], log, 1)
 
-  expect(warnings).toEqual(['container not stopped'])
+  expect(warnings).toEqual(['could not stop a container'])
 })
 
 test('the host waits for the slowest container, up to a limit', () => {

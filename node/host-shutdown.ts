@@ -57,10 +57,10 @@ export async function stopContainers(
   log: Log,
   withinMs: number = getStopMs(tasks),
 ): Promise<void> {
-  log.info({ tasks: tasks.length }, 'the host shuts down: containers are stopped')
+  log.info({ tasks: tasks.length }, 'stopping containers because the host is shutting down')
   const stops = tasks.map((task) =>
     runtime.stop(task).catch((error: unknown) => {
-      log.warn({ task: task.id, error: String(error) }, 'container not stopped')
+      log.warn({ task: task.id, error: String(error) }, 'could not stop a container')
     }),
   )
   const { promise: timeout, resolve } = Promise.withResolvers<void>()

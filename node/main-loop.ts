@@ -98,7 +98,10 @@ export class MainLoop {
   /** Watches a background task. If the task fails, the daemon exits. */
   run(name: string, work: Promise<unknown>): void {
     work.catch((error: unknown) => {
-      this.#log.error({ task: name, error: String(error) }, 'task of the daemon failed')
+      this.#log.error(
+        { task: name, error: String(error) },
+        'a background task of the daemon failed',
+      )
       this.#onFatal(error)
     })
   }

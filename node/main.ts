@@ -42,7 +42,7 @@ async function main(config: Config, log: Log): Promise<void> {
   const progress = new SharedArrayBuffer(4)
   let isStopping = false
   const fatal = (error: unknown): void => {
-    log.error({ error }, 'the node ends')
+    log.error({ error }, 'the daemon is exiting after a fatal error')
     process.exit(1)
   }
   process.on('uncaughtException', fatal)
@@ -115,7 +115,9 @@ async function main(config: Config, log: Log): Promise<void> {
         const { identity } = node
         if (identity !== undefined) node.agent?.describe(await describe(identity))
       })
-      .catch((error: unknown) => log.warn({ error: String(error) }, 'node not described'))
+      .catch((error: unknown) =>
+        log.warn({ error: String(error) }, 'could not update the node description'),
+      )
     return refreshed
   }
   const tryRefresh = (): void => void refresh()
@@ -195,7 +197,7 @@ function listenMetrics(address: string, backend: NodeBackend, log: Log): void {
     response.writeHead(isMetrics ? 200 : 404, { 'content-type': 'text/plain; version=0.0.4' })
     response.end(isMetrics ? backend.metrics() : 'ask for /metrics\n')
   })
-  server.on('error', (error) => log.error({ error, address }, 'metrics not served'))
+  server.on('error', (error) => log.error({ error, address }, 'could not serve metrics'))
   server.listen(port, host)
 }
 

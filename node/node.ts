@@ -187,7 +187,7 @@ export class Node {
     const { log } = this.#options
     this.#lookTimer = setInterval(() => {
       this.#roles.look(this.#state === 'active').catch((error: unknown) => {
-        log.warn({ error: String(error) }, 'role or certificate not changed, trying again')
+        log.warn({ error: String(error) }, 'could not update the role or certificate, trying again')
       })
       if (this.#state === 'active') void this.#images?.open()
     }, LOOK_MS)
@@ -217,7 +217,7 @@ export class Node {
     } else if (identity.claims.role === 'manager') {
       await this.#manager.start(identity).catch(this.#goOnLate)
       if (this.#isInitUnfinished()) {
-        log.warn({}, 'init was interrupted, its remains are removed')
+        log.warn({}, 'cleaning up after an interrupted init')
         await this.#abandon()
         return
       }
@@ -440,7 +440,7 @@ export class Node {
     const tasks = (await runtime.list()).filter(({ taskId }) => !isStandaloneId(taskId))
     for (const { taskId } of tasks)
       await runtime.remove(taskId).catch((error: unknown) => {
-        log.warn({ task: taskId, error: String(error) }, 'container not removed')
+        log.warn({ task: taskId, error: String(error) }, 'could not remove a container')
       })
     await this.#abandon()
     await onLeft()
@@ -455,7 +455,7 @@ export class Node {
     await sayLeave(asked, transportOf(identity)).catch((error: unknown) => {
       this.#options.log.warn(
         { error: String(error) },
-        'the managers were not informed that this node leaves',
+        'the managers were not informed that this node is leaving',
       )
     })
     await this.#abandon()
@@ -636,7 +636,8 @@ export class Node {
     if (agent === undefined || identity === undefined) return
     this.#options.describe(identity).then(
       (description) => agent.describe(description),
-      (error: unknown) => this.#options.log.warn({ error: String(error) }, 'node not described'),
+      (error: unknown) =>
+        this.#options.log.warn({ error: String(error) }, 'could not update the node description'),
     )
   }
 

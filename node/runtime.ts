@@ -91,7 +91,7 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
   await host.retain(new Set(containers.map((container) => container.taskId)))
   setInterval(() => {
     host.mendNetwork().catch((error: unknown) => {
-      log.warn({ error: String(error) }, 'network of tasks not mended')
+      log.warn({ error: String(error) }, 'could not repair the task network')
     })
   }, MEND_MS).unref()
   const networks = host.configNetworks

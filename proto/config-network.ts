@@ -53,11 +53,11 @@ export function parseMacvlanOptions(options: ReadonlyMap<string, string>): Macvl
   if (parent === '')
     throw refusal('option parent is missing: name the link of this node, such as -o parent=eth0')
   if (!PARENT.test(parent) || parent === 'lo')
-    throw refusal(`option parent: "${parent}" is not a link on which a network can be`)
+    throw refusal(`option parent: "${parent}" is not a valid parent interface`)
   const text = options.get('macvlan_mode') || 'bridge'
   const mode = MODES.find((each) => each === text)
   if (mode === undefined)
-    throw refusal(`option macvlan_mode: "${text}" is none of ${MODES.join(', ')}`)
+    throw refusal(`option macvlan_mode: "${text}" must be one of ${MODES.join(', ')}`)
   return { parent, mode }
 }
 

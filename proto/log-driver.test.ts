@@ -64,13 +64,25 @@ test.each([
   [driver('', { 'max-size': '1m', compress: 'true' }), 'compress cannot be true when max-file is'],
   [driver('', { compress: 'maybe' }), 'Options.compress: "maybe" is neither true nor false'],
   [driver('', { tag: '{{.Nme}}' }), 'LogDriver.Options.tag: '],
-  [driver('', { 'labels-regex': '(' }), 'Options.labels-regex: "(" is no regular expression'],
-  [driver('', { 'max-size': '-1' }), 'LogDriver.Options.max-size: "-1" is no size, use one like'],
-  [driver('', { 'max-size': '' }), 'LogDriver.Options.max-size: "" is no size'],
-  [driver('', { 'max-size': '99999p' }), 'LogDriver.Options.max-size: "99999p" is no size'],
+  [
+    driver('', { 'labels-regex': '(' }),
+    'Options.labels-regex: "(" is not a valid regular expression',
+  ],
+  [
+    driver('', { 'max-size': '-1' }),
+    'LogDriver.Options.max-size: "-1" is not a valid size, use one like',
+  ],
+  [driver('', { 'max-size': '' }), 'LogDriver.Options.max-size: "" is not a valid size'],
+  [
+    driver('', { 'max-size': '99999p' }),
+    'LogDriver.Options.max-size: "99999p" is not a valid size',
+  ],
   [driver('', { 'max-size': '0' }), 'LogDriver.Options.max-size: "0" is less than 1 byte'],
-  [driver('', { 'max-file': '0' }), 'LogDriver.Options.max-file: "0" is no number from 1 to 1000'],
-  [driver('', { 'max-file': '1e2' }), 'LogDriver.Options.max-file: "1e2" is no number'],
+  [
+    driver('', { 'max-file': '0' }),
+    'LogDriver.Options.max-file: "0" is not a number from 1 to 1000',
+  ],
+  [driver('', { 'max-file': '1e2' }), 'LogDriver.Options.max-file: "1e2" is not a number'],
 ])('%j is refused', (given, message) => {
   expect(() => parseLogDriver(given)).toThrow(message)
 })

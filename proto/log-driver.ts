@@ -203,7 +203,7 @@ function readBytes(text: string): number {
 function parseSize(text: string, field: string): number {
   const bytes = readBytes(text)
   if (!Number.isSafeInteger(bytes))
-    throw refusal(`${field}: "${text}" is no size, use one like 10m`)
+    throw refusal(`${field}: "${text}" is not a valid size, use one like 10m`)
   if (bytes < 1) throw refusal(`${field}: "${text}" is less than 1 byte`)
   return bytes
 }
@@ -211,7 +211,7 @@ function parseSize(text: string, field: string): number {
 function parseFiles(text: string, field: string): number {
   const files = /^\d+$/.test(text) ? Number(text) : 0
   if (files >= 1 && files <= FILES_MAX) return files
-  throw refusal(`${field}: "${text}" is no number from 1 to ${FILES_MAX}`)
+  throw refusal(`${field}: "${text}" is not a number from 1 to ${FILES_MAX}`)
 }
 
 function checkFlag(text: string | undefined, field: string): void {

@@ -46,7 +46,11 @@ test('retries, timeouts and limits are as said', () => {
 
 test.each([
   ['syslog', { 'syslog-address': 'logs:514' }, 'syslog-address should be in form proto://address'],
-  ['syslog', { 'syslog-address': 'tcp://logs:99999' }, 'is no address, use one like tcp://'],
+  [
+    'syslog',
+    { 'syslog-address': 'tcp://logs:99999' },
+    'is not a valid address, use one like tcp://',
+  ],
   ['syslog', { 'syslog-facility': 'local8' }, 'Options.syslog-facility: invalid syslog facility'],
   ['syslog', { 'syslog-facility': '24' }, 'invalid syslog facility'],
   ['syslog', { 'syslog-format': 'rfc1' }, 'Invalid syslog format'],
@@ -68,7 +72,7 @@ test.each([
     { 'gelf-address': 'udp://h:1', 'gelf-tcp-max-reconnect': '1' },
     '"gelf-tcp-max-reconnect" is only valid for TCP',
   ],
-  ['fluentd', { 'fluentd-retry-wait': '5' }, '"5" is no duration'],
+  ['fluentd', { 'fluentd-retry-wait': '5' }, '"5" is not a valid duration'],
   ['fluentd', { 'fluentd-async-reconnect-interval': '1ms' }, 'must be between 100ms and 10s'],
 ])('%s with %j is refused', (name, options, message) => {
   expect(() => parse(name, options)).toThrow(message)

@@ -289,7 +289,7 @@ class Reader {
     if (text === '') return undefined
     const nanoseconds = findDuration(text)
     if (nanoseconds !== undefined) return nanoseconds / 1e6
-    throw this.refusal(option, `"${text}" is no duration, use one like 500ms or 1m30s`)
+    throw this.refusal(option, `"${text}" is not a valid duration, use one like 500ms or 1m30s`)
   }
 
   /**
@@ -301,7 +301,7 @@ class Reader {
     if (text === '') return undefined
     const bytes = findBytes(text)
     if (bytes !== undefined && Number.isSafeInteger(bytes)) return bytes
-    throw this.refusal(option, `"${text}" is no size, use one like 1m`)
+    throw this.refusal(option, `"${text}" is not a valid size, use one like 1m`)
   }
 
   /** Parses a server address. The protocol defaults to TCP. */
@@ -320,7 +320,7 @@ class Reader {
     const host = found?.[1] ?? found?.[2]
     const port = Number(found?.[3] ?? defaultPort)
     if (kind === undefined || host === undefined || port > 65_535)
-      throw this.refusal(option, `"${text}" is no address, use one like tcp://HOST:PORT`)
+      throw this.refusal(option, `"${text}" is not a valid address, use one like tcp://HOST:PORT`)
     return { kind, host, port }
   }
 }

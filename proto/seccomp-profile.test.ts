@@ -46,8 +46,8 @@ test('a profile as Docker writes its default one is read', () => {
 
 test.each<[object, string]>([
   [{ defaultAction: undefined }, 'Profile.defaultAction: must be given'],
-  [{ defaultAction: 'ALLOW' }, 'defaultAction: "ALLOW" is none of SCMP_ACT_ALLOW, '],
-  [{ defaultAction: 'SCMP_ACT_NOTIFY' }, 'defaultAction: "SCMP_ACT_NOTIFY" is none of'],
+  [{ defaultAction: 'ALLOW' }, 'defaultAction: "ALLOW" must be one of SCMP_ACT_ALLOW, '],
+  [{ defaultAction: 'SCMP_ACT_NOTIFY' }, 'defaultAction: "SCMP_ACT_NOTIFY" must be one of'],
   [{ listenerPath: '/x' }, 'Profile.listenerPath: unknown field'],
   [{ architectures: ['a'], archMap: [{ architecture: 'a' }] }, 'archMap: use either'],
   [{ syscalls: {} }, 'syscalls: must be a list'],
@@ -57,7 +57,7 @@ test.each<[object, string]>([
   [{ syscalls: [{ ...ALLOW, errnoRet: -1 }] }, 'errnoRet: must be a whole number'],
   [{ syscalls: [{ ...ALLOW, args: [{ index: 6 }] }] }, 'args[0].index: 6 is above 5'],
   [{ syscalls: [{ ...ALLOW, args: [{ value: 2 ** 60 }] }] }, 'args[0].value: must be a whole'],
-  [{ syscalls: [{ ...ALLOW, args: [{ op: 'EQ' }] }] }, 'args[0].op: "EQ" is none of'],
+  [{ syscalls: [{ ...ALLOW, args: [{ op: 'EQ' }] }] }, 'args[0].op: "EQ" must be one of'],
   [{ syscalls: [{ ...ALLOW, includes: { caps: ['sys_admin'] } }] }, 'caps[0]: "sys_admin"'],
   [{ syscalls: [{ ...ALLOW, excludes: { minKernel: '6' } }] }, 'minKernel: "6" is not a version'],
 ])('%j is refused', (part, message) => {

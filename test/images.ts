@@ -118,7 +118,7 @@ export class TestImages implements LocalImages {
     const pieces: Uint8Array[] = []
     for await (const piece of archive) pieces.push(piece)
     const text = Buffer.concat(pieces).toString()
-    if (text === 'damaged') throw new SwarmError('data-loss', 'this is no tar archive')
+    if (text === 'damaged') throw new SwarmError('data-loss', 'this is not a tar archive')
     return text.split(' ')
   }
 

@@ -134,7 +134,7 @@ test.each<[string, Task, RegExp]>([
   ['a user', task({ user: 'nobody' }), /cannot have another user/],
   ['an init', task({ init: true }), /cannot have an init/],
   ['a terminal', task({ tty: true }), /cannot have a terminal/],
-  ['an input', task({ openStdin: true }), /cannot have an open input/],
+  ['an input', task({ openStdin: true }), /cannot have an open standard input/],
   ['a seccomp profile', task({ seccompProfile: '{}' }), /cannot have a seccomp profile/],
   ['privileges', task({ privileged: true }), /cannot have privileges/],
   ['a device', task({ devices: [emptyDevice] }), /cannot have devices/],

@@ -80,7 +80,7 @@ describe('errors name the file, the line and the cause', () => {
   test('a variable that is not set causes a notice', () => {
     const { notices } = load({ 'compose.yaml': `${WEB}    user: \${NOBODY}\n` })
 
-    expect(notices).toEqual(['the variable NOBODY is not set: it is replaced by nothing'])
+    expect(notices).toEqual(['the variable NOBODY is not set: using an empty string'])
   })
 })
 

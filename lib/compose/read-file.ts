@@ -67,7 +67,7 @@ export function newSubstitution(environment: Environment, loading: Loading): Sub
     lookup: (name) => environment.get(name),
     budget: loading.budget,
     onMissing: (name) => {
-      loading.notices.add(`the variable ${name} is not set: it is replaced by nothing`)
+      loading.notices.add(`the variable ${name} is not set: using an empty string`)
     },
   }
 }

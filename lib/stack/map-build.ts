@@ -88,7 +88,7 @@ function checkKeys(build: Json, refuse: ServiceBuild['refuse']): void {
   if (refused !== undefined)
     throw refuse(refused, `a deployment cannot build with it: ${ELSEWHERE}`)
   if (!['', 'default'].includes(textAt(build, 'isolation')))
-    throw refuse('isolation', 'it is for Windows alone')
+    throw refuse('isolation', 'it only applies to Windows')
   if (listAt(build, 'platforms').length > 1)
     throw refuse('platforms', `a node builds only for its own platform: ${ELSEWHERE}`)
   if (!isAbsolute(textAt(build, 'context')))

@@ -54,7 +54,7 @@ function toAttachment(key: string, details: Json, context: ServiceContext): Json
       note(
         context,
         `networks.${key}.${name}`,
-        'has no effect: tasks reach the outside by a link of their own',
+        'has no effect: tasks use a separate interface for outside traffic',
       )
   const addresses = [textAt(details, 'ipv4_address'), textAt(details, 'ipv6_address')]
   const interfaceName = textAt(details, 'interface_name')

@@ -59,7 +59,7 @@ function mapNetwork(key: string, network: Json, context: StackContext): JsonObje
   if (driver === 'bridge')
     note(ownNote, 'driver', 'bridge becomes overlay, which reaches all nodes')
   if (driver === 'bridge' && at(network, 'driver_opts') !== undefined)
-    note(ownNote, 'driver_opts', 'has no effect: the options are those of bridge')
+    note(ownNote, 'driver_opts', 'has no effect: these options only apply to the bridge driver')
   if (at(network, 'enable_ipv4') === false)
     throw project.refuse([...path, 'enable_ipv4'], 'every network has IPv4 addresses')
   const ipamDriver = textAt(network, 'ipam', 'driver')
@@ -97,7 +97,7 @@ function mapFile(
   const { project, stack } = context
   const path = [section, key]
   if (at(object, 'driver') !== undefined)
-    throw project.refuse([...path, 'driver'], 'there are no plugins that secrets could come from')
+    throw project.refuse([...path, 'driver'], 'secret plugins are not available')
   const template = textAt(object, 'template_driver')
   if (template !== '' && template !== 'golang')
     throw project.refuse([...path, 'template_driver'], `"${template}" is not supported: use golang`)

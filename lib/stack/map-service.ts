@@ -86,7 +86,7 @@ const onlyDefault =
     throw refuse(context, [key], `"${value}" is not supported: ${reason}`)
   }
 
-const WINDOWS = 'it is for Windows alone'
+const WINDOWS = 'it only applies to Windows'
 const NO_CGROUP = 'nodes set no such limits for containers'
 const NAMESPACE = 'containers share namespaces only with their node: use host'
 
@@ -153,7 +153,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
       compact({ Name: at(value, 'driver'), Options: at(value, 'options') }),
     ],
   ],
-  mac_address: notSupported('mac_address', 'addresses of links belong to their IP addresses'),
+  mac_address: notSupported('mac_address', 'MAC addresses are derived from IP addresses'),
   mem_limit: toNumber(...RESOURCES, 'Limits', 'MemoryBytes'),
   mem_reservation: toNumber(...RESOURCES, 'Reservations', 'MemoryBytes'),
   mem_swappiness: toNumber(...RESOURCES, 'MemorySwappiness'),
@@ -174,7 +174,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   pre_stop: notSupported('pre_stop', 'hooks are not run yet'),
   privileged: to(...CONTAINER, 'Privileged'),
   profiles: nothing,
-  provider: notSupported('provider', 'providers are programs of the machine with the Compose file'),
+  provider: notSupported('provider', 'providers run on the machine that has the Compose file'),
   pull_policy: mapPullPolicy,
   pull_refresh_after: hasNoMeaning(
     'pull_refresh_after',

@@ -256,7 +256,7 @@ export class AgentShell implements LoopPart {
       stateFile.save(output.state)
     } catch (error) {
       if (!isNoSpace(error)) throw error
-      log.warn({ path: stateFile.path }, 'disk full, state of the agent not saved')
+      log.warn({ path: stateFile.path }, 'could not save the agent state because the disk is full')
       const reason = `no space left on the disk of ${this.#options.stateDirectory}`
       this.#agent.step({ kind: 'not-persisted', error: `${reason}: free some on this node` })
       this.#options.loop.wake()
@@ -379,7 +379,10 @@ export class AgentShell implements LoopPart {
     }
     this.#options.runtime.probe(task, probe, abort.signal).then(done, (error: unknown) => {
       const refusal = refusalOf(error)
-      this.#options.log.warn({ task: task.id, error: refusal.message }, 'health check not run')
+      this.#options.log.warn(
+        { task: task.id, error: refusal.message },
+        'could not run a health check',
+      )
       done({ kind: 'failed', error: refusal })
     })
   }
@@ -419,7 +422,7 @@ export class AgentShell implements LoopPart {
         this.streams.dial(command.body.openStream)
         break
       case undefined:
-        this.#options.log.warn({}, 'command of a newer version ignored')
+        this.#options.log.warn({}, 'ignored a command from a newer version')
         break
       default:
         command.body satisfies never

@@ -68,7 +68,7 @@ export class ContainerStreams {
       .send({ body: { kind: 'hello', hello: { streamId: id } } })
       .then(() => this.#serve(stream))
       .catch((error: unknown) => {
-        this.#options.log.debug({ stream: id, error: String(error) }, 'stream to a manager broke')
+        this.#options.log.debug({ stream: id, error: String(error) }, 'stream to a manager failed')
       })
       .finally(() => channel.close())
   }
@@ -80,7 +80,7 @@ export class ContainerStreams {
   openHere(): ClientStream<FromContainer, ToContainer> {
     const { near, far } = newStreamPair<FromContainer, ToContainer>()
     this.#serve(far).catch((error: unknown) => {
-      this.#options.log.debug({ error: String(error) }, 'stream of this node broke')
+      this.#options.log.debug({ error: String(error) }, 'local container stream failed')
     })
     return near
   }
@@ -116,7 +116,10 @@ export class ContainerStreams {
       const refusal =
         error instanceof SwarmError
           ? { code: error.code, message: error.message }
-          : { code: 'internal', message: "the request met a bug in tsswarm, see the node's log" }
+          : {
+              code: 'internal',
+              message: "the request failed because of a bug in tsswarm, see the node's log",
+            }
       await stream.send({ body: { kind: 'refusal', refusal } })
     }
   }
@@ -182,7 +185,7 @@ export class ContainerStreams {
         return stream.send({ body: { kind: 'processes', processes } })
       }
       default:
-        throw new SwarmError('unimplemented', 'this node is of an older version: upgrade it first')
+        throw new SwarmError('unimplemented', 'this node runs an older version: upgrade it first')
     }
   }
 

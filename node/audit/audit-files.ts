@@ -81,7 +81,8 @@ export class AuditFiles implements AuditLog {
     try {
       write()
     } catch (error) {
-      if (!this.#isFailing) this.#log.error({ error: String(error) }, 'audit log not written')
+      if (!this.#isFailing)
+        this.#log.error({ error: String(error) }, 'could not write the audit log')
       this.#isFailing = true
       // Start a new file after a failed write. The current file may end with a partial entry, and
       // readers would not get past it.

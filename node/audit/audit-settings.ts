@@ -40,7 +40,7 @@ function parseDriver({ driver: name, options }: AuditFlags): LogDriver | undefin
     throw refusal('--audit-log-opt needs --audit-log-driver')
   if (name === undefined) return undefined
   if (!isServerDriver(name))
-    throw refusal(`--audit-log-driver "${name}" is none of syslog, journald, gelf, fluentd`)
+    throw refusal(`--audit-log-driver "${name}" must be one of syslog, journald, gelf, fluentd`)
   const pairs = options.map((option): [string, string] => {
     const [key = '', value] = option.split(/=(.*)/s)
     if (value === undefined) throw refusal(`--audit-log-opt "${option}" is not KEY=VALUE`)

@@ -233,7 +233,7 @@ test('a pipe is not copied, because reading it might never end', async () => {
   await host.run(['mkfifo', join(folder, 'pipe')])
 
   await expect(findSources(folder, 'pipe', { isAdded: true, name: 'ADD' })).rejects.toThrow(
-    'pipe is no file or folder',
+    'pipe is not a file or folder',
   )
 })
 

@@ -369,7 +369,7 @@ export class Build {
     const { images } = this.#options
     const { request, signal, report } = this.#parts
     const named = request.buildx?.contexts.get(given.replace(/:latest$/, ''))
-    if (named?.kind === 'folder') throw refusal(`the context ${given} is a folder and no image`)
+    if (named?.kind === 'folder') throw refusal(`the context ${given} is a folder, not an image`)
     const stage = named === undefined ? this.#findStage(given) : undefined
     if (stage?.image !== undefined) return stage.image
     const reference = named?.reference ?? given

@@ -62,7 +62,7 @@ export class Context {
         await copyFile(path, join(context.root, 'Dockerfile'))
         context.#isOneFile = true
       } else if ((await stat(path)).size > 0)
-        throw new SwarmError('invalid-argument', 'the build context is no tar archive')
+        throw new SwarmError('invalid-argument', 'the build context is not a tar archive')
       await rm(path)
       return context
     } catch (error) {

@@ -90,7 +90,7 @@ export async function findSources(
     const info = await stat(path)
     const isFolder = info.isDirectory()
     // Refuse special files, because reading a device or a pipe might block forever.
-    if (!isFolder && !info.isFile()) refuse(`${each.replace(/^\//, '')} is no file or folder`)
+    if (!isFolder && !info.isFile()) refuse(`${each.replace(/^\//, '')} is not a file or folder`)
     const kind = isFolder ? 'folder' : isAdded && (await isArchive(path)) ? 'archive' : 'file'
     sources.push({ path, name: basename(each), kind })
   }

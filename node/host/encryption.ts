@@ -47,7 +47,7 @@ export type EncryptionOptions = {
 /** The directory where `wireguard-go` keeps one socket per interface. */
 const PROGRAMS = '/var/run/wireguard'
 const SLOW =
-  'encrypted networks are slow (0.5 Gb/s): a program does what this kernel lacks; load the module wireguard'
+  'encrypted networks are slow (0.5 Gb/s): the kernel has no WireGuard, so wireguard-go is used; load the module wireguard'
 /**
  * How often the node checks, during a key rotation, whether it can switch its traffic to the new
  * keys.
@@ -161,7 +161,7 @@ export class Encryption {
   #lookAgain(): void {
     this.#timer = setTimeout(() => {
       this.settle().catch((error: unknown) => {
-        this.#options.log.warn({ error }, 'encrypted networks not gone over to new keys')
+        this.#options.log.warn({ error }, 'could not switch encrypted networks to new keys')
       })
     }, LOOK_MS).unref()
   }

@@ -169,7 +169,7 @@ test('ports that the node needs are refused, and so is SCTP if the kernel does n
     'port 22/tcp belongs to ssh on this node',
   )
   await expect(ports.open('t2', [sctp])).rejects.toThrow(
-    'its kernel does not track connections of sctp',
+    'its kernel does not track sctp connections',
   )
   expect([...held.keys()]).toEqual(['t1'])
 })

@@ -91,7 +91,10 @@ export class HostPorts {
         if (!(error instanceof SwarmError)) throw error
         behind.add(id)
         if (!this.#behind.has(id))
-          log.warn({ task: id, error }, 'published ports did not follow the addresses of the node')
+          log.warn(
+            { task: id, error },
+            'could not update published ports after the node addresses changed',
+          )
       }
     }
     await Promise.all(ids.map((id) => this.#lock.run(id, () => follow(id))))
@@ -181,7 +184,7 @@ export class HostPorts {
     if (tracking.exitCode === 0) return
     throw new SwarmError(
       'failed-precondition',
-      `${name} cannot be published on this node: its kernel does not track connections of sctp; ` +
+      `${name} cannot be published on this node: its kernel does not track sctp connections; ` +
         'use one with CONFIG_NF_CT_PROTO_SCTP',
     )
   }

@@ -301,7 +301,7 @@ export class KeeperHost implements Host {
     try {
       this.#changeFacts({ routes: await this.#network.readSiteRoutes() })
     } catch (error) {
-      this.#log.warn({ error }, 'routes of this host not read')
+      this.#log.warn({ error }, 'could not read the routes of this host')
     }
     return this.#facts.routes
   }
@@ -424,8 +424,8 @@ export class KeeperHost implements Host {
         : `address ${config.address}, which this node does not have`
     throw new SwarmError(
       'failed-precondition',
-      `port ${targetPort}/${protocol} is published on ${place}: add it, or keep the service to nodes ` +
-        'that have it by a constraint',
+      `port ${targetPort}/${protocol} is published on ${place}: add it, or use a constraint to limit the service to nodes ` +
+        'that have it',
     )
   }
 }

@@ -187,7 +187,7 @@ export class KeeperConnection {
         const sent = [...this.#pending].filter(([, pending]) => pending.frame === undefined)
         this.#fail(
           sent.map(([id]) => id),
-          'it went away before it answered',
+          'it disconnected before it answered',
         )
         resolve()
       })
@@ -197,7 +197,7 @@ export class KeeperConnection {
   #takeHello(socket: Socket, fields: Fields): void {
     const protocol = fields.object('result', (result) => result.integer('protocol'))
     if (protocol !== PROTOCOL_VERSION) {
-      this.#options.log.info({ protocol }, 'keeper of another version replaced')
+      this.#options.log.info({ protocol }, 'replacing a keeper that runs another version')
       socket.write(encodeFrame({ id: this.#nextId++, request: { kind: 'end', forget: false } }))
       return
     }
@@ -231,5 +231,7 @@ export class KeeperConnection {
 }
 
 function newUnavailable(reason: string): SwarmError {
-  return new SwarmError('unavailable', `the keeper cannot be asked: ${reason}`, { retriable: true })
+  return new SwarmError('unavailable', `the request to the keeper failed: ${reason}`, {
+    retriable: true,
+  })
 }

@@ -147,7 +147,7 @@ test('a key is created once, and the error for a wrong length names the file', (
   expect([made.length, new KeyVault(state).loadKey('agent.key')]).toEqual([32, Buffer.from(made)])
   vault.write('raft.key', Buffer.from('short'))
   expect(() => vault.loadKey('raft.key')).toThrow(
-    `${join(state, 'identity', 'raft.key')} is no key: it has 5 bytes instead of 32`,
+    `${join(state, 'identity', 'raft.key')} is not a valid key: it has 5 bytes instead of 32`,
   )
 })
 

@@ -111,7 +111,7 @@ export class KeyVault {
     if (known.length >= KEY_BYTES) return known
     throw new SwarmError(
       'data-loss',
-      `${this.#path(name)} is no key: it has ${known.length} bytes instead of ${KEY_BYTES}`,
+      `${this.#path(name)} is not a valid key: it has ${known.length} bytes instead of ${KEY_BYTES}`,
     )
   }
 

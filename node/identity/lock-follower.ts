@@ -53,7 +53,7 @@ export class LockFollower {
     const wasOpen = !vault.isSealed
     const key = getUnlockKey(view)
     if (!vault.setLock(key)) return
-    log.info({ isLocked: key !== undefined }, 'keys on disk sealed anew')
+    log.info({ isLocked: key !== undefined }, 'rewrote the keys on disk after an autolock change')
     if (!wasOpen) return
     // Rotate the Raft log's encryption key. Until autolock was turned on, the old key was stored
     // unencrypted, so someone may have copied it.

@@ -133,7 +133,7 @@ export class OwnIdentity {
     const identity = this.#present
     if (identity === undefined || rootPem === '' || rootPem === identity.rootPem) return
     if (!isIssuedBy(identity.certificatePem, rootPem)) {
-      log.warn({}, 'a root that has not signed this node’s certificate is not trusted')
+      log.warn({}, 'ignored a root certificate that did not sign this node’s certificate')
       return
     }
     this.save({ ...identity, rootPem })

@@ -61,7 +61,7 @@ export class ImagePort {
       const isFirst = this.#retryAtMs === 0
       this.#retryAtMs = performance.now() + RETRY_MS
       const reason = error instanceof Error ? error.message : String(error)
-      if (isFirst) log.warn({ listen, reason }, 'images are not sent to other nodes')
+      if (isFirst) log.warn({ listen, reason }, 'cannot serve images to other nodes')
     }
   }
 

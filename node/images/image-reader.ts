@@ -87,7 +87,10 @@ export class ImageReader implements ImagePeers {
       if (signal.aborted) throw error
       // Managers running an older version cannot say which nodes have an image, so fall back to the
       // registry.
-      log.debug({ image, error: String(error) }, 'no manager names nodes with the image')
+      log.debug(
+        { image, error: String(error) },
+        'could not ask a manager which nodes have the image',
+      )
       return []
     }
   }

@@ -57,7 +57,7 @@ export class ImageServer {
       { read: (request, stream, call) => this.#read(request, stream, call) },
       {
         admit: (_, call) => void this.#getCaller(call),
-        onError: (error) => log.error({ error }, 'image not sent because of a bug'),
+        onError: (error) => log.error({ error }, 'could not send an image because of a bug'),
       },
     )
   }

@@ -83,9 +83,9 @@ test('a certificate is asked for in the words of CFSSL', async () => {
 })
 
 test.each([
-  ['of another root', signedBy(() => other), /another certificate/],
-  ['for another node', signedBy(() => root, { nodeId: 'n2' }), /another certificate/],
-  ['with another role', signedBy(() => root, { role: 'worker' }), /another certificate/],
+  ['of another root', signedBy(() => other), /a different certificate/],
+  ['for another node', signedBy(() => root, { nodeId: 'n2' }), /a different certificate/],
+  ['with another role', signedBy(() => root, { role: 'worker' }), /a different certificate/],
   ['that it refuses', async () => '{"success":false,"errors":[{"code":1}]}', /\[\{"code":1\}\]/],
   ['that is none', async () => 'nonsense', /it answered "nonsense"/],
   ['without end', async () => 'x'.repeat(200_000), /too long/],

@@ -27,7 +27,7 @@ export function newExternalSigner(identity: () => TransportIdentity): ExternalSi
       )
       const certificatePem = findCertificate(answer)
       if (!isAsWanted(readClaims(certificatePem), claims) || !isIssuedBy(certificatePem, rootPem))
-        throw refusal('it signed another certificate than it was asked for')
+        throw refusal('it signed a different certificate from the one requested')
       return certificatePem
     },
   }

@@ -49,8 +49,12 @@ test('a root that names another issuer is signed again with its own key', async 
 })
 
 test.each<[string, Made, RegExp]>([
-  ['is for signing code', { usages: ['1.3.6.1.5.5.7.3.3'] }, /limits of use.*Nothing was changed/],
-  ['is for servers only', { usages: ['1.3.6.1.5.5.7.3.1'] }, /limits of use/],
+  [
+    'is for signing code',
+    { usages: ['1.3.6.1.5.5.7.3.3'] },
+    /path length constraints.*Nothing was changed/,
+  ],
+  ['is for servers only', { usages: ['1.3.6.1.5.5.7.3.1'] }, /path length constraints/],
   [
     'has a critical extension that nobody knows',
     { critical: '1.2.3.4' },
@@ -68,7 +72,7 @@ test.each<[string, Made, RegExp]>([
 test('a root with a path length of 0 can only be replaced by a new one with the same key', async () => {
   const short = await makeRoot({ pathLength: 0 })
 
-  await expect(rotate(undefined, short)).rejects.toThrow(/made anew with its own key/)
+  await expect(rotate(undefined, short)).rejects.toThrow(/reissue it with the same key/)
 })
 
 test('the present root is accepted again with its key, without a cross-signature', async () => {

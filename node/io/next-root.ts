@@ -46,8 +46,8 @@ export async function planNextRoot(
   if (!isSame && present.keyPem === '')
     throw new SwarmError(
       'failed-precondition',
-      'the managers do not have the key of the present root, and cannot vouch for another one: ' +
-        'give it first (--ca-cert with the present root, and --ca-key)',
+      'the managers do not have the key of the current root, so they cannot cross-sign a new one: ' +
+        'provide the key first (--ca-cert with the current root, and --ca-key)',
     )
   const digest = digestOf(next.certificatePem)
   if (isSame) return { ...next, digest, crossSignedPem: '' }
@@ -87,17 +87,17 @@ async function tryOut(signer: Signer, { present, next, nowMs }: Trial): Promise<
     throw refusal(`${outcome} (${reason})`)
   }
   await meet(
-    'nodes would refuse certificates that it signs: make one without limits of use, names or paths',
+    'nodes would refuse certificates that it signs: create one without usage, name or path length constraints',
     { cert: joined, ca: after },
     { cert: renewed, ca: after },
   )
   await meet(
-    'nodes could not tell it from the present one: give it another name, or a subject key identifier',
+    'nodes could not tell it from the current root: give it another name, or a subject key identifier',
     { cert: renewed, ca: both },
     { cert: old, ca: both },
   )
   await meet(
-    'the present one cannot vouch for another one: give the present one first, made anew with its own key and name but without a path length',
+    'the current root cannot cross-sign a new one: first reissue it with the same key and name but no path length limit, and rotate to that',
     { cert: renewed, ca: both },
     { cert: old, ca: present.certificatePem },
   )

@@ -34,7 +34,7 @@ test.for(['127.0.0.1', '0.0.0.0'])(
 
 test('the error names an address that belongs to another host', async () => {
   await expect(requirePorts([{ host: '192.0.2.1', port: 2_377 }])).rejects.toThrow(
-    'cannot listen on 192.0.2.1:2377: 192.0.2.1 is no address of this host',
+    'cannot listen on 192.0.2.1:2377: 192.0.2.1 is not an address of this host',
   )
 })
 

@@ -47,7 +47,7 @@ export async function explainListenError(error: Error, address: Address): Promis
   if (code === 'EADDRNOTAVAIL')
     return new SwarmError(
       'failed-precondition',
-      `cannot listen on ${formatAddress(address)}: ${host} is no address of this host`,
+      `cannot listen on ${formatAddress(address)}: ${host} is not an address of this host`,
     )
   if (code === 'EACCES')
     return new SwarmError(

@@ -385,7 +385,7 @@ export class RaftTransport {
 
   #barredRefusal(raftId: number, { nodeId, notAfterMs }: CertificateClaims): string | undefined {
     if (this.#nodeOf.has(raftId) || notAfterMs > (this.#barred.get(nodeId) ?? 0)) return undefined
-    return `node ${nodeId} is no manager any more`
+    return `node ${nodeId} is no longer a manager`
   }
 
   /**

@@ -184,7 +184,7 @@ describe('the next root', () => {
     [
       'a node’s certificate',
       () => ({ ...root, certificatePem: manager }),
-      /not that of an authority/,
+      /must be a self-signed CA certificate/,
     ],
     [
       'two certificates',

@@ -75,7 +75,7 @@ async function readRoot(
   const root = new X509Certificate(pem)
   if (!root.ca || !root.verify(root.publicKey))
     throw refusal(
-      'the certificate is not that of an authority that signed itself, as an intermediate one is not',
+      'the certificate must be a self-signed CA certificate, not an intermediate or leaf certificate',
     )
   if (keyPem.includes('ENCRYPTED'))
     throw refusal('the key needs a passphrase: give it without one (openssl pkey -in KEY)')
@@ -111,7 +111,7 @@ function isOwnIssuer(root: x509.X509Certificate): boolean {
 async function signAnew({ certificatePem, keyPem }: KeyAndCertificate): Promise<KeyAndCertificate> {
   if (keyPem === '')
     throw refusal(
-      'its authority key identifier is not its own subject key identifier: make it anew with "-addext authorityKeyIdentifier=none"',
+      'its authority key identifier is not its own subject key identifier: recreate it with "-addext authorityKeyIdentifier=none"',
     )
   const root = new x509.X509Certificate(certificatePem)
   const certificate = await x509.X509CertificateGenerator.create({

@@ -35,7 +35,10 @@ export function newStateFile(path: string, seal: StateSeal, log: Log): StateFile
       const state = seal.tryOpen(readFileSync(path))
       if (state !== undefined) return state
       renameSync(path, damagedPath(path))
-      log.error({ path: damagedPath(path) }, 'state of the agent is damaged, managers have a copy')
+      log.error(
+        { path: damagedPath(path) },
+        'the agent state is damaged, but the managers have a copy',
+      )
       return undefined
     },
     save: (state) => writeFileSafely(path, seal.seal(state)),

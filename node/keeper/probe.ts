@@ -148,7 +148,7 @@ function networkAttempts(namespace: string): readonly Attempt[] {
     },
     {
       argv: [...inside, 'conntrack', '-C'],
-      remedy: 'entries of ended tasks cannot be flushed: install conntrack',
+      remedy: 'connection tracking entries of ended tasks cannot be flushed: install conntrack',
     },
   ]
 }

@@ -80,8 +80,8 @@ test.each<KeeperRequest>([
 
 test.each([
   [{ kind: 'no-such' }, /knows no request "no-such"/],
-  [{ kind: 'open-logs', taskId: '../x' }, /"\.\.\/x" is no task id/],
-  [{ kind: 'open-logs' }, /field "taskId" must be a text/],
+  [{ kind: 'open-logs', taskId: '../x' }, /"\.\.\/x" is not a valid task id/],
+  [{ kind: 'open-logs' }, /field "taskId" must be a string/],
   [{ kind: 'hello', protocol: 1.5 }, /field "protocol" must be a whole number/],
   [{ kind: 'end', forget: 'yes' }, /field "forget" must be true or false/],
   [

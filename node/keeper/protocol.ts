@@ -307,7 +307,7 @@ export function decodeError(fields: Fields): SwarmError {
  */
 function taskId(fields: Fields): string {
   const id = fields.text('taskId')
-  if (!TASK_ID.test(id)) throw new SwarmError('invalid-argument', `"${id}" is no task id`)
+  if (!TASK_ID.test(id)) throw new SwarmError('invalid-argument', `"${id}" is not a valid task id`)
   return id
 }
 

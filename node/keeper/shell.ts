@@ -179,7 +179,7 @@ function isProgram(path: string): boolean {
 
 function quote(word: string): string {
   if (word.includes('\0'))
-    throw new SwarmError('invalid-argument', 'a word of a command has a zero byte')
+    throw new SwarmError('invalid-argument', 'a command argument must not contain a zero byte')
   return `'${word.replaceAll("'", `'\\''`)}'`
 }
 

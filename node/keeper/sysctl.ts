@@ -16,7 +16,7 @@ const PATH = /^(?:net|fs|kernel)(?:\/[A-Za-z0-9_.-]+)+$/
 export function writeSysctl(path: string, value: string): void {
   const file = join(ROOT, path)
   if (!PATH.test(path) || path.split('/').includes('..')) {
-    throw new SwarmError('invalid-argument', `"${path}" is no kernel setting`)
+    throw new SwarmError('invalid-argument', `"${path}" is not a valid kernel setting`)
   }
   if (!existsSync(file)) throw new SwarmError('not-found', `the kernel has no setting ${path}`)
   if (readFileSync(file, 'utf8').trim() === value) return

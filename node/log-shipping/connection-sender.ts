@@ -49,9 +49,9 @@ export class ConnectionSender implements LogSender {
           error ? reject(error) : resolve(),
         )
       })
-      await this.#within(written, writeMs, 'takes no lines')
+      await this.#within(written, writeMs, 'does not accept log lines')
       if (acks.length > 0)
-        await this.#within(this.#untilAcked(acks), ackMs, 'acknowledges no lines')
+        await this.#within(this.#untilAcked(acks), ackMs, 'does not acknowledge log lines')
       this.#lost = []
       this.#last = acks.length > 0 ? [] : packets
     } catch (error) {

@@ -91,7 +91,10 @@ test('a server that is away and a daemon that restarts lose nothing and repeat n
 
   first.end()
   write('a line\nthree\n')
-  await vi.waitFor(() => expect(shipping.warnings[0]).toContain(`${address} is away since`), WAIT)
+  await vi.waitFor(
+    () => expect(shipping.warnings[0]).toContain(`${address} has been unreachable since`),
+    WAIT,
+  )
   await shipping.close()
   write('four\nfi')
   shipping = open()
@@ -120,7 +123,7 @@ test('lines above the buffer are dropped, the oldest first, and counted', async 
   expect(words().map((word) => word.at(-1))).toEqual(['6', '7', '8', '9'])
   await vi.waitFor(() => {
     expect(shipping.warnings).toEqual([
-      `log server ${address} was away or too slow: 6 lines dropped`,
+      `log server ${address} was unreachable or too slow: 6 lines dropped`,
     ])
   }, WAIT)
 })

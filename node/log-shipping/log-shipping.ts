@@ -118,8 +118,8 @@ export class NodeLogShipping implements LogShipping {
       const server = formatLogAddress(message.address)
       const before = this.#news.note(task, { server, error, dropped }, Date.now())
       const fields = { task, server, dropped, ...(error === '' ? {} : { error }) }
-      if (error !== '') this.#log.warn(fields, 'log server is away')
-      else if (before?.error) this.#log.info(fields, 'log server takes lines again')
+      if (error !== '') this.#log.warn(fields, 'log server is unreachable')
+      else if (before?.error) this.#log.info(fields, 'log server is reachable again')
       else if (dropped > (before?.dropped ?? 0)) this.#log.warn(fields, 'log lines dropped')
     }
   }

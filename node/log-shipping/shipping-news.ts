@@ -63,10 +63,10 @@ export class ShippingNews {
       const lost = `${dropped} ${dropped === 1 ? 'line' : 'lines'} dropped`
       const [first] = away
       if (first === undefined)
-        return dropped === 0 ? [] : [`log server ${server} was away or too slow: ${lost}`]
+        return dropped === 0 ? [] : [`log server ${server} was unreachable or too slow: ${lost}`]
       const since = new Date(Math.min(...away.map((each) => each.awaySinceMs))).toISOString()
       return [
-        `log server ${server} is away since ${since} (${first.error}): ${lost}, newer ones wait on the disk; ` +
+        `log server ${server} has been unreachable since ${since} (${first.error}): ${lost}, newer ones are buffered on disk; ` +
           'start the server, or change --log-opt of the services',
       ]
     })

@@ -64,7 +64,7 @@ export class LogPublisher {
     this.#publish(subscription, abort)
       .catch((error: unknown) => {
         const fields = { subscription: subscription.id, error: String(error) }
-        this.#options.log.debug(fields, 'logs not published')
+        this.#options.log.debug(fields, 'could not publish logs')
       })
       .finally(() => {
         parts.delete(abort)

@@ -177,7 +177,10 @@ function endProcess(reason: string): never {
   try {
     // Writes directly to the file descriptor. In a worker thread, `process.stderr` goes through the
     // main thread, which is blocked.
-    writeSync(STDERR, `${JSON.stringify({ level: 'error', msg: 'the node ends', reason })}\n`)
+    writeSync(
+      STDERR,
+      `${JSON.stringify({ level: 'error', msg: 'the daemon is exiting after a fatal error', reason })}\n`,
+    )
   } finally {
     process.kill(process.pid, 'SIGKILL')
   }

@@ -50,7 +50,10 @@ export class AddressExchange {
       .ask(identity)
       .catch((error: unknown) => {
         const { log } = this.#options
-        log.warn({ addr: advertiseAddr, error: String(error) }, 'new address not announced yet')
+        log.warn(
+          { addr: advertiseAddr, error: String(error) },
+          'could not announce the new address yet',
+        )
       })
       .finally(() => {
         this.#isAnnouncing = false

@@ -204,7 +204,7 @@ export class LocalManager {
     const { epoch = 0, shutOutBy = 0 } = this.#options.identity.present?.record ?? {}
     if (shutOutBy === 0) return undefined
     return (
-      `this manager is of epoch ${epoch} of the swarm, which force-new-cluster ended, and the swarm is in epoch ${shutOutBy}: ` +
+      `this manager belongs to epoch ${epoch} of the swarm, which force-new-cluster ended, and the swarm is in epoch ${shutOutBy}: ` +
       'start the daemon once with --rebuild to join it as a manager again, or leave with --force'
     )
   }
@@ -243,9 +243,11 @@ export class LocalManager {
       })
       await role.untilRemoved()
     }
-    await withDeadline(demote(), DEMOTED_MS, 'not demoted in time').catch((error: unknown) => {
-      log.warn({ error: String(error) }, 'this manager leaves without being demoted')
-    })
+    await withDeadline(demote(), DEMOTED_MS, 'this manager was not demoted in time').catch(
+      (error: unknown) => {
+        log.warn({ error: String(error) }, 'this manager is leaving without being demoted')
+      },
+    )
   }
 
   #tellWatchers({ shell }: ManagerRole, deliveries: readonly Delivery[]): void {

@@ -24,7 +24,7 @@ export function listRebuildSources(identity: Identity | undefined): readonly str
   if (identity === undefined)
     throw new SwarmError(
       'failed-precondition',
-      '--rebuild: this node is in no swarm, so there is nothing to rebuild: start the daemon without it',
+      '--rebuild: this node is not in a swarm, so there is nothing to rebuild: start the daemon without it',
     )
   if (identity.claims.role !== 'manager')
     throw new SwarmError(
@@ -37,7 +37,7 @@ export function listRebuildSources(identity: Identity | undefined): readonly str
     throw new SwarmError(
       'failed-precondition',
       '--rebuild: this node knows no other manager that could give it the log: ' +
-        'restore raft/ and identity/ from a backup made together, or leave with --force and init anew',
+        'restore raft/ and identity/ from a backup made together, or leave with --force and run init again',
     )
   return others
 }

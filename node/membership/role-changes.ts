@@ -183,7 +183,10 @@ export class RoleChanges {
       },
       (error: unknown) => {
         if (error instanceof SwarmError) this.#follower.refused(error.code)
-        log.debug({ error: String(error) }, 'no answer whether this is a member')
+        log.debug(
+          { error: String(error) },
+          'could not check whether this manager is still a member',
+        )
       },
     )
   }

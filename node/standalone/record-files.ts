@@ -94,5 +94,5 @@ function readRecord<T extends { readonly id: string }>(
   // An empty file decodes without an error, but yields a record without an id. Checking the id
   // detects this.
   if (record.id === id) return record
-  throw new Error(record.id === '' ? 'the file is incomplete' : `the file is that of ${record.id}`)
+  throw new Error(record.id === '' ? 'the file is incomplete' : `the file belongs to ${record.id}`)
 }

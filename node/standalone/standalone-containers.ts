@@ -152,7 +152,7 @@ export class NodeStandalone implements StandaloneContainers {
       if (isStandaloneId(id) && !this.#held.has(id) && !damaged.has(id)) {
         log.info({ container: id }, 'incomplete container removed')
         await runtime.remove(id).catch((error: unknown) => {
-          log.warn({ container: id, error }, 'incomplete container not removed')
+          log.warn({ container: id, error }, 'could not remove an incomplete container')
         })
       }
     for (const container of this.list())
@@ -169,7 +169,7 @@ export class NodeStandalone implements StandaloneContainers {
     const all = this.#listPlanned()
     if (this.listNetworks().length + all.length > 0)
       await this.#options.bridges.tell(all).catch((error: unknown) => {
-        log.warn({ error }, 'networks of this node not set up')
+        log.warn({ error }, 'could not set up the networks of this node')
       })
     void this.#startAll()
   }
@@ -660,7 +660,7 @@ export class NodeStandalone implements StandaloneContainers {
   async #tellNames({ container }: HeldContainer): Promise<void> {
     if ((container.task?.networks.length ?? 0) === 0) return
     await this.#options.bridges.tell(this.#listPlanned()).catch((error: unknown) => {
-      this.#options.log.warn({ container: container.id, error }, 'names not updated')
+      this.#options.log.warn({ container: container.id, error }, 'could not update DNS names')
     })
   }
 
@@ -701,7 +701,7 @@ export class NodeStandalone implements StandaloneContainers {
       if (isOnSwarm(held.container)) this.#planRestart(held)
       else
         await this.#startAgain(held).catch((error: unknown) => {
-          this.#options.log.warn({ container: id, error }, 'container not started again')
+          this.#options.log.warn({ container: id, error }, 'could not restart a container')
         })
     }
     for (const held of all) {
@@ -828,7 +828,7 @@ export class NodeStandalone implements StandaloneContainers {
     held.timer = setTimeout(() => {
       this.#startAgain(held).catch((error: unknown) => {
         const { id } = held.container
-        this.#options.log.warn({ container: id, error }, 'container not started again')
+        this.#options.log.warn({ container: id, error }, 'could not restart a container')
         const isOver = this.#isClosed || held.isRemoved || held.status.stopped
         if (isOnSwarm(held.container) && !isOver) this.#retry(held)
       })
@@ -848,7 +848,10 @@ export class NodeStandalone implements StandaloneContainers {
     try {
       await this.#lock.run(held.container.id, () => this.#remove(held, true))
     } catch (error) {
-      this.#options.log.warn({ container: held.container.id, error }, 'container not removed')
+      this.#options.log.warn(
+        { container: held.container.id, error },
+        'could not remove a container',
+      )
     } finally {
       held.isBeingRemoved = false
     }
@@ -915,7 +918,10 @@ export class NodeStandalone implements StandaloneContainers {
       // A removed container must not be saved again.
       if (!held.isRemoved) this.#options.files.save(container)
     } catch (error) {
-      this.#options.log.warn({ container: container.id, error }, 'state of a container not saved')
+      this.#options.log.warn(
+        { container: container.id, error },
+        'could not save the state of a container',
+      )
     }
     held.changed()
   }

@@ -117,7 +117,10 @@ export class UsageCollector {
         follower.failures = 0
       }
     } catch (error) {
-      log.debug({ node: nodeId, error: String(error) }, 'usage of a node not received')
+      log.debug(
+        { node: nodeId, error: String(error) },
+        'could not get the resource usage of a node',
+      )
     } finally {
       follower.stream?.close()
       follower.stream = undefined

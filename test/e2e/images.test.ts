@@ -182,7 +182,7 @@ test('an archive of files becomes an image, and a moved tag leaves the old one',
   expect(await docker('image', 'prune', '--force')).toContain(`deleted: ${id}`)
   expect(await docker('rmi', name)).toContain(`Deleted: ${second}`)
   writeFileSync(join(folder, 'text.tar'), 'no archive at all, but a text'.repeat(100))
-  await expect(docker('import', join(folder, 'text.tar'))).rejects.toThrow('no tar archive')
+  await expect(docker('import', join(folder, 'text.tar'))).rejects.toThrow('not a tar archive')
 })
 
 test('digests and logins use the registry, and the disk usage is measured', async () => {

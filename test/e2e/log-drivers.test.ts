@@ -111,7 +111,7 @@ test('syslog over TCP: a server that is away gets the lines when it is back', as
   end()
   await vi.waitFor(async () => {
     const { warnings } = await runtime.describe()
-    expect(warnings.join()).toContain(`log server ${address} is away`)
+    expect(warnings.join()).toContain(`log server ${address} has been unreachable`)
   }, WAIT)
   // The container continues to write while the log server is down.
   await vi.waitFor(async () => expect(await output(task)).toContain('line 60\n'), WAIT)

@@ -127,7 +127,7 @@ test.each<[object, string]>([
     { deviceNodes: [{ path: '/dev/gone' }] },
     'deviceNodes[0].path: there is no device at /dev/gone',
   ],
-  [{ hooks: [{ hookName: 'later' }] }, 'hooks[0].hookName: "later" is none of prestart'],
+  [{ hooks: [{ hookName: 'later' }] }, 'hooks[0].hookName: "later" must be one of prestart'],
 ])('a device that needs %j is refused', async (edits, message) => {
   write('etc/a.json', gpu(edits))
 

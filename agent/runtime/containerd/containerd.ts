@@ -350,7 +350,7 @@ export class ContainerdRuntime implements Runtime {
     } catch (error) {
       // Only log a warning if leftover `docker exec` processes cannot be killed. They will end when
       // their containers do.
-      this.#options.log.warn({ error }, 'commands of an earlier daemon not ended')
+      this.#options.log.warn({ error }, 'could not end exec commands left by an earlier daemon')
     }
   }
 

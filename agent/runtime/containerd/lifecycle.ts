@@ -366,7 +366,8 @@ export class Lifecycle {
       try {
         await this.#followOnce()
       } catch (error) {
-        if (!signal.aborted) this.#options.log.debug({ error }, 'events of containerd broke off')
+        if (!signal.aborted)
+          this.#options.log.debug({ error }, 'the containerd event stream was interrupted')
       }
       const wasLong = performance.now() - begun > RESUBSCRIBE_MAX_MS
       pauseMs = wasLong ? RESUBSCRIBE_MIN_MS : Math.min(pauseMs * 2, RESUBSCRIBE_MAX_MS)

@@ -24,7 +24,7 @@ test.each<[string, Partial<Host>, string]>([
   [
     'without overlays',
     { facts: { ...newHost().facts, snapshotter: 'native' } },
-    'this node has no overlay file systems',
+    'this node does not support overlayfs',
   ],
   [
     'without space',

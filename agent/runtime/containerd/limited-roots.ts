@@ -50,7 +50,9 @@ export class LimitedRoots {
    */
   async prepare(taskId: string, sizeBytes: number): Promise<void> {
     if (this.#host.facts.snapshotter !== 'overlayfs')
-      throw refusal('this node has no overlay file systems, without which a root has no limit')
+      throw refusal(
+        'this node does not support overlayfs, which is needed to limit the size of the root file system',
+      )
     // Remove the file system left by an earlier attempt, because it may have a different size.
     await this.remove(taskId)
     const paths = this.#pathsOf(taskId)

@@ -74,7 +74,7 @@ export class Probes {
     for (let attempt = 1; ; attempt++) {
       const process = await this.#options.lifecycle.findProcess(taskId)
       if (process === undefined || process.status === 'stopped') {
-        const message = `task ${taskId} has ended, its health is not looked at any more`
+        const message = `task ${taskId} has ended, so its health is no longer checked`
         throw new SwarmError('unavailable', message, { retriable: true })
       }
       if (attempt >= attempts) return

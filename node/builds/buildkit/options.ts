@@ -40,7 +40,7 @@ export function readSettings({ frontend, options }: FrontendRequest): Settings {
   if (context !== '' && (!/^https?:\/\//.test(context) || /\.git(?:#|$)/.test(context)))
     throw new SwarmError(
       'unimplemented',
-      `"${context}" is no address of a file: clone the repository, and build from its folder`,
+      `"${context}" is not the URL of a file: clone the repository, and build from its folder`,
     )
   const unknown = [...options.keys()].find((key) => !KNOWN.includes(key.replace(/:.*/s, ':')))
   if (unknown !== undefined) throw needsBuildKit(FLAGS.get(unknown) ?? `the option ${unknown}`)

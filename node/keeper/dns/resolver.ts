@@ -81,7 +81,8 @@ export class Resolver {
       this.#loads.push(resolve)
       thread.postMessage('load')
     })
-    if (error !== undefined) throw new SwarmError('invalid-argument', `no names: ${error}`)
+    if (error !== undefined)
+      throw new SwarmError('invalid-argument', `the name server could not be loaded: ${error}`)
   }
 
   /**
@@ -113,7 +114,8 @@ export class Resolver {
         this.#loads.shift()?.(message.error)
         return
       }
-      if (message.error !== undefined) this.#log.error({ reason: message.error }, 'names were lost')
+      if (message.error !== undefined)
+        this.#log.error({ reason: message.error }, 'the name server could not load its records')
       lastPort = message.port
       this.#save(this.#placePath, JSON.stringify({ address, port: lastPort }))
       listening.resolve(lastPort)
@@ -156,7 +158,7 @@ export class Resolver {
 }
 
 function newEnded(address: string): SwarmError {
-  return new SwarmError('failed-precondition', `names cannot be answered on ${address}`, {
+  return new SwarmError('failed-precondition', `cannot serve DNS on ${address}`, {
     retriable: true,
   })
 }

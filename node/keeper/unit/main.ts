@@ -30,7 +30,7 @@ process.execve?.(
 )
 // `execve` replaces this process with another program. The next line is only reached if the system
 // does not support `execve`.
-throw new Error('a process cannot become another one here: let the daemon start its keeper')
+throw new Error('this system does not support execve: let the daemon start its keeper')
 
 function readStateDirectory(): string {
   try {

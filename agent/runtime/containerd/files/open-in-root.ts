@@ -152,7 +152,7 @@ const REFUSALS: ReadonlyMap<string, readonly [SwarmError['code'], string]> = new
   ['ELOOP', ['aborted', 'it was changed meanwhile']],
   ['EEXIST', ['aborted', 'it was changed meanwhile']],
   ['EBUSY', ['failed-precondition', 'something is mounted there']],
-  ['EXDEV', ['invalid-argument', 'a second name must be on the same mount']],
+  ['EXDEV', ['invalid-argument', 'a hard link must be on the same mount as its target']],
   ['ENAMETOOLONG', ['invalid-argument', 'the name is too long']],
   ['EROFS', ['permission-denied', 'the file system is read-only']],
   ['EPERM', ['permission-denied', 'the file system does not allow it']],

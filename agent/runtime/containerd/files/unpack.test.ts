@@ -169,8 +169,12 @@ test('a folder that is swapped with a link does not lead out', async () => {
 }, 60_000)
 
 test.each<[string, Given, string]>([
-  ['a path that leads out', { name: '../b' }, 'a path that leads out: ../b'],
-  ['a name of a file that leads out', { name: 'b', kind: 'same', target: '../../a' }, 'leads out'],
+  ['a path that leads out', { name: '../b' }, 'a path outside the destination: ../b'],
+  [
+    'a name of a file that leads out',
+    { name: 'b', kind: 'same', target: '../../a' },
+    'outside the destination',
+  ],
   ['a device', { name: 'b', kind: 'other' }, 'b: devices and pipes are not copied'],
   ['a file over a folder', { name: 'data' }, 'cannot overwrite directory "data"'],
   ['a folder over a file', { name: 'data/a', kind: 'folder' }, 'cannot overwrite non-directory'],
@@ -220,7 +224,7 @@ test('a truncated archive is refused', async () => {
   }
 
   await expect(unpack(root, '/', half())).rejects.toThrow(
-    'this is no tar archive, or a damaged one',
+    'this is not a tar archive, or is damaged',
   )
   await expect(unpack(root, '/data/a', half())).rejects.toThrow('is not a directory')
   await expect(unpack(root, '/none', half())).rejects.toMatchObject({ code: 'not-found' })

@@ -82,7 +82,10 @@ async function make(
   // Skip an archive entry for the destination folder itself, which must stay unchanged.
   if (name === undefined) return undefined
   if (names.includes('..'))
-    throw new SwarmError('invalid-argument', `the archive has a path that leads out: ${entry.name}`)
+    throw new SwarmError(
+      'invalid-argument',
+      `the archive has a path outside the destination: ${entry.name}`,
+    )
   const parent = await openFolder(root, [folder, ...names.slice(0, -1)])
   try {
     const path = entryOf(parent, name)
@@ -186,7 +189,10 @@ async function linkSame(
 ): Promise<void> {
   const names = namesOf(target)
   if (names.includes('..'))
-    throw new SwarmError('invalid-argument', `the archive has a path that leads out: ${target}`)
+    throw new SwarmError(
+      'invalid-argument',
+      `the archive has a path outside the destination: ${target}`,
+    )
   const parent = await openFolder(root, [folder, ...names.slice(0, -1)])
   try {
     await link(entryOf(parent, names.at(-1) ?? ''), path)

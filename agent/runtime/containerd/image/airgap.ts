@@ -66,7 +66,10 @@ export class AirgapFolder {
 
   async #run(): Promise<void> {
     this.#known = await this.#readKnown().catch((error: unknown) => {
-      this.#options.log.warn({ error }, 'archives are imported again')
+      this.#options.log.warn(
+        { error },
+        'could not read the record of imported archives, importing them again',
+      )
       return new Map()
     })
     await this.#look(true)

@@ -227,14 +227,14 @@ function placeOf(archive: Archive, digest: string): TarPlace {
 function entry(archive: Archive, path: string): TarPlace {
   const place = archive.entries.get(path)
   if (place !== undefined) return place
-  throw new SwarmError('data-loss', `${archive.what} has no "${path}", which it names itself`)
+  throw new SwarmError('data-loss', `${archive.what} refers to "${path}", but does not contain it`)
 }
 
 async function readDocument(archive: Archive, place: TarPlace): Promise<Uint8Array> {
   if (place.sizeBytes <= DOCUMENT_BYTES_MAX) {
     return readAt(archive.file, place.offset, place.sizeBytes)
   }
-  throw new SwarmError('resource-exhausted', `${archive.what} has a document of more than 4 MiB`)
+  throw new SwarmError('resource-exhausted', `${archive.what} has a document larger than 4 MiB`)
 }
 
 async function* readPlace(

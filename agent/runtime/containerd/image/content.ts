@@ -362,7 +362,7 @@ function wrongSize(
   { digest, sizeBytes }: Pick<Descriptor, 'digest' | 'sizeBytes'>,
   found: number,
 ): SwarmError {
-  const message = `blob ${digest} has ${found} bytes, not the ${sizeBytes} that its image says`
+  const message = `blob ${digest} has ${found} bytes, not the ${sizeBytes} that its image declares`
   return new SwarmError('data-loss', message, { retriable: true, facts: { digest } })
 }
 

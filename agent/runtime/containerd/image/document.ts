@@ -20,7 +20,7 @@ export async function readDocument(
   for await (const chunk of chunks) {
     length += chunk.length
     if (length > DOCUMENT_BYTES_MAX)
-      throw new SwarmError('resource-exhausted', `${name} has more than 4 MiB`)
+      throw new SwarmError('resource-exhausted', `${name} is larger than 4 MiB`)
     pieces.push(chunk)
   }
   return Buffer.concat(pieces)

@@ -40,7 +40,10 @@ export class EngineImages {
       return await this.#imports.join(name, signal, (shared) => this.#import(name, shared))
     } catch (error) {
       if (signal.aborted) throw error
-      this.#options.log.warn({ image: name, error: String(error) }, 'image not taken from Docker')
+      this.#options.log.warn(
+        { image: name, error: String(error) },
+        'could not import the image from Docker',
+      )
       return false
     }
   }
@@ -62,7 +65,7 @@ export class EngineImages {
     // pruned.
     if (digest === undefined) labels.set(AIRGAP_LABEL, name)
     await store.load(await engine.saveImage(id, signal), signal, { name, labels })
-    log.info({ image: name, id }, 'image taken from Docker')
+    log.info({ image: name, id }, 'imported the image from Docker')
     return true
   }
 }

@@ -93,7 +93,9 @@ test.each([
 
   const refused = readHostConfig('r', [root])
 
-  await expect(refused).rejects.toThrow(`registry r cannot be asked as ${join(root, 'r')} says: `)
+  await expect(refused).rejects.toThrow(
+    `registry r has an invalid configuration in ${join(root, 'r')}: `,
+  )
   await expect(refused).rejects.toThrow(reason)
 })
 

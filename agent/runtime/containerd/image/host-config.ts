@@ -97,7 +97,7 @@ export async function readHostConfig(
       return await readToml(folder)
     } catch (cause) {
       const reason = explain(cause)
-      const message = `registry ${registry} cannot be asked as ${folder} says: ${reason}`
+      const message = `registry ${registry} has an invalid configuration in ${folder}: ${reason}`
       throw new SwarmError('failed-precondition', message, { cause })
     }
   }

@@ -90,10 +90,15 @@ export async function* bodyChunks(response: HttpResponse): AsyncGenerator<Uint8A
       if (chunk instanceof Uint8Array) yield chunk
     }
   } catch (cause) {
-    throw new SwarmError('unavailable', 'the registry broke off', { cause, retriable: true })
+    throw new SwarmError('unavailable', 'the connection to the registry was interrupted', {
+      cause,
+      retriable: true,
+    })
   }
   if (response.body.complete) return
-  throw new SwarmError('unavailable', 'the registry broke off', { retriable: true })
+  throw new SwarmError('unavailable', 'the connection to the registry was interrupted', {
+    retriable: true,
+  })
 }
 
 function send(request: HttpRequest): Promise<HttpResponse> {

@@ -254,7 +254,10 @@ export class Images {
     const record = await this.#findRecord(name)
     const isOnlyHere = record?.isAirgap === true && !record.isPushed
     if (isOnlyHere && this.#peers === undefined)
-      throw new SwarmError('already-exists', `image ${image} was loaded here: no registry is asked`)
+      throw new SwarmError(
+        'already-exists',
+        `image ${image} was loaded on this node, so it is not looked up in a registry`,
+      )
     const loaded = isOnlyHere ? await this.#findPulled(record.target, name) : undefined
     if (record !== undefined && loaded !== undefined)
       return { ...record.target, platforms: [loaded.config.platform], isLoaded: true }

@@ -56,7 +56,7 @@ export async function importRoot(
   }
   return storeImage(images, { name, document, layers: [layer] }, work).catch((error: unknown) => {
     if (!isCode(error, 'data-loss')) throw error
-    throw new SwarmError('invalid-argument', `the file is no tar archive: ${error.message}`, {
+    throw new SwarmError('invalid-argument', `the file is not a tar archive: ${error.message}`, {
       cause: error,
     })
   })

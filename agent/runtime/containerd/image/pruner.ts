@@ -138,7 +138,7 @@ export class Pruner {
       if (claimed === name)
         throw new SwarmError(
           'already-exists',
-          `conflict: unable to remove ${name} - container ${taskId} is being made of it`,
+          `conflict: unable to remove ${name} - container ${taskId} is being created from it`,
         )
     await this.#remove(name, 'image removed')
   }

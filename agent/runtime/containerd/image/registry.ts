@@ -474,8 +474,8 @@ function tokenRequest(challenge: Challenge, asker: URL, fetch: Fetch): EndpointR
   const isSafe =
     url?.protocol === 'https:' || asker.protocol === 'http:' || credentials === undefined
   if (url === undefined || !isSafe) {
-    const message = `${reference.registry} wants its token asked for at "${challenge.realm}"`
-    throw new SwarmError('permission-denied', `${message}, which is no https address`)
+    const message = `${reference.registry} directs token requests to "${challenge.realm}"`
+    throw new SwarmError('permission-denied', `${message}, which is not an https address`)
   }
   // A token's scope names the repository and the allowed actions. `docker login` involves no
   // repository, so its token has no scope.

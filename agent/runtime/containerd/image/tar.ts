@@ -94,7 +94,7 @@ function parseHeader(block: Uint8Array, what: string): Header {
   }
   const sum = block.reduce((total, byte, at) => total + (at >= 148 && at < 156 ? 0x20 : byte), 0)
   if (sum !== Number.parseInt(text(148, 8).trim(), 8)) {
-    throw new SwarmError('data-loss', `${what} is no tar archive, or a damaged one`)
+    throw new SwarmError('data-loss', `${what} is not a tar archive, or is damaged`)
   }
   const prefix = text(257, 5) === 'ustar' ? text(345, 155) : ''
   return {

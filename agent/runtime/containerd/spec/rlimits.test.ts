@@ -52,5 +52,7 @@ test('a service gets its limits, or an error that names the host’s maximum', (
   const listWith = (hard: number) => listRlimits(ceilings, [{ name: 'nofile', soft: 9, hard }])
 
   expect(listWith(10)).toContainEqual({ type: 'RLIMIT_NOFILE', soft: 9, hard: 10 })
-  expect(() => listWith(-1)).toThrow('ulimit nofile=9:-1 is above what this host may give, 65536')
+  expect(() => listWith(-1)).toThrow(
+    'ulimit nofile=9:-1 exceeds the maximum that this host allows, 65536',
+  )
 })

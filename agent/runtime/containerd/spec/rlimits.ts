@@ -102,7 +102,7 @@ export function listRlimits(
     if (wanted.hard <= ceiling) return wanted
     throw new SwarmError(
       'invalid-argument',
-      `ulimit ${ulimit.name}=${ulimit.soft}:${ulimit.hard} is above what this host may give, ${ceiling}`,
+      `ulimit ${ulimit.name}=${ulimit.soft}:${ulimit.hard} exceeds the maximum that this host allows, ${ceiling}`,
     )
   })
 }

@@ -231,7 +231,7 @@ test('the swap limit includes the memory limit', () => {
 test('an unsupported swap setting is refused by name', () => {
   expect(() => memoryOf({ swapBytes: 0 }, { hasSwapLimit: false })).toThrow('Resources.SwapBytes')
   expect(() => memoryOf({ memorySwappiness: 0 }, { hasSwappiness: false })).toThrow(
-    'Resources.MemorySwappiness: only cgroups of version 1',
+    'Resources.MemorySwappiness: this needs cgroup v1',
   )
 })
 

@@ -393,7 +393,7 @@ function newMemoryLimits(
   if (swappiness !== undefined && !host.hasSwappiness)
     throw new SwarmError(
       'failed-precondition',
-      'Resources.MemorySwappiness: only cgroups of version 1 have it, and this node has version 2; leave it out',
+      'Resources.MemorySwappiness: this needs cgroup v1, and this node uses cgroup v2; leave it out',
     )
   // As in Docker, the swap allowance defaults to the size of the memory limit.
   const swap = swapBytes === NO_LIMIT ? NO_LIMIT : limit + (swapBytes ?? limit)
