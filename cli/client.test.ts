@@ -102,7 +102,7 @@ test('a daemon of an older version does not carry out a command for another node
   old.close()
   rmSync(folder, { recursive: true })
   expect([code, asked]).toEqual([1, []])
-  expect(err).toContain('is of an older version')
+  expect(err).toContain('runs an older version')
 })
 
 test('messages of the daemon name the commands of tsswarm, but keep those that only Docker has', async () => {

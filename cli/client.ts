@@ -281,7 +281,7 @@ export class Client {
     if (status === EXPECTATION_FAILED)
       return new SwarmError(
         'unimplemented',
-        `the daemon at ${this.host} is of an older version and cannot use other nodes: upgrade it, or name the node with --host`,
+        `the daemon at ${this.host} runs an older version and cannot use other nodes: upgrade it, or name the node with --host`,
       )
     const said = textAt(parseJson(text), 'message') || text.trim() || `HTTP status ${status}`
     const hint = said.includes('TLS connections only') ? ': set TSSWARM_TOKEN or --tlscert' : ''
@@ -397,7 +397,8 @@ function readTls(
   const cert = flags.tlscert ?? (folder && `${folder}/cert.pem`)
   const key = flags.tlskey ?? (folder && `${folder}/key.pem`)
   if (!ca && !cert && !key) return undefined
-  if (!ca || !cert || !key) throw usageError('--tlscacert, --tlscert and --tlskey go together')
+  if (!ca || !cert || !key)
+    throw usageError('--tlscacert, --tlscert and --tlskey must be used together')
   const read = (path: string): string => readPem(path, `TLS file ${path}`)
   return { ca: read(ca), cert: read(cert), key: read(key) }
 }

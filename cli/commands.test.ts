@@ -92,7 +92,7 @@ describe('swarm', () => {
 
     expect(refused).toMatchObject({
       code: 125,
-      err: expect.stringContaining('--task-history-limit does not go with --force-new-cluster'),
+      err: expect.stringContaining('--task-history-limit cannot be used with --force-new-cluster'),
     })
     expect(forced).toMatchObject({ code: 0, out: expect.stringContaining('is now a manager') })
     expect(fresh.backend.calls).toMatchObject([{ forceNewCluster: true }])
@@ -165,7 +165,9 @@ describe('swarm', () => {
       '',
     ])
     for (const flag of ['--ca-cert=x', '--quiet', '--detach'])
-      expect((await daemon.run(['swarm', 'ca', flag])).err).toContain('goes with --rotate only')
+      expect((await daemon.run(['swarm', 'ca', flag])).err).toContain(
+        'can only be used with --rotate',
+      )
     expect((await daemon.run(['swarm', 'ca', '--rotate', '--ca-key=/dev/null'])).err).toContain(
       '--ca-key and --external-ca need --ca-cert',
     )
@@ -894,7 +896,7 @@ describe('before something is destroyed', () => {
 
     expect(prune).toEqual({
       ...{ code: 1, out: '' },
-      err: 'volume prune asks before it removes anything, and standard input is no terminal: add --force\n',
+      err: 'volume prune asks before it removes anything, and standard input is not a terminal: add --force\n',
     })
     expect(remove).toEqual({ code: 0, out: 'piped\n', err: '' })
   })

@@ -20,7 +20,7 @@ export async function confirm(world: World, flags: Flags, deed: Deed): Promise<v
   if (flags.has('force')) return
   if (!world.isStdinTty)
     throw new Error(
-      `${deed.command} asks before it removes anything, and standard input is no terminal: add --force`,
+      `${deed.command} asks before it removes anything, and standard input is not a terminal: add --force`,
     )
   await ask(world, deed)
 }

@@ -74,7 +74,7 @@ describe('command line', () => {
     ['node ls --nonsense', "tsswarm node ls: unknown flag '--nonsense'"],
     ['node ls extra', 'tsswarm node ls: too many arguments'],
     ['node rm', "tsswarm node rm: missing required argument 'node'"],
-    ['node ls -H unix:///x', 'tsswarm node ls: -H stands before the command'],
+    ['node ls -H unix:///x', 'tsswarm node ls: -H must come before the command'],
     ['service create --isolation x img', "--isolation is a flag of Docker's that is not supported"],
     [
       'service create --no-healthcheck --health-retries 3 img',
@@ -108,9 +108,12 @@ describe('command line', () => {
     ['join 1.2.3.4:2377', '--token is missing'],
     ['join-token boss', 'unknown role "boss"'],
     ['swarm update', 'no setting was given'],
-    ['daemon', 'the daemon is started by the launcher'],
+    ['daemon', 'the daemon must be started by the launcher'],
     ['-H http://x node ls', '--host "http://x" is neither'],
-    ['--tlscert x -H tcp://1.2.3.4:1 node ls', '--tlscacert, --tlscert and --tlskey go together'],
+    [
+      '--tlscert x -H tcp://1.2.3.4:1 node ls',
+      '--tlscacert, --tlscert and --tlskey must be used together',
+    ],
   ])('"%s" exits with 125', async (line, message) => {
     const { code, out, err } = await run(line)
 

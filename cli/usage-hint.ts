@@ -30,7 +30,7 @@ export async function explainUsage(
   if (reason !== undefined)
     return `${flag} is a flag of Docker's that is not supported yet: ${reason}`
   if (/^(?:-H|--host|--tls\w+|--consistency)$/.test(flag))
-    return `${flag} stands before the command`
+    return `${flag} must come before the command`
   const command = /unknown command '([^']+)'/.exec(message)?.[1]
   const explained = message.replace(/^error: /, '').replace('unknown option', 'unknown flag')
   return command === undefined ? explained : explainCommand(explained, path, command)

@@ -36,7 +36,7 @@ for argument in "$@"; do
       sed -n '2,/^set -eu$/s/^# \{0,1\}//p' "$0"
       exit 0
       ;;
-    *) fail "$argument is no option: --no-start, --uninstall" ;;
+    *) fail "$argument is not a valid option: use --no-start or --uninstall" ;;
   esac
 done
 
@@ -162,7 +162,7 @@ if ! "$here/bin/node" --version >/dev/null 2>&1 && ls /lib/ld-musl-* >/dev/null 
   fail 'this system has musl instead of glibc (Alpine Linux), which tsswarm does not support: use Debian, Ubuntu or Fedora'
 fi
 version=$("$here/bin/node" -p 'require(process.argv[1]).version' "$here/package.json") ||
-  fail "$here is no release for this processor ($(uname -m))"
+  fail "$here is not a release for this processor ($(uname -m))"
 
 "$here/deploy/packages.sh" containerd:containerd containerd-shim-runc-v2:containerd runc:runc \
   nft:nftables ip:iproute2 conntrack:conntrack nsenter:util-linux flock:util-linux ||

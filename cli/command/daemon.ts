@@ -106,7 +106,7 @@ export const daemonCommand: CommandSpec = {
   ],
   run: async () => {
     throw usageError(
-      'the daemon is started by the launcher: run cli/tsswarm daemon, nothing before it',
+      'the daemon must be started by the launcher: run cli/tsswarm daemon, with no flags before "daemon"',
     )
   },
 }

@@ -46,7 +46,7 @@ async function examine({ flags, world, client }: Invocation): Promise<void> {
     progress(`examining ${nodes?.length ?? 0} nodes: ${Math.min(heard, parts)} of ${parts}`)
   }
   progress('')
-  if (nodes === undefined) throw new SwarmError('internal', 'the daemon names no nodes')
+  if (nodes === undefined) throw new SwarmError('internal', 'the daemon returned no nodes')
   const examined = nodes.map((node) => ({
     id: textAt(node, 'ID'),
     name: textAt(node, 'Name'),

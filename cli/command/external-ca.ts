@@ -30,7 +30,9 @@ function parseExternalCa(text: string): JsonObject {
         `invalid field "${name}" in "--${NAME} ${text}": use protocol, url and cacert`,
       )
   if (fields.get('protocol') !== 'cfssl')
-    throw usageError(`"--${NAME} ${text}": protocol=cfssl is needed, there is no other one`)
+    throw usageError(
+      `"--${NAME} ${text}": protocol=cfssl is required, and is the only supported protocol`,
+    )
   const file = fields.get('cacert')
   return compact({
     Protocol: 'cfssl',

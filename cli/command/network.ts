@@ -73,8 +73,8 @@ const createCommand: CommandSpec = {
     { flags: '--label <KEY=VALUE>', help: 'Set a label on the network', isList: true },
   ],
   refused: {
-    'ipam-driver': 'managers give out all addresses themselves',
-    'ipam-opt': 'managers give out all addresses themselves',
+    'ipam-driver': 'managers assign all addresses themselves',
+    'ipam-opt': 'managers assign all addresses themselves',
     ipv4: 'every network has IPv4 addresses',
   },
   examples: [
@@ -199,7 +199,7 @@ const rmCommand: CommandSpec = {
       const path = `/networks/${encodeURIComponent(ref)}`
       const isIngress = at(await client.get(path), 'Ingress') === true
       const warning =
-        'Before removing the routing-mesh network, make sure no service publishes a port by it: none can until there is another one.'
+        'Before removing the routing-mesh network, make sure no service publishes a port through it. Services cannot do so until you create a new one.'
       if (isIngress) await confirm(world, flags, { command: 'network rm', warning })
       await client.delete(path)
       world.print(flags.has('json') ? JSON.stringify({ Name: ref }) : ref)
@@ -239,7 +239,9 @@ const rotateKeysCommand: CommandSpec = {
   run: async ({ flags, world, client }) => {
     await client.post('/tsswarm/v1/networks/rotate-keys', {})
     world.print(
-      flags.has('json') ? '{}' : 'Nodes go over to new keys; connections are not disturbed.',
+      flags.has('json')
+        ? '{}'
+        : 'Nodes are switching to new keys. Connections are not interrupted.',
     )
   },
 }

@@ -273,7 +273,7 @@ export const nodeCommands: readonly CommandSpec[] = [
 async function resolveSelf(client: Client, ref: string): Promise<string> {
   if (ref !== 'self') return ref
   const id = textAt(await client.get('/info'), 'Swarm', 'NodeID')
-  if (id === '') throw usageError('node "self": this node is part of no swarm')
+  if (id === '') throw usageError('node "self": this node is not part of a swarm')
   return id
 }
 

@@ -19,7 +19,7 @@ import { usageError } from '../usage-error.ts'
 
 type Kind = 'config' | 'secret'
 
-const NO_DRIVERS = 'there are no plugins that secrets could come from'
+const NO_DRIVERS = 'secret plugins are not available'
 
 const HEADINGS = {
   ID: 'ID',

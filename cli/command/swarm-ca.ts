@@ -50,7 +50,7 @@ export const caCommand: CommandSpec = {
       if (!(await waitForNodes(world, client, isQuiet)) || flags.has('quiet')) return
     } else
       for (const name of ROTATION_FLAGS)
-        if (flags.isGiven(name)) throw usageError(`--${name} goes with --rotate only`)
+        if (flags.isGiven(name)) throw usageError(`--${name} can only be used with --rotate`)
     const root = textAt(await client.get('/swarm'), 'TLSInfo', 'TrustRoot')
     if (root === '') throw new SwarmError('not-found', 'no CA information available')
     world.print(flags.has('json') ? JSON.stringify({ TrustRoot: root }) : root.trimEnd())
@@ -104,7 +104,7 @@ async function waitForNodes(world: World, client: Client, isQuiet: boolean): Pro
       await world.sleep(LOOK_MS, interrupted.signal)
     }
     world.print(
-      'The rotation goes on in the background, and ends when every node has been there:\n' +
+      'The rotation continues in the background, and ends when every node has renewed its certificate:\n' +
         "see 'tsswarm node ls' for those that are down.",
     )
     return false

@@ -170,7 +170,7 @@ function refuseSettings(flags: Flags): void {
   for (const name of refused.map(({ flags: spelling }) => nameOfFlag(spelling)))
     if (flags.isGiven(name))
       throw usageError(
-        `--${name} does not go with --force-new-cluster: the swarm keeps its settings, change them afterwards`,
+        `--${name} cannot be used with --force-new-cluster: the swarm keeps its settings, change them afterwards`,
       )
 }
 

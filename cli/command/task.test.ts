@@ -278,7 +278,7 @@ describe('task cp', () => {
 
     const through = await copy('web.1:/data', join(here, 'target'))
 
-    expect(through).toMatchObject({ code: 1, err: expect.stringContaining('is no folder') })
+    expect(through).toMatchObject({ code: 1, err: expect.stringContaining('is not a folder') })
     expect((await copy('web.1:/data', '-')).out).toContain('evil')
   })
 

@@ -156,7 +156,7 @@ export const copyCommand: CommandSpec = {
   ],
   refused: {
     'follow-link': 'links are copied as links',
-    quiet: 'there is no progress to leave out',
+    quiet: 'no progress is shown',
   },
   examples: [
     'tsswarm task cp web.1:/etc/nginx/nginx.conf .',
@@ -172,7 +172,7 @@ const statsCommand: CommandSpec = {
   args: '<task...>',
   flags: [{ flags: '--no-stream', help: 'Print the statistics once and exit' }, NO_TRUNC_FLAG],
   refused: {
-    all: 'tasks are named',
+    all: 'name the tasks to show',
     format: '--json prints the numbers for programs',
   },
   examples: ['tsswarm task stats web.1 web.2', 'tsswarm task stats --no-stream db.1'],

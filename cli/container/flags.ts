@@ -178,7 +178,7 @@ export const CONTAINER_FLAGS: readonly FlagSpec[] = [
 ]
 
 const REASONS: Readonly<Record<string, string>> = {
-  'it is for Windows alone': 'cpu-count cpu-percent io-maxbandwidth io-maxiops isolation',
+  'it only applies to Windows': 'cpu-count cpu-percent io-maxbandwidth io-maxiops isolation',
   'containers do not have this setting': [
     'cgroup-parent cpu-rt-period cpu-rt-runtime',
     'kernel-memory oom-kill-disable runtime userns volume-driver',

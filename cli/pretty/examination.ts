@@ -19,7 +19,7 @@ const CONSEQUENCE = ''
 
 const NOTES: ReadonlyMap<string, string> = new Map([
   ['worker', 'This node is a worker: ask a manager to have the whole swarm examined.'],
-  ['none', 'This node is in no swarm: nothing but itself was examined.'],
+  ['none', 'This node is not in a swarm, so only this node was examined.'],
 ])
 
 /**

@@ -100,7 +100,7 @@ describe('the wait for a service', () => {
     ])
 
     expect(endsOf(steps)).toEqual([
-      'service web does not run: a task has failed 4 times in a row, and the swarm goes on trying in the background',
+      'service web does not run: a task has failed 4 times in a row, and the swarm keeps trying in the background',
     ])
   })
 
@@ -136,7 +136,7 @@ describe('the wait for a service', () => {
         ),
       ),
     ).toEqual([
-      'service web does not run: a task cannot start, and the swarm goes on trying in the background',
+      'service web does not run: a task cannot start, and the swarm keeps trying in the background',
     ])
   })
 

@@ -100,13 +100,13 @@ export function findHopeless(
   { nowMs, isUpdating }: { readonly nowMs: number; readonly isUpdating: boolean },
 ): string | undefined {
   if ([...stuckSinceMs.values()].some((sinceMs) => nowMs - sinceMs >= STUCK_MS))
-    return 'a task cannot start, and the swarm goes on trying in the background'
+    return 'a task cannot start, and the swarm keeps trying in the background'
   if (isUpdating) return undefined
   if ([...overSinceMs.values()].some((sinceMs) => nowMs - sinceMs >= OVER_MS))
     return 'a task has failed, and the restart policy allows no further attempt'
   for (const { ids, sinceMs } of failures.values())
     if (ids.size > 1 && nowMs - sinceMs >= FAILING_MS)
-      return `a task has failed ${ids.size} times in a row, and the swarm goes on trying in the background`
+      return `a task has failed ${ids.size} times in a row, and the swarm keeps trying in the background`
   return undefined
 }
 

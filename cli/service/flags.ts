@@ -348,6 +348,6 @@ export const UPDATE_FLAGS: readonly FlagSpec[] = [
 ]
 
 export const REFUSED: Readonly<Record<string, string>> = {
-  'credential-spec': 'it is for Windows alone',
-  isolation: 'it is for Windows alone',
+  'credential-spec': 'it only applies to Windows',
+  isolation: 'it only applies to Windows',
 }

@@ -32,7 +32,7 @@ export async function pinImage(
     if (!(error instanceof SwarmError) || error.facts['status'] === undefined) throw error
     if (!QUIET_CODES.includes(error.code))
       world.warn(
-        `image ${image} is not pinned to a digest, so nodes may come to run different versions of it: ${error.message}`,
+        `image ${image} is not pinned to a digest, so nodes may run different versions of it: ${error.message}`,
       )
     return undefined
   })

@@ -112,7 +112,7 @@ async function explainFailure(
   const hint = `tsswarm service logs ${name}; all attempts: tsswarm service ps --no-trunc ${name}`
   return new SwarmError(
     'failed-precondition',
-    `${message}. Last error${error}. What it wrote: ${hint}`,
+    `${message}. Last error${error}. Its output: ${hint}`,
   )
 }
 

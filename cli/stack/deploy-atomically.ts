@@ -36,10 +36,10 @@ export async function deployAtomically(
     const reason = messageOf(error)
     try {
       if (former === 0) {
-        world.warn(`the deployment failed, and the new stack ${stack} is removed`)
+        world.warn(`the deployment failed, so the new stack ${stack} is being removed`)
         await client.delete(path, { expected: String(reached) })
       } else {
-        world.warn(`the deployment failed, and stack ${stack} returns to its former state`)
+        world.warn(`the deployment failed, so stack ${stack} is being rolled back`)
         const query = { revision: String(former), expected: String(reached) }
         await changeStack(given, () => client.post(`${path}/rollback`, { query }), {
           isRollback: true,

@@ -238,7 +238,7 @@ describe('stack', () => {
     await swarm.run('service', 'scale', '--detach', 'shop_web=2')
     const { out } = await deploy('--plan')
 
-    expect(out).toMatch(/^! since revision 1, shop_web changed in another way/)
+    expect(out).toMatch(/^! since revision 1, shop_web changed outside of tsswarm stack/)
     expect(out).toContain('Replicas: 2 -> 1')
   })
 })

@@ -18,7 +18,7 @@ export function printPlan(
     const others = textsAt(plan, 'ChangedSince')
     if (others.length > 0)
       world.print(
-        `! since revision ${numberAt(plan, 'Revision')}, ${others.join(', ')} changed in another way than by tsswarm stack`,
+        `! since revision ${numberAt(plan, 'Revision')}, ${others.join(', ')} changed outside of tsswarm stack`,
       )
     for (const build of listAt(plan, 'Builds')) world.print(describeBuild(build))
     if (changes.length === 0) world.print(`${kind} ${textAt(plan, 'Name')}: no changes`)

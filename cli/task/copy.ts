@@ -152,7 +152,8 @@ async function* readFileHere(path: string, sizeBytes: number): AsyncGenerator<Ui
   for (let left = sizeBytes; left > 0; ) {
     const chunk = new Uint8Array(Math.min(CHUNK_BYTES, left))
     const { bytesRead } = await file.read(chunk, 0, chunk.length)
-    if (bytesRead === 0) throw new SwarmError('aborted', `${path} was cut while it was copied`)
+    if (bytesRead === 0)
+      throw new SwarmError('aborted', `${path} was truncated while it was being copied`)
     yield chunk.subarray(0, bytesRead)
     left -= bytesRead
   }
@@ -177,7 +178,7 @@ async function unpackHere(
   const place = (name: string): readonly string[] => {
     const [top = '', ...rest] = name.split('/').filter((part) => part !== '' && part !== '.')
     if (rest.includes('..') || top === '..')
-      throw new SwarmError('data-loss', `the archive has a path that leads out: ${name}`)
+      throw new SwarmError('data-loss', `the archive has a path outside the destination: ${name}`)
     return isFolder && !isMerged && top !== '' ? [top, ...rest] : rest
   }
   const base = resolve(path)
@@ -203,7 +204,7 @@ async function giveTo(path: string, { uid, gid }: TarEntry): Promise<void> {
   try {
     await lchown(path, uid, gid)
   } catch (cause) {
-    const message = `${path} cannot be given to ${uid}:${gid}: be root, or leave --archive out`
+    const message = `cannot change the owner of ${path} to ${uid}:${gid}: run as root, or leave out --archive`
     throw new SwarmError('permission-denied', message, { cause })
   }
 }
@@ -223,13 +224,16 @@ async function makeHere(
   for (let depth = 1; depth < names.length; depth++) {
     const parent = join(base, ...names.slice(0, depth))
     if (!(await lstat(parent)).isDirectory())
-      throw new SwarmError('failed-precondition', `${parent} is no folder: not written through it`)
+      throw new SwarmError(
+        'failed-precondition',
+        `${parent} is not a folder: refusing to write through it`,
+      )
   }
   const there = await lstat(path).catch(() => undefined)
   if (kind === 'folder') {
     if (there === undefined) await mkdir(path)
     else if (!there.isDirectory() && names.length > 0)
-      throw new SwarmError('failed-precondition', `${path} is no folder`)
+      throw new SwarmError('failed-precondition', `${path} is not a folder`)
     if (there === undefined) await chmod(path, (mode & 0o777) | 0o700)
     return undefined
   }

@@ -59,7 +59,7 @@ export async function listAnswers(state: State): Promise<readonly string[]> {
     const running = (await listTasks(first)).filter(isRunningTask)
     return running.length === REPLICAS ? running : undefined
   })
-  return waitFor('an answer of each replica', CONVERGE_MS, async () => {
+  return waitFor('an answer from each replica', CONVERGE_MS, async () => {
     const answers = await (state.kind === 'containers'
       ? Promise.all(tasks.map((task) => ask(state, task)))
       : readLogs(first, tasks))

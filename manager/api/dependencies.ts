@@ -21,7 +21,7 @@ const DEPENDENCIES_MAX = 100
  */
 export function checkDependencies({ annotations, dependencies }: ServiceSpec): void {
   if (dependencies.length > DEPENDENCIES_MAX)
-    throw refusal(`${dependencies.length} are more than ${DEPENDENCIES_MAX}`)
+    throw refusal(`${dependencies.length} entries exceed the limit of ${DEPENDENCIES_MAX}`)
   const known = new Set<string>()
   for (const { service } of dependencies) {
     checkServiceName(service)

@@ -32,7 +32,7 @@ const barrier = {
 test.each<readonly [Partial<HostReport>, string]>([
   [{ freeBytes: GIB / 2 }, 'disk of /var/lib/tsswarm is nearly full: 0.5 GiB free'],
   [{ freeBytes: 4 * GIB }, 'nearly full: 4.0 GiB free'],
-  [{ freeInodes: 3 }, 'room for 3 more files only'],
+  [{ freeInodes: 3 }, 'only has room for 3 more files'],
   [{ warnings: ['install conntrack'] }, 'install conntrack'],
   [{ damagedFiles: ['/s/containers/1'] }, '/s/containers/1 cannot be read'],
   [{ barriers: [barrier] }, 'nft insert rule inet fw in udp dport 4789 accept'],
@@ -88,7 +88,7 @@ test.each<readonly [readonly ProbedPeer[], string]>([
   [[{ nodeId: 'n2', largest: 0 }], 'open UDP port 4789 between 10.0.0.1 and 10.0.0.2'],
   [
     [{ nodeId: 'n2', largest: 1_350 }],
-    'to 1500, or make networks anew with --opt com.docker.network.driver.mtu=1350',
+    'to 1500, or recreate the networks with --opt com.docker.network.driver.mtu=1350',
   ],
 ])('peers %j', (peers, wanted) => {
   const [finding] = judgePeers(peers, way)

@@ -68,12 +68,12 @@ export function judgeHost(report: HostReport): readonly Finding[] {
   return [
     ...orFine(
       'kernel',
-      'has all that is needed',
+      'has all required features',
       report.warnings.map((message) => ({
         ...{ check: 'kernel', result: 'warning', message, advice: '' },
       })),
     ),
-    ...orFine('firewall', 'nothing else is in the way', report.barriers.map(judgeBarrier)),
+    ...orFine('firewall', 'no other rules block traffic', report.barriers.map(judgeBarrier)),
     judgeDisk(report),
     ...report.damagedFiles.map((path) =>
       problem(
@@ -92,12 +92,12 @@ export function judgeHost(report: HostReport): readonly Finding[] {
 export function judgeClock(aheadMs: number, errorMs: number, manager: string): Finding {
   const error = `±${Math.ceil(errorMs)} ms`
   if (Math.abs(aheadMs) - errorMs <= CLOCK_MS_MAX)
-    return fine('clock', `as that of ${manager} (${Math.round(aheadMs)} ms, ${error})`)
+    return fine('clock', `in sync with ${manager} (${Math.round(aheadMs)} ms, ${error})`)
   const seconds = (Math.abs(aheadMs) / 1_000).toFixed(1)
   return problem(
     'clock',
     `the clock is ${seconds} s ${aheadMs > 0 ? 'ahead of' : 'behind'} that of ${manager} (${error})`,
-    'let both follow NTP: timedatectl set-ntp true',
+    'enable NTP on both nodes: timedatectl set-ntp true',
   )
 }
 
@@ -116,7 +116,7 @@ export function judgeConnections(
         : `open TCP port ${port} of that manager for this node`
     return [{ ...problem('managers', message, advice), causeId: way?.nodeId ?? '' }]
   })
-  return orFine('managers', 'all are reached', failed)
+  return orFine('managers', 'all are reachable', failed)
 }
 
 export function judgeTables(networks: readonly HeldNetwork[]): readonly Finding[] {
@@ -126,11 +126,11 @@ export function judgeTables(networks: readonly HeldNetwork[]): readonly Finding[
     const more = differences.length - shown.length
     const list = [...shown, ...(more > 0 ? [`${more} more`] : [])].join('; ')
     const advice = differences.some(({ kernel }) => kernel)
-      ? 'the node mends its kernel within 10 s: if this stays or comes back, see what else changes links and rules there, and its log'
-      : 'see the log of the node; its tables are told anew when its daemon is restarted, and tasks go on'
+      ? 'the node repairs its kernel state within 10 s: if this persists or comes back, check its log and look for other programs that change links and rules there'
+      : 'check the log of the node; restarting its daemon reloads its tables, and tasks keep running'
     return [problem('tables', `network "${name || networkId}": ${list}`, advice)]
   })
-  return orFine('tables', 'equal those of the managers', wrong)
+  return orFine('tables', 'match those of the managers', wrong)
 }
 
 export type ProbedWay = {
@@ -161,7 +161,7 @@ export function judgePeers(peers: readonly ProbedPeer[], way: ProbedWay): readon
       return [
         problem(
           'network',
-          `no packet of overlay networks gets to ${other.name} and back`,
+          `overlay network packets do not get to ${other.name} and back`,
           `open UDP port ${port} between ${own.addr} and ${other.addr}, both ways`,
         ),
       ]
@@ -170,7 +170,7 @@ export function judgePeers(peers: readonly ProbedPeer[], way: ProbedWay): readon
       problem(
         'network',
         `packets of more than ${largest} bytes do not get to ${other.name}, and networks send up to ${mtu}`,
-        `raise the MTU of every link between ${own.addr} and ${other.addr} to ${mtu + overhead}, or make networks anew with --opt com.docker.network.driver.mtu=${largest}`,
+        `raise the MTU of every link between ${own.addr} and ${other.addr} to ${mtu + overhead}, or recreate the networks with --opt com.docker.network.driver.mtu=${largest}`,
       ),
     ]
   })
@@ -238,11 +238,11 @@ export function judgeQuorum(found: {
   const needed = Math.floor(total / 2) + 1
   const count = `${total - missing.length} of ${total} managers reachable, no leader`
   if (total - missing.length >= needed)
-    return problem('quorum', count, 'an election is under way: ask again in some seconds')
+    return problem('quorum', count, 'an election is under way: try again in a few seconds')
   return problem(
     'quorum',
     `${count}: ${missing.join(', ')} ${missing.length === 1 ? 'does' : 'do'} not answer, and ${needed} must`,
-    `start the daemon of ${missing.join(' or ')}; if they are lost for good, begin anew from this manager: tsswarm init --force-new-cluster`,
+    `start the daemon of ${missing.join(' or ')}; if they are lost for good, recover from this manager: tsswarm init --force-new-cluster`,
   )
 }
 
@@ -255,7 +255,7 @@ function judgeDisk(report: HostReport): Finding {
   if (freeInodes < totalInodes * FREE_RATIO_MIN)
     return problem(
       'disk',
-      `the file system of ${stateDirectory} has room for ${freeInodes} more files only`,
+      `the file system of ${stateDirectory} only has room for ${freeInodes} more files`,
       advice,
     )
   return fine('disk', free)
@@ -267,30 +267,30 @@ function judgeBarrier(barrier: Barrier): Finding {
   const rule = (match: string): string =>
     table === 'firewalld'
       ? adviseFirewalld(barrier)
-      : `let it through there: nft insert rule ${family} ${table} ${chain} ${match} accept; and in the settings of the firewall that made it, to last`
+      : `let it through there: nft insert rule ${family} ${table} ${chain} ${match} accept; to make this permanent, also add the rule to the firewall that manages this table`
   switch (traffic) {
     case 'tunnel':
       return problem(
         'firewall',
-        `${place} drops packets of overlay networks from other nodes`,
+        `${place} drops overlay network packets from other nodes`,
         rule(`udp dport ${port}`),
       )
     case 'names':
       return problem(
         'firewall',
-        `${place} drops what tasks ask their host for names`,
+        `${place} drops DNS queries from tasks to their host`,
         rule(`iifname "${links}"`),
       )
     case 'outgoing':
       return problem(
         'firewall',
-        `${place} drops what tasks send to the outside`,
+        `${place} drops outgoing traffic from tasks`,
         rule(`iifname "${links}"`),
       )
     case 'published':
       return problem(
         'firewall',
-        `${place} drops what comes to published ports`,
+        `${place} drops traffic to published ports`,
         rule(`oifname "${links}"`),
       )
     default:

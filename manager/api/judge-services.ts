@@ -32,7 +32,7 @@ function judgeUpdate({ updateStatus }: Service, name: string): readonly Finding[
     {
       ...{ check: 'services', result: 'problem' },
       message: `the ${state === 'paused' ? 'update' : 'rollback'} of "${name}" is paused: ${updateStatus?.message ?? ''}`,
-      advice: `update it again when the cause is mended, or go back: tsswarm service rollback ${name}`,
+      advice: `update it again after you fix the cause, or roll back: tsswarm service rollback ${name}`,
     },
   ]
 }
@@ -59,7 +59,7 @@ function judgeTasks(
   const cause = down.find((node) => error.includes(`${nameOfNode(node)} is down`))
   if (cause !== undefined)
     return [{ check: 'services', result: 'warning', message, advice: '', causeId: cause.id }]
-  const advice = `see tsswarm service ps --no-trunc ${name}, and what it wrote: tsswarm service logs ${name}`
+  const advice = `see tsswarm service ps --no-trunc ${name}, and its output: tsswarm service logs ${name}`
   return [{ check: 'services', result: 'problem', message, advice }]
 }
 

@@ -10,7 +10,9 @@ import type { Finding } from './findings.ts'
 export function judgeSubnets(view: View): readonly Finding[] {
   const found = findSiteOverlaps(view.networks.list(), view.nodes.list())
   if (found.length === 0)
-    return [{ check: 'subnets', result: 'ok', message: 'overlap with no route', advice: '' }]
+    return [
+      { check: 'subnets', result: 'ok', message: 'do not overlap with any route', advice: '' },
+    ]
   const groups = Map.groupBy(found, ({ routes }) => [...routes.keys()].join())
   return [...groups.values()].map((group) => ({
     check: 'subnets',

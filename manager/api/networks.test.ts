@@ -87,7 +87,7 @@ test.each<[string, Partial<NetworkSpec>, string?]>([
   ['option "a" is not supported', { options: new Map([['a', '']]) }],
   ['"no" is neither true nor false', { options: new Map([['encrypted', 'no']]) }],
   ['"9" is not a number from 576', { options: new Map([['com.docker.network.driver.mtu', '9']]) }],
-  ['"x" is no subnet', { ipam: [ipam({ subnet: 'x' })] }],
+  ['"x" is not a valid subnet', { ipam: [ipam({ subnet: 'x' })] }],
   [
     'range "10.8.0.0/24" is not a part of subnet',
     { ipam: [ipam({ subnet: '10.9.0.0/24', range: '10.8.0.0/24' })] },
@@ -132,9 +132,9 @@ test.each<[string, Partial<NetworkSpec>]>([
   ['cannot depend on another configuration network', { configFrom: 'c' }],
   ['can only contain network specific fields', { attachable: true }],
   ['option parent is missing', { options: new Map() }],
-  ['"a b" is not a link', { options: new Map([['parent', 'a b']]) }],
+  ['"a b" is not a valid parent interface', { options: new Map([['parent', 'a b']]) }],
   ['option "mtu" is not supported', { options: new Map([['mtu', '1400']]) }],
-  ['"x" is none of bridge', { options: new Map([...site.options, ['macvlan_mode', 'x']]) }],
+  ['"x" must be one of bridge', { options: new Map([...site.options, ['macvlan_mode', 'x']]) }],
   ["the site's subnet is missing", { ipam: [] }],
   ['one IPv4 subnet, and no IPv6', { ipam: [ipam({ subnet: 'fd00::/64' })] }],
   ['is not a part of subnet', { ipam: [ipam({ subnet: '10.9.0.0/24', range: '10.8.0.0/24' })] }],
@@ -182,13 +182,9 @@ test.each<[string, readonly string[], (readonly PortConfig[])?]>([
   ['network other not found', ['other']],
   ['cannot be explicitly attached to the ingress network "ingress"', ['ingress']],
   ['network "front" is given twice', ['front', 'n1']],
-  ['on the network "host" alone', ['host', 'front']],
+  ['the network "host" cannot be combined', ['host', 'front']],
   ['cannot be published with ingress mode', ['host'], [ingress]],
-  [
-    'choose themselves where they listen',
-    ['host'],
-    [port({ publishMode: 'host', address: '::1' })],
-  ],
+  ['choose where they listen', ['host'], [port({ publishMode: 'host', address: '::1' })]],
 ])('a service is refused: %s', (message, targets, ports) => {
   expect(() => resolveNetworks(view, specOf(targets, ports))).toThrow(message)
 })

@@ -152,7 +152,7 @@ function checkMacvlan({ configFrom, ipam, ipv6, options, internal, ingress }: Ne
     )
   if (internal || ingress)
     throw refusal(
-      `a macvlan network cannot be ${internal ? 'internal' : 'the ingress network'}: it is one of the site`,
+      `a macvlan network cannot be ${internal ? 'internal' : 'the ingress network'}: it is part of the physical network`,
     )
 }
 
@@ -205,7 +205,7 @@ function checkIpam(view: View, { ipam, ipv6 }: NetworkSpec): void {
     if (!ipv6) throw refusal(`IPv6 subnet ${six.config.subnet} needs IPv6 to be enabled (--ipv6)`)
     if (six.config.range !== '')
       throw refusal(
-        `IPv6 range ${six.config.range} is not supported: tasks have the same place as in the IPv4 subnet`,
+        `IPv6 range ${six.config.range} is not supported: each task gets the same offset as in the IPv4 subnet`,
       )
     const hostBits = 32 - (one?.subnet.prefixLength ?? PREFIX_MIN)
     if (128 - six.subnet.prefixLength < hostBits)
@@ -227,7 +227,8 @@ function checkIpam(view: View, { ipam, ipv6 }: NetworkSpec): void {
  */
 export function checkIpamConfig({ subnet: text, range, gateway, auxiliary }: IpamConfig): Subnet {
   const subnet = findSubnet(text)
-  if (subnet === undefined) throw refusal(`IPAM: "${text}" is no subnet such as 10.1.0.0/24`)
+  if (subnet === undefined)
+    throw refusal(`IPAM: "${text}" is not a valid subnet, such as 10.1.0.0/24`)
   const inside = findSubnet(range)
   if (
     range !== '' &&

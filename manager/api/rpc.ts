@@ -329,7 +329,7 @@ async function sign(
 }
 
 function logBug(host: RpcHost, error: unknown): void {
-  host.log.error({ error }, 'call met a bug')
+  host.log.error({ error }, 'call failed because of a bug')
 }
 
 function hostOf(peerAddress: string): string {

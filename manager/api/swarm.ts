@@ -133,7 +133,7 @@ function checkClusterSpec(spec: ClusterSpec): void {
   const { heartbeatPeriodMs, keepOldSnapshots, nodeCertExpiryMs } = spec
   if (keepOldSnapshots > OLD_SNAPSHOTS_MAX)
     throw refusal(
-      `Raft.KeepOldSnapshots: ${keepOldSnapshots} snapshots are more than ${OLD_SNAPSHOTS_MAX}`,
+      `Raft.KeepOldSnapshots: ${keepOldSnapshots} snapshots exceed the limit of ${OLD_SNAPSHOTS_MAX}`,
     )
   if (heartbeatPeriodMs < HEARTBEAT_MIN_MS || heartbeatPeriodMs > HEARTBEAT_MAX_MS)
     throw refusal(
@@ -147,7 +147,9 @@ function checkClusterSpec(spec: ClusterSpec): void {
 
 function checkExternalCas({ externalCas }: ClusterSpec): void {
   if (externalCas.length > EXTERNAL_CAS_MAX)
-    throw refusal(`CAConfig.ExternalCAs: ${externalCas.length} are more than ${EXTERNAL_CAS_MAX}`)
+    throw refusal(
+      `CAConfig.ExternalCAs: ${externalCas.length} entries exceed the limit of ${EXTERNAL_CAS_MAX}`,
+    )
   for (const { url } of externalCas)
     if (!/^https:\/\/[^/\s]+(?:\/\S*)?$/.test(url))
       throw refusal(`CAConfig.ExternalCAs: "${url}" is not a URL that begins with https://`)

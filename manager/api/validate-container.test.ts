@@ -77,12 +77,16 @@ test.each<[string, Partial<ContainerSpec>, string]>([
     },
     'core is given twice',
   ],
-  ['a negative limit', { ulimits: [{ name: 'core', soft: -2, hard: 1 }] }, '-2 is no limit'],
+  [
+    'a negative limit',
+    { ulimits: [{ name: 'core', soft: -2, hard: 1 }] },
+    '-2 is not a valid limit',
+  ],
   ['a bad seccomp profile', { seccompProfile: '{}' }, 'Seccomp.Profile.defaultAction: must be'],
   [
     'a large seccomp profile',
     { seccompProfile: ' '.repeat(65_537) },
-    'Privileges.Seccomp.Profile: 65537 bytes are more than 65536',
+    'Privileges.Seccomp.Profile: 65537 bytes exceed the limit of 65536',
   ],
   ['a large score', { oomScoreAdj: 1_001 }, 'range for oom score adj is [-1000, 1000]'],
 ])('refuses %s', (_name, part, message) => {

@@ -71,7 +71,7 @@ function checkSeccompProfile(text: string): void {
   if (length > SECCOMP_PROFILE_BYTES_MAX)
     throw refusal(
       'Privileges.Seccomp.Profile',
-      `${length} bytes are more than ${SECCOMP_PROFILE_BYTES_MAX}`,
+      `${length} bytes exceed the limit of ${SECCOMP_PROFILE_BYTES_MAX}`,
     )
   parseSeccompProfile(text)
 }
@@ -81,7 +81,10 @@ function checkUlimit({ name, soft, hard }: Ulimit, all: readonly Ulimit[]): void
   if (all.filter((other) => other.name === name).length > 1)
     throw refusal('Ulimits', `${name} is given twice`)
   if (soft < NO_LIMIT || hard < NO_LIMIT)
-    throw refusal('Ulimits', `${name}: ${Math.min(soft, hard)} is no limit, use -1 for none`)
+    throw refusal(
+      'Ulimits',
+      `${name}: ${Math.min(soft, hard)} is not a valid limit, use -1 for no limit`,
+    )
   const isAbove = hard !== NO_LIMIT && (soft === NO_LIMIT || soft > hard)
   if (isAbove)
     throw refusal(

@@ -25,11 +25,11 @@ export function checkDisconnect(spec: ServiceSpec): void {
 
 function checkKeep({ stopAfterMs }: Disconnect, { mode }: ServiceSpec): void {
   if (mode?.kind === 'replicatedJob' || mode?.kind === 'globalJob')
-    throw refusal('Keep', '"original" is for services that run on, not for jobs')
+    throw refusal('Keep', '"original" is for long-running services, not for jobs')
   if (stopAfterMs > 0)
     throw refusal(
       'Keep',
-      '"original" and StopAfter exclude each other: it ends before it is replaced',
+      '"original" and StopAfter exclude each other: the original task stops before it is replaced',
     )
 }
 
@@ -41,15 +41,15 @@ function checkFence({ lostAfterMs, stopAfterMs }: Disconnect, spec: ServiceSpec)
     if (config?.order === 'start-first')
       throw refusal(
         'StopAfter',
-        `no two tasks of a slot may run, which ${name}.Order "start-first" asks for: use stop-first`,
+        `two tasks of a slot must never run at once, but ${name}.Order "start-first" requires that: use stop-first`,
       )
   const leastMs = getFenceMs(spec.task)
   if (lostAfterMs > 0 && lostAfterMs < leastMs)
     throw refusal(
       'LostAfter',
-      `${format(lostAfterMs)} after its node was turned down a task may still run: with StopAfter ` +
+      `${format(lostAfterMs)} after its node is marked down, a task may still be running: with StopAfter ` +
         `${format(stopAfterMs)} and a stop grace period of ${format(getStopGraceMs(spec.task))} ` +
-        `it has surely ended after ${format(leastMs)}; leave it out for just that`,
+        `it is only certain to have stopped after ${format(leastMs)}; leave LostAfter out to use that time`,
     )
 }
 
@@ -64,8 +64,8 @@ export function checkStopAfter(view: View, spec: ServiceSpec): void {
   if (stopAfterMs === 0 || stopAfterMs >= leastMs) return
   throw refusal(
     'StopAfter',
-    `${format(stopAfterMs)} is shorter than five heartbeat periods (${format(leastMs)}), so that a ` +
-      'node that is well would stop its tasks',
+    `${format(stopAfterMs)} is shorter than five heartbeat periods (${format(leastMs)}), so even a ` +
+      'healthy node would stop its tasks',
   )
 }
 
@@ -83,7 +83,7 @@ export function checkHeartbeatPeriod(view: View, periodMs: number): void {
       'invalid-argument',
       `Dispatcher.HeartbeatPeriod: five periods of ${format(periodMs)} are longer than ` +
         `Disconnect.StopAfter of service "${spec?.annotations?.name}" (${format(stopAfterMs)}): its ` +
-        'tasks would be stopped on nodes that are well',
+        'tasks would be stopped on healthy nodes',
     )
   }
 }

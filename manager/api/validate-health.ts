@@ -14,12 +14,12 @@ export function checkHealthcheck({ test }: Healthcheck): void {
     case undefined:
       return
     case 'NONE':
-      if (words.length > 0) throw refusal('NONE stands alone')
+      if (words.length > 0) throw refusal('NONE takes no arguments')
       return
     case 'CMD':
     case 'CMD-SHELL':
       if (words[0] === undefined || words[0] === '')
-        throw refusal(`${kind} must be followed by what is to be run`)
+        throw refusal(`${kind} must be followed by a command`)
       return
     default:
       throw refusal(`"${kind}" is not a kind of test, use one of NONE, CMD, CMD-SHELL`)

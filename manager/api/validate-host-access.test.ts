@@ -26,11 +26,15 @@ test.each<[string, Partial<ContainerSpec>]>([
 
 test.each<[string, Partial<ContainerSpec>, string]>([
   ['privileges without some', { privileged: true, capabilityDrop: ['CHOWN'] }, 'CapabilityDrop'],
-  ['a small root', { rootSizeBytes: 2 ** 20 }, 'StorageOpt.size: 1048576 bytes are less than'],
+  [
+    'a small root',
+    { rootSizeBytes: 2 ** 20 },
+    'StorageOpt.size: 1048576 bytes is below the minimum',
+  ],
   ['an init beside the node’s', { pidHost: true, init: true }, 'ContainerSpec.Init: with PidMode'],
   ['a size of shared memory', { ipcHost: true, shmSizeBytes: 1 }, 'ShmSize: with IpcMode "host"'],
   ['a word', devices('fuse'), '"fuse" is neither an absolute path nor a CDI name'],
-  ['a CDI name at a path', devices('a.com/b=c|/dev/c'), 'a.com/b=c: its CDI file says path'],
+  ['a CDI name at a path', devices('a.com/b=c|/dev/c'), 'a.com/b=c: its CDI file sets the path'],
   ['a relative path', devices('/dev/a|b'), '"b" is not an absolute path'],
   ['a way out', devices('/dev/../a'), '"/dev/../a" is not an absolute path'],
   ['permissions', devices('/dev/a||x'), '/dev/a: "x" must consist of r, w and m'],

@@ -24,9 +24,12 @@ export function checkHostAccess(container: ContainerSpec): void {
   if (pidHost && container.init)
     throw refusal('Init', 'with PidMode "host" the node has an init already')
   if (ipcHost && shmSizeBytes > 0)
-    throw refusal('ShmSize', 'with IpcMode "host" /dev/shm is the node’s, and as large as that')
+    throw refusal(
+      'ShmSize',
+      'with IpcMode "host" the container uses the node’s /dev/shm, so its size cannot be set',
+    )
   if (rootSizeBytes > 0 && rootSizeBytes < ROOT_BYTES_MIN)
-    throw refusal('StorageOpt.size', `${rootSizeBytes} bytes are less than 16 MiB`)
+    throw refusal('StorageOpt.size', `${rootSizeBytes} bytes is below the minimum of 16 MiB`)
   const targets = new Set<string>()
   for (const device of devices) {
     checkDevice(device, privileged)
@@ -45,7 +48,10 @@ function checkDevice(device: Device, isPrivileged: boolean): void {
         `"${pathOnHost}" is neither an absolute path nor a CDI name like vendor.com/class=name`,
       )
     if (pathInContainer !== '' || permissions !== '')
-      throw refusal('Devices', `${pathOnHost}: its CDI file says path and permissions`)
+      throw refusal(
+        'Devices',
+        `${pathOnHost}: its CDI file sets the path and permissions, so leave them out`,
+      )
     return
   }
   for (const path of [pathOnHost, pathInContainer])

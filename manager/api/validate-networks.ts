@@ -33,14 +33,16 @@ export function resolveNetworks(view: View, spec: ServiceSpec): ServiceSpec {
   if (task === undefined || task.networks.length === 0) return spec
   if (task.networks.some(({ target }) => target === HOST_NETWORK)) {
     if (task.networks.length > 1)
-      throw refusal('TaskTemplate.Networks: a task is on the network "host" alone or not at all')
+      throw refusal(
+        'TaskTemplate.Networks: the network "host" cannot be combined with other networks',
+      )
     if (isIngressPublished(spec.endpoint))
       throw refusal(
         'EndpointSpec: ports of tasks on the network "host" cannot be published with ingress mode',
       )
     if (spec.endpoint?.ports.some((port) => port.address !== '' || port.interface !== ''))
       throw refusal(
-        'EndpointSpec.Ports: tasks on the network "host" choose themselves where they listen: leave out address and interface',
+        'EndpointSpec.Ports: tasks on the network "host" choose where they listen: leave out address and interface',
       )
     return spec
   }
@@ -98,7 +100,7 @@ function resolve(view: View, attachment: NetworkAttachment): NetworkAttachment {
   parseLinkOptions(attachment.driverOptions)
   if (isMacvlan(network) && attachment.driverOptions.size > 0)
     throw refusal(
-      `TaskTemplate.Networks.DriverOpts: links on network "${nameOf(network)}" of driver macvlan have none`,
+      `TaskTemplate.Networks.DriverOpts: the macvlan network "${nameOf(network)}" does not support them`,
     )
   return { ...attachment, target: network.id }
 }

@@ -43,7 +43,7 @@ function checkAffinities({ affinities }: typeof emptyPlacement): void {
     const known = isAntiByName.get(nameKey(service))
     if (known !== undefined)
       throw refusal(
-        `TaskTemplate.Placement.Affinities: service "${service}" is named ${known === isAnti ? 'twice' : 'to be near and to be far'}`,
+        `TaskTemplate.Placement.Affinities: service "${service}" is named ${known === isAnti ? 'twice' : 'as both an affinity and an anti-affinity'}`,
       )
     isAntiByName.set(nameKey(service), isAnti)
   }
@@ -71,11 +71,12 @@ function checkBudget(budget: DisruptionBudget | undefined, mode: ServiceSpec['mo
       'DisruptionBudget.MaxUnavailable: must be at least 1, or nothing could ever be updated or drained; leave DisruptionBudget out for no limit',
     )
   if (mode?.kind !== 'replicated' && mode?.kind !== 'global')
-    throw refusal('DisruptionBudget: only services that run on have one, not jobs')
+    throw refusal('DisruptionBudget: only long-running services can have one, not jobs')
 }
 
 function checkCount(field: string, list: readonly unknown[], max: number): void {
-  if (list.length > max) throw refusal(`${field}: ${list.length} are more than ${max}`)
+  if (list.length > max)
+    throw refusal(`${field}: ${list.length} entries exceed the limit of ${max}`)
 }
 
 function refusal(message: string): SwarmError {

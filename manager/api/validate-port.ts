@@ -38,7 +38,7 @@ export function checkPort(port: PortConfig): void {
   if (port.preserveSource && publishMode === 'host')
     throw refusal(
       'PreserveSource',
-      'is for publish mode ingress; mode host keeps the address of callers by itself',
+      'is for publish mode ingress; mode host always preserves the client address',
     )
   if (port.address !== '' && port.interface !== '')
     throw refusal('Address', `"${port.address}" and interface "${port.interface}": use one of them`)
@@ -60,7 +60,7 @@ function checkAddress({ address: text, protocol, preserveSource }: PortConfig): 
   if (preserveSource)
     throw refusal(
       'PreserveSource',
-      `callers of "${text}" cannot be told apart: only those over IPv4 from elsewhere can`,
+      `client addresses cannot be preserved on "${text}": this only works for IPv4 clients on other hosts`,
     )
 }
 

@@ -21,8 +21,8 @@ test.each<[string, readonly FileReference[], readonly FileReference[], string]>(
   ['no name', [], [refer('a', { name: '' })], 'malformed config reference'],
   ['no target', [refer('a', { target: '' })], [], 'malformed secret reference, no target provided'],
   ['a folder', [refer('a', { target: 'b/' })], [], 'no target provided'],
-  ['the root', [], [refer('a', { target: '..' })], '".." of a is no file'],
-  ['more than permissions', [refer('a', { mode: 0o10000 })], [], '010000 of a is more than'],
+  ['the root', [], [refer('a', { target: '..' })], '".." of a is not a valid file name'],
+  ['more than permissions', [refer('a', { mode: 0o10000 })], [], '010000 of a has bits other than'],
   [
     'one target twice',
     [refer('a', { target: 'x' }), refer('b', { target: '/run/secrets/x' })],

@@ -45,9 +45,12 @@ function checkReference(kind: FileKind, { id, name, target, mode }: FileReferenc
   if (target === '' || target.includes('\0') || target.endsWith('/'))
     throw refusal(`malformed ${kind} reference, no target provided: ${field}.File.Name of ${name}`)
   if (mode > MODE_MAX)
-    throw refusal(`${field}.File.Mode: 0${mode.toString(8)} of ${name} is more than permissions`)
+    throw refusal(
+      `${field}.File.Mode: 0${mode.toString(8)} of ${name} has bits other than permission bits`,
+    )
   const path = locateFile(kind, { target })
-  if (path === '/') throw refusal(`${field}.File.Name: "${target}" of ${name} is no file`)
+  if (path === '/')
+    throw refusal(`${field}.File.Name: "${target}" of ${name} is not a valid file name`)
   return path
 }
 

@@ -120,12 +120,12 @@ describe('checkServiceSpec()', () => {
     [
       'a health check of nothing',
       container({ healthcheck: { ...emptyHealthcheck, test: ['CMD-SHELL', ''] } }),
-      'CMD-SHELL must be followed by what is to be run',
+      'CMD-SHELL must be followed by a command',
     ],
     [
       'no health check, and one',
       container({ healthcheck: { ...emptyHealthcheck, test: ['NONE', 'CMD'] } }),
-      'NONE stands alone',
+      'NONE takes no arguments',
     ],
     [
       'a bad template',
@@ -202,7 +202,7 @@ describe('checkServiceSpec()', () => {
     [
       'negative swap',
       { task: { resources: { limits: { memoryBytes: 2 ** 30 }, swapBytes: -2 } } },
-      'Resources.SwapBytes: -2 is no amount',
+      'Resources.SwapBytes: -2 is not a valid amount',
     ],
     [
       'too much swappiness',
@@ -256,9 +256,9 @@ describe('checkServiceSpec()', () => {
       'Placement.Rebalance: only replicated services',
     ],
     [
-      'a service to be near and to be far',
+      'a service as both an affinity and an anti-affinity',
       placement({ affinities: [near('db'), { ...near('DB'), isAnti: true }] }),
-      'Placement.Affinities: service "DB" is named to be near and to be far',
+      'Placement.Affinities: service "DB" is named as both an affinity and an anti-affinity',
     ],
     [
       'a bad name of a service to be near',
@@ -294,8 +294,8 @@ describe('checkServiceSpec()', () => {
     [
       'a task that is lost before it has ended',
       { task: { disconnect: { stopAfterMs: 30_000, lostAfterMs: 61_111 } } },
-      'Disconnect.LostAfter: 1m1.111s after its node was turned down a task may still run: with ' +
-        'StopAfter 30s and a stop grace period of 10s it has surely ended after 1m1.112s',
+      'Disconnect.LostAfter: 1m1.111s after its node is marked down, a task may still be running: with ' +
+        'StopAfter 30s and a stop grace period of 10s it is only certain to have stopped after 1m1.112s',
     ],
     [
       'an original that has ended',
@@ -308,7 +308,7 @@ describe('checkServiceSpec()', () => {
         mode: { kind: 'globalJob', globalJob: {} },
         task: { disconnect: { keep: 'original' } },
       },
-      'Disconnect.Keep: "original" is for services that run on',
+      'Disconnect.Keep: "original" is for long-running services',
     ],
     [
       'an update config of a job',
@@ -323,12 +323,12 @@ describe('checkServiceSpec()', () => {
     [
       'a fence and an update that starts first',
       { update: { order: 'start-first' }, task: { disconnect: { stopAfterMs: 30_000 } } },
-      'Disconnect.StopAfter: no two tasks of a slot may run, which UpdateConfig.Order "start-first"',
+      'Disconnect.StopAfter: two tasks of a slot must never run at once, but UpdateConfig.Order "start-first"',
     ],
     [
       'a fence and a rollback that starts first',
       { rollback: { order: 'start-first' }, task: { disconnect: { stopAfterMs: 30_000 } } },
-      'RollbackConfig.Order "start-first" asks for: use stop-first',
+      'RollbackConfig.Order "start-first" requires that: use stop-first',
     ],
     [
       'a budget of nothing',
@@ -374,7 +374,7 @@ describe('checkServiceSpec()', () => {
     [
       'callers kept on loopback',
       ports({ address: '127.0.0.1', preserveSource: true, publishMode: 'ingress' }),
-      'callers of "127.0.0.1" cannot be told apart',
+      'client addresses cannot be preserved on "127.0.0.1"',
     ],
     ['no target port', ports({ targetPort: 0 }), 'EndpointSpec.Ports.TargetPort: 0'],
     ['a large port', ports({ publishedPort: 70_000 }), 'Ports.PublishedPort: 70000'],

@@ -210,7 +210,7 @@ function checkResources(resources: ResourceRequirements): void {
   if (swapBytes !== undefined && (limits?.memoryBytes ?? 0) === 0)
     throw refusal('Resources.SwapBytes: can only be used together with Limits.MemoryBytes')
   if (swapBytes !== undefined && swapBytes < -1)
-    throw refusal(`Resources.SwapBytes: ${swapBytes} is no amount, use -1 for no limit`)
+    throw refusal(`Resources.SwapBytes: ${swapBytes} is not a valid amount, use -1 for no limit`)
   if (cpusetCpus !== '' && findCpuList(cpusetCpus) === undefined)
     throw refusal(
       `Resources.CpusetCpus: "${cpusetCpus}" is not a list of processors, such as 0-3 or 0,2`,

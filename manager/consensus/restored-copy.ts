@@ -26,9 +26,9 @@ export function refuseRestoredCopy(
   const { lastIndex } = own
   throw new SwarmError(
     'data-loss',
-    `this manager has acknowledged entry ${commit}, and its log ends at entry ${lastIndex}: raft/ was set back ` +
+    `this manager has acknowledged entry ${commit}, and its log ends at entry ${lastIndex}: raft/ was reverted ` +
       'to an older copy and cannot be trusted: start the daemon once with --rebuild, which gets it ' +
-      'anew from the other managers',
+      'again from the other managers',
     { facts: { kind: 'old-copy', commit, lastIndex } },
   )
 }

@@ -111,7 +111,7 @@ export function refusalOf(heard: CloneDetection, speaker: Speaker): string | und
   dropRefusal(heard, speaker)
   const { instance } = speaker
   if (heard.refused?.instance !== instance) return undefined
-  return `cloned identity: another host has the same node id (instance ${heard.instance}, this is ${instance}): remove one of them and join it anew`
+  return `cloned identity: another host has the same node id (instance ${heard.instance}, this is ${instance}): remove one of them and join it again`
 }
 
 function dropRefusal(heard: CloneDetection, { instance, nowMs, periodMs }: Speaker): void {

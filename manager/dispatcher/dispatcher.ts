@@ -394,7 +394,7 @@ export class Dispatcher {
       this.#close(
         session,
         'failed-precondition',
-        `node ${session.nodeId} has seen epoch ${seen.epoch} of the cluster, this manager is in epoch ${epoch}: it must join the cluster anew`,
+        `node ${session.nodeId} has seen epoch ${seen.epoch} of the cluster, this manager is in epoch ${epoch}: it must join the cluster again`,
       )
       return
     }
@@ -512,7 +512,7 @@ export class Dispatcher {
     if (session.blockedMs !== undefined && this.#nowMs - session.blockedMs >= silentMs)
       return `${node} accepts no messages`
     if (session.phase !== 'leaving' && this.#nowMs - session.heardMs >= silentMs)
-      return `${node} was not heard for ${silentMs} ms`
+      return `${node} has been silent for ${silentMs} ms`
     return undefined
   }
 

@@ -162,7 +162,7 @@ function checkAttachments(
   const ids = new Set(attachments.map(({ containerId }) => containerId))
   const places = new Set(attachments.map((each) => `${each.containerId} ${each.network}`))
   if (![...ids].every(isStandaloneId) || places.size < attachments.length)
-    throw refusal('attachments', 'are not places of different containers')
+    throw refusal('attachments', 'have an invalid container ID or a duplicate')
   const wrong = attachments.find(
     ({ address }) => address !== '' && findAddress(address)?.bits !== 32,
   )

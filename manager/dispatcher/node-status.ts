@@ -254,7 +254,7 @@ export class NodeStatus {
     heard.wasReady = status.state === 'ready'
     const down = (message: string): Node => {
       heard.wasReady = false
-      this.#log.info({ node: node.id, reason: message }, 'node turned down')
+      this.#log.info({ node: node.id, reason: message }, 'node marked as down')
       const turned = withNodeStatus(node, { ...status, state: 'down', message }, time.now)
       return { ...turned, returnUntilMs: 0 }
     }

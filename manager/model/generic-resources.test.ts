@@ -27,10 +27,10 @@ describe('parseGenericResources()', () => {
     ['=a', 'write KIND=NUMBER or KIND=NAME'],
     ['GPU=', 'write KIND=NUMBER or KIND=NAME'],
     ['G U=1', 'write KIND=NUMBER or KIND=NAME'],
-    ['GPU=1,GPU=2', 'a kind has one number or names, not both'],
-    ['GPU=1,GPU=a', 'a kind has one number or names, not both'],
-    ['GPU=a,GPU=a', 'a name is given once'],
-    ['GPU=-1', 'a number of resources is not negative'],
+    ['GPU=1,GPU=2', 'a kind can have either one number or names, not both'],
+    ['GPU=1,GPU=a', 'a kind can have either one number or names, not both'],
+    ['GPU=a,GPU=a', 'each name may only be given once'],
+    ['GPU=-1', 'the number must not be negative'],
   ])('refuses %s', (text, why) => {
     expect(() => parseGenericResources([text])).toThrow(why)
   })

@@ -54,13 +54,16 @@ function resourcesOf(kind: string, values: readonly string[]): readonly GenericR
   if (values.length === 1 && COUNT.test(first)) {
     const count = Number(first)
     if (!Number.isSafeInteger(count) || count < 0)
-      throw refusal(`${kind}=${first}`, 'a number of resources is not negative, and below 2^53')
+      throw refusal(`${kind}=${first}`, 'the number must not be negative, and must be below 2^53')
     return [{ ...emptyGenericResource, kind, count }]
   }
   if (values.some((value) => COUNT.test(value)))
-    throw refusal(`${kind}=${values.join(',')}`, 'a kind has one number or names, not both')
+    throw refusal(
+      `${kind}=${values.join(',')}`,
+      'a kind can have either one number or names, not both',
+    )
   const twice = values.find((value, at) => values.indexOf(value) !== at)
-  if (twice !== undefined) throw refusal(`${kind}=${twice}`, 'a name is given once')
+  if (twice !== undefined) throw refusal(`${kind}=${twice}`, 'each name may only be given once')
   return values.map((name) => ({ ...emptyGenericResource, kind, name, count: 1 }))
 }
 

@@ -106,7 +106,7 @@ test('a group that fills an entry exactly is taken, one byte more is refused', (
   const size = encodeEntry([withBytes(low)], { timeMs: 2 ** 52, wallMs: 2 ** 52 }).length
   expect(ENTRY_BYTES_MAX - size).toBeLessThan(64)
   expect(size).toBeLessThanOrEqual(ENTRY_BYTES_MAX)
-  expect(() => splitChanges([[withBytes(low + 1)]])).toThrow('more than a log entry holds')
+  expect(() => splitChanges([[withBytes(low + 1)]])).toThrow('do not fit in one log entry')
 })
 
 test('a config of the largest size that users may have fits', () => {

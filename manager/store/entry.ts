@@ -120,7 +120,7 @@ function tooMuch(group: readonly Change[], bytes: number): SwarmError {
   const what = first === undefined ? '' : ` from ${first.table}/${changedId(first)} on`
   return new SwarmError(
     'resource-exhausted',
-    `${group.length} changes of ${bytes} bytes${what} are more than a log entry holds: change less at once`,
+    `${group.length} changes of ${bytes} bytes${what} do not fit in one log entry: change fewer objects at once`,
     { facts: { changes: group.length, bytes } },
   )
 }

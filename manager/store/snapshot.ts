@@ -110,7 +110,7 @@ export class SnapshotReader {
     const tables = this.#tables
     const state = { tables, index: head.index, timeMs: head.timeMs, digest: this.#digest }
     const store = new Store(state)
-    if (!equalBytes(store.digest(), head.digest)) throw damaged('its digest is another')
+    if (!equalBytes(store.digest(), head.digest)) throw damaged('its digest does not match')
     return store
   }
 

@@ -57,7 +57,7 @@ export function checkMark(
   const mark = findMark(disk, path)
   if (mark === undefined || mark.raftId !== log.raftId || mark.sequence <= log.sequence) return
   const reason =
-    `the log ends with record ${log.sequence} here, and record ${mark.sequence} was safe already: ` +
+    `the log ends with record ${log.sequence} here, and record ${mark.sequence} was already on disk: ` +
     'its newest files are missing, or it is an older copy'
   throw newDamageError(log.file, log.offset, reason)
 }

@@ -147,7 +147,7 @@ export function readBatches(
   while (sequence !== options.nextFirstSequence) {
     const frame = parseFrame(bytes, at)
     if ('sequence' in frame && frame.sequence !== sequence) {
-      const reason = `record ${frame.sequence} stands where ${sequence} was expected`
+      const reason = `record ${frame.sequence} was found where ${sequence} was expected`
       throw newDamageError(path, at, reason)
     }
     if (frame.kind !== 'record') {
@@ -164,7 +164,7 @@ export function readBatches(
     sequence += 1
   }
   if (parseFrame(bytes, at).kind === 'record') {
-    const reason = `record ${sequence} stands here and in the next segment: two processes wrote`
+    const reason = `record ${sequence} is both here and in the next segment: two processes wrote to the log`
     throw newDamageError(path, at, reason)
   }
   return { offset: at, lastAt, nextSequence: sequence, isTorn: false }
@@ -180,7 +180,7 @@ export function openRecord(
   const plaintext = cipher.open(sequence, sealed, associated)
   if (plaintext !== undefined) return plaintext
   const reason = `record ${sequence} does not open with data key ${cipher.keyId}`
-  throw newDamageError(path, place.at, `${reason}: the key is another's, or the file was altered`)
+  throw newDamageError(path, place.at, `${reason}: the key is wrong, or the file was altered`)
 }
 
 type Stop = {

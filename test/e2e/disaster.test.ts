@@ -150,7 +150,7 @@ test('a manager with an old copy of its directory refuses to start and names the
 
   const { exitCode, said } = await cluster.startRefused(old)
   expect(exitCode).not.toBe(0)
-  expect(said).toContain('set back to an older copy')
+  expect(said).toContain('reverted to an older copy')
   expect(said).toContain('--rebuild')
   expect(said).not.toContain('assertion')
 

@@ -51,7 +51,7 @@ test('blocked VXLAN between two hosts is reported with the port to open', async 
 
   expect(exitCode).toBe(1)
   expect(stdout).toContain(`open UDP port 4789 between ${first.address} and ${second.address}`)
-  expect(stdout).not.toContain(`gets to ${cluster.host(3).name}`)
+  expect(stdout).not.toContain(`do not get to ${cluster.host(3).name}`)
 }, 120_000)
 
 test('subnets avoid a route that a host has just got, and an explicit one that overlaps is reported', async () => {

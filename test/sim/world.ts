@@ -540,7 +540,11 @@ export class World {
       info: (fields, message) => {
         at('info')(fields, message)
         const manager = this.nodes.get(id)
-        if (message === 'node turned down' && fields['reason'] === 'heartbeat failure' && manager)
+        if (
+          message === 'node marked as down' &&
+          fields['reason'] === 'heartbeat failure' &&
+          manager
+        )
           this.checkers.turnedDown(String(fields['node']), manager)
       },
       debug: this.#onTrace === undefined ? () => undefined : at('debug'),

@@ -48,7 +48,7 @@ function Problems() {
   if (all.length === 0)
     return html`<p class="card calm running" role="status">
       <span class="mark"><${Icon} name="running" /></span>
-      No problems.${doctor.value.hasRun && ' All checks of the doctor have passed.'}
+      No problems.${doctor.value.hasRun && ' All doctor checks have passed.'}
     </p>`
   return html`
     <section class="card problems" aria-label="Problems">

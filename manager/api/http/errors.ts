@@ -44,7 +44,10 @@ export function toHttpError(error: unknown, log: Log): HttpError {
   if (isHttpError(error)) return translate(error)
   const detail = error instanceof Error ? error.stack : String(error)
   log.error({ detail }, 'request tripped an assertion')
-  return { status: 500, message: "the request met a bug in tsswarm, see the node's log" }
+  return {
+    status: 500,
+    message: "the request failed because of a bug in tsswarm, see the node's log",
+  }
 }
 
 /**

@@ -141,7 +141,7 @@ describe('files', () => {
 
     const reply = await client.ask(operation, Buffer.alloc(1_024, 7), TAR)
 
-    expect(reply).toMatchObject({ status: 400, text: expect.stringContaining('no tar archive') })
+    expect(reply).toMatchObject({ status: 400, text: expect.stringContaining('not a tar archive') })
   })
 })
 

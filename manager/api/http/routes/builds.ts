@@ -308,7 +308,7 @@ function readRequest({ query, headers, body }: Ask): BuildRequest {
   if (remote !== '' && (!/^https?:\/\//.test(remote) || /\.git(?:#|$)/.test(remote)))
     throw new SwarmError(
       'unimplemented',
-      `remote: "${remote}" is no address of a file: clone the repository, and build from its folder`,
+      `remote: "${remote}" is not the URL of a file: clone the repository, and build from its folder`,
     )
   if (remote !== '' && !URL.canParse(remote))
     throw new SwarmError('invalid-argument', `remote: "${remote}" is not a valid URL`)
@@ -352,7 +352,7 @@ function readTexts(query: URLSearchParams, name: string): ReadonlyMap<string, st
     Object.entries(value).flatMap(([key, text]) => {
       if (text === null) return []
       if (typeof text === 'string') return [[key, text] as const]
-      throw new SwarmError('invalid-argument', `${name}.${key}: must be a text`)
+      throw new SwarmError('invalid-argument', `${name}.${key}: must be a string`)
     }),
   )
 }

@@ -235,7 +235,7 @@ function newGap(api: Api, eventId: EventId, after: EventId | undefined): Told {
   const { nodeId, hostname } = api.backend.local()
   const attributes = {
     name: hostname,
-    message: 'events before this one are missing, for they are not remembered here',
+    message: 'events before this one are missing, because this node does not have them',
     ...(after !== undefined && { after: formatEventId(after) }),
   }
   const wallMs = api.wallMs()

@@ -144,7 +144,7 @@ async function importImage(api: Api, ask: Ask): Promise<Answer> {
   }
   const address = fromSrc.includes('://') ? fromSrc : `http://${fromSrc}`
   if (!/^https?:/.test(address) || !URL.canParse(address))
-    throw new SwarmError('invalid-argument', `fromSrc: "${fromSrc}" is no address of a file`)
+    throw new SwarmError('invalid-argument', `fromSrc: "${fromSrc}" is not the URL of a file`)
   const work = async function* (): AsyncGenerator<readonly JsonObject[], void> {
     yield [{ status: `Downloading from ${address}` }]
     const id = await api.backend.images.import(new URL(address), request, signal)

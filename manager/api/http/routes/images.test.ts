@@ -153,7 +153,7 @@ describe('images', () => {
     ['GET /images/json?filters={"size":["1"]}', 400, "invalid filter 'size'"],
     ['GET /images/json?filters={"before":["none"]}', 404, 'No such image: none:latest'],
     ['GET /images/json?filters={"until":["soon"]}', 400, 'failed to parse value as time'],
-    ['GET /images/web:1/history?platform={}', 501, 'platform: a node has images of its own'],
+    ['GET /images/web:1/history?platform={}', 501, 'platform: a node has images for its own'],
   ])('%s is answered with %i', async (operation, status, message) => {
     const reply = await client.ask(operation)
 
@@ -184,13 +184,13 @@ describe('images', () => {
     [`POST /images/db/tag?repo=a@${DIGEST_A}`, 400, 'refusing to create a tag with a digest'],
     ['DELETE /images/none', 404, 'No such image: none:latest'],
     ['DELETE /images/a0a', 409, '(must be forced) - image is referenced in multiple repositories'],
-    ['DELETE /images/db?platforms={}', 501, 'platforms: a node has images of its own'],
+    ['DELETE /images/db?platforms={}', 501, 'platforms: a node has images for its own'],
     ['POST /images/prune?filters={"size":["1"]}', 400, "invalid filter 'size'"],
     ['POST /images/prune?filters={"until":["soon"]}', 400, 'failed to parse value as time'],
     ['POST /images/create?fromImage=web', 404, 'repository web has no tags'],
     ['POST /images/create', 400, 'fromImage or fromSrc must be given'],
     ['POST /images/create?fromSrc=-', 400, 'the body must be a tar archive'],
-    ['POST /images/create?fromSrc=ftp://x/a.tar', 400, 'is no address of a file'],
+    ['POST /images/create?fromSrc=ftp://x/a.tar', 400, 'is not the URL of a file'],
     [`POST /images/web@${DIGEST_A}/push`, 400, 'cannot push a digest reference'],
     ['POST /images/web/other', 404, 'page not found'],
     ['GET /images/search?term=web&limit=101', 400, 'is outside the range of [1, 100]'],
@@ -439,7 +439,7 @@ describe('images', () => {
       stream: 'Loaded image: new:1\n',
     })
     expect(await load('damaged')).toMatchObject({
-      ...{ status: 400, body: { message: 'this is no tar archive' } },
+      ...{ status: 400, body: { message: 'this is not a tar archive' } },
     })
     expect((await client.ask('GET /images/none/get')).status).toBe(404)
   })

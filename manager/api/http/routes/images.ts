@@ -127,7 +127,7 @@ async function tagImage(api: Api, ask: Ask, name: string): Promise<Answer> {
 async function removeImage(api: Api, ask: Ask): Promise<Answer> {
   const { backend } = api
   if (ask.version >= SINCE.platformsOfRemoval && (ask.query.get('platforms') ?? '') !== '')
-    throw new SwarmError('unimplemented', 'platforms: a node has images of its own platform alone')
+    throw new SwarmError('unimplemented', 'platforms: a node has images for its own platform only')
   const force = isSet(ask.query, 'force')
   const { image } = await backend.images.get(ask.params['*'] ?? '')
   const keepsSteps = isSet(ask.query, 'noprune')
@@ -269,7 +269,7 @@ async function loadImages(api: Api, ask: Ask): Promise<Answer> {
 
 function refusePlatform({ query, version }: Ask): void {
   if (version < SINCE.platformOfImage || (query.get('platform') ?? '') === '') return
-  throw new SwarmError('unimplemented', 'platform: a node has images of its own platform alone')
+  throw new SwarmError('unimplemented', 'platform: a node has images for its own platform only')
 }
 
 /**

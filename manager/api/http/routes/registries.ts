@@ -161,7 +161,10 @@ async function untilOffered(backend: Backend, name: string, digest: string): Pro
   if (view === undefined) return
   const { nodeId } = backend.local()
   if ((view.nodes.get(nodeId)?.description?.imagePort ?? 0) === 0)
-    throw new SwarmError('already-exists', `image ${name} was loaded here: no registry is asked`)
+    throw new SwarmError(
+      'already-exists',
+      `image ${name} was loaded on this node, so it is not looked up in a registry`,
+    )
   const isOffered = ({ nodes }: View): boolean =>
     nodes.get(nodeId)?.description?.loadedImages.some((image) => image.digest === digest) === true
   await untilState(backend, isOffered, OFFERED_MS)
@@ -193,6 +196,6 @@ function getRegistry(serverAddress: string): string {
   if (parseReference(`${host}/image`).registry === host) return host
   throw new SwarmError(
     'invalid-argument',
-    `serveraddress: "${host}" is no registry: use HOST.DOMAIN or HOST:PORT`,
+    `serveraddress: "${host}" is not a valid registry address: use HOST.DOMAIN or HOST:PORT`,
   )
 }

@@ -28,7 +28,7 @@ export const systemRoutes: readonly Route[] = [
     answer: showMetrics,
     operation: {
       id: 'showMetrics',
-      summary: 'Figures of this node for Prometheus',
+      summary: 'Prometheus metrics for this node',
       success: {
         ...{ status: 200, description: 'Prometheus text', contentType: 'text/plain' },
         schema: { type: 'string' },

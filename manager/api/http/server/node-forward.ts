@@ -112,7 +112,7 @@ export async function forwardConnection(
     if (head.length > 0) other.write(head)
     await Promise.all([pipeline(connection, other), pipeline(other, connection)])
   } catch (error) {
-    api.log.warn({ node, error: String(error) }, 'connection to another node broke off')
+    api.log.warn({ node, error: String(error) }, 'connection to another node was interrupted')
     connection.destroy()
   }
 }

@@ -317,7 +317,7 @@ function send(api: Api, reply: FastifyReply, answer: Answer): FastifyReply {
       }
       reply.hijack()
       sendStream(reply.raw, headers, answer.open).catch((error: unknown) =>
-        api.log.warn({ error: String(error) }, 'stream to a client broke off'),
+        api.log.warn({ error: String(error) }, 'stream to a client was interrupted'),
       )
       return reply
     }

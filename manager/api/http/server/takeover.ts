@@ -87,7 +87,7 @@ export async function takeOver(
   } catch (error) {
     // Abort the connection instead of closing it cleanly, so that the client notices the failure.
     connection.destroy()
-    api.log.warn({ error: String(error) }, 'connection of a client broke off')
+    api.log.warn({ error: String(error) }, 'connection to a client was interrupted')
   }
 }
 
@@ -179,7 +179,7 @@ async function readBody(
   const isChunked = headers['transfer-encoding'] !== undefined
   const unsized = new SwarmError(
     'invalid-argument',
-    'a request for a connection must say its length',
+    'a request to upgrade the connection must have a Content-Length',
   )
   if (isChunked && headers.upgrade !== 'h2c') throw unsized
   const length = isChunked ? NO_CHUNKS.length : Number(headers['content-length'] ?? 0)

@@ -18,7 +18,7 @@ const owner: Shape<number> = {
     if (written === '') return 0
     throw new SwarmError(
       'invalid-argument',
-      `${path}: "${written}" is not a number of a user or group`,
+      `${path}: "${written}" is not a numeric user or group ID`,
     )
   },
   write: String,
