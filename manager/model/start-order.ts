@@ -29,6 +29,16 @@ export function isHeldBack(service: Service, { specVersion }: Pick<Task, 'specVe
 }
 
 /**
+ * Returns whether the service's outdated tasks might still have been waiting for other services
+ * when a rollback or a new spec ended the wait. Such tasks must never start.
+ */
+export function mayHaveAbandonedTasks(service: Service): boolean {
+  const { spec, previousSpec, startedSpecVersion } = service
+  const hasDependencies = [spec, previousSpec].some((each) => (each?.dependencies.length ?? 0) > 0)
+  return (hasDependencies || startedSpecVersion > 0) && !isWaiting(service) && !isJob(service)
+}
+
+/**
  * Returns the service object from which this task's replacement should be created. Usually that is
  * `service` itself, unchanged.
  *

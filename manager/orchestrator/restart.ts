@@ -22,7 +22,7 @@ import { isTaskDirty } from '../model/dirty.ts'
 import { isKept, wasFenced } from '../model/disconnect.ts'
 import { isGlobal } from '../model/mode.ts'
 import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
-import { isHeldBack, isWaiting, versionFor } from '../model/start-order.ts'
+import { isHeldBack, isWaiting, mayHaveAbandonedTasks, versionFor } from '../model/start-order.ts'
 import { getState, newTask, wasEnforced, wasUnseen, withDesired } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
@@ -321,5 +321,28 @@ function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   if (freeMs === undefined) return NOTHING
   const startMs = Math.max(freeMs, held.startAfterMs)
   if (round.now < startMs) return { changes: [], nextMs: startMs }
+  if (isDirty(held) && mayHaveAbandonedTasks(service))
+    return { changes: replaceUnstarted(round, { service, tasks }, held) }
   return { changes: [updateTask(withDesired(held, 'running', round.now))] }
+}
+
+/** Replaces a task that has never started with a task that has the service's current spec. */
+function replaceUnstarted(
+  round: Round,
+  { service, tasks }: SlotView,
+  task: Task,
+): readonly Change[] {
+  const { slot, nodeId } = task
+  const successor = newTask(
+    service,
+    {
+      slot,
+      nodeId: slot === 0 ? nodeId : '',
+      desired: 'ready',
+      after: tasks.at(-1),
+      replaces: task,
+    },
+    round,
+  )
+  return [...endTasks([task], 'shutdown', round.now), createTask(successor)]
 }

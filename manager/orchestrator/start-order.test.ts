@@ -265,6 +265,25 @@ describe('an update that waits', () => {
 
     expect(desiredOf(world, 'web')).toEqual(['running'])
   })
+
+  test.each<[string, (service: Service) => Part<Service>]>([
+    ['a rollback of the stack', ({ spec }) => ({ spec })],
+    ['a spec without dependencies', ({ spec }) => ({ spec: { ...spec, dependencies: [] } })],
+  ])('starts no task of the waiting version if %s ends the wait', (_, replace) => {
+    const mode: ServiceSpec['mode'] = { kind: 'replicated', replicated: { replicas: 3 } }
+    const world = newWorld({ db: {}, web: { mode, dependencies: [on('db')] } })
+    const before = world.getService('web')
+    const spec = { ...replace(before).spec, task: { container: { image: 'v0' } } }
+    const ended = { specVersion: 2, previousSpec: before.spec, waitsFor: [] }
+    const object = service({ ...before, ...ended, spec })
+    world.write([{ kind: 'update', table: 'services', object }])
+    for (const task of world.tasksOf('web'))
+      if (task.desiredState === 'shutdown') world.report(task.id, 'shutdown')
+
+    const wanted = world.wantedOf('web')
+    expect(wanted.map((task) => task.spec?.container?.image)).toEqual(['v0', 'v0', 'v0'])
+    expect(desiredOf(world, 'web')).toEqual(['running', 'running', 'running'])
+  })
 })
 
 type Specs = Readonly<Record<string, Part<ServiceSpec>>>
