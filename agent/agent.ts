@@ -69,8 +69,8 @@ export type AgentInput =
    */
   | { readonly kind: 'not-persisted'; readonly error: string }
   /**
-   * Tells the agent that the kernel now has the networks that the agent requested. `mark` is copied
-   * from the request.
+   * Tells the agent that the kernel now has the networks that the agent requested. `mark` is the
+   * version number from that request. The agent reports this version to the managers.
    */
   | { readonly kind: 'networks-held'; readonly mark: AssignmentMark }
   | { readonly kind: 'operation-done'; readonly id: number; readonly result: OperationResult }
@@ -125,8 +125,8 @@ export type AgentOutput =
   | { readonly kind: 'node-changed'; readonly change: NodeChange }
   | { readonly kind: 'managers-changed'; readonly managers: readonly ManagerAddress[] }
   /**
-   * Tells the caller to configure exactly these networks in the kernel, and to remove all other
-   * swarm networks.
+   * Tells the caller to set up these networks in the kernel, and to remove all other swarm
+   * networks.
    */
   | ({ readonly kind: 'networks' } & NetworkNews)
   /**
@@ -162,8 +162,8 @@ export type AgentStatus = {
   readonly session: Session['kind']
   readonly manager: ManagerAddress | undefined
   /**
-   * The version (epoch and log index) of the newest assignments that the agent has ever accepted.
-   * Assignments are the lists of tasks that the managers send to a node.
+   * The version of the newest task assignments that the agent has ever accepted from the managers.
+   * A version consists of the cluster's generation number (epoch) and a Raft log index.
    */
   readonly mark: AssignmentMark
   readonly tasks: number

@@ -10,8 +10,8 @@ import type { StandaloneContainer } from '../proto/gen/standalone.ts'
 import type { NetworkTable } from '../proto/network-table.ts'
 
 /**
- * Returns an entry for each swarm network that the container uses. The node reports these entries
- * to the managers.
+ * Returns the container's name, aliases and address on each swarm network that the container uses.
+ * The node reports this data to the managers.
  */
 export function listAttachments({
   id: containerId,
@@ -79,8 +79,8 @@ export function withoutAddresses(container: StandaloneContainer): StandaloneCont
 }
 
 /**
- * Returns a copy of the task that lists only the networks on which it already has an address. The
- * container runtime cannot connect a container to a network without an address.
+ * Returns a copy of the task, leaving out the networks where the task has no address yet. The
+ * container runtime needs an address to connect a container to a network.
  */
 export function withJoined(task: Task): Task {
   return { ...task, networks: task.networks.filter(({ addresses }) => addresses.length > 0) }

@@ -133,8 +133,8 @@ export function newBridgeAddresses(
 }
 
 /**
- * Whether `container` already uses one of the addresses in `wanted`, which a user requested for
- * another container.
+ * Whether `container` already uses an address in `wanted`. `wanted` holds the IPv4 and IPv6
+ * addresses that a user requested for another container.
  */
 export function holdsAddress(
   container: StandaloneContainer,
@@ -167,8 +167,8 @@ function chooseAddress(ipam: IpamConfig, used: ReadonlySet<string>): string {
   const range = getSubnet(ipam.range || ipam.subnet)
   const reserved = listReserved(ipam)
   const subnet = getSubnet(ipam.subnet)
-  // Never allocate the subnet's first or last address. If `range` is only part of the subnet, the
-  // range's own first and last addresses can be allocated.
+  // The subnet's first and last addresses are reserved. The first and last addresses of a smaller
+  // `range` are usable.
   const ends = [0, sizeOf(subnet) - 1].map((at) => formatAddress(addressAt(subnet, at)))
   for (let at = 0; at < sizeOf(range); at++) {
     const address = formatAddress(addressAt(range, at))
@@ -207,7 +207,7 @@ function listAddresses(
 }
 
 /**
- * Returns a table for each bridge network that lists the containers on the network and their DNS
+ * Returns one table per bridge network. Each table lists the network's containers and their DNS
  * names. As in Docker, only the names of running containers can be resolved.
  */
 export function planBridgeTables(

@@ -18,10 +18,9 @@ export class Dependencies {
    */
   #arrived = new Map<string, Content>()
   /**
-   * Ids of secrets and configs that the managers have withdrawn, but that a local task still needs
-   * in order to start. This can happen because the managers withdraw them as soon as the task is
-   * reported as started. Such a report can be wrong, for example if it came from a clone of this
-   * node's virtual machine.
+   * Ids of secrets and configs that the managers have withdrawn too early, while a local task still
+   * needs them to start. This can happen if a clone of this node's virtual machine reports the task
+   * as started.
    */
   #unwanted: Set<string> = new Set()
 
@@ -38,17 +37,17 @@ export class Dependencies {
   }
 
   /**
-   * Whether all secrets and configs that the new tasks need have arrived. If one is missing, a
-   * message was lost.
+   * Whether all secrets and configs that the new tasks need have arrived. The manager sends each
+   * one in a separate message before the tasks. So if one is missing now, its message was lost.
    */
   areComplete({ dependencyIds }: Assignments): boolean {
     return dependencyIds.every((id) => this.#arrived.has(id) || this.#held.has(id))
   }
 
   /**
-   * Updates the stored secrets and configs after the agent accepts new task assignments. Those that
-   * the managers no longer list are marked for removal. They are removed once no local task needs
-   * them to start.
+   * Updates the stored secrets and configs after the agent accepts new task assignments. A secret
+   * or config that the managers no longer list is marked for removal. It is kept as long as a local
+   * task that needs it has not started.
    */
   accept({ full, dependencyIds, removedDependencyIds }: Assignments): void {
     for (const id of full ? this.#held.keys() : removedDependencyIds) this.#unwanted.add(id)

@@ -56,8 +56,9 @@ test('a task ends after seven seconds, whatever other nodes do', () => {
 
 test('a task that is assigned again while it drains continues, and drains again later (seed 3500133)', () => {
   const host = newEndingHost()
-  // The managers lose their latest changes, so the task disappears from this node's task list.
-  // While the node is still shutting the task down, the managers assign it to the node again.
+  // Simulate managers that have lost recent changes: the task disappears from this node's task
+  // list. While the node is still shutting the task down, the managers assign the task to the node
+  // again.
   host.assign(full(7, []))
   host.wait(1_000)
   host.assign(change(7, 8, { updates: [onNetwork()] }))

@@ -29,8 +29,8 @@ export class DurableState {
   }
 
   /**
-   * Returns the version of the agent's state that must be written to disk now. Returns undefined if
-   * all changes are on disk or if a write is in progress.
+   * Returns the version number of the agent's state if the state must be written to disk now.
+   * Returns undefined if all changes are on disk or if a write is in progress.
    */
   take(): number | undefined {
     if (this.#writingVersion !== undefined || this.#version === this.#durableVersion)

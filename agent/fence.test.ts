@@ -58,8 +58,7 @@ test('only a limited task is stopped when the last answered heartbeat is too old
   live(host, 10_000, (each) => each.answer())
   const { nowMs } = host
 
-  // Stop one heartbeat period short of the disconnect timeout. The timeout counts from the last
-  // answered heartbeat, which may have been sent up to one period ago.
+  // Check the task shortly before its disconnect timeout expires, and again when it expires.
   live(host, STOP_AFTER_MS - 3_000)
   const before = host.underway()
   live(host, 3_000)

@@ -41,7 +41,7 @@ function watched(part: Partial<Healthcheck> = {}, known?: Health): Watch {
   return schedule(newWatch(check(part), known), 1_000_000, at(0))
 }
 
-/** Runs one check. It starts when it is due and takes 10 ms. */
+/** Simulates one health check. The check starts at its scheduled time and takes 10 ms. */
 function probe(watch: Watch, result: ProbeResult): Watch {
   const dueMs = watch.schedule?.nextMs ?? 0
   return endProbe(beginProbe(watch, 1, at(dueMs)), result, at(dueMs + 10))

@@ -1,6 +1,6 @@
 /**
- * Tests which events an agent counts as contact with the managers, and which timestamp each contact
- * gets. Also tests when the last contact time survives a restart of the agent.
+ * Tests how an agent determines the time of its last contact with the managers. Also tests in which
+ * cases the agent remembers that time after a restart.
  */
 import { expect, test } from 'vitest'
 import { ManagerContact } from './manager-contact.ts'

@@ -1,12 +1,13 @@
 /**
- * ManagerContact: records when the managers last confirmed that this node is ready. When the leader
- * answers a heartbeat, the time at which the node sent that heartbeat becomes the last contact
- * time. Answers count only after the node has received its current task list. Until then, the node
- * cannot know whether its tasks have been replaced.
+ * ManagerContact: tracks the time of the node's last contact with the managers. A task's spec can
+ * limit how long the task is allowed to run without contact (`Disconnect.stop_after_ms`). The agent
+ * stops the task at that limit. The managers wait longer than the limit before they start a
+ * replacement (docs/disconnect.md).
  *
- * A task's spec can limit how long the task may run without contact (`Disconnect.stop_after_ms`).
- * The agent stops the task at that limit. The managers wait longer than the limit before they start
- * a replacement (docs/disconnect.md).
+ * A contact is a heartbeat that the leader answered by confirming that the node is ready. The time
+ * of the contact is the heartbeat's send time. Answers count only after the node has received its
+ * current task list. Otherwise an answer could keep a task running that the managers have already
+ * replaced.
  */
 import type { Contact as SavedContact } from '../proto/gen/agent.ts'
 
@@ -16,9 +17,8 @@ import type { Contact as SavedContact } from '../proto/gen/agent.ts'
  */
 const WAITING_MAX = 16
 /**
- * To save disk writes, the last contact time on disk is allowed to lag behind the one in memory.
- * The maximum lag is the shortest disconnect timeout (`stop_after_ms`) of any local task, divided
- * by this number.
+ * To reduce disk writes, the agent saves the time of its last manager contact only about this many
+ * times per disconnect timeout (`stop_after_ms`). The shortest timeout of all local tasks applies.
  */
 const SAVED_PART = 6
 
@@ -37,8 +37,9 @@ export class ManagerContact {
   /** The send time of each heartbeat in the current session, keyed by sequence number. */
   #sent = new Map<number, number>()
   /**
-   * The time of a manager contact that happened before the node received its task list in this
-   * session. Once the task list arrives, this becomes the last contact time.
+   * The time of the latest manager contact, held here until the node receives its current task
+   * list. Only then does the contact reset the tasks' disconnect timeouts. Without the list, the
+   * node could keep running a task that has already been replaced.
    */
   #pendingMs: number | undefined
 
@@ -54,16 +55,19 @@ export class ManagerContact {
   }
 
   /**
-   * Records the start of a manager session and discards the previous session's heartbeats. `bootMs`
-   * is the current time since boot. Once the node's task list arrives, `bootMs` becomes the last
-   * contact time, because the list proves that the leader has registered the node.
+   * Records the start of a new manager session at the time `bootMs`, in milliseconds since boot.
+   * Once the node's task list arrives, the tasks' disconnect timeouts count from this time.
+   * Heartbeats from the previous session are discarded.
    */
   restart(bootMs: number): void {
     this.#sent.clear()
     this.#pendingMs = bootMs
   }
 
-  /** Records a heartbeat's send time. `bootMs` must not be later than the actual send time. */
+  /**
+   * Records a heartbeat's send time, in milliseconds since boot. If in doubt, pass an earlier time.
+   * A time after the actual send would let tasks run past their disconnect timeout.
+   */
   sent(sequence: number, bootMs: number): void {
     this.#sent.set(sequence, bootMs)
     for (const old of this.#sent.keys()) {
@@ -73,9 +77,9 @@ export class ManagerContact {
   }
 
   /**
-   * Records that the leader answered a heartbeat and considers the node ready. `isTold` says
-   * whether the node has received its current task list in this session. The answer counts as a
-   * contact only once that list has arrived.
+   * Records that the leader answered a heartbeat and considers the node ready. The heartbeat's send
+   * time becomes the last contact time, but not before the node has its current task list. `isTold`
+   * is true if that list has already arrived.
    */
   answered(sequence: number, isTold: boolean): void {
     const sentMs = this.#sent.get(sequence)
@@ -86,8 +90,8 @@ export class ManagerContact {
   }
 
   /**
-   * Records that the node has received its current list of tasks in this session. From now on,
-   * answered heartbeats count as contacts with the managers.
+   * Records that the node has received its current task list in this session. From now on, each
+   * answered heartbeat updates the time of the last contact with the managers.
    */
   told(): void {
     if (this.#pendingMs === undefined) return
@@ -100,15 +104,16 @@ export class ManagerContact {
    * been none since boot.
    */
   ageMs(bootMs: number): number {
-    // The saved contact time can be in the future if the host was restored from a snapshot. Treat
-    // that as no contact.
+    // The last contact time can lie in the future if the host was restored from a snapshot. Such a
+    // time cannot be trusted, so treat the node as if it had never reached a manager.
     if (this.#lastMs === undefined || this.#lastMs > bootMs) return Number.POSITIVE_INFINITY
     return bootMs - this.#lastMs
   }
 
   /**
-   * Whether the last contact time on disk lags too far behind and must be rewritten. `stopAfterMs`
-   * is the shortest time that any local task may run without manager contact.
+   * Whether the time of the last manager contact must be saved again, because the value on disk is
+   * too far behind the value in memory. The allowed lag is a fraction of `stopAfterMs`, the
+   * shortest disconnect timeout of any local task.
    */
   isStale(stopAfterMs: number): boolean {
     if (this.#lastMs === undefined) return false
@@ -116,8 +121,8 @@ export class ManagerContact {
   }
 
   /**
-   * Returns the time of the last contact with the managers for the caller to write to disk, and
-   * marks this time as saved.
+   * Returns the time of the last contact with the managers, and marks that time as saved. The
+   * caller must write the result to disk.
    */
   save(): SavedContact | undefined {
     this.#savedMs = this.#lastMs

@@ -12,9 +12,8 @@ import type { Random } from '../lib/random.ts'
 import type { ManagerAddress } from '../proto/gen/dispatcher.ts'
 
 /**
- * The score of a successful connection attempt. Each manager has a weight, and the agent prefers
- * managers with high weights. After each attempt, the new weight is the average of the old weight
- * and the attempt's score.
+ * The maximum weight of a manager. The agent prefers to connect to managers with high weights. Each
+ * successful connection moves a manager's weight halfway toward this maximum.
  */
 const GOOD_WEIGHT = 10
 const BAD_WEIGHT = -10
@@ -24,9 +23,9 @@ const MANAGERS_MAX = 64
 const FORMER_MAX = 16
 /**
  * How long all current managers must be unreachable before the agent also tries former managers. By
- * that time the agent's node has already been declared down, so a wasted attempt does no harm. The
- * limit is a duration and not a number of attempts, because a single attempt can take many seconds
- * if the manager's host is powered off.
+ * then the node has already been declared down, so a wasted attempt does no harm. Counting attempts
+ * instead would be unreliable, because one attempt to reach a powered-off host can take many
+ * seconds.
  */
 const FORMER_AFTER_MS = 20_000
 
@@ -88,7 +87,10 @@ export class Managers {
     return isNew
   }
 
-  /** Adds former managers, which are tried only if no current manager answers. */
+  /**
+   * Adds entries to the list of former managers. The agent tries former managers only if no current
+   * manager answers.
+   */
   addFormer(managers: readonly ManagerAddress[]): void {
     this.#former = byAddress([...managers, ...this.#former])
       .filter(({ addr }) => !this.#isKnown(addr))

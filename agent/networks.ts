@@ -14,9 +14,9 @@ import { changeTable } from './network/network-table.ts'
 import type { ToldNetworks } from './runtime/runtime.ts'
 
 /**
- * A request to update the networks that are configured in the kernel. `told` is the new set of
- * networks. `mark` is the version of the manager message that caused the update, and increases with
- * newer messages.
+ * A request to update the networks that are configured in the kernel. The field `told` holds the
+ * new set of networks. The field `mark` is the sequence number of the manager's message that caused
+ * the update.
  */
 export type NetworkNews = { readonly told: ToldNetworks; readonly mark: AssignmentMark }
 
@@ -24,8 +24,8 @@ export class Networks {
   readonly #nodeId: string
   #tables: ReadonlyMap<string, NetworkTable> = new Map()
   /**
-   * The version (epoch and log index) of the latest network change that `take` has not returned
-   * yet. Undefined if there is no such change.
+   * The version of the latest network change that is still waiting to be passed on to the kernel.
+   * Undefined if no change is waiting.
    */
   #news: AssignmentMark | undefined
 
@@ -57,9 +57,9 @@ export class Networks {
   }
 
   /**
-   * Returns the networks that the kernel should have, or undefined if no network table has changed
-   * since the last call. The result also includes the DNS and link settings of `tasks`. There is no
-   * need to check for new tasks, because adding a task always changes the tables of its networks.
+   * Returns the desired configuration of this node's networks, or undefined if the managers have
+   * sent no network change since the last call. Adding a task always counts as a change to the
+   * task's networks. `tasks` supplies each task's DNS servers and interface options.
    */
   take(tasks: () => Iterable<Task>): NetworkNews | undefined {
     const mark = this.#news

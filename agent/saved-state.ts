@@ -8,7 +8,10 @@ import { joinBytes } from '../lib/bytes.ts'
 import { type AgentState, emptyAgentState, encodeAgentState } from '../proto/gen/agent.ts'
 import { type TaskRecord, toKnown } from './task.ts'
 
-/** The number of tasks per block. The encoded bytes are cached and reused block by block. */
+/**
+ * The agent's tasks are serialized in blocks of this many tasks. A block is serialized again only
+ * if one of its tasks has changed.
+ */
 const BLOCK_TASKS = 16
 
 type Block = { readonly records: readonly TaskRecord[]; readonly bytes: Uint8Array }

@@ -23,12 +23,9 @@ import type {
 import type { Managers } from './managers.ts'
 
 /**
- * The backoff after the agent has tried every manager without success. It must be short, because
- * the leader marks a node as down after 12 s without contact.
- *
- * For example, suppose that two of three managers are unreachable, and the third has just become
- * leader. Failed attempts at the two unreachable managers, plus this delay, take 11 s. That is just
- * under the limit.
+ * The backoff after the agent has tried every manager without success. The delay must be short,
+ * because the leader marks a node as down after 12 s without contact. Attempts to connect to
+ * unreachable managers also use up part of that time.
  */
 const RECONNECT: Backoff = { baseMs: 100, maxMs: 5_000 }
 /** A session that lasts at least this many milliseconds resets the reconnect backoff. */
@@ -40,8 +37,9 @@ const GOOD_SESSION_MS = 10_000
  */
 const DIAL_PERIODS = 1.5
 /**
- * The lower and upper bounds, in milliseconds, for the initial connect timeout, which is derived
- * from the heartbeat period.
+ * The minimum and maximum of the base connect timeout, in milliseconds. The base timeout is a
+ * multiple of the heartbeat period. Repeated connection failures can raise the actual timeout above
+ * this maximum.
  */
 const DIAL_MS_MIN = 3_000
 const DIAL_MS_MAX = 7_500
@@ -99,8 +97,8 @@ type Stream = {
   readonly id: number
   readonly manager: ManagerAddress
   /**
-   * When the manager last acknowledged a heartbeat or relayed the leader's reply, in monotonic
-   * milliseconds. The initial value is the time when the stream was opened.
+   * The time of the connected manager's last response to a heartbeat, in monotonic milliseconds.
+   * Until the first response, this is the time at which the stream was opened.
    */
   heardMs: number
   /** When the leader's latest heartbeat reply arrived, in monotonic milliseconds. */
@@ -112,8 +110,8 @@ type Stream = {
   sequence: number
   answeredSequence: number
   /**
-   * The sequence number of the last heartbeat that the connected manager acknowledged. The leader
-   * may not have answered it yet.
+   * The sequence number of the last heartbeat whose receipt the connected manager confirmed. That
+   * manager forwards heartbeats to the leader, and the leader's reply arrives separately.
    */
   heldSequence: number
   isPraised: boolean
@@ -149,15 +147,16 @@ export class Session {
   #nowMs: number
   #lastId = 0
   /**
-   * The number of consecutive failed rounds of connection attempts. In a round, the agent tries
-   * every manager. The round fails if no session lasts for `GOOD_SESSION_MS`.
+   * The number of consecutive failed rounds of connection attempts. In one round, the agent tries
+   * every manager. A round succeeds only if a connection is established and stays up for at least
+   * `GOOD_SESSION_MS`.
    */
   #failures = 0
   #periodMs = HEARTBEAT_PERIOD_MS
   #starts = 0
   /**
-   * When to log the next error about having no session, in monotonic milliseconds. The deadline is
-   * pushed back while a session is running.
+   * The deadline for finding a manager, in monotonic milliseconds. If the deadline passes, the
+   * agent logs an error. The deadline is extended continually while the agent is connected.
    */
   #lostMs: number
   #effects: SessionEffect[] = []
@@ -203,7 +202,8 @@ export class Session {
 
   /**
    * Advances the clock and performs any work that is due, such as sending a heartbeat or
-   * disconnecting from an unresponsive manager. A new session is opened only if `isWanted` is true.
+   * disconnecting from an unresponsive manager. Connecting to a manager is also such work. The
+   * caller can prevent new connections by setting `isWanted` to false.
    */
   tick(nowMs: number, isWanted: boolean): void {
     const stoodMs = nowMs - this.#nowMs - GAP_MAX_MS
@@ -289,9 +289,9 @@ export class Session {
     // Accept the list of managers even before the session has started. A manager that cannot start
     // the session still sends the list, so that the agent can try another manager.
     if (body.kind === 'managers') return body
-    // The manager has not confirmed the start of the session yet. But a manager sends this kind of
-    // message only after its confirmation, so the confirmation must have been lost. Open a new
-    // session.
+    // The manager's `start` message has not arrived. At this point, only a heartbeat reply without
+    // an assignment version (`mark`) is legitimate. Any other message shows that `start` was lost,
+    // so open a new session.
     if (body.kind !== 'heartbeatAck' || body.heartbeatAck.mark !== undefined)
       this.reopen('the start of the session was lost in transit', 'good')
     return undefined
@@ -303,8 +303,8 @@ export class Session {
   }
 
   /**
-   * Ends this session so that the agent opens a new one. If `manager` is `bad`, the agent prefers a
-   * different manager next time.
+   * Ends this session so that the agent opens a new one. The `manager` argument rates the current
+   * manager. If the rating is `bad`, the agent prefers a different manager next time.
    */
   reopen(reason: string, manager: 'good' | 'bad'): void {
     const id = this.#idOf()
@@ -439,7 +439,7 @@ export class Session {
 
 /**
  * Records a heartbeat reply from the leader, relayed by the connected manager. Duplicate and late
- * replies are ignored, because they do not prove that this manager is still alive.
+ * replies are ignored, because they do not prove that the connected manager is still alive.
  */
 function answer(stream: Stream, sequence: number, nowMs: number): void {
   if (sequence <= stream.answeredSequence || sequence > stream.sequence) return

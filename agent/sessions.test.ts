@@ -1,7 +1,7 @@
 /**
- * A randomised test of many agents and their dispatchers (the managers' side of a session), with
- * injected faults and many seeds. Invariants are checked throughout each run. After the faults
- * stop, agents and dispatchers must converge to a stable state.
+ * A randomized test of the sessions (long-lived connections) between many agents and their
+ * managers. Each run uses a different seed, injects faults, and checks invariants throughout. After
+ * the faults stop, the agents and managers must converge to a stable state.
  */
 import { expect, test } from 'vitest'
 import { SessionWorld } from '../test/session-world.ts'

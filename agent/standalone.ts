@@ -45,8 +45,8 @@ export function isAlive({ state }: StandaloneStatus): boolean {
 }
 
 /**
- * Returns the container's status after it starts. `isByUser` is false if the restart policy started
- * it.
+ * Computes the status of a container that has just started. `isByUser` is false if the restart
+ * policy started the container.
  */
 export function afterStart(
   status: StandaloneStatus,

@@ -68,7 +68,10 @@ export type TaskRecord = {
   readonly exit: Exit | undefined
   /** The number of consecutive failed attempts at the task's pending operation. */
   readonly failures: number
-  /** When the task's operation started failing, in wall-clock milliseconds. */
+  /**
+   * The time of the first failure in the current series of failed calls to the container runtime,
+   * in wall-clock milliseconds.
+   */
   readonly failingSinceMs: number
   /**
    * The state of the container's health checks. Undefined if the container has no health check or
@@ -118,11 +121,11 @@ export type OperationResult =
 export type Step =
   | { readonly kind: 'operate'; readonly operation: OperationKind }
   | { readonly kind: 'cancel' }
-  /** Replace the agent's record of the task with this one. */
+  /** Store `record` as the agent's new local state for the task. */
   | { readonly kind: 'become'; readonly record: TaskRecord }
   /**
-   * Wait briefly to give the container's program time to open its ports. Then replace the agent's
-   * record of the task with `record`.
+   * Wait briefly, so that the container's program has time to open its ports. Then mark the task as
+   * running by storing `record` as its new state.
    */
   | { readonly kind: 'settle'; readonly record: TaskRecord }
   /** Remove the task's record, because the task is fully cleaned up on this node. */
@@ -223,8 +226,9 @@ export function planStep(record: TaskRecord, wallMs: number): Step | undefined {
 
 /**
  * Whether the agent can ignore this task until an event affects it. That is the case if the task is
- * running, should keep running, and needs no timer. A task needs a timer if it has a health check,
- * or a limit on running without contact with the managers.
+ * running, should keep running, and needs no timer. A task needs a timer if it has a health check
+ * or a disconnect timeout. That timeout stops the task if the managers are unreachable for too
+ * long.
  */
 export function isAtRest(record: TaskRecord): boolean {
   const { task, status, operation, ending, isForgotten, watch } = record
@@ -305,8 +309,8 @@ function planShutdown(record: TaskRecord, wallMs: number): Step {
 /** Records that an operation (a call to the container runtime) was started for the task. */
 export function begin(record: TaskRecord, id: number, kind: OperationKind): TaskRecord {
   const operation = { id, kind, isCancelled: false }
-  // Preparing a task creates its container. Record the container as created right away, so that it
-  // is cleaned up even if the preparation fails partway.
+  // Preparing a task creates its container. Mark the container as `created` before the preparation
+  // begins, so that the container is cleaned up even if the preparation fails partway.
   return kind === 'prepare'
     ? { ...record, operation, container: 'created' }
     : { ...record, operation }
@@ -321,8 +325,8 @@ export function begin(record: TaskRecord, id: number, kind: OperationKind): Task
  */
 export function refuse(record: TaskRecord, error: string, wallMs: number): TaskRecord | undefined {
   const { task, status, container, operation, ending, isForgotten } = record
-  // A task can be in the `starting` state while its container has not started yet, because the
-  // agent saves that state before it starts the container.
+  // The agent sets the state `starting` before it starts the container. So check the container too,
+  // to learn whether it has really started.
   const isPrepared = status.state === 'starting' && container === 'created'
   const isNew = container === 'none' && !wasStarted(status.state)
   if (operation !== undefined || ending !== undefined || !(isNew || isPrepared)) return undefined
@@ -342,7 +346,10 @@ export function forget(record: TaskRecord): TaskRecord {
   return { ...record, isForgotten: true, failures: 0 }
 }
 
-/** Returns the task's new record after its current operation succeeds. */
+/**
+ * Applies a successful container runtime call (prepare, start, stop or remove) to the task's state.
+ * Returns the updated state.
+ */
 export function succeed(
   record: TaskRecord,
   started: Started | undefined,
@@ -380,9 +387,9 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
       // The operation was cancelled, because the task should no longer run. This does not count as
       // a failure.
       if (idle.isForgotten || !isWanted(idle.task.desiredState)) return { ...idle, failures: 0 }
-      // A rolling update waits until its new tasks are prepared (image pulled, container created).
-      // If the preparation keeps failing for too long, reject the task. The update can then decide
-      // whether to continue.
+      // A rolling update waits until each new task is prepared (image pulled, container created).
+      // If preparing such a task keeps failing for too long, the task ends in the `rejected` state.
+      // The update then stops waiting and handles the failure.
       const isInVain = idle.task.madeByUpdate && wallMs - failingSinceMs >= PREPARE_MAX_MS
       if (!error.retriable || isInVain)
         return become(idle, { state: 'rejected', error: error.message, wallMs })
@@ -392,9 +399,10 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
     }
     case 'start':
       // The container might be running even though the start call failed, so stop it before
-      // reporting the failure. If the error is retriable, the container runtime is at fault and not
-      // the task's program. In that case, set the `unseen` flag, which tells the managers to
-      // replace the task immediately.
+      // reporting the failure.
+      //
+      // A retriable error is the fault of the container runtime, not of the task. For such an
+      // error, set the flag `unseen`, which tells the managers to replace the task immediately.
       return {
         ...idle,
         failures: 0,
@@ -424,8 +432,8 @@ export function observePull(record: TaskRecord, { bytes, totalBytes }: PullProgr
 
 export function observeExit(record: TaskRecord, exit: Exit, wallMs: number): TaskRecord {
   const ended: TaskRecord = { ...record, exit, container: 'exited' }
-  // If a call to the container runtime is in progress, do not update the task's status yet. The
-  // meaning of the exit depends on that call's result.
+  // The container has exited. If a call to the container runtime is in progress, the task's status
+  // is updated only after that call returns. The call's result can affect the task's final state.
   return record.operation === undefined ? settleExit(ended, wallMs) : ended
 }
 
@@ -544,7 +552,10 @@ function failUnseen(record: TaskRecord, wallMs: number): TaskRecord {
   return { ...record, ending: record.ending ?? { state: 'failed', error, unseen: true } }
 }
 
-/** Whether a task in this state has started or might have started. */
+/**
+ * Returns true for `starting` and all later states. In these states, the task's container might
+ * already have been started.
+ */
 export function wasStarted(state: TaskState): boolean {
   return compareTaskState(state, 'starting') >= 0
 }
@@ -557,7 +568,10 @@ export function hasRun({ status }: TaskRecord): boolean {
   return status.container !== undefined || status.state === 'failed' || status.state === 'complete'
 }
 
-/** Whether a task's new record must be on disk before the agent acts on it or reports it. */
+/**
+ * Returns true if the agent must write this change of a task to disk before it acts on the change
+ * or reports it.
+ */
 export function mustBeDurable(before: TaskRecord, after: TaskRecord): boolean {
   return (
     before.task !== after.task ||
@@ -586,9 +600,11 @@ function afterStart(record: TaskRecord, started: Started | undefined, wallMs: nu
 }
 
 /**
- * Returns a task's record after its container starts, if the task has no health check. Normally the
- * task becomes `running` at once. A task on a network stays `starting` briefly, because it receives
- * connections as soon as it is `running`. The delay gives its program time to start listening.
+ * Marks a task as `running` after its container has started. Used only for tasks without a health
+ * check.
+ *
+ * A task that is attached to a network is left in `starting` for a short time. This lets its
+ * program open its ports before the load balancer sends it connections.
  */
 function asRunning(record: TaskRecord, wallMs: number): TaskRecord {
   const { state } = record.status
@@ -601,8 +617,9 @@ function isOnNetworks({ task }: TaskRecord): boolean {
 }
 
 /**
- * Whether the task must drain before it is stopped. The managers have taken it out of load
- * balancing, but other nodes may send it connections until they have applied this change.
+ * Whether the task must keep running for a while before it is stopped, so that its connections can
+ * drain. The managers have removed the task from load balancing. However, each node keeps sending
+ * connections to the task until that node has applied the change.
  */
 export function isToDrain(record: TaskRecord): boolean {
   const { container, ending, status } = record
@@ -611,9 +628,9 @@ export function isToDrain(record: TaskRecord): boolean {
 }
 
 /**
- * Returns a task's new record after its container starts, if the task has a health check. The task
- * counts as running only once it is healthy. Health check results from before a daemon restart
- * remain valid.
+ * Begins health checking for a task whose container has started, and returns the task's updated
+ * state. The task stays `starting` until it is healthy. After a daemon restart, the task keeps its
+ * earlier health check results.
  */
 function asWatched(record: TaskRecord, check: Healthcheck, wallMs: number): TaskRecord {
   const { state, container, health: told = emptyHealth } = record.status

@@ -1,12 +1,14 @@
 /**
- * Worker tracks the tasks that the managers assigned to this node. It decides which operations to
- * start and which statuses to report. `task.ts` decides each task's next step. The managers send
- * versioned lists of the node's tasks, and the worker refuses any list older than the last one it
- * accepted.
+ * Worker is the part of the agent that tracks the tasks assigned to this node. It decides which
+ * operations to start and which statuses to report. The managers send versioned lists of the node's
+ * tasks, and the worker refuses any list older than the last one it accepted.
  *
- * After an agent restart, the worker does not start or stop containers until it has accepted a
- * list. Until then, it only takes over running containers and reports exited ones. As an exception,
- * it does stop tasks that have run too long without contact with the managers.
+ * After a restart, the worker does not start or stop containers until it has accepted a list. It
+ * only resumes monitoring running containers and reports exited ones. There is one exception: the
+ * worker stops a task if the node has been out of contact with the managers for longer than the
+ * task's spec allows.
+ *
+ * The state machine of a single task is in `task.ts`.
  */
 import { assert } from '../lib/assert.ts'
 import { type Backoff, backoffMs } from '../lib/backoff.ts'
@@ -103,8 +105,9 @@ export type Verdict =
   /** The message is a duplicate of one that the agent has already accepted. */
   | 'known'
   /**
-   * The message is older than one that the agent already accepted. The manager that sent it is
-   * behind, so the agent must connect to a different one.
+   * This verdict means that the message has a lower version (cluster epoch and Raft log index) than
+   * one that the agent already accepted. The sending manager is behind, so the agent must connect
+   * to a different manager.
    */
   | 'stale'
   /**
@@ -116,8 +119,8 @@ export type Verdict =
 type Entry = {
   record: TaskRecord
   /**
-   * The version of the agent's saved state that contains this task's last change. The agent acts on
-   * the change only after that version is on disk (see `DurableState`).
+   * The first version of the agent's saved state that includes this task's latest change (see
+   * `DurableState`). The agent acts on the change only after that version is on disk.
    */
   version: number
   /** The last task status reported to the managers. */
@@ -125,9 +128,10 @@ type Entry = {
   /** The earliest time to retry a failed operation, in monotonic milliseconds. */
   retryMs: number
   /**
-   * The end of the task's current delay, in monotonic milliseconds, or undefined if there is none.
-   * There are two short delays: one before the task counts as running, and one before it stops, to
-   * let connections drain.
+   * The time until which the agent waits before this task's next step, in monotonic milliseconds.
+   * Undefined if the agent is not waiting. The agent waits before it reports a task as running, so
+   * that the container can open its ports. It also waits before it stops a task, so that
+   * connections can drain.
    */
   waitMs: number | undefined
   /**
@@ -141,8 +145,8 @@ type Entry = {
    */
   endByMs: number | undefined
   /**
-   * Lets the agent skip idle tasks. When a task needs no more work, its record is stored here. The
-   * agent then skips the task until its record changes. Undefined if work is pending.
+   * Lets the agent skip idle tasks. When a task becomes idle, its state object is stored here. The
+   * agent skips the task until that state object is replaced. Undefined if the task is not idle.
    */
   restsAs: TaskRecord | undefined
 }
@@ -188,7 +192,9 @@ export class Worker {
    * from starting a second time.
    */
   #gone: Set<string> = new Set()
-  /** Whether the worker has adopted the containers that existed when the agent started. */
+  /**
+   * True once the agent has received the list of containers that already existed at its startup.
+   */
   #isAdopted = false
   /** The Raft log index up to which every node has applied all network changes to its kernel. */
   #settledIndex = 0
@@ -306,8 +312,9 @@ export class Worker {
   }
 
   /**
-   * Records that all nodes have applied the network changes up to this Raft log index. A task that
-   * these changes removed from load balancing no longer receives new connections.
+   * Records that all nodes have applied the network changes up to this Raft log index. A stopping
+   * task waits for this, because nodes send it new connections until they have applied its removal
+   * from load balancing.
    */
   networksSettled(index: number): void {
     this.#settledIndex = Math.max(this.#settledIndex, index)
@@ -371,8 +378,8 @@ export class Worker {
   }
 
   /**
-   * Rejects new tasks that cannot be saved because the disk is full. The managers can then run
-   * their replacements on another node.
+   * Rejects new tasks that cannot be saved because the disk is full. The managers can then replace
+   * these tasks on another node.
    */
   refuseUnsaved(error: string, wallMs: number): void {
     for (const entry of this.#entries.values()) {
@@ -609,7 +616,8 @@ export class Worker {
    * cannot forget a reported status in a crash.
    *
    * If the disk is full, a final state is reported without being saved, so that another node can
-   * replace the task. This is safe because a task that has run is never started again.
+   * replace the task. A crash cannot make the task run twice, because the agent saves the
+   * `starting` state before it starts any container.
    */
   #report(entry: Entry, effects: WorkerEffect[]): void {
     const { record, reported } = entry

@@ -40,7 +40,10 @@ const POLL_MS = 500
  * leader scan all tasks.
  */
 const RUNNING_POLL_MS = 2_000
-/** The tick interval of each agent's timer. It is shorter than the two-second heartbeat period. */
+/**
+ * How often each agent checks for due work, such as sending a heartbeat. The interval must be
+ * shorter than the two-second heartbeat period, or heartbeats would be late.
+ */
 const ROUND_MS = 500
 const MUST_CORES = 0.5
 const MUST_MB = 1_024

@@ -98,8 +98,7 @@ type Watched = {
     readonly namespace: string
     readonly monitor: ChildProcess
     /**
-     * For each backend count, the last time that the load balancing rules were updated to have that
-     * many backend tasks.
+     * The time of the latest load balancer update, keyed by the backend count after that update.
      */
     readonly toldMs: Map<number, number>
   }[]

@@ -133,8 +133,8 @@ type Outcome = {
 
 function report({ host, taskId, outagesMs, isSameContainerd }: Outcome): void {
   const lines = readLines(openHostPaths(host.stateDirectory), taskId)
-  // Only the ten newest log files are kept, so the search for missing lines starts at the oldest
-  // line that still exists.
+  // The container writes numbered lines, and gaps in the numbers count as lost lines. Only the ten
+  // newest log files are kept, so counting starts at the oldest line that still exists.
   const first = lines[0]?.number ?? 0
   const expected = (lines.at(-1)?.number ?? -1) - first + 1
   const longestMs = lines.reduce(

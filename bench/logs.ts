@@ -106,8 +106,8 @@ async function measure(host: Host, load: Load, stoppedMs: number): Promise<void>
   const name = `writer-${load.lineBytes}`
   await startWriter(host, name, { ...load, seconds: stoppedMs / 1_000 + 3 * FOLLOWED_SECONDS })
   const keeperPid = await findKeeper(host)
-  // Wait for the baseline phase to end. In that phase, the container writes to a plain file and
-  // logs nothing, so its first log line marks the end.
+  // The container first writes to a plain file as a baseline, and only then starts logging. Wait
+  // for its first log line, which shows that the baseline is finished.
   await waitFor('the writer to have written a plain file', WAIT_MS, async () =>
     (await lastWords(host, name)) === '' ? undefined : true,
   )

@@ -22,7 +22,10 @@ const PORT = 8_088
 const NETWORKS = ['n0', 'n1', 'n2']
 const SERVICES = 6
 const REPLICAS_MAX = 4
-/** A daemon is killed every 50 changes, and a network link fails every 70 changes. */
+/**
+ * After every 50 random changes to services, a daemon is killed. After every 70, a network link
+ * fails.
+ */
 const [DEATH_EVERY, FAILURE_EVERY] = [50, 70] as const
 const FAILURE_MS = 2_000
 const CALL_EVERY_MS = 200
@@ -54,7 +57,7 @@ export async function run(args: readonly string[]): Promise<void> {
   }
 }
 
-// Phase 1 changes services at random.
+// The benchmark's first phase: random changes to services.
 
 async function changeAtRandom(cluster: Cluster, changes: number): Promise<boolean> {
   const random = newSeededRandom('bench/mesh')

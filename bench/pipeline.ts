@@ -4,9 +4,9 @@
  * simulate containers. The clock stops when the leader sees all tasks running.
  *
  * The benchmark also reports how long the managers' main threads were blocked (`load/slices.ts`).
- * Background load inflates these times, so it reports CPU time too. CPU time is shown with and
- * without the periods in which the CPU itself stalled (`cluster/standstills.ts`). The first round
- * warms up V8 and is reported separately.
+ * Other programs inflate the elapsed time, so the report includes CPU time too. CPU time is shown
+ * with and without pauses of the virtual machine (`cluster/standstills.ts`). The first round warms
+ * up V8 and is reported separately.
  *
  * Options: `--agents N --tasks N --services N --rounds N --nice=-10`.
  */
@@ -134,9 +134,8 @@ type Found = {
   /** How many tasks per second reached the `running` state. */
   readonly perSecond: number
   /**
-   * How long the managers' main threads were blocked: the CPU time of each uninterrupted piece of
-   * work, in milliseconds. It excludes any time that the CPU itself was stalled, for example by a
-   * hypervisor.
+   * One list per manager, with the CPU time of each uninterrupted stretch of work on its main
+   * thread, in milliseconds. The values exclude any time in which a hypervisor paused the CPU.
    */
   readonly workMs: {
     readonly leader: readonly (readonly number[])[]

@@ -121,7 +121,8 @@ function prepare(host: ImageHost, registry: string): Promise<void> {
 async function pullByClient(host: ImageHost, registry: string): Promise<void> {
   const address = ['--address', host.world.paths.containerdSocket]
   const pull = ['images', 'pull', '--plain-http', `${registry}/${IMAGE}`]
-  // The output buffer is unlimited, because `ctr` prints its progress over and over.
+  // `ctr` prints its progress over and over, which could exceed the default output limit. The limit
+  // is therefore turned off.
   await execute('ctr', [...address, '--namespace', 'tsswarm', ...pull], { maxBuffer: Infinity })
 }
 

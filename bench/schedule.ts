@@ -54,8 +54,8 @@ const ENTRY = 2_000
 const WALL_MS = 1_700_000_000_000
 const HEAP_MIB = 3_600
 /**
- * The maximum number of nodes in the run that warms up V8. Only the largest scenario has more nodes
- * than this.
+ * The maximum number of nodes in the run that warms up V8. A larger scenario is scaled down for the
+ * warm-up, but is measured at its full size.
  */
 const WARM_NODES = 5_000
 const WARM_TASKS = 100_000
@@ -69,8 +69,8 @@ type Found = Measured & {
 type Measured = {
   readonly ms: number
   /**
-   * The CPU time of the thread that does all the work. Other programs on this machine barely affect
-   * it.
+   * The CPU time that the main thread spent scheduling the tasks. Unlike elapsed time, CPU time is
+   * barely affected by other programs on this machine.
    */
   readonly cpuMs: number
   /**

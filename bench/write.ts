@@ -1,10 +1,13 @@
 /**
  * Compares the replicated writes of three tsswarm managers with those of three etcd members. Both
- * use the same disk, the same load generator and values of 1 KB. For 1, 16, 64 and 256 clients, the
- * benchmark reports writes per second, latency, and the ratios between the two systems. They are
- * measured alternately, so that background load affects both. The results are the medians of the
- * rounds. Options: `--seconds N --rounds N --clients 1,16 --only tsswarm|etcd --nice=-10`. `--nice`
- * helps on a busy machine.
+ * systems use the same disk, the same load generator and values of 1 KB. The benchmark runs several
+ * rounds and alternates between the systems, so that background load affects both.
+ *
+ * For 1, 16, 64 and 256 clients, it reports writes per second, latency, and the ratios between the
+ * systems. Each result is the median over all rounds.
+ *
+ * Options: `--seconds N --rounds N --clients 1,16 --only tsswarm|etcd --nice=-10`. `--nice` helps
+ * on a busy machine.
  */
 import { parseArgs } from 'node:util'
 import { removeFolder } from '../deploy/quickstart/processes.ts'

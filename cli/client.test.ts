@@ -1,4 +1,7 @@
-/** Tests connections to a daemon over TCP: mutual TLS from flags or a folder, and errors. */
+/**
+ * Tests the CLI's connections to a daemon, including error handling and mutual TLS over TCP. The
+ * TLS certificates are given by flags or read from a folder.
+ */
 import { execFile } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer as createHttpServer } from 'node:http'

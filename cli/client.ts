@@ -256,8 +256,9 @@ export class Client {
         ...(token === undefined ? {} : { Authorization: `Bearer ${token.text}` }),
         ...(method === 'POST' ? { 'Content-Type': 'application/json' } : {}),
         // The `Tsswarm-Node` header names the node that should handle the request. An older daemon
-        // would ignore it and run the command on its own node. The `Expect` header prevents this,
-        // because a server must reject an expectation that it does not recognize.
+        // would ignore that header and run the command on its own node. The client therefore also
+        // sends a custom `Expect` value that only newer daemons know. An older daemon rejects the
+        // request, as HTTP servers do for any unknown `Expect` value.
         ...(this.node === undefined ? {} : { 'Tsswarm-Node': this.node, Expect: 'tsswarm-node' }),
         ...call.headers,
       },
@@ -424,7 +425,10 @@ async function readAll(body: AsyncIterable<Buffer>): Promise<string> {
   return Buffer.concat(chunks).toString('utf8')
 }
 
-/** Matches a quoted `docker …` command in a daemon message, if tsswarm has the same command. */
+/**
+ * Matches the start of a quoted `docker …` command in a daemon message. The pattern covers only
+ * subcommands that tsswarm also has, such as `docker service`.
+ */
 const SHARED_COMMANDS =
   /(["'`])docker (?=(?:swarm|node|service|network|secret|config|volume|info|events)\b)/g
 

@@ -164,8 +164,8 @@ export const ENTRIES: readonly Entry[] = [
 ]
 
 /**
- * Returns the entries for several top-level commands that share one module. Each command gets the
- * `--node` flag.
+ * Returns the items of the CLI's command list for several top-level commands that are defined in
+ * one module. Each item loads its command on demand and adds the `--node` flag to it.
  */
 function listOfModule(
   load: () => Promise<readonly CommandSpec[]>,

@@ -119,7 +119,7 @@ export type Flags = {
 
 export const JSON_FLAG: FlagSpec = { flags: '--json', help: 'Print output and errors as JSON' }
 
-/** Returns the long name of a flag without dashes. */
+/** Returns a flag's long name without the leading `--`. */
 export function nameOfFlag(flags: string): string {
   const long = /--([a-z0-9-]+)/.exec(flags)?.[1]
   assert(long !== undefined, `flag "${flags}" has no long name`)
@@ -153,7 +153,8 @@ function addFlag(command: Command, { flags, help, isList }: FlagSpec): void {
   const option = new Option(flags, help)
   if (isList) option.argParser((value: string, before: unknown) => [...asTexts(before), value])
   command.addOption(option)
-  // Each boolean flag also gets a negated form, because `--flag=false` is rewritten to `--no-flag`.
+  // Register a hidden `--no-flag` form for each boolean flag. `spellSwitches` needs this form,
+  // because it rewrites the user's `--flag=false` to `--no-flag`.
   if (option.isBoolean() && !option.negate)
     command.addOption(new Option(`--no-${nameOfFlag(flags)}`).hideHelp())
 }
@@ -204,8 +205,9 @@ function asTexts(value: unknown): readonly string[] {
 }
 
 /**
- * Converts Docker-style `--switch=true` and `--switch=false` to commander's format. Arguments after
- * `--` and arguments meant for another program are left unchanged.
+ * Rewrites Docker-style boolean flags for the commander library: `--flag=true` becomes `--flag`,
+ * and `--flag=false` becomes `--no-flag`. Arguments after `--` are left unchanged, and so is the
+ * command line for a container.
  */
 export function spellSwitches(command: Command, args: readonly string[]): readonly string[] {
   const spelt: string[] = []

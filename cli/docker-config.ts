@@ -19,8 +19,8 @@ export function readDockerConfig(env: World['env']): Json {
 }
 
 /**
- * Returns the user's default format for a kind of list, such as `servicesFormat`. An invalid file
- * causes only a warning.
+ * Returns the user's default output format from Docker's config.json. `name` is the key to read,
+ * such as `servicesFormat`. An invalid config.json causes only a warning.
  */
 export function findFormat(
   { env, warn }: Pick<World, 'env' | 'warn'>,

@@ -24,7 +24,9 @@ export const INSPECT_FLAGS: readonly FlagSpec[] = [
 export type Inspection = {
   readonly refs: readonly string[]
   readonly find: (ref: string) => Promise<Json>
-  /** Formats an object for `--pretty`. Undefined if the command does not have this flag. */
+  /**
+   * The function that formats an object for `--pretty`. Commands without that flag omit this field.
+   */
   readonly formatPretty?: (object: Json) => string
   /**
    * The key in Docker's config.json that sets the default format for this kind of object, if there

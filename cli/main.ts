@@ -11,7 +11,8 @@ let isReading = false
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const
 const world: World = {
   env: process.env,
-  // Records whether a command reads standard input, which must then be closed at the end.
+  // Track whether the command reads stdin. If it does, stdin must be closed after the command
+  // finishes, or the process would never exit.
   stdin: {
     [Symbol.asyncIterator]: () => {
       isReading = true

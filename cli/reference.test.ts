@@ -13,8 +13,8 @@ import { REFUSED_COMMANDS } from './usage-hint.ts'
 const ALIASES: Readonly<Record<string, string>> = { deploy: 'up', ls: 'list', rm: 'remove' }
 
 /**
- * Top-level aliases of other commands, such as `init` for `swarm init`. They refuse the same flags
- * as the original command.
+ * Top-level aliases of other commands, such as `init` for `swarm init`. The table of unsupported
+ * Docker flags omits these aliases, because their rows would repeat those of the original commands.
  */
 const SHORTCUTS = ['init', 'images', 'pull', 'push', 'rmi', 'cp', 'create']
 

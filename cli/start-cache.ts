@@ -1,12 +1,12 @@
 /**
- * Caches a checkout's sources as JavaScript, so that types need not be stripped on every start.
+ * Caches a checkout's TypeScript as JavaScript, to avoid stripping types at every start.
  *
- * Each version of the sources gets an immutable folder, called a *generation*. A finished folder is
- * named after its content hash. If two processes create the same generation, the first one wins.
- * The file `current` names the generation to run. That file's mtime records when the sources were
- * read, so the launcher can detect newer sources. A generation is kept while any process uses it,
- * because daemons and their helper processes (keepers) load files lazily and restart from the same
- * folder.
+ * Each version of the sources gets an immutable folder, called a *generation*, which is named after
+ * its content hash. A generation is kept while any process uses it, because running daemons load
+ * modules lazily and restart their helper processes from that folder.
+ *
+ * The file `current` names the generation to run. The mtime of `current` is the time at which the
+ * sources were read. The launcher compares it with the sources' mtimes to detect changes.
  *
  * Usage: `node cli/start-cache.ts ROOT CACHE`.
  */
@@ -27,7 +27,8 @@ import { dirname, join } from 'node:path'
 
 const FOLDERS = ['lib', 'proto', 'manager', 'agent', 'node', 'cli']
 /**
- * The cache format version. Increment it whenever unchanged sources would produce different output.
+ * The version of the cache format. Increment it whenever you change how this file converts
+ * TypeScript to JavaScript, so that old cache folders are not reused.
  */
 const FORMAT = 1
 /**
@@ -36,14 +37,14 @@ const FORMAT = 1
  */
 const CLOCK_LAG_MS = 10
 /**
- * Cache folders used within this time are kept, because a process that is starting up may need
- * them.
+ * Cleanup deletes a cache folder only if it has been unused for this many milliseconds. A process
+ * that is just starting might still need a recently used folder.
  */
 const KEPT_MS = 3_600_000
 
 /**
- * A file in the start-up cache. The cache has one folder per version of the sources, and `path` is
- * relative to that folder.
+ * A file in the start-up cache, which holds tsswarm's TypeScript sources converted to JavaScript.
+ * The cache has one folder per version of the sources, and `path` is relative to that folder.
  */
 export type StrippedFile = { readonly path: string; readonly text: string }
 
@@ -116,8 +117,9 @@ export function refreshStartCache(root: string, cache: string): void {
 }
 
 /**
- * Renames the finished folder so that its name is its content hash. If a folder with that name
- * already exists, the existing folder is kept, because it has the same content.
+ * Moves a fully written temporary folder to its final path in the cache. The final name is a hash
+ * of the folder's content. If that path already exists, the existing folder is kept, because it has
+ * the same content.
  */
 function publish(scratch: string, generation: string): void {
   try {
@@ -189,8 +191,8 @@ function describe(error: unknown): string {
 }
 
 async function main(root: string, cache: string): Promise<void> {
-  // Releases do not contain the code generator, so it is imported only when this file is run as a
-  // program.
+  // Import the protobuf code generator here and not at the top of the file. Releases omit the
+  // generator, so a top-level import would fail in a release.
   const { generate } = await import('../proto/generate.ts')
   generate(join(root, 'proto'), join(root, 'proto', 'gen'))
   mkdirSync(cache, { recursive: true, mode: 0o755 })

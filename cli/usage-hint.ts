@@ -1,8 +1,10 @@
 /**
  * Explains invalid command lines. The commander library already suggests corrections for typos.
- * This file adds the reasons why some Docker flags and commands are not supported. If a user omits
- * the command group, as in `tsswarm scale`, it suggests the full commands. It is loaded on demand,
- * because it may load every command.
+ * This module adds two kinds of hints:
+ * - the reason why a Docker flag or command is not supported
+ * - the full command if the user omits the command group, as in `tsswarm scale`
+ *
+ * This module is loaded on demand, because finding a hint can require loading every command.
  */
 import type { CommandSpec, Loaded } from './command.ts'
 import { loadAll } from './command-list.ts'

@@ -2,8 +2,9 @@
  * Builds `dist/`, the compiled JavaScript that the npm package runs. The package cannot run the
  * TypeScript sources, because Node.js does not support TypeScript under `node_modules`.
  *
- * This is npm's `prepare` script, which runs before `npm pack` and on installs from a git URL.
- * `cli/tsswarm` prefers the sources to `dist/`, so a checkout never runs a stale build.
+ * This is npm's `prepare` script, which runs before `npm pack` and on installs from a git URL. A
+ * checkout can therefore contain a stale `dist/`. That is harmless, because the launcher
+ * (`cli/tsswarm`) ignores `dist/` if the sources are present.
  */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'

@@ -36,7 +36,10 @@ export const DURATION_UNITS: Readonly<Record<string, number>> = {
  * have.
  */
 export const DAY_UNITS: typeof DURATION_UNITS = { ...DURATION_UNITS, d: 86_400e9 }
-/** The number of digits is capped, because matching a very long run of digits could be too slow. */
+/**
+ * This regular expression limits the number of digits in each part of a duration. Without a limit,
+ * matching a very long run of digits could be too slow.
+ */
 const DURATION_PART = /(\d{1,20}(?:\.\d{0,20})?|\.\d{1,20})([a-zµμ]{1,2})/g
 
 /**

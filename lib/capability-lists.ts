@@ -2,8 +2,9 @@
  * Computes a service's lists of added and dropped Linux capabilities, following Docker's rules:
  * - Names are normalized: `net_admin` becomes CAP_NET_ADMIN.
  * - `ALL` replaces all other names in its list.
- * - A capability that is in both lists counts as added.
- * - If an update drops an added capability, or adds a dropped one, it ends up in neither list.
+ * - If one command both adds and drops a capability, adding wins.
+ * - An update can undo an earlier command. Dropping a previously added capability removes the
+ *   capability from both lists, and so does adding a previously dropped one.
  * - `RESET` clears a list before the other names are applied.
  */
 import { SwarmError } from './errors.ts'

@@ -15,7 +15,10 @@ import { type Code, SwarmError } from './errors.ts'
  * `newDiskError`, with the kind of failure in `facts.kind`.
  */
 export interface Disk {
-  /** Returns the names in a directory, sorted by code unit. `.` and `..` are left out. */
+  /**
+   * Returns the names in a directory, in JavaScript's default string order. `.` and `..` are left
+   * out.
+   */
   list(directory: string): readonly string[]
   /** Returns the length of a file in bytes. */
   size(path: string): number

@@ -8,8 +8,8 @@
  */
 const CAPACITY_MIN = 16
 /**
- * The minimum and maximum number of slots per stored value. The minimum keeps probe sequences
- * short, and the maximum limits memory usage.
+ * The hash table keeps between `PLACES_MIN` and `PLACES_MAX` times as many slots as values. The
+ * minimum keeps probe sequences short, and the maximum limits memory usage.
  */
 const PLACES_MIN = 2
 const PLACES_MAX = 16
@@ -66,9 +66,9 @@ export class IdTable<V> {
     for (let at = (gap + 1) & last; ; at = (at + 1) & last) {
       const hash = hashes[at] ?? FREE
       if (hash === FREE) break
-      // Later values are moved back to fill the gap that the deletion left. But a value stays where
-      // it is if its home slot (where lookups for it start) is after the gap. Lookups only probe
-      // forward, so they would not find the value in the gap.
+      // A deletion leaves a gap in the hash table, so values from the following slots move back to
+      // fill the gap. A lookup starts at a value's home slot and only probes forward. A value whose
+      // home slot comes after the gap must therefore stay where it is.
       if (((at - hash) & last) < ((at - gap) & last)) continue
       hashes[gap] = hash
       this.#values[gap] = this.#values[at]

@@ -1,7 +1,7 @@
 /**
- * A strict reader for hand-written JSON. Each value carries its path, so that errors can name it
- * (`syscalls[3].action: must be …`). Unknown members are refused rather than silently ignored. Null
- * and missing members count as empty.
+ * A strict reader for hand-written JSON. Each value carries its path in the document, so that
+ * errors can say where the problem is (`syscalls[3].action: must be …`). Unknown fields are refused
+ * rather than silently ignored. A null or missing field is read as an empty object, list or string.
  */
 import { SwarmError } from './errors.ts'
 
@@ -54,7 +54,10 @@ export function wordOf<const V extends string>(place: JsonPlace, words: readonly
   )
 }
 
-/** Returns an error that names the value's path. The caller throws it. */
+/**
+ * Returns an error for an invalid JSON value. The message starts with the value's path in the
+ * document. The caller throws the error.
+ */
 export function refuse({ path }: JsonPlace, reason: string): SwarmError {
   return new SwarmError('invalid-argument', `${path}: ${reason}`)
 }

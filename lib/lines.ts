@@ -7,7 +7,10 @@
 export const LINE_BYTES_MAX: number = 16 * 1024
 export const NEWLINE = 0x0a
 
-/** A line without its newline. `partial` means that the next line continues this one. */
+/**
+ * A line, or a fragment of a line, without the newline. `partial` is true for a fragment that does
+ * not reach the end of its line.
+ */
 export type Line = { readonly data: Uint8Array; readonly partial: boolean }
 
 /**

@@ -1,6 +1,6 @@
 /**
- * Tests LivedTime, a clock that excludes the time that the process spends suspended. The clock
- * advances by at most one second between two readings.
+ * Tests LivedTime, a clock that stops while the process is suspended. A long gap between two
+ * readings is taken as a suspension, so the clock counts at most one second of any gap.
  */
 import { expect, test } from 'vitest'
 import { LivedTime } from './lived-time.ts'

@@ -26,7 +26,10 @@ export class LivedTime {
     this.#lookedMs = nowMs
   }
 
-  /** Converts the monotonic time `nowMs` to a time that excludes this process's suspensions. */
+  /**
+   * Returns the current reading of this clock, which stops while the process is suspended. `nowMs`
+   * is the current monotonic time.
+   */
   at(nowMs: number): number {
     this.#livedMs += Math.min(nowMs - this.#lookedMs, GAP_MAX_MS)
     this.#lookedMs = nowMs

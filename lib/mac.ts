@@ -12,8 +12,8 @@ export function macOf(address: string): string | undefined {
 }
 
 /**
- * Derives a container's MAC address on the `bridge` network from its IPv4 address. The MAC address
- * starts with `02:54`, while those from `macOf` start with `02:42`.
+ * Derives a container's MAC address on the `bridge` network. The MAC address is `02:54` followed by
+ * the four bytes of the container's IPv4 address.
  */
 export function bridgeMacOf(address: string): string | undefined {
   return withPrefix('02:54', address)

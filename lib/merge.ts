@@ -7,8 +7,9 @@
 import { isEqual } from './equal.ts'
 
 /**
- * Decides how to merge the list in the field `member`. To merge it item by item, return a function
- * that gives each item's key. To treat the whole list as a single value, return undefined.
+ * A callback that decides how to merge a list. The callback receives the name of the field that
+ * holds the list. For an item-by-item merge, the callback returns a function that gives each item's
+ * key. A result of undefined treats the whole list as a single value.
  */
 export type KeyOf = (member: string) => ((item: unknown) => string) | undefined
 
@@ -54,8 +55,8 @@ function mergeValue({ base, mine, theirs }: Sides, path: string, keyOf: KeyOf): 
 }
 
 /**
- * Merges two versions of a map. The result keeps the order of `theirs`, followed by the entries
- * that only `mine` has.
+ * Merges two versions of a map, with a three-way merge for each entry. In the result, the keys of
+ * `theirs` come first, in their original order. The keys that only `mine` has come last.
  */
 function mergeMaps(
   sides: {

@@ -30,8 +30,8 @@ export type TarEntry = {
 export type TarPart = {
   readonly entry: TarEntry
   /**
-   * The file's contents. They are skipped unless the caller reads them before requesting the next
-   * entry.
+   * The file's contents. The caller must read them before moving on to the next file in the
+   * archive. Unread contents are discarded.
    */
   readonly data: AsyncIterable<Uint8Array>
 }

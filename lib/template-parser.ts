@@ -19,8 +19,8 @@ type OperandValue =
   | { readonly kind: 'group'; readonly pipe: Pipe; readonly fields: readonly string[] }
 
 /**
- * A function call. The first operand is the function, and the others are its arguments. A single
- * operand without arguments is just a value.
+ * One command in a template, as a list of operands. If the first operand is a function, the
+ * remaining operands are its arguments. A command can also be a single plain value.
  */
 export type Call = readonly Operand[]
 /** A pipeline of calls. Each call gets the result of the previous call as its last argument. */

@@ -65,7 +65,10 @@ function skipComment(source: string, from: number): number | undefined {
   return end + 2
 }
 
-/** Returns an action's tokens and the position after its closing `}}`. */
+/**
+ * Scans one `{{…}}` expression. Returns the expression's tokens and the position after the closing
+ * `}}`.
+ */
 function scanAction(
   source: string,
   from: number,
@@ -136,7 +139,10 @@ function skipSpace(source: string, from: number): number {
   return SPACE.lastIndex
 }
 
-/** Returns the error for a position in the template. `reason` must not quote the template. */
+/**
+ * Returns an error that gives the line and column of the offset `at` in the template. `reason` must
+ * not include any text from the template, because a template can contain a secret.
+ */
 export function templateError(source: string, at: number, reason: string): SwarmError {
   const before = source.slice(0, at)
   const line = before.split('\n').length

@@ -30,8 +30,9 @@ export type TemplateValue =
   | TemplateObject
   | ReadonlyMap<string, string>
 /**
- * An object with a fixed set of fields. In strict mode, using an unknown field is an error. In
- * contrast, a template may look up any key in a map, such as a map of labels.
+ * An object with a fixed set of fields that a template can read. If the template is compiled as
+ * strict, reading an unknown field is an error. Reading a missing key of a map, such as a label, is
+ * always allowed.
  */
 export type TemplateObject = { readonly [name: string]: TemplateValue }
 export type Method = (...args: readonly TemplateValue[]) => TemplateValue
@@ -44,8 +45,8 @@ export type Template = (value: TemplateValue) => string
  */
 const WIDTH_MAX = 1_000
 /**
- * The memory overhead of one list item, expressed in characters. Each item costs the evaluation's
- * budget this much, in addition to the item's text.
+ * The memory overhead of one list item, in characters. The overhead counts toward the limit on the
+ * time and memory that a template can use.
  */
 const ITEM_COST = 10
 
@@ -110,8 +111,9 @@ export function compileTemplate(
   }
   checkFunctions(source, nodes, functions)
   return (value) => {
-    // The budget limits the time and memory of one evaluation. The template's length is added to
-    // the budget, so that even a long template can print its literal text once.
+    // To limit time and memory, every character that the template reads or prints is charged to a
+    // budget. Raise the budget by the template's length, so that even a long template can print its
+    // literal text once.
     const work = new Work(source.length + Math.min(workMax, account?.left ?? workMax))
     const variables = new Map([['$', value]])
     try {
@@ -331,8 +333,9 @@ const FUNCTIONS: Functions = {
 }
 
 /**
- * The functions whose results do not count toward an evaluation's time and memory limit. They
- * allocate almost nothing: each returns an argument, part of an argument, or a small value.
+ * Calls to template functions normally count toward the template's memory limit. These functions
+ * are exempt, because they allocate almost nothing. Each returns an argument, part of an argument,
+ * or a small value.
  */
 const SELECTING: ReadonlySet<string> = new Set(['and', 'index', 'len', 'not', 'or'])
 

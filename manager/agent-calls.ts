@@ -25,7 +25,10 @@ type Command = Extract<ManagerInput, { readonly kind: 'command' }>
 export type Reach = {
   readonly raftId: number
   readonly members: readonly Member[]
-  /** The current leader. Undefined if this manager is the leader or no leader is known. */
+  /**
+   * The leader, if another manager is the leader. Undefined if this manager leads or no leader is
+   * known.
+   */
   readonly leader: Member | undefined
   /** This manager's leader-only components. Undefined on a follower. */
   readonly leadership: Leadership | undefined
@@ -119,8 +122,9 @@ export class AgentCalls {
   }
 
   /**
-   * Passes the result of a Raft ReadIndex request to the dispatcher, which made the request.
-   * `outcome` is this manager's last applied log index, or the error if the read was refused.
+   * Passes the result of a Raft ReadIndex request to the dispatcher, which runs the agent sessions
+   * and made the request. `outcome` is the read index, which this manager has already applied. If
+   * the read was refused, `outcome` is the error.
    */
   readDone(id: number, outcome: number | SwarmError): void {
     const index = outcome instanceof SwarmError ? undefined : outcome
@@ -128,8 +132,9 @@ export class AgentCalls {
   }
 
   /**
-   * Finishes a command after the attempt to deliver it to an agent. Returns the reply for the
-   * manager that sent the command, or undefined if the command ID is unknown.
+   * Handles the result of an attempt to deliver a command to an agent. Returns the reply for the
+   * command's sender, which says whether the delivery succeeded. Returns undefined if the command
+   * ID is unknown.
    */
   commandDone(id: number, isDelivered: boolean): CommandAnswer | undefined {
     const command = this.#commands.get(id)

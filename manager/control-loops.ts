@@ -19,9 +19,9 @@ export type Loop = {
    */
   readonly knowsOwn?: boolean
   /**
-   * Whether the control loop sets missing fields of newly created objects. For example, the
-   * scheduler assigns a node to each new task. Such a loop also runs just before the new objects
-   * are written to the Raft log.
+   * If true, the control loop also runs on the leader's pending changes, just before they are
+   * proposed to Raft. This saves writes. For example, the scheduler can assign a node to a new task
+   * in the same log entry that creates the task.
    */
   readonly completes?: boolean
   /**
@@ -36,8 +36,8 @@ type LoopState = {
   all: boolean
   ids: Map<TableName, Set<string>>
   /**
-   * When the loop's next run is due, in cluster time (milliseconds). Undefined if only a change
-   * triggers it.
+   * The cluster time (the leader's replicated clock) at which the loop's next run is due, in
+   * milliseconds. Undefined if the loop only waits for changes to the store.
    */
   nextMs: number | undefined
 }
@@ -65,7 +65,7 @@ export class ControlLoops {
 
   /**
    * Notifies the control loops of changed objects. `by` names the loop that made the changes, if
-   * any. That loop is skipped if it tracks its own changes.
+   * any. If that loop has the `knowsOwn` flag, it already knows these changes and is not notified.
    */
   noteChanges(changes: readonly Change[], by?: string): void {
     const informed = this.#loops.filter(({ loop }) => loop.name !== by || loop.knowsOwn !== true)
@@ -89,8 +89,8 @@ export class ControlLoops {
   }
 
   /**
-   * Returns the earliest cluster time when a loop is due to run even without a change, in
-   * milliseconds. Returns undefined if no such run is scheduled.
+   * Returns the time of the next scheduled run of any control loop, or undefined if no run is
+   * scheduled. The value is in milliseconds of cluster time (the leader's replicated clock).
    */
   nextMs(): number | undefined {
     let next: number | undefined
@@ -101,11 +101,12 @@ export class ControlLoops {
   }
 
   /**
-   * Runs the first control loop that has work to do. Returns undefined if no loop does.
+   * Runs the first control loop in the list that has work to do, and returns its name and outcome.
+   * Returns undefined if no loop has work.
    *
    * Before the next call, the caller must apply the loop's changes to the leader's uncommitted
-   * state (`working.ts`) and pass them to `noteChanges`. Later loops then see the changes, and
-   * earlier loops may be triggered again.
+   * state (`working.ts`) and pass them to `noteChanges`. The changes can then trigger any loop,
+   * including one that has already run.
    */
   runNext(options: RunOptions): LoopRun | undefined {
     const state = this.#loops.find((candidate) => hasReason(candidate, options.now))
@@ -113,9 +114,9 @@ export class ControlLoops {
   }
 
   /**
-   * Runs the control loops that have the `completes` flag, such as the scheduler, at most once
-   * each. The caller must apply each loop's result before the next loop runs. Skips loops that are
-   * due to scan the whole store, because such a scan is slow and can wait.
+   * Runs each control loop that has the `completes` flag at most once, and yields its result. The
+   * caller must apply each result before resuming the generator. A loop that is due to scan the
+   * whole store is skipped, because such a scan is slow and can wait.
    */
   *complete(options: RunOptions): Generator<LoopRun, void, undefined> {
     for (const state of this.#loops)

@@ -6,7 +6,7 @@
  */
 
 export type DigestVerdict =
-  /** A majority of the managers agree on a different state, so this manager's state is wrong. */
+  /** This manager's state differs from the state that a majority of the managers share. */
   | 'wrong'
   /** A majority of the managers agree with this one, so another manager's state is wrong. */
   | 'right'
@@ -29,8 +29,8 @@ export class DigestVote {
   }
 
   /**
-   * Counts another manager's state digest (hash) as a vote. `digest` is undefined or empty if that
-   * manager could not provide one.
+   * Records the digest (hash) of another manager's state, in order to find the state that the
+   * majority shares. `digest` is undefined or empty if that manager could not provide one.
    */
   answer(raftId: number, digest: Uint8Array | undefined): void {
     if (!this.#waiting.delete(raftId) || digest === undefined || digest.length === 0) return

@@ -1,8 +1,10 @@
 /**
- * DigestWatch responds when the managers' copies of the replicated state diverge. It asks all other
- * managers for the digest (hash) of their state at the same log index, and `digest-vote.ts` counts
- * the answers. If this manager's state differs from the majority's, its process exits. A leader
- * first tries to transfer leadership. The caller sends the requests and terminates the process.
+ * DigestWatch handles the case that the managers' copies of the replicated state diverge. The other
+ * managers are asked for the digest (hash) of their state at the same log index, and
+ * `digest-vote.ts` counts the answers. If this manager's state differs from the majority's, this
+ * manager must exit. A leader first tries to transfer leadership.
+ *
+ * DigestWatch only makes the decisions. Its caller sends the requests and ends the process.
  */
 import type { Log } from '../lib/log.ts'
 import type { Member } from '../proto/gen/types.ts'
@@ -10,16 +12,16 @@ import { DigestVote } from './digest-vote.ts'
 import { NO_BYTES } from './raft/message.ts'
 
 /**
- * How long a leader gets to transfer leadership after its state is found to be wrong, in
- * milliseconds. After that, its process exits.
+ * A leader exits if its copy of the replicated state differs from the majority's. It first gets
+ * this many milliseconds to transfer leadership.
  */
 const HAND_OVER_MS = 2_000
 
 export type DigestEffect =
   | { readonly kind: 'ask-digest'; readonly to: Member; readonly index: number }
   /**
-   * The reply to another manager's request for this manager's state digest. The digest is empty if
-   * it is unknown.
+   * Sends the digest (hash) of this manager's state to a manager that asked for it. The digest is
+   * empty if this manager has none for the requested log index.
    */
   | { readonly kind: 'digest-answer'; readonly id: number; readonly digest: Uint8Array }
   /**
@@ -45,8 +47,8 @@ export class DigestWatch {
   readonly #findDigest: (index: number) => Uint8Array | undefined
   #vote: DigestVote | undefined
   /**
-   * When this manager must exit because its state is wrong, in monotonic time. Undefined if no exit
-   * is scheduled.
+   * The monotonic time at which this manager must exit, because its state differs from the
+   * majority's. Undefined if no exit is scheduled.
    */
   #endMs: number | undefined
 
@@ -75,9 +77,9 @@ export class DigestWatch {
   }
 
   /**
-   * Answers a request for this manager's state digest (hash). Another manager sends such a request
-   * when it finds a state mismatch. The wrong state might be this manager's, so this manager also
-   * asks all others for their digests.
+   * Answers a request for the digest (hash) of this manager's state. Such a request means that two
+   * managers' states differ. This manager might be the faulty one, so it also collects the other
+   * managers' digests.
    */
   asked(id: number, index: number, situation: DigestSituation): readonly DigestEffect[] {
     const digest = this.#findDigest(index) ?? NO_BYTES

@@ -1,6 +1,7 @@
 /**
- * Tests how an event with many committed entries is split into slices. No entry may be lost, and
- * the slices must be as large as possible.
+ * Tests how a large batch of committed log entries is split into slices, so that applying the batch
+ * does not block the main thread. Every entry must end up in a slice, and each slice must be as
+ * large as the size limit allows.
  */
 import { expect, test } from 'vitest'
 import type { MainEvent } from './consensus/consensus-interface.ts'

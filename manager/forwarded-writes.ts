@@ -22,8 +22,9 @@ const FORWARD_RETRY_MS = 100
 const WAITING_MAX = 50_000
 
 /**
- * Identifies a write by its sender and the id that the sender assigned. The sender is either the
- * dispatcher, or the code that does the manager's I/O (`node/manager/manager-shell.ts`).
+ * Identifies a write by the local component that submitted it, and by the id that this component
+ * assigned. `dispatcher` is the component that serves the agents. `shell` is the manager's I/O
+ * layer (`node/manager/manager-shell.ts`).
  */
 export type Origin = { readonly from: 'shell' | 'dispatcher'; readonly id: number }
 export type PendingWrite = {
@@ -88,8 +89,8 @@ export class ForwardedWrites {
   }
 
   /**
-   * Removes and returns all writes. `forwarded` contains the writes that a leader may already have
-   * received.
+   * Empties the queue and returns its writes in two lists. The writes in `waiting` are still
+   * waiting to be forwarded. The writes in `forwarded` might already have reached a leader.
    */
   takeAll(): {
     readonly waiting: readonly PendingWrite[]

@@ -2,7 +2,8 @@
  * The `Leadership` class holds the components that run only on the leader: the write queue (the
  * writer), the control loops, and node liveness tracking. A new leader creates an instance after
  * applying the first entry of its term. The instance is discarded when the manager loses
- * leadership. `manager.ts` passes writes and committed entries directly to the writer.
+ * leadership. The writer is a public field, which `manager.ts` uses to pass in writes and committed
+ * entries.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { RelayReply, RelayRequest, WriteRequest } from '../proto/gen/control.ts'
@@ -45,8 +46,8 @@ export class Leadership {
     this.#nodeStatus = new NodeStatus({ term, electedMs, log })
     this.#nodeStatus.tick(electedMs)
     this.#loops = new ControlLoops([
-      // A control loop with a `tables` property runs only when one of those tables changes, so that
-      // frequent task changes do not wake it.
+      // If `tables` is set, only changes to those tables wake the control loop. This keeps frequent
+      // task changes from waking loops that do not need them.
       {
         name: 'roles',
         reconcile: (round) => this.#reconcileRoles(round),
@@ -67,9 +68,9 @@ export class Leadership {
   }
 
   /**
-   * Advances the clock that the leader uses to detect missed heartbeats. `isReached` is false if
-   * the other managers cannot connect to this one to forward their agents' heartbeats. While it is
-   * false, no node is marked as down.
+   * Advances the clock that the leader uses to detect missed heartbeats. The clock is paused while
+   * `isReached` is false, so that no node is marked as down. The caller passes false when the other
+   * managers cannot connect to the leader to forward heartbeats.
    */
   tick(monotonicMs: number, isReached: boolean): void {
     this.#nodeStatus.hold(!isReached)
@@ -81,7 +82,10 @@ export class Leadership {
     return this.writer.takeEffects()
   }
 
-  /** Reruns the `roles` control loop after the Raft members or their connections change. */
+  /**
+   * Call this when a Raft member is added, is removed, connects or disconnects. It reruns the
+   * control loop that promotes and demotes nodes, which depends on that information.
+   */
   noteMembers(): void {
     this.#loops.wake('roles')
   }
@@ -103,8 +107,9 @@ export class Leadership {
   }
 
   /**
-   * Handles a request. If two hosts share a node identity, the newer host's requests are refused
-   * here, before they can change anything.
+   * Handles a write request. A request from an agent on a cloned host is refused here, before it
+   * can change anything. (If two hosts share a node identity, the one that connected later counts
+   * as the clone.)
    */
   #handle(view: View, request: WriteRequest, context: HandlerContext): Handled {
     const from = findInstance(request)

@@ -16,10 +16,10 @@ import { newNoLeader, newNotLeader } from './refusals.ts'
 const WAITING_MAX = 50_000
 
 /**
- * Something that is waiting for a quorum to confirm the leader. It is one of these:
- * - a read
+ * Something that must wait until a quorum has confirmed the current leader. There are three kinds:
+ * - a linearizable read
  * - a reply that the leader has prepared but not sent
- * - the leader's write queue (`writer.ts`)
+ * - the component that proposes log entries (`writer.ts`)
  */
 export type Reader =
   | { readonly kind: 'caller'; readonly origin: Origin }
@@ -33,8 +33,8 @@ export type Reader =
       readonly outcome: WriteReply | SwarmError
     }
   /**
-   * The leader's write queue (`writer.ts`). It reads no data and only needs confirmation that this
-   * manager is still the leader. `id` is the queue's own request id.
+   * A request from `writer.ts` to confirm that this manager is still the leader. No data is read.
+   * `writer.ts` chooses the `id`.
    */
   | { readonly kind: 'writer'; readonly id: number }
 
@@ -46,8 +46,8 @@ export type ReadResult =
       readonly outcome: WriteReply | SwarmError
     }
   /**
-   * Tells the write queue (`writer.ts`) whether this manager is still the leader. `index` is
-   * undefined if a quorum did not confirm it.
+   * The answer to a leadership check that `writer.ts` requested. If a quorum confirmed the
+   * leadership, `index` is the commit index at that time. Otherwise `index` is undefined.
    */
   | { readonly kind: 'writer'; readonly id: number; readonly index: number | undefined }
 
@@ -74,9 +74,9 @@ export class LinearizableReads {
   }
 
   /**
-   * Records that a quorum confirmed the leader for a waiting read or reply. Returns the result if
-   * it can be sent now. Otherwise returns undefined, and the read waits until the store reaches the
-   * log index `index`.
+   * Records that a quorum has confirmed the leader for the request `id`. Returns the request's
+   * result if it can be delivered now. For a linearizable read, returns undefined, because the read
+   * must first wait for the store to reach the log index `index`.
    */
   ready(id: number, index: number): ReadResult | undefined {
     const reader = this.#asked.get(id)
@@ -97,8 +97,8 @@ export class LinearizableReads {
   }
 
   /**
-   * Removes a read for which a quorum did not confirm the leader. Returns the failure to report to
-   * the requester.
+   * Records that the leadership check `id` has failed, because no quorum confirmed the leader.
+   * Returns the failure to report to the requester.
    */
   refused(id: number): ReadResult | undefined {
     const reader = this.#asked.get(id)
@@ -129,11 +129,11 @@ export class LinearizableReads {
   }
 
   /**
-   * Must be called when this manager loses leadership. Replies that were waiting for a quorum to
-   * confirm the leader are turned into "not leader" errors and returned.
+   * Must be called when this manager loses leadership. Returns a "not leader" error for each reply
+   * that was still waiting for a quorum to confirm the leadership.
    *
-   * Also drops the leadership checks that the write queue requested. The write queue of a later
-   * term reuses the same request ids, so it could mistake an old result for its own.
+   * Also drops the leadership checks that `writer.ts` requested. That module reuses its request ids
+   * in each term, so it could mistake an old result for a new one.
    */
   stopLeading(): readonly ReadResult[] {
     const refused: ReadResult[] = []

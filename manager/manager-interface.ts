@@ -72,15 +72,18 @@ export type ManagerInput =
       readonly digest: Uint8Array | undefined
     }
   /**
-   * The member `raftId` connected to this manager's control port, which proves that the port is
-   * reachable from that member.
+   * Tells this manager that the member `raftId` has just connected to its control port. The
+   * connection proves that the member can reach the port.
    */
   | { readonly kind: 'probed'; readonly raftId: number }
-  /** The daemon is about to stop, so this manager must transfer leadership. */
+  /**
+   * Tells this manager that the daemon is about to stop. If this manager is the leader, it
+   * transfers leadership.
+   */
   | { readonly kind: 'stop' }
   /**
-   * Shuts the manager down. No input follows this one. Each pending write is answered, and the
-   * answer says whether the write may have taken effect.
+   * Shuts the manager down. The caller must pass nothing to the manager afterwards. Each pending
+   * write is answered, and the answer says whether the write may have taken effect.
    */
   | { readonly kind: 'close' }
 
@@ -104,10 +107,12 @@ export type ManagerOutput =
     }
   | { readonly kind: 'command-answer'; readonly id: number; readonly isDelivered: boolean }
   /**
-   * The `forward`, `relay` and `pass` outputs are requests to other managers. `forward` sends a
-   * write to the leader, `relay` sends agent heartbeats to the leader, and `pass` sends a command
-   * for an agent. Each always gets an answer, as a `forward-done`, `relay-done` or `pass-done`
-   * input.
+   * The next three variants ask the caller to send a request to another manager:
+   * - `forward` sends a write to the leader.
+   * - `relay` sends agent heartbeats to the leader.
+   * - `pass` sends an agent command to another manager, for delivery to the agent.
+   *
+   * The caller must always report back, with `forward-done`, `relay-done` or `pass-done`.
    */
   | {
       readonly kind: 'forward'
@@ -136,8 +141,8 @@ export type ManagerOutput =
   | { readonly kind: 'ask-digest'; readonly to: Member; readonly index: number }
   | { readonly kind: 'digest-answer'; readonly id: number; readonly digest: Uint8Array }
   /**
-   * Connects to another manager, to show that manager that others can reach it. The other manager
-   * receives a `probed` input and sends no answer.
+   * Sends a probe to the control port of the manager `to`. The probe shows that manager that its
+   * port is reachable. There is no reply.
    */
   | { readonly kind: 'probe'; readonly to: Member }
   /** Terminates the node's process. */

@@ -139,7 +139,10 @@ class Driver {
     return this.#drain()
   }
 
-  /** Returns a string of the form `session: code` for each session that this manager has closed. */
+  /**
+   * Returns one string for each session that this manager has closed. Each string has the form
+   * `<session id>: <error code>`.
+   */
   closed(): readonly string[] {
     return this.outputs.flatMap((output) =>
       output.kind === 'close' ? [`${output.session}: ${output.reason?.code}`] : [],

@@ -493,8 +493,8 @@ export class Manager {
   }
 
   /**
-   * Requests the quorum confirmation for a linearizable read. Returns false if too many reads are
-   * waiting.
+   * Asks a quorum to confirm the current leader, as a linearizable read requires. Returns false if
+   * too many reads are waiting.
    */
   #askForRead(reader: Reader): boolean {
     const id = this.#reads.add(reader)

@@ -19,8 +19,9 @@ export type JoinedMember = Member & { readonly isConnected: boolean }
 
 export type JoinPlan =
   /**
-   * The node may join the Raft group as `member`. `change` is the required membership change, or
-   * undefined if the member is already in the group with the right addresses.
+   * The join is accepted, and `member` is the node's entry in the Raft group. `change` is the
+   * membership change to propose. It is undefined if the group already has this entry with the
+   * right addresses.
    */
   | { readonly member: Member; readonly change: MembershipChange | undefined }
   /** The Raft id in the join request no longer belongs to a member of the group. */

@@ -102,8 +102,8 @@ export class MemberRequests {
   }
 
   /**
-   * Called when a membership change is refused or its outcome is unknown. Returns the answer for
-   * the joining node, or undefined if the change was not for a join.
+   * Handles a membership change that was refused or whose outcome is unknown. If the change came
+   * from a join request, returns the error reply to that request. Otherwise returns undefined.
    */
   refused(id: number, reason: string): MemberAnswer | undefined {
     const joining = this.#take(id)
@@ -121,9 +121,9 @@ export class MemberRequests {
   }
 
   /**
-   * Rate-limits requests to remove Raft members. Returns an empty list if all of `raftIds` were
-   * included in a recent request. Otherwise returns `raftIds`, and the caller should request their
-   * removal now.
+   * Returns the Raft members whose removal the caller should request now. The result is `raftIds`,
+   * unless all of these removals were requested only a moment ago. In that case, the result is
+   * empty.
    */
   leave(raftIds: readonly number[], nowMs: number): readonly number[] {
     if (raftIds.length === 0) return []
@@ -151,8 +151,8 @@ function newJoinUnderWay(nodeId: string): SwarmError {
 }
 
 /**
- * Returns the reply to a join request. `member` is undefined if the node's Raft id is no longer in
- * the group.
+ * Returns the reply to a join request. The caller passes undefined as `member` if the node tried to
+ * rejoin with a Raft id that has been removed from the group.
  */
 function newJoinReply(member: Member | undefined, { index, members }: GroupNow): WriteReply {
   if (member === undefined) return { ...emptyWriteReply, index, members }

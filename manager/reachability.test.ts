@@ -6,8 +6,8 @@ const voters = (...raftIds: readonly number[]) =>
   raftIds.map((raftId) => ({ raftId, isVoter: true }))
 
 /**
- * Simulates manager 1 in a group. Time advances in 100 ms steps, and in each step some of the other
- * members connect to this manager.
+ * Simulates manager 1 of a Raft group. Time advances in 100 ms steps. In each step, the members
+ * chosen by the test send a probe, which shows that they can reach manager 1.
  */
 class Story {
   readonly reachability = new Reachability(1, 0)

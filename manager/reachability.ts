@@ -10,13 +10,16 @@
 import { LivedTime } from '../lib/lived-time.ts'
 import type { MemberState } from './consensus/consensus-interface.ts'
 
-/** The first cluster version in which managers probe each other. */
+/**
+ * Managers test their connections to each other only if the cluster version is at least this
+ * number.
+ */
 const VERSION = 3
 const PROBE_INTERVAL_MS = 1_000
 /**
- * If a member sends no probe for this long, it is assumed to be unable to reach this manager. The
- * value is half the default timeout for marking a silent node as down. An unreachable leader
- * therefore notices the problem before it wrongly marks nodes as down.
+ * This manager counts as unreachable from a member if that member sends no probe for this long. The
+ * value is half the default heartbeat timeout for nodes. An unreachable leader therefore steps down
+ * before it wrongly marks nodes as down.
  */
 const SILENT_MS = 5_000
 
@@ -32,8 +35,8 @@ export class Reachability {
   #nowMs: number
   #sentMs = Number.NEGATIVE_INFINITY
   /**
-   * When each member last probed this manager, in milliseconds. Until a member's first probe, the
-   * value is the time when this manager learned about the member.
+   * The time at which each member last probed this manager, in milliseconds. Until a member's first
+   * probe, the value is the time at which this manager learned about the member.
    */
   #probedMs = new Map<number, number>()
 
@@ -44,14 +47,14 @@ export class Reachability {
   }
 
   /**
-   * Returns whether this manager must send probes to the other managers now. `clusterVersion` is 0
-   * while it is not known.
+   * Returns true if it is time to send a probe to each of the other managers. Always returns false
+   * if the cluster version is too old for probes, or is unknown (0).
    */
   tick(nowMs: number, clusterVersion: number): boolean {
     this.#nowMs = this.#time.at(nowMs)
     if (clusterVersion < VERSION) {
-      // Probing is disabled at older cluster versions. Clear the probe times, so that the lack of
-      // probes does not make this manager look unreachable.
+      // At this cluster version, managers do not probe each other. Clear the recorded probe times,
+      // so that the lack of probes does not make this manager look unreachable.
       this.#probedMs.clear()
       return false
     }

@@ -9,8 +9,8 @@ import { SnapshotReader, saveSnapshot } from './store/snapshot.ts'
 import { Store } from './store/store.ts'
 
 /**
- * Saves a snapshot of the store in small steps. It captures the state as of the SnapshotJob's
- * creation.
+ * Saves a snapshot of the store in small steps. The snapshot contains the state from the moment at
+ * which this object was created.
  */
 export class SnapshotJob {
   /** The log index of the saved state. */

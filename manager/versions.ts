@@ -11,7 +11,10 @@ import { findUnspoken, refuseNewPart, type Spec } from './model/spec-versions.ts
 import type { Outcome, Round } from './store/round.ts'
 import type { View } from './store/view.ts'
 
-/** Increases the cluster version if all managers have reported a higher one. */
+/**
+ * Raises the cluster version to the highest version that all managers support, according to their
+ * own reports.
+ */
 export function reconcileVersions({ view }: Round): Outcome {
   const [cluster] = view.clusters.list()
   const lowest = lowestVersion(view)

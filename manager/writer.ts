@@ -42,19 +42,19 @@ const IN_FLIGHT_MAX = 4
 /** The maximum number of requests that share one proposal. */
 const BATCH_REQUESTS_MAX = 512
 /**
- * Once this many objects have changed, the batch is proposed before more requests are evaluated.
- * This keeps log entries small, because managers apply each entry in one step. An entry of this
- * size takes a few milliseconds.
+ * The leader batches requests into one Raft proposal until this many objects have changed. The
+ * limit keeps log entries small, because managers apply each entry in one step. Applying an entry
+ * of this size takes a few milliseconds.
  */
 const BATCH_OBJECTS_MAX = 250
 /** The maximum number of waiting requests. Further requests are refused immediately. */
 const QUEUE_MAX = 20_000
 /**
- * While a control loop has a pending timer, the cluster time is written to the Raft log
- * periodically. The interval is a quarter of the timer's remaining time, within the limits below.
+ * While a control loop has a pending timer, the leader periodically appends the cluster time to the
+ * Raft log. The interval is a quarter of the timer's remaining time, within the limits below.
  *
- * A new leader's clock resumes from the last logged time. Without these writes, each leader change
- * would set the clock back, and a timer might never expire.
+ * A new leader resumes the cluster clock from the last time in the Raft log. Without these entries,
+ * repeated leader changes could keep resetting the clock, and the timer would never expire.
  */
 const TIME_ENTRY_MAX_MS = 5_000
 const TIME_ENTRY_MIN_MS = 1_000
@@ -92,15 +92,17 @@ export type WriterRun = {
 type Answer = { readonly origin: Origin; readonly outcome: Omit<WriteReply, 'index'> | SwarmError }
 export type Waiting = { readonly origin: Origin; readonly request: WriteRequest }
 /**
- * Error replies that the leader is holding back. They are sent once both conditions hold:
+ * The replies for write requests that changed nothing. Most of these replies are errors. The leader
+ * holds them back until both conditions hold:
  * - A quorum has confirmed that this manager is still the leader.
- * - All earlier proposals have committed, because the errors may depend on them.
+ * - All earlier proposals have committed. An uncommitted change might have caused an error, for
+ *   example by taking a name.
  */
 type Confirming = {
   readonly answers: readonly Answer[]
   /**
-   * The number of the proposal that must commit before these error replies are sent. This is the
-   * last proposal that was in flight when the requests were refused, or 0 if there was none.
+   * The id of the proposal that must commit before the leader sends the replies in `answers`. The
+   * value is 0 if there is no proposal to wait for.
    */
   readonly after: number
   /**
@@ -119,8 +121,9 @@ export class Writer {
   #waiting: Waiting[] = []
   #inFlight: InFlight[] = []
   /**
-   * Refusals waiting for a quorum to confirm that this manager is still the leader, keyed by
-   * ReadIndex request id.
+   * Replies to write requests that changed nothing, keyed by ReadIndex request id. The replies wait
+   * until a quorum confirms that this manager still leads, because a deposed leader's state could
+   * be stale.
    */
   #confirming = new Map<number, Confirming>()
   /** The sequence number of the last committed proposal, or 0 if there is none. */
@@ -137,8 +140,8 @@ export class Writer {
   /** The cluster time of the last proposed entry, in milliseconds. */
   #lastTimeMs: number
   /**
-   * Some log entries carry a hash of the cluster state. This is the log index at which the latest
-   * of these hashes was computed.
+   * Managers hash the cluster state at certain log indexes. This is the index of the last hash that
+   * this leader has proposed.
    */
   #digestIndex = 0
 
@@ -155,7 +158,10 @@ export class Writer {
     this.#baseMonotonicMs = monotonicMs
   }
 
-  /** Adds a request to the queue. The caller `origin` will get exactly one answer. */
+  /**
+   * Adds a request to the write queue. `origin` identifies the sender, which gets exactly one
+   * answer.
+   */
   submit(origin: Origin, request: WriteRequest): void {
     if (this.#waiting.length >= QUEUE_MAX) {
       this.#refuse(
@@ -193,14 +199,16 @@ export class Writer {
    */
   run(options: WriterRun): void {
     if (!this.isDue(options.monotonicMs)) return
-    // Do not propose if the time budget is used up and another proposal is still in flight. This
-    // method runs again when that proposal commits, and can then propose a larger batch.
+    // Do not propose if this main loop iteration has run out of time and another proposal is still
+    // in flight. This method runs again when that proposal commits, and can then propose a larger
+    // batch.
     if (this.#inFlight.length > 0 && options.isOver()) return
     const now = this.clusterMs(options.monotonicMs)
     const answers = this.#evaluate(now, options)
     while (!this.#isFull() && !options.isOver()) if (!this.#runLoop(now, options.wallMs)) break
-    // Run the allocator and the scheduler before proposing. A new task then already has its
-    // addresses and its node, so the Raft log needs one change instead of three.
+    // Run the allocator and the scheduler before proposing the changes to Raft. Creating a task,
+    // giving it addresses and assigning it to a node then take one change in the log instead of
+    // three.
     if (this.#working.openCount > 0)
       for (const run of this.#config.loops.complete(this.#runOptions(now, options.wallMs)))
         this.#take(run)
@@ -226,8 +234,8 @@ export class Writer {
 
   /**
    * Handles the result of a ReadIndex request, which checks that this manager is still the leader.
-   * If the check failed, `index` is undefined, and the client requests that were waiting for the
-   * check are refused. None of those requests changed any state.
+   * If the check failed, `index` is undefined, and the write requests that waited for the check
+   * fail. They are safe to retry, because they changed nothing.
    */
   readDone(id: number, index: number | undefined): void {
     const confirming = this.#confirming.get(id)
@@ -247,9 +255,9 @@ export class Writer {
   }
 
   /**
-   * Shuts down the write queue when the manager loses leadership. Requests that were already
-   * evaluated fail with an unknown outcome. The rest are returned, so that they can be sent to the
-   * next leader.
+   * Shuts down the write queue when the manager loses leadership. Requests whose handlers have
+   * already run fail with an unknown outcome. This method returns the remaining requests, so that
+   * its caller can send them to the next leader.
    */
   stop(): readonly Waiting[] {
     const unknown = new SwarmError(
@@ -273,8 +281,9 @@ export class Writer {
   }
 
   /**
-   * Evaluates waiting requests in order until the batch is full or time runs out. Each call
-   * evaluates at least one request, to prevent starvation.
+   * Runs the handlers of waiting requests in order. Stops when the next Raft proposal is full, or
+   * when this main loop iteration runs out of time. Each call handles at least one request, to
+   * prevent starvation.
    */
   #evaluate(now: number, options: WriterRun): readonly Answer[] {
     const answers: Answer[] = []
@@ -383,9 +392,10 @@ export class Writer {
   }
 
   /**
-   * Schedules the error replies for a batch of requests that changed nothing. The errors may depend
-   * on uncommitted proposals, so the replies wait until those commit. They also wait until a quorum
-   * confirms that this manager is still the leader.
+   * Schedules the replies to a batch of requests that changed nothing, normally because they all
+   * failed. An uncommitted change might have caused a failure, so the replies wait until all
+   * earlier proposals commit. They also wait until a quorum confirms that this manager is still the
+   * leader.
    */
   #confirm(answers: readonly Answer[]): void {
     const id = ++this.#sequence
@@ -410,8 +420,9 @@ export class Writer {
   }
 
   /**
-   * Returns the latest hash of the cluster state, to be included in the next log entry. Returns
-   * undefined if there is none, or if an earlier entry already included it.
+   * Returns the latest hash of the cluster state. The next log entry carries the hash, so that
+   * other managers can compare their state with it. Returns undefined if no hash has been computed,
+   * or if an earlier entry already carried this hash.
    */
   #digestCheck(): DigestCheck | undefined {
     const check = this.#config.store.lastDigest()

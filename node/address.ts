@@ -28,8 +28,9 @@ const NOT_IN_HOSTS = /[/?#@]/
 const URL_PARTS = /^(?:[a-z][a-z0-9+.-]*:\/\/)?(.*?)\/?$/i
 
 /**
- * Parses a manager's address as users write it: a host name or an IP address, optionally with a
- * port, as a URL, or with surrounding spaces. Throws `invalid-argument` if it contains no host.
+ * Parses a manager's address as users write it: a host name or an IP address, with an optional
+ * port. URLs and surrounding spaces are accepted too. Throws `invalid-argument` if the text
+ * contains no host.
  */
 export function parseManagerAddress(text: string): string {
   const [, bare = ''] = URL_PARTS.exec(text.trim()) ?? []

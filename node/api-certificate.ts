@@ -65,7 +65,8 @@ export function watchCertificate(
   void check()
   return {
     refresh: async () => {
-      // A check that is already running might have read the state before the CA changed.
+      // A certificate check that is already running might still see the previous CA. So wait for
+      // that check to finish, and then start a new one.
       await running
       await check()
     },

@@ -15,8 +15,8 @@ import { readNamedFile } from './io/named-file.ts'
 import { TlsGate } from './io/tls-gate.ts'
 
 /**
- * How long a TLS handshake may hold up queued connections. After that, the next handshake starts
- * anyway. The limit is generous, because API clients may be slow or far away.
+ * Only a limited number of TLS handshakes run at once. After this time, a slow handshake no longer
+ * counts toward that limit. The time is generous, because API clients can be slow or far away.
  */
 const TURN_MS = 1_000
 

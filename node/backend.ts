@@ -55,7 +55,7 @@ export type BackendOptions = {
   readonly config: Config
   readonly runtime: Runtime
   readonly log: Log
-  /** This node's local networks. Undefined if tasks on this node do not use networks. */
+  /** This node's config-only networks. Undefined if the task runtime provides no networking. */
   readonly networks: LocalNetworks | undefined
   /** The containers created with `docker run`. Undefined if this node runs only service tasks. */
   readonly standalone: StandaloneContainers | undefined

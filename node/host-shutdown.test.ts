@@ -82,8 +82,8 @@ function readSetting(unit: string, name: string): readonly string[] {
 test('systemd stops the daemon first, gives it enough time, and leaves the containers alone', () => {
   const [timeout = ''] = readSetting('tsswarm.service', 'TimeoutStopSec')
 
-  // With its default dependencies, systemd would stop the slice early in a host shutdown, along
-  // with all the containers in it.
+  // The containers run in `tsswarm.slice`. If that unit had default dependencies, systemd would
+  // stop it early in a host shutdown, along with all the containers.
   expect(readSetting('tsswarm.slice', 'DefaultDependencies')).toEqual(['no'])
   // systemd stops units in reverse start order. The daemon starts after its helper process (the
   // keeper) and after the network, so it stops before both.

@@ -8,9 +8,10 @@ import { IdleMemory, type MemoryReading } from './idle-memory.ts'
 const MIB = 2 ** 20
 
 /**
- * Simulates one periodic memory check per entry in `looks`, and returns how many times memory was
- * released to the OS. `held` is the heap size and `used` is the part in use, both in MiB. `cpuMs`
- * is the CPU time used in the 100 s since the previous check.
+ * Simulates a series of periodic memory checks, and returns how many times memory was released to
+ * the OS. Each entry of `looks` describes one check. Its field `held` is the heap size and `used`
+ * is the part in use, both in MiB. Its field `cpuMs` is the CPU time used in the 100 s since the
+ * previous check.
  */
 function countGivenBack(
   looks: readonly { readonly cpuMs: number; readonly held: number; readonly used: number }[],

@@ -21,8 +21,8 @@ const QUIET_SHARE = 0.1
 const QUIET_LOOKS = 2
 const USED_MAX_BYTES = 64 * MIB
 /**
- * Memory is released to the OS again only after the unused part of the heap has grown by at least
- * this many bytes.
+ * Memory is released to the OS only if the unused part of the heap has grown by at least this many
+ * bytes since the last release.
  */
 const SPARE_MIN_BYTES = 8 * MIB
 /**
@@ -82,7 +82,8 @@ function getSpareBytes({ heldBytes, usedBytes }: MemoryReading): number {
 }
 
 /**
- * Checks memory use periodically for the life of the process. Does nothing if V8 runs without
+ * Periodically checks whether the daemon is idle and has unused heap memory. If so, forces a
+ * garbage collection to release that memory to the OS. Does nothing if V8 runs without
  * `--expose-gc`.
  */
 export function watchIdleMemory(): void {

@@ -58,9 +58,9 @@ async function main(config: Config, log: Log): Promise<void> {
   })
   loop.start()
   const { runtime, networks, keeper, logShipping, clean } = await openRuntime(config, log)
-  // The result of `offered` is not used. The call only validates the settings: it throws if they
-  // reserve too much CPU or memory for other programs. Without this check, the daemon would start
-  // but could never report the node's resources.
+  // This call only validates the settings. It throws if the CPU or memory reserved for other
+  // programs leaves nothing for tasks. Without it, the daemon would start, and the same error would
+  // then occur whenever the node tried to report its resources.
   offered((await runtime.describe()).resources, config)
   const standalone = await openStandalone({ runtime, config, log })
   const describe = async (identity: Identity) => {
@@ -101,9 +101,9 @@ async function main(config: Config, log: Log): Promise<void> {
   })
   for (const address of config.api) await api.listen(listenerOf(address, config, issuer))
   const socket = findApiSocket(config)
-  // Containers that mount the Docker socket get a socket that relays to the daemon's API. The
-  // keeper (the daemon's helper process) runs this relay. The relay copies the owner and mode of
-  // the API socket, so the API must already be listening.
+  // Containers that mount the Docker socket actually get a relay socket, served by the keeper (the
+  // daemon's helper process). The relay socket is given the owner and mode of the API socket. So
+  // start the relay only after the API is listening.
   if (socket !== undefined && runtime.name === 'containerd') await keeper.relayApi(socket)
   if (config.metrics !== undefined) listenMetrics(config.metrics, backend, log)
   let refreshed = Promise.resolve()
@@ -213,8 +213,8 @@ function readConfig(): Config {
 const config = readConfig()
 const log = newLog({ level: config.logLevel })
 main(config, log).catch((error: unknown) => {
-  // A SwarmError is logged without its stack, because its message already names the file, the wrong
-  // value, and what the user can do.
+  // A SwarmError is an expected failure, such as an invalid setting. Its message tells the user
+  // what to fix, so it is logged without its stack.
   const fields = error instanceof SwarmError ? { ...error.facts, reason: error.message } : { error }
   log.error(fields, 'the daemon could not start')
   process.exit(1)

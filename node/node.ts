@@ -238,8 +238,8 @@ export class Node {
     try {
       await this.#resume()
     } catch (error) {
-      // If the manager fails to start after it is unlocked, the error is fatal, just as it is at
-      // daemon startup.
+      // The unlock key was correct, but the manager failed to start. Such an error is fatal at
+      // daemon startup, so treat it as fatal here too.
       this.#options.onFatal(error)
       throw error
     }
@@ -327,8 +327,9 @@ export class Node {
   }
 
   /**
-   * Starts the agent after the cluster has accepted the node. On a manager node, it also starts the
-   * manager. If starting fails, the node tells the cluster that it is leaving.
+   * Starts this node's components after the cluster has accepted the node: first the manager, on a
+   * manager node, and then the agent. If one of them fails to start, the node tells the cluster
+   * that it is leaving.
    */
   async #enter(identity: Identity): Promise<void> {
     let late: unknown

@@ -1,7 +1,7 @@
 /**
  * Opens the configured task runtime (containerd or plain processes), and starts the keeper, the
- * daemon's helper process. It also builds the node's description for the cluster, using the host
- * features that the keeper has detected.
+ * daemon's helper process. This module also builds the node's description for the cluster, using
+ * the host features that the keeper has detected.
  */
 import { availableParallelism, hostname, totalmem } from 'node:os'
 import { openContainerd } from '../agent/runtime/containerd/containerd.ts'
@@ -28,7 +28,8 @@ import { VERSION } from './version.ts'
 export type OpenedRuntime = {
   readonly runtime: Runtime
   /**
-   * The config-only networks of this node. Undefined if the runtime does not provide networking.
+   * This node's networks from `docker network create --config-only`, which hold per-node settings
+   * for macvlan networks. Undefined if the runtime does not provide networking.
    */
   readonly networks: LocalNetworks | undefined
   readonly keeper: KeeperClient

@@ -1,8 +1,8 @@
 /**
  * StreamSender sends messages on a gRPC stream in order, and queues them if the receiver is slow. A
  * callback signals when this backpressure begins and ends, so that the caller can slow down. If the
- * stream ends, queued messages are dropped silently. The caller detects the end on the reading
- * side.
+ * stream ends, queued messages are dropped silently. The caller notices that the stream has ended
+ * when it reads from the same stream.
  */
 import type { ServerStream } from '../proto/rpc.ts'
 

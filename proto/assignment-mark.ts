@@ -9,8 +9,8 @@
 import type { AssignmentMark } from './gen/dispatcher.ts'
 
 /**
- * The initial position of an agent that has not received any task assignments yet. It compares as
- * older than every assignment message.
+ * The mark (sequence number) of an agent that has not received any task assignments yet. It is
+ * lower than the mark of every assignment message.
  */
 export const ZERO_MARK: AssignmentMark = { epoch: 0, index: 0 }
 

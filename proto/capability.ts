@@ -1,6 +1,6 @@
 /**
  * Parses the names of Linux capabilities as users write them: `CAP_NET_ADMIN`, `net_admin`, `ALL`.
- * Managers refuse unknown names, and agents give the capabilities to containers.
+ * Managers use the parser to refuse unknown names. Agents use it to set a container's capabilities.
  */
 
 /** All Linux capabilities, ordered by their numbers in linux/capability.h. */

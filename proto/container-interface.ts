@@ -1,6 +1,6 @@
 /**
- * Describes the network interfaces of a container to the host. The container runtime builds the
- * list, and `node/host/host-network.ts` creates the interfaces.
+ * Lists the network interfaces that a container needs. The container runtime builds the list, and
+ * `node/host/host-network.ts` creates the interfaces.
  */
 import type { NetworkAddress } from './gen/objects.ts'
 import type { InterfaceSettings } from './gen/standalone.ts'
@@ -9,12 +9,17 @@ import type { InterfaceSettings } from './gen/standalone.ts'
 export const DEFAULT_NETWORK = 'bridge'
 
 /**
- * A container's interface on one network. Only standalone containers have `settings`. An entry for
- * the default network has no addresses. It holds the settings of the container's link to the host.
+ * A container's interface on one network. Only standalone containers have `settings`.
+ *
+ * The interface on the default network is the container's link to the host. It is listed only to
+ * carry its settings, so its address list is empty.
  */
 export type ContainerInterface = NetworkAddress & { readonly settings?: InterfaceSettings }
 
-/** Adds the settings that the user chose, by network id, to a container's networks. */
+/**
+ * Returns a container's interfaces, each with the settings that the user chose for it, such as a
+ * MAC address. `chosen` maps network ids to those settings.
+ */
 export function listInterfaces(
   networks: readonly NetworkAddress[],
   chosen: ReadonlyMap<string, InterfaceSettings>,

@@ -56,15 +56,16 @@ interface FieldText {
   readonly type: string
   readonly empty: string
   /**
-   * Three code fragments. `declare` declares a local variable for the field. `write` encodes the
-   * property. `read` is the `case` clause that decodes the field into the variable.
+   * Three pieces of generated code for this protobuf field. `write` encodes the field. In the
+   * decoder, `declare` declares a local variable, and `read` is the `case` clause that decodes the
+   * field into that variable.
    */
   readonly declare: string
   readonly write: string
   readonly read: string
   /**
-   * A code fragment that evaluates to the field's decoded value. It reads the local variable that
-   * the `declare` fragment defines.
+   * The generated expression for the field's decoded value. It reads the local variable in which
+   * the decoder has collected that value.
    */
   readonly result: string
 }
@@ -439,7 +440,7 @@ function scalarElement(name: ScalarName): Element {
   return calledElement(write, { ...SCALARS[name], read: `reader.${name}()` })
 }
 
-/** Describes how to generate code for a type that takes a single Writer call to encode. */
+/** Builds the code templates for writing and reading a scalar or an enum. */
 function calledElement(
   write: (value: string) => string,
   rest: Scalar & Pick<Element, 'read'>,

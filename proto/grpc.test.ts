@@ -832,8 +832,8 @@ function tls(
 
 /**
  * Listens on a TLS port that two servers share. One serves clients whose certificate is from the
- * trusted CA, and the other serves everyone else. `refusals` is the number of initial connections
- * that are closed immediately.
+ * trusted CA, and the other serves everyone else. The option `refusals` makes the port close that
+ * many connections before it serves any.
  */
 async function newTlsWorld({ refusals = 0 } = {}): Promise<TlsWorld> {
   const [ca, otherCa] = [await newCa(), await newCa()]

@@ -11,8 +11,9 @@ import { type ImageName, isImageId, listMeant, type NodeImage, UNNAMED } from '.
 const SHORT_ID_LENGTH = 12
 
 /**
- * Returns the image names to remove. On a conflict, throws an `already-exists` SwarmError, which
- * the API maps to HTTP status 409, as Docker does.
+ * Returns the image names to remove. Throws if Docker would refuse the removal, for example because
+ * a container uses the image. The error is a SwarmError with the code `already-exists`, because the
+ * API maps that code to Docker's HTTP status 409.
  */
 export function planRemoval(
   image: NodeImage,
@@ -21,8 +22,8 @@ export function planRemoval(
 ): readonly ImageName[] {
   const isById = isImageId(image, reference)
   const meant = isById ? image.names : withDigestNames(image, listMeant(image.names, reference))
-  // An image may have a placeholder name that users never see. If all of its visible names are
-  // being removed, remove the placeholder too.
+  // tsswarm stores an untagged image under a hidden placeholder name, which remains if the image is
+  // tagged later. Remove the placeholder together with the last visible name.
   const isLast = image.names.every((name) => meant.includes(name) || isHidden(name))
   const going = isLast && meant.length > 0 ? image.names : meant
   const id = shorten(image.id.replace('sha256:', ''))
@@ -73,9 +74,9 @@ export function isBuildStep(images: readonly NodeImage[], { id, names }: NodeIma
 }
 
 /**
- * Returns the names to remove: those in `going`, plus any digest references that must go with them.
- * As in Docker, removing a repository's last tag also removes its digest references. A digest
- * reference is a name such as `web:1@sha256:…`, which services create.
+ * Returns the image names to remove. `going` holds the names that the user asked to remove. As in
+ * Docker, a repository that loses its last tag also loses its digest references, such as
+ * `web:1@sha256:…`. Pulling an image for a service creates such a reference.
  */
 function withDigestNames({ names }: NodeImage, going: readonly ImageName[]): readonly ImageName[] {
   const isTag = ({ name }: ImageName): boolean => !name.includes('@')

@@ -9,15 +9,16 @@
 import { SwarmError } from '../lib/errors.ts'
 
 /**
- * The prefix of Docker's own network options. Unsupported options with this prefix are refused, and
- * options without it are ignored.
+ * The prefix of Docker's own network options. An unknown option is refused if it has this prefix,
+ * and ignored otherwise.
  */
 const DOCKER_OPTIONS = 'com.docker.network.'
 const NAME_OPTION = 'com.docker.network.endpoint.ifname'
 const SYSCTLS_OPTION = 'com.docker.network.endpoint.sysctls'
 /**
- * Matches valid Linux interface names, except `lo` and `ethN`, which are reserved for the node to
- * assign.
+ * Matches the names that a user can give to a container's network interface: all valid Linux
+ * interface names except `lo` and `ethN`. The node uses those names for the container's other
+ * interfaces.
  */
 const NAME = /^(?!eth[0-9]+$|lo$|\.{1,2}$)[^\s:/,%]{1,15}$/
 /**

@@ -15,9 +15,9 @@ export type LogLimits = { readonly fileBytes: number; readonly fileCount: number
 /** The default log file limits. */
 export const LOG_LIMITS: LogLimits = { fileBytes: 10 * 1024 * 1024, fileCount: 10 }
 /**
- * Emulates the `none` log driver. With these limits, the keeper (the process that writes log files)
- * truncates the file after every write. This also works with older keepers, which do not support
- * the `none` driver.
+ * The log file limits for the `none` log driver. A size of 0 tells the keeper (the process that
+ * writes log files) to store nothing. This also works with older keepers, which empty the file
+ * after every write.
  */
 const NO_LOGS: LogLimits = { fileBytes: 0, fileCount: 1 }
 
@@ -65,8 +65,8 @@ const FIRST_DRIVERS = ['', 'json-file', 'local']
 const FIRST_OPTIONS = ['max-size', 'max-file']
 
 /**
- * The minimum size limit for a log file, in bytes. A lower setting is raised to this value. Half a
- * file must be able to hold the largest chunk of container output (`agent/runtime/log-file.ts`).
+ * The smallest allowed `max-size` of a log file, in bytes. A lower setting is raised to this value.
+ * The largest log record must fit in half a file (`agent/runtime/log-file.ts`).
  */
 const SIZE_MIN = 150_000
 const FILES_MAX = 1_000

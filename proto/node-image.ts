@@ -41,7 +41,7 @@ export type ImageName = {
    * digest instead of a tag.
    */
   readonly name: string
-  /** The digest of the manifest or index that the name points to. */
+  /** The digest of the OCI manifest or image index that `name` points to. */
   readonly digest: string
 }
 
@@ -77,7 +77,10 @@ export type ImageConfig = {
   readonly diffIds: readonly string[]
 }
 
-/** An image's container settings, plus metadata that is used only for display. */
+/**
+ * The default settings for containers created from an image, plus metadata that is used only for
+ * display.
+ */
 export type ImageDetails = ImageConfig & {
   readonly osVersion: string
   readonly author: string
@@ -225,7 +228,10 @@ export function getNodeImage(images: readonly NodeImage[], text: string): NodeIm
   throw new SwarmError('not-found', `No such image: ${shown}`, { facts: { image: text } })
 }
 
-/** Whether `text` matches the image by id or id prefix, rather than by name. */
+/**
+ * Whether `text` refers to this image by its id or an id prefix. If a prefix is also one of the
+ * image's names, it counts as a name, and the result is false.
+ */
 export function isImageId({ id, names }: NodeImage, text: string): boolean {
   const hex = ID.exec(text)?.[1]
   if (hex === undefined || !id.startsWith(`sha256:${hex}`)) return false

@@ -17,7 +17,9 @@ import type {
 } from './node-image.ts'
 import type { Volume, WantedVolume } from './volume-options.ts'
 
-/** A node's volumes. Refused operations use Docker's error messages. */
+/**
+ * The operations on a node's volumes. When they refuse a request, they use Docker's error messages.
+ */
 export interface LocalVolumes {
   list(): Promise<readonly Volume[]>
   get(name: string): Promise<Volume>
@@ -72,8 +74,9 @@ export interface LocalImages {
     signal: AbortSignal,
   ): Promise<string>
   /**
-   * Creates an image from a running or stopped container on this node. Returns the image's id. The
-   * caller is allowed to pause the container during the commit.
+   * Creates an image from a running or stopped container on this node, like `docker commit`.
+   * Returns the image's id. This method does not pause the container, but it also works on a paused
+   * one.
    */
   commit(containerId: string, request: CommitRequest, signal: AbortSignal): Promise<string>
   /** Searches Docker Hub or another registry for images. */
@@ -106,8 +109,8 @@ export interface LocalImages {
 /** Container details that only its own node knows. The managers do not have them. */
 export type ContainerPlace = {
   /**
-   * The container's address on the interface that connects it to the host. Empty if it has no such
-   * interface.
+   * The container's IP address on the default network, which links the container to its host. Empty
+   * if the container has no such link.
    */
   readonly address: string
   /** The host paths of the container's /etc/hosts, /etc/hostname and /etc/resolv.conf. */

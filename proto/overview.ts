@@ -61,8 +61,8 @@ export type ServiceRow = {
   /** The number of tasks that have not ended and are not being stopped. */
   readonly Active: number
   /**
-   * Explains why one of the service's tasks is waiting. If no task reports a reason, this is the
-   * error from the most recently failed task.
+   * The reason why one of the service's tasks is not running yet. If no task reports such a reason,
+   * the field holds the error of the task that failed most recently.
    */
   readonly Err: { readonly Text: string; readonly Since: number } | undefined
   readonly Rollout: Rollout | undefined
@@ -123,7 +123,7 @@ export type TaskRow = {
 export type TaskDetails = {
   readonly Image: string
   readonly Created: number
-  /** When the container started. It may not have been healthy yet at that point. */
+  /** The time at which the container started. The container may have become healthy only later. */
   readonly Started: number
   readonly Running: number
   readonly Ended: number

@@ -46,8 +46,8 @@ export interface ServerStream<Out> {
 export interface BidiStream<In, Out> extends ServerStream<Out>, AsyncIterable<In> {}
 
 /**
- * The client's side of a call. If the method takes a single request, the client cannot send further
- * messages.
+ * The client's side of a call. Sending messages on it works only if the method takes a stream of
+ * requests.
  */
 export interface ClientStream<In, Out> extends BidiStream<In, Out> {
   /** Tells the server that the client will send no more messages. */

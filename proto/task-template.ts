@@ -18,13 +18,19 @@ import type { Platform } from './gen/types.ts'
 export type TemplateHost = { readonly hostname: string; readonly platform: Platform }
 
 /**
- * Limits the work spent on expanding the templates in one string. Both evaluation steps and
- * characters count toward the limit.
+ * Limits the cost of expanding the templates in one string. The cost is the number of evaluation
+ * steps plus the number of characters processed.
  */
 const WORK_MAX = 50_000
-/** Limits the total work spent on expanding all templates in one container spec. */
+/**
+ * Limits the total cost of expanding the templates in all strings of one container spec, counted in
+ * evaluation steps and processed characters.
+ */
 const TEXTS_WORK_MAX = 1_000_000
-/** Limits the work spent on expanding the template in one secret or config. */
+/**
+ * Limits the cost of expanding the template in one secret or config, counted in evaluation steps
+ * and processed characters.
+ */
 const CONTENTS_WORK_MAX = 10_000_000
 /**
  * Matches valid hostnames, which may include a domain. The kernel stores at most 64 bytes, and a
@@ -49,8 +55,8 @@ export function expandContainer(
       return compileTemplate(text, { isStrict: true, workMax: WORK_MAX, account })(context)
     } catch (cause) {
       if (!(cause instanceof SwarmError)) throw cause
-      // The error names the field but omits its text, because an environment variable may contain a
-      // password.
+      // The error says which field of the container spec is invalid. It omits the field's value,
+      // because an environment variable may contain a password.
       throw new SwarmError('invalid-argument', `ContainerSpec.${field}: ${cause.message}`, {
         cause,
       })
@@ -83,8 +89,8 @@ export function expandContainer(
 
 /**
  * Returns the label for an environment variable in an error message: `Env` followed by the
- * variable's name. The name is omitted unless it is a plain name, for example if it contains a
- * template.
+ * variable's name. If the name has unusual characters, such as those of a template, the label is
+ * just `Env`.
  */
 function envField(entry: string): string {
   const name = /^[\w.-]{1,100}(?==)/.exec(entry)?.[0]

@@ -25,8 +25,8 @@ export type Volume = WantedVolume & {
 }
 
 /**
- * The arguments for mount(8). They describe a file system, a network share, or a folder of the host
- * (if `o` contains `bind`).
+ * The arguments for mount(8). They describe a file system, a network share or a host directory. For
+ * a host directory, the mount options contain `bind`.
  */
 export type VolumeDevice = {
   readonly type: string
@@ -61,8 +61,8 @@ export function findVolumeDevice(options: ReadonlyMap<string, string>): VolumeDe
 }
 
 /**
- * Validates a volume's name and options. Throws an `invalid-argument` SwarmError with Docker's
- * message if a node could not create the volume.
+ * Validates a volume's name and options before any node tries to create the volume. If they are
+ * invalid, throws an `invalid-argument` SwarmError with Docker's message.
  */
 export function checkVolume({ name, options }: WantedVolume): void {
   if (!VOLUME_NAME.test(name))

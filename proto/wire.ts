@@ -15,8 +15,8 @@ import { SwarmError } from '../lib/errors.ts'
 /** The maximum depth of nested messages, map entries and packed lists. */
 export const DEPTH_MAX = 64
 /**
- * The largest byte array that V8 allocates on its own heap. Allocating a larger one takes ten times
- * as long.
+ * The size of the largest byte array that V8 allocates on its own heap. Allocating a larger array
+ * takes ten times as long.
  */
 const SHORT_BYTES_MAX = 64
 /**
@@ -62,44 +62,47 @@ export const EMPTY_LIST: readonly never[] = Object.freeze([])
 export const EMPTY_MAP: ReadonlyMap<never, never> = new Map<never, never>()
 
 /**
- * A range of bytes in `buf`, to be compared with a cached encoding. Offsets are used because
- * creating a `subarray` would take longer than the comparison itself.
+ * A range of bytes in `buf` that holds one encoded message. The decoder compares the range with the
+ * bytes of messages that it decoded earlier. Offsets are used because creating a `subarray` would
+ * take longer than the comparison itself.
  */
 type Bytes = { readonly buf: Uint8Array; readonly start: number; readonly end: number }
 
 /**
- * A cache entry: a decoded message and its encoded bytes. Decoding the same bytes again returns the
- * same message object.
+ * An entry in the decoder's cache. When the decoder meets `bytes` again, it returns `value` instead
+ * of decoding them.
  */
 type Kept<T> = { readonly bytes: Uint8Array; readonly depth: number; readonly value: T }
 
 /**
- * A cache for a field whose messages are often equal, such as the spec that all tasks of a service
- * share. When decoding, it returns the same object for equal messages. When encoding, it can reuse
- * the bytes of the previous message.
+ * A cache for a protobuf field that often has the same value in many messages. For example, all
+ * tasks of a service have the same spec. With the cache, the decoder returns one shared object for
+ * equal values, and the encoder can reuse the bytes of the previous value.
  */
 export class Shared<T> {
-  /** The cached messages, by the hash of their bytes. */
+  /**
+   * Recently decoded messages, indexed by the hash of their bytes. The decoder reuses them for
+   * equal input.
+   */
   readonly #kept: (Kept<T> | undefined)[] = new Array(SHARED_SLOTS).fill(undefined)
   #written: T | undefined
   /**
-   * The cached encoding of the last written message, with its length prefix. Undefined until the
-   * same message has been written twice in a row.
+   * The bytes of the most recently encoded message, with their length prefix. They are cached only
+   * once the same message has been encoded twice in a row, and are undefined until then.
    */
   #writtenBytes: Uint8Array | undefined
 
-  /**
-   * Returns the cached message that was decoded from equal bytes at the same depth. Returns
-   * undefined if there is none.
-   */
+  /** Returns the cached message for `bytes`, or undefined if there is none. */
   find(bytes: Bytes, depth: number): T | undefined {
     const kept = this.#kept[hashOf(bytes) % SHARED_SLOTS]
-    // Reuse a cached message only at the nesting depth where it was decoded. At a greater depth,
-    // the same bytes might exceed the depth limit and have to be rejected.
+    // Require the same nesting depth, so that a cache hit cannot bypass the decoder's depth limit.
+    // Bytes that were accepted at one depth might exceed the limit at a greater depth.
     return kept?.depth === depth && isEqual(kept.bytes, bytes) ? kept.value : undefined
   }
 
-  /** Adds the message `value`, which was decoded from these bytes, to the cache. */
+  /**
+   * Remembers that `bytes` decode to `value`, so that `find` can return `value` for equal bytes.
+   */
   keep(bytes: Bytes, depth: number, value: T): void {
     const { buf, start, end } = bytes
     if (end - start > SHARED_BYTES_MAX) return
@@ -115,8 +118,8 @@ export class Shared<T> {
   }
 
   /**
-   * Records that the message `value` was just encoded. If the same object is encoded twice in a
-   * row, its bytes are cached for reuse.
+   * Call this method after encoding each message. If two consecutive calls pass the same object,
+   * its bytes are cached for reuse.
    */
   noteWritten(value: T, bytes: () => Uint8Array): void {
     if (this.#written === value) this.#writtenBytes = bytes()
@@ -163,8 +166,8 @@ export class Writer {
   }
 
   /**
-   * Writes a message with its length. If the same object was written just before, its encoded bytes
-   * are reused.
+   * Writes a message with a length prefix. `shared` is a cache that avoids encoding the same object
+   * repeatedly.
    */
   shared<T>(shared: Shared<T>, value: T, write: (value: T, writer: Writer) => void): void {
     const known = shared.findWritten(value)
@@ -278,8 +281,8 @@ export class Reader {
   #low = 0
   #high = 0
   /**
-   * A copy of the input, created on first use. Long byte arrays in the decoded message are views
-   * into this copy.
+   * A copy of the bytes being decoded. Long `bytes` fields are returned as views into this copy,
+   * which is created when the first such field is read.
    */
   #copy: Uint8Array | undefined
 
@@ -320,15 +323,18 @@ export class Reader {
     return end
   }
 
-  /** Finishes reading a message or list. Its fields must end exactly at the given offset. */
+  /**
+   * Finishes reading a message or list. Throws unless the reader has stopped exactly at the offset
+   * `end`.
+   */
   close(end: number): void {
     if (this.#in.pos !== end) throw new RangeError('a field goes past the end of its message')
     this.#depth -= 1
   }
 
   /**
-   * Reads a length-prefixed message through the interning cache, so that equal bytes yield the same
-   * object.
+   * Reads a length-prefixed message. `shared` caches earlier results, so that equal bytes yield the
+   * same object.
    */
   shared<T>(shared: Shared<T>, read: (reader: Reader, end: number) => T): T {
     const end = this.open()
@@ -435,8 +441,8 @@ export function encode<T>(value: T, write: (value: T, writer: Writer) => void): 
   if (scratch.reset() > SCRATCH_BYTES_MAX) scratch = new Writer()
   write(value, scratch)
   const bytes = scratch.written()
-  // Skip the copy if the message exactly fills a large buffer. Large buffers are never reused, so
-  // the caller can keep this one.
+  // Oversized buffers are never reused. So if the message fills one exactly, the caller can keep
+  // that buffer and needs no copy.
   const isOwn = bytes.length > SCRATCH_BYTES_MAX && bytes.length === bytes.buffer.byteLength
   if (!isOwn) return scratch.finish()
   scratch = new Writer()

@@ -64,7 +64,10 @@ export function stateOf(
 export class Host {
   readonly agent: Agent
   nowMs: number = 0
-  /** Maps each operation in progress, written as `KIND TASK`, to its id. */
+  /**
+   * The ids of the container operations in progress. Each key consists of the operation's kind and
+   * the task's id, such as `start t1`.
+   */
   readonly operations: Map<string, number> = new Map()
   readonly cancelled: number[] = []
   persists: Extract<AgentOutput, { kind: 'persist' }>[] = []

@@ -138,8 +138,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   },
   'PUT /containers/{id}/archive': {
     ...{ id: 'here', query: 'path=/', body: NO_FILES },
-    // To provoke a 403, the test uses `/sys` as the container's root directory. Linux does not
-    // allow creating files there.
+    // To provoke a 403, upload a file to a container whose root directory is `/sys`. Linux refuses
+    // to create files there, and the API reports that refusal as 403.
     also: { 400: { query: '' }, 403: { body: ONE_FILE, root: '/sys' } },
   },
   'GET /images/json': {},

@@ -114,7 +114,8 @@ export class TestBackend implements Backend {
   /** The description of the local node. Tests may change it. */
   node: LocalNode
   /**
-   * The events that every call to `logs` returns. `logsRequest` records the most recent request.
+   * `logEvents` is the canned output that the `logs` method returns on every call. `logsRequest` is
+   * the argument of the most recent call.
    */
   logEvents: readonly LogEvent[] = []
   logsRequest: LogsRequest | undefined
@@ -285,7 +286,7 @@ export class TestBackend implements Backend {
     })
   }
 
-  /** Alternates between the control loops and the simulated agents until nothing changes. */
+  /** Runs the control loops and the simulated agents in turn, until nothing changes. */
   #play(): void {
     for (let step = 0; step < STEPS_MAX; step++) {
       const before = this.store.view().index
@@ -310,8 +311,8 @@ export class TestBackend implements Backend {
   }
 
   /**
-   * Applies the settings of a `swarm init` request to the cluster, and the requested availability
-   * to this node.
+   * Applies a `swarm init` request: updates the cluster's settings, and sets this node's
+   * availability.
    */
   #begin({ spec, availability, addressPools, subnetSize, dataPathPort }: InitRequest): void {
     const view = this.store.view()

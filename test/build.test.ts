@@ -1,6 +1,7 @@
 /**
- * Tests the builders for test objects. They must keep the fields that a test specifies and fill in
- * the rest. A store created from these objects must contain them.
+ * Tests the functions that build test objects, such as tasks and services. Each function must keep
+ * the fields that a test specifies and fill in the rest. A test store must contain all objects that
+ * it was created with.
  */
 import { expect, test } from 'vitest'
 import { cluster, config, node, secret, service, storeWith, task } from './build.ts'

@@ -61,7 +61,10 @@ import {
 } from '../proto/gen/specs.ts'
 import { emptyMember, emptyPlatform, emptyResources } from '../proto/gen/types.ts'
 
-/** A deep partial of a protobuf message. The value `undefined` removes a nested message. */
+/**
+ * A protobuf message in which every field is optional, at any depth. Setting a nested message to
+ * `undefined` leaves it out of the object that is built.
+ */
 export type Part<T> = T extends
   | string
   | number
@@ -112,7 +115,10 @@ export function cluster(part: Part<Cluster> = {}): Cluster {
   return build(CLUSTER, CLUSTER_DEFAULT, [part])
 }
 
-/** Returns a one-byte secret. The name defaults to the id. */
+/**
+ * Returns a secret with placeholder data. Unless `part` gives a name, the secret is named after its
+ * id.
+ */
 export function secret(part: Part<Secret> = {}): Secret {
   const id = part.id ?? 'secret1'
   return build(SECRET, SECRET, [
@@ -347,8 +353,8 @@ function merged(template: unknown, base: unknown, part: unknown): unknown {
   const out: Record<string, unknown> = { ...from }
   for (const [key, value] of Object.entries(part))
     out[key] = merged(isMessage(template) ? template[key] : undefined, from[key], value)
-  // If the base object has no value for this message, the template was copied instead. The template
-  // fills in every nested message, so clear the nested messages that the test did not specify.
+  // The template has sample values for all nested messages. Keep only the nested messages that the
+  // test asked for.
   if (from === template)
     for (const [key, value] of Object.entries(from))
       if (!(key in part) && isMessage(value)) out[key] = undefined

@@ -27,7 +27,7 @@ const BASE = { id: idOf('base'), name: 'docker.io/library/base:latest' }
 const PLATFORM = { os: 'linux', architecture: 'amd64', variant: '' }
 const CHECK = { Test: ['CMD', 'a'], Interval: 5e9 }
 
-/** Runs programs on this machine. */
+/** An implementation of `HostPrograms` that really runs each command on the test machine. */
 export const host: HostPrograms = {
   run: ([program = '', ...args]) =>
     new Promise((resolve) => {

@@ -1,8 +1,8 @@
 /**
  * A fake buildx client for tests that cannot use the real plugin. It makes the same calls as buildx
  * 0.34 with its default driver. It connects through the HTTP API, and serves files and secrets over
- * a BuildKit session. When the node requests a path, the client offers every file whose path starts
- * with it.
+ * a BuildKit session. The client treats each path that the node requests as a prefix, and lists all
+ * files that match.
  */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
@@ -57,7 +57,7 @@ const SERVING = { admit: () => undefined, onError: () => undefined }
 
 export class BuildxClient {
   readonly control: Client<typeof controlService>
-  /** The paths of the files whose contents the node requested. */
+  /** The paths of the files that the node has downloaded from this client. */
   readonly sent: string[] = []
   /** The file patterns that the node asked to exclude when it requested files from this client. */
   readonly excluded: Set<string> = new Set()

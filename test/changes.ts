@@ -2,9 +2,9 @@
  * Generates random valid changes for property tests of the store. The file also contains a
  * reference model of the store, made of plain maps that are copied on every change.
  *
- * Ids and service names come from small pools, so that objects change often and names are reused.
- * Objects are never renamed, because the API does not allow it. Besides, the store cannot apply a
- * log entry that moves a name from one object to another.
+ * Ids and service names come from small pools. Objects therefore change often, and a new object
+ * often gets the name of a removed one. The generator never renames an object: the API does not
+ * allow it, and the store cannot move a name between objects within one log entry.
  */
 import fc from 'fast-check'
 import type { Change } from '../manager/store/change.ts'
@@ -62,8 +62,9 @@ export function modelOf(view: View): Model {
 }
 
 /**
- * Turns a random choice into a change. Returns undefined if the change is impossible, for example
- * because another object already has the name.
+ * Returns the store change that creates, updates or removes the object that the random `wish`
+ * selects. Returns undefined if the change is impossible, for example because another object
+ * already has the name.
  */
 export function changeFor(view: View, wish: Wish): Change | undefined {
   const id = `${wish.table}${wish.id}`
@@ -98,8 +99,8 @@ export function changeFor(view: View, wish: Wish): Change | undefined {
       return isFree(view, wish.table, id, name) ? { kind, table: 'networks', object } : undefined
     }
     case 'stacks':
-      // A stack revision is normally immutable, so no change is generated if the revision already
-      // exists.
+      // Treat stack revisions as immutable: create a missing revision, but never update an existing
+      // one.
       return isThere
         ? undefined
         : { kind, table: 'stacks', object: stack({ id, revision: wish.id + 1 }) }

@@ -96,7 +96,10 @@ export async function runCli(
   return { code, out, err }
 }
 
-/** A daemon with the production API on a TestBackend. It listens on its own socket. */
+/**
+ * A test daemon. It serves the production HTTP API on its own socket, and a TestBackend stands in
+ * for the cluster.
+ */
 export class CliSwarm {
   readonly backend: TestBackend
   readonly host: string

@@ -134,9 +134,9 @@ const FIRST: Exec = {
 }
 
 /**
- * Fakes container inspection. The containers' files live in a temporary directory, which the
- * production code reads and writes. The reported CPU time increases by one second with each
- * request.
+ * A fake for the runtime's access to containers: their files, resource usage and signals. The
+ * containers' files are kept in a temporary directory, and are accessed through the production
+ * code. The reported CPU time increases by one second with each request.
  */
 class TestInspection implements ContainerInspection {
   readonly #root: string
@@ -156,8 +156,8 @@ class TestInspection implements ContainerInspection {
   }
 
   /**
-   * Signals the container's main process. This fake gives each attached client its own copy of that
-   * process, so every copy gets the signal.
+   * Signals the container's main process. This fake represents that process by one object per
+   * attached client, so all of those objects get the signal.
    */
   async signal(_taskId: string, number: number): Promise<void> {
     this.#containers.signals.push(number)
@@ -294,7 +294,10 @@ export class TestContainers {
     })
   }
 
-  /** Opens a stream to the containers, as a manager does. */
+  /**
+   * Opens a stream for one operation on a fake container, such as `docker exec`. The caller takes
+   * the manager's end of the stream.
+   */
   open(): ContainerStream {
     const stream = this.streams.openHere()
     return {

@@ -1,8 +1,8 @@
 /**
  * Reads the official Docker Engine API definition (Swagger 2): its operations, their status codes
- * and their reply formats. Tests use it to validate tsswarm's replies. A JSON member that is not in
- * the definition counts as a violation, because clients would ignore it. The exceptions are listed
- * in this file.
+ * and their reply formats. Tests use it to validate tsswarm's replies. A JSON field that is not in
+ * the definition counts as a violation, because its data would never reach Docker's clients. The
+ * exceptions are listed in this file.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -23,7 +23,8 @@ const BESIDE: readonly RegExp[] = [
   // The API definition's schemas omit both.
   /^GET \/tasks.*\.NetworksAttachments$/,
   /^GET \/services.*\.PreviousSpec$/,
-  // The definition spells this member `HealthCheck`, but Docker writes `Healthcheck`.
+  // The API definition spells this JSON field `HealthCheck`, but Docker's replies use
+  // `Healthcheck`.
   /\.ContainerSpec\.Healthcheck$/,
   /^GET \/networks\/\{id\}\.Services$/,
   /^POST \/(?:secret|config)s\/create\.ID$/,
@@ -35,7 +36,7 @@ const BESIDE: readonly RegExp[] = [
   // Docker's official API definition no longer lists.
   /^GET \/images\/\{name\}\/json\.Container(?:Config)?$/,
   /\.UpdateStatus\.State=rollback_(?:started|paused|completed)$/,
-  // Members that tsswarm adds to its replies. Docker does not have them.
+  // JSON fields that tsswarm adds to its replies. Docker does not have them.
   /\.EventID$/,
   // Docker has always sent `status`, `id` and `from` with container events, although its API
   // definition omits them.
@@ -64,8 +65,9 @@ const STATUSES_BESIDE: Readonly<Record<string, readonly number[]>> = {
   // Status 404 is returned if the volume's driver does not exist.
   'POST /volumes/create': [404],
   'GET /containers/{id}/top': [409],
-  // tsswarm returns 409 for an image that was built or loaded on this node and cannot be sent to
-  // other nodes. Docker never returns 409 here.
+  // When a client asks for an image's registry information, tsswarm can return 409, which Docker
+  // never does. The status means that the image was built or loaded on this node, and that other
+  // nodes have no way to get it.
   'GET /distribution/{name}/json': [404, 409],
   // Status 404 is returned if a filter names an image that does not exist.
   'GET /images/json': [404],

@@ -1,6 +1,6 @@
 /**
  * An in-memory image store for tests of the HTTP API and its clients. Tests add images with
- * `newNodeImage`. Lookups by name use the production code.
+ * `newNodeImage`. It matches image names with the same functions as the real store.
  */
 import { Readable } from 'node:stream'
 import { SwarmError } from '../lib/errors.ts'
@@ -49,7 +49,7 @@ export class TestImages implements LocalImages {
   readonly commits: (CommitRequest & { readonly containerId: string })[] = []
   readonly searches: SearchRequest[] = []
   found: readonly FoundImage[] = []
-  /** The tags that the registry reports for every repository. */
+  /** The tags that the fake registry reports. All repositories share this list. */
   tags: readonly string[] = []
   details: ImageDetails = {
     platform: { os: 'linux', architecture: 'amd64', variant: '' },

@@ -61,9 +61,9 @@ const E2E_COMMANDS = [
 /** Exit status of `deploy/packages.sh` if commands are missing and the system has no apt-get. */
 const NO_APT_STATUS = 2
 /**
- * A shell script that runs a command at the lowest priority, and kills the command if this process
- * exits. Linux first divides CPU time among sessions (autogroups), so the script lowers its
- * session's priority too.
+ * A shell script that runs a command at the lowest priority. The command is killed if the test
+ * runner exits. Linux divides CPU time among sessions (autogroups), and `nice` counts only within a
+ * session. The script therefore lowers its session's priority too.
  */
 const WHEN_IDLE =
   '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec setpriv --pdeathsig KILL nice -n 19 "$@"'
@@ -131,8 +131,9 @@ async function runSimulator(isIdle: boolean): Promise<Count> {
 }
 
 /**
- * Runs the end-to-end tests, if possible, and the simulator. The simulator runs at the same time
- * and uses the CPU while those tests are waiting.
+ * Runs the simulator and the end-to-end tests at the same time. The end-to-end tests are often
+ * idle, so the simulator can use the spare CPU time. They are skipped if the machine lacks what
+ * they need, such as root access.
  */
 async function runE2eAndSimulator(): Promise<readonly Count[]> {
   const why = findObstacle()

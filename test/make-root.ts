@@ -29,7 +29,9 @@ export type Made = {
   readonly issuerKeyId?: string
   /** The extended key usages, as object identifiers. */
   readonly usages?: readonly string[]
-  /** The OID of an empty critical extension. */
+  /**
+   * If set, the certificate gets an additional critical extension with this OID and a null value.
+   */
   readonly critical?: string
 }
 

@@ -14,8 +14,8 @@ const FOLDER = join(import.meta.dirname, 'e2e')
 const FIRST = 78
 
 /**
- * Returns all network numbers that a test file uses. A network number determines the addresses of a
- * cluster's hosts.
+ * Returns the numbers of all virtual networks that a test file uses. The IP addresses of a test
+ * cluster's hosts are derived from such a number.
  */
 function listNumbers(text: string): readonly number[] {
   const clusters = text.matchAll(/(?:openCluster\(|(?:CLUSTER|NUMBER) = )(\d+)/g)

@@ -119,8 +119,8 @@ export class Orchestration {
   #loops: ControlLoops
 
   /**
-   * `loops` creates the control loops to run. The default loops use a simplified scheduler. To use
-   * the real scheduler, pass the production loops.
+   * `loops` is a factory for the control loops to run. By default, they include a simplified
+   * scheduler. A test that needs the real scheduler passes its own factory.
    */
   constructor(world: World, seed: number | string = 1, loops: () => readonly Loop[] = newLoops) {
     this.#newLoops = loops

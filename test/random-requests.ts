@@ -62,8 +62,8 @@ const WORDS = [
   '/a',
 ]
 /**
- * Most of these numbers are either small or beyond a limit of the API. A large valid number could
- * create a service with many replicas, which would slow the test down.
+ * The values for numeric fields in random requests. Large values that the API accepts are mostly
+ * avoided, because they could create a service with many replicas and slow the test down.
  */
 const NUMBERS = [0, 1, 2, 3, 50, 1_000_000, 2 ** 31, 2 ** 32, 2 ** 53, -1]
 
@@ -192,7 +192,10 @@ function methodOf(method: string): RandomRequest['method'] {
   return (['HEAD', 'POST', 'PUT', 'DELETE'] as const).find((known) => known === method) ?? 'GET'
 }
 
-/** Merges objects member by member. For any other type, `change` replaces `base`. */
+/**
+ * Merges two JSON objects recursively, key by key. If either value is not an object, `change`
+ * replaces `base`.
+ */
 function merge(base: unknown, change: unknown): unknown {
   if (!isObject(base) || !isObject(change)) return change ?? base
   const names = [...new Set([...Object.keys(base), ...Object.keys(change)])]

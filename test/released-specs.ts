@@ -4,8 +4,8 @@
  */
 
 /**
- * Maps each message to its TypeScript field names, separated by spaces. Members of a oneof are
- * listed as fields of the enclosing message.
+ * Maps each protobuf message type to its TypeScript field names, separated by spaces. Members of a
+ * oneof are listed as fields of the enclosing message.
  */
 export const RELEASED_FIELDS: Readonly<Record<string, string>> = {
   Annotations: 'name labels',

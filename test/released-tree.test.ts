@@ -1,6 +1,6 @@
 /**
- * Tests that upgrade tests fail with a helpful message if the git clone does not have the released
- * version's commit.
+ * The upgrade tests need the released version's commit. This file checks that they fail with a
+ * helpful message if the git clone does not have that commit.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'

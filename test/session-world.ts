@@ -83,8 +83,8 @@ type Faults = {
   readonly operationFailure: number
   readonly exit: number
   /**
-   * The probability that a linearizable read (ReadIndex) is faulty and returns only the manager's
-   * local, possibly stale state.
+   * The probability of an injected fault in a linearizable read (ReadIndex). A faulty read returns
+   * the manager's local state, which may be stale.
    */
   readonly readBroken: number
 }
@@ -118,8 +118,8 @@ type ManagerHost = {
   /** Whether the manager is cut off from the leader. */
   isCut: boolean
   /**
-   * How far the manager lags behind the leader. At 0, it applies new log entries immediately.
-   * Higher values make it postpone them more often.
+   * Makes the manager lag behind the leader by postponing new log entries at random. A higher value
+   * means longer delays, and 0 means no delay.
    */
   lag: number
 }
@@ -131,11 +131,14 @@ type AgentHost = {
   life: number
   disk: Uint8Array | undefined
   readonly containers: Map<string, Container>
-  /** The log position of the newest task list that the agent ever saved to disk. */
+  /**
+   * The sequence number (epoch and Raft log index) of the newest task assignments that the agent
+   * ever saved to disk.
+   */
   mark: AssignmentMark
   /**
-   * Which data the host has lost so far: the agent's saved state, its containers, or neither. The
-   * simulation never takes away both, because the agent could then not know which tasks it had
+   * What the simulation has wiped on this host so far: the agent's saved state, the containers, or
+   * nothing. It never wipes both, because the agent would have no way to tell which tasks it had
    * started.
    */
   losses: 'none' | 'state' | 'containers'
@@ -168,7 +171,10 @@ export class SessionWorld {
   #events: Event[] = []
   #order = 0
 
-  /** The committed log entries and the resulting state. Element i has log index i + 1. */
+  /**
+   * `#log` holds the committed log entries, and `#log[i]` has log index i + 1. `#truth` is the
+   * state after all of these entries.
+   */
   readonly #log: { readonly changes: readonly Change[]; readonly bytes: Uint8Array }[] = []
   readonly #truth = new Store()
   #term = 1
@@ -260,8 +266,8 @@ export class SessionWorld {
       manager.lag = 0
     }
     for (const host of this.#hosts) if (host.agent === undefined) this.#startAgent(host)
-    // Set the desired state of tasks that ended unexpectedly to shutdown, as the restart control
-    // loop would.
+    // Some tasks have ended although they should be running. Change their desired state to
+    // `shutdown`, as the restart control loop would.
     for (const object of this.tasks())
       if (isTerminal(object.status?.state ?? 'new') && isWanted(object.desiredState))
         this.#turnTask({ ...object, desiredState: 'running' })
@@ -436,7 +442,8 @@ export class SessionWorld {
 
   #crashManager(manager: ManagerHost): void {
     for (const stream of this.#streams.filter((open) => open.manager === manager)) this.#cut(stream)
-    // The manager restarts from a random old copy of its disk, which may be empty.
+    // Restart the manager as if from an old backup. It keeps a random number of its first log
+    // entries, possibly none.
     this.#startManager(manager, this.#random.integer(this.#log.length + 1))
   }
 
@@ -497,8 +504,8 @@ export class SessionWorld {
   }
 
   /**
-   * Called when the agent loses its saved state. Allows a task to start again if the managers never
-   * heard that it started, because the lost state was the only record of that start.
+   * Called when the agent loses its saved state. The agent might then start a task a second time.
+   * The test allows this if the managers never heard that the task had started.
    */
   #forgetUnheardStarts({ nodeId }: AgentHost): void {
     for (const { id, status } of this.#truth.view().tasks.by('node', nodeId))
@@ -604,9 +611,10 @@ export class SessionWorld {
     checkOperation(this.#truth.view(), operation)
     this.#after(this.#random.integer(400), () => {
       const isAlive = host.life === life && host.agent === agent
-      // If the agent died after requesting the operation, run the operation with a probability of
-      // 50%. Never run it if the agent also lost its saved state, because the restarted agent could
-      // not know about it.
+      // If the agent died after requesting this container operation, the operation still runs with
+      // a probability of 50%. It never runs if the agent also lost its saved state. The restarted
+      // agent would have no record of the operation, and could not be expected to handle its
+      // effect.
       if (!isAlive && (host.losses === 'state' || this.#chance(500))) return
       const result = this.#runOperation(host, operation)
       if (isAlive) agent.step({ kind: 'operation-done', id, result })
@@ -815,7 +823,8 @@ export class SessionWorld {
       if (error instanceof SwarmError) return { kind: 'refused', error }
       throw error
     }
-    // Answers can be lost, so the manager may get an error although the write was committed.
+    // Simulate losing the leader's reply: the manager that forwarded the write gets an error,
+    // although the write was committed.
     if (this.#chance(this.#faults.cut * 10)) return { kind: 'refused', error: unavailable }
     return { kind: 'committed', reply: { ...emptyWriteReply, index: this.#log.length } }
   }
@@ -897,8 +906,8 @@ function checkOperation(view: View, operation: Operation): void {
   if (operation.kind === 'start')
     assert(object?.desiredState !== 'ready', 'a task was started that was held back', facts)
   if (operation.kind === 'stop') {
-    // An agent may stop a task that should be running if the task's container failed to start or
-    // its start was interrupted.
+    // An agent is allowed to stop a task that should be running only if the task is still starting
+    // or has already ended.
     const wasStarting = compareTaskState(object?.status?.state ?? 'new', 'running') < 0
     const isWantedStill = object !== undefined && isWanted(object.desiredState)
     const isGivenUp = isTerminal(object?.status?.state ?? 'new')

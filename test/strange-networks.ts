@@ -45,7 +45,10 @@ const port = fc.record({
   address: fc.constantFrom('', '', '192.0.2.1', '192.0.2.77', 'nonsense'),
 })
 
-/** The network address of a task on this node or another one. */
+/**
+ * Generates a network endpoint: the IP addresses of one task. The task can be on the local node or
+ * on a remote node.
+ */
 const endpoint = fc.record({
   ...{ id: last.map((each) => `t${each}`), nodeAddr, serving: fc.boolean() },
   addresses: fc.array(address, { maxLength: 3 }),
@@ -59,8 +62,9 @@ const service = fc.record({
 })
 
 /**
- * Generates tables for two networks: the ingress network, where node `n1` has an address, and one
- * other network.
+ * Generates the network tables that a manager sends to a node, which list each network's endpoints
+ * and services. There are two networks: the ingress network, where node `n1` has an address, and
+ * one other network.
  */
 export const strangeTables: fc.Arbitrary<readonly NetworkTable[]> = fc
   .tuple(newTables('front'), newTables('ingress'))

@@ -13,9 +13,9 @@ const TOP = ['lib', 'proto', 'manager', 'agent', 'node', 'cli', 'test', 'bench',
 type Source = { readonly path: string; readonly text: string }
 
 /**
- * Maps each folder to the other folders and files that it may import. All entries are path
- * prefixes, and the longest match applies. A prefix that ends in `/` covers only the files directly
- * in that folder.
+ * Maps each folder to the other folders and files that it is allowed to import. A folder name
+ * includes its subfolders, unless the name ends in `/`. If several keys match a source file, the
+ * longest key applies.
  */
 const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   lib: [],
@@ -146,7 +146,8 @@ const IMPURE = [
   'proto/grpc.ts',
   'lib/crypto.ts',
   'lib/linear-regexp.ts',
-  // The following file may use asynchronous code, because it reads and writes archives as streams.
+  // Pure code must not be asynchronous. The following file is exempt, because it reads and writes
+  // archives as streams.
   'lib/tar.ts',
   'manager/api/http/',
   'manager/api/rpc.ts',
@@ -336,13 +337,17 @@ function isUnder(path: string, prefix: string): boolean {
   return path === prefix || path.startsWith(prefix.endsWith('/') ? prefix : `${prefix}/`)
 }
 
-/** Returns whether a prefix from `MAY_IMPORT` includes this file. */
+/**
+ * Returns whether `path` lies in `folder`, an entry of `MAY_IMPORT`. Subfolders count unless
+ * `folder` ends in `/`.
+ */
 function isCovered(path: string, folder: string): boolean {
   return folder.endsWith('/') ? posix.dirname(path) === folder.slice(0, -1) : isUnder(path, folder)
 }
 
 /**
- * Returns the longest prefix of MAY_IMPORT that includes this file, or undefined if there is none.
+ * Returns the most specific key of `MAY_IMPORT` that matches `path`, or undefined if no key
+ * matches.
  */
 function folderOf(path: string): string | undefined {
   return Object.keys(MAY_IMPORT)

@@ -100,7 +100,9 @@ export class TokenWorld {
     return this.as(await this.createToken(wanted))
   }
 
-  /** Replaces the spec of a service, or of another object at this path. */
+  /**
+   * Replaces the spec of an API object. `path` is the object's URL path, such as `/services/web`.
+   */
   async update(ask: Asker, path: string, spec: unknown, query = ''): Promise<Reply> {
     const version = member(await this.succeed(`GET ${path}`), 'Version.Index')
     return ask(`POST ${path}/update?version=${version}${query}`, spec)

@@ -61,8 +61,8 @@ export class UpdateStory {
   }
 
   /**
-   * Returns the tasks that should run and have either the previous spec (`old`) or the current spec
-   * (`new`).
+   * Returns those tasks of the service that are meant to run. `age` selects either the tasks with
+   * the previous spec (`old`) or the tasks with the current spec (`new`).
    */
   tasks(age: 'old' | 'new'): readonly Task[] {
     const wanted = this.world.getService('web').spec?.task?.forceUpdate
@@ -109,7 +109,8 @@ export class UpdateStory {
   }
 
   /**
-   * Requests a rollback, as a user would. The changes in `others` are committed with the request.
+   * Requests a rollback, as a user would. `others` lists further store changes to commit in the
+   * same transaction.
    */
   rollBack(others: readonly Change[] = []): void {
     const service = this.world.getService('web')
@@ -147,7 +148,7 @@ export class UpdateStory {
     this.#event()
   }
 
-  /** Reports every task that should no longer run as ended. */
+  /** Reports the state `shutdown` for every task that the managers have told to stop. */
   stopOld(): void {
     for (const task of this.world.tasksOf('web'))
       if (!isWanted(task.desiredState) && !isTerminal(getState(task)) && task.nodeId !== '')
@@ -155,8 +156,8 @@ export class UpdateStory {
   }
 
   /**
-   * Reports the states of all tasks, as the nodes' agents would: tasks that should run are running,
-   * and all others have ended.
+   * Simulates the agents' status reports. It reports `running` for the tasks that should run, and
+   * `shutdown` for the tasks that were told to stop.
    */
   comeUp(): void {
     this.stopOld()

@@ -7,8 +7,8 @@
 import type { Barrier, Traffic } from '../../proto/gen/container-streams.ts'
 
 /**
- * The header fields of a sample packet that is traced through the firewall rules, named as in
- * nftables. A missing field can have any value.
+ * A hypothetical packet, used to work out what the firewall rules would do with such traffic. The
+ * fields have their nftables names. A missing field can have any value.
  */
 export type SamplePacket = {
   readonly hook: 'input' | 'forward'
@@ -38,14 +38,14 @@ export type Rule = {
 
 export type Match = {
   /**
-   * The property of the packet that the rule checks: `iifname`, `oifname`, `l4proto`, `dport` or
-   * `state`. Empty for any other property.
+   * The packet field that a firewall rule checks: `iifname`, `oifname`, `l4proto`, `dport` or
+   * `state`. Empty if the rule checks any other field.
    */
   readonly key: string
   readonly isNegated: boolean
   /**
-   * The values that a firewall rule matches against the packet field `key`. Each is either a name,
-   * optionally ending in an asterisk, or a numeric range such as `80-90`.
+   * The values that a firewall rule compares with the packet field, such as `tcp`, `eth*` or
+   * `80-90`. A final asterisk is a wildcard, and two numbers with a hyphen are a range.
    */
   readonly values: readonly string[]
 }
@@ -60,8 +60,9 @@ type Outcome = 'accept' | 'drop' | 'continue'
 const DEPTH_MAX = 16
 
 /**
- * Returns a sample packet for each kind of traffic that the swarm needs. `linkPrefix` is the name
- * prefix of the tasks' network interfaces.
+ * Describes one hypothetical packet for each kind of traffic that the swarm needs. These packets
+ * are checked against the firewall rules. `linkPrefix` is the name prefix of the tasks' network
+ * interfaces.
  */
 function listTraffic(
   linkPrefix: string,
@@ -77,8 +78,8 @@ function listTraffic(
 }
 
 /**
- * Returns the firewall chains that drop swarm traffic. `linkPrefix` is the name prefix of the
- * tasks' network interfaces.
+ * Finds the third-party firewall chains that would drop essential swarm traffic, such as VXLAN
+ * packets or DNS queries. `linkPrefix` is the name prefix of the tasks' network interfaces.
  */
 export function findBarriers(
   chains: readonly Chain[],
@@ -136,8 +137,8 @@ function fitsMatch(
 ): 'yes' | 'no' | 'maybe' {
   const known = findValue(key, packet)
   const isInterface = key === 'iifname' || key === 'oifname'
-  // A sample packet with no interface name represents traffic to or from another machine. Such
-  // traffic never matches a rule for loopback or for a task's interface (`ts…`).
+  // A simulated packet from or to another machine uses an external interface, whose name is
+  // unknown. Even so, that interface cannot be loopback or a task's interface (`ts…`).
   const isElsewhere = isInterface && values.every((value) => /^(?:lo$|ts)/.test(value))
   if (known === undefined && !isElsewhere) return 'maybe'
   const isThere = known !== undefined && values.some((value) => includes(value, known))
@@ -145,8 +146,9 @@ function fitsMatch(
 }
 
 /**
- * Returns whether a firewall rule's value matches `known`, the packet's value. The rule's value is
- * a name, optionally ending in an asterisk, or a numeric range.
+ * Whether a packet field, such as an interface name or a port, matches a firewall rule. `known` is
+ * the field's content. `value` comes from the rule, and can be a literal, a prefix such as `eth*`,
+ * or a range such as `80-90`.
  */
 function includes(value: string, known: string): boolean {
   if (value.endsWith('*')) return known.startsWith(value.slice(0, -1))
@@ -165,8 +167,7 @@ function findValue(key: string, packet: SamplePacket): string | undefined {
       return packet.protocol
     case 'dport':
       return packet.dport?.toString()
-    // The firewall rules are tested with the first packet of a connection, so its conntrack state
-    // is "new".
+    // Assume that the packet is the first one of a connection. Its conntrack state is then "new".
     case 'state':
       return 'new'
     default:

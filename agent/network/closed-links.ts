@@ -10,16 +10,17 @@ import { formatSet } from './nft-table.ts'
 
 export type ClosedLinks = {
   readonly links: readonly string[]
-  /** The names in `links` that refer to bridges. */
+  /** The subset of `links` (names of host interfaces) that are bridges. */
   readonly bridges: readonly string[]
 }
 
 export const NONE_CLOSED: ClosedLinks = { links: [], bridges: [] }
 
 /**
- * Returns the host's interfaces that must stay isolated from each other after tsswarm turns on
- * `ip_forward`. If `ip_forward` is already on, the host already routes between them, so the result
- * is empty. Must be called before tsswarm configures its first network.
+ * Returns the host interfaces between which the firewall must block routing. tsswarm turns on
+ * `ip_forward`, which would otherwise make the host a router between these interfaces. The result
+ * is empty if `ip_forward` is already on. Must be called before tsswarm configures its first
+ * network.
  */
 export function findClosedLinks({
   isForwarding,
@@ -27,8 +28,8 @@ export function findClosedLinks({
   bridgeNames,
 }: Pick<KernelView, 'isForwarding' | 'linkNames' | 'bridgeNames'>): ClosedLinks {
   if (isForwarding) return NONE_CLOSED
-  // Leave out loopback and the tasks' interfaces (`ts…`). Other firewall rules restrict the tasks'
-  // interfaces.
+  // Do not block routing for loopback or for the tasks' interfaces (`ts…`). The tasks' interfaces
+  // have their own firewall rules (`table.ts`).
   const links = linkNames.filter((name) => !/^(?:lo$|ts)/.test(name) && canBeQuoted(name)).sort()
   return { links, bridges: bridgeNames.filter((name) => links.includes(name)).sort() }
 }

@@ -59,10 +59,10 @@ export function runLines(argv: readonly string[], lines: readonly string[]): Run
 }
 
 /**
- * Returns the `ip link` arguments that set a link's name and interface index inside a task's
- * namespace. The index is derived from `place`, the link's position, so that programs list the
- * links in that order. The lowest indexes are skipped, because some kernels use them for tunnel
- * devices in every namespace.
+ * Returns the `ip link` arguments that set the name and index of an interface in a task's
+ * namespace. `place` is the interface's position among the task's interfaces. The index grows with
+ * `place`, because programs list interfaces by index. The lowest indexes are skipped, because some
+ * kernels use them for tunnel devices in every namespace.
  */
 export function formatTaskEnd(place: number, name: string = taskLinkName(place)): string {
   return `name ${name} index ${FIRST_INDEX + place}`

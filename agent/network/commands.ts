@@ -1,14 +1,14 @@
 /**
  * Converts network changes into host commands: `ip -batch`, `nft -f`, `conntrack`, `iptables` and
- * sysctl writes. The keeper, a helper process, runs them in order. Links are created in three
- * batched steps. Batching cuts the time for twenty links from 600 ms to 150 ms.
+ * sysctl writes. The keeper, a helper process, runs the commands in order.
  *
- * Each task has a link to the host, configured as follows:
- * - The task's end has a /32 address and reaches the gateway through a link-scope route.
+ * A veth pair (a "link") connects each task to the host:
+ * - The task's end has a /32 address and a direct route to the gateway.
  * - The host's end has a route to that address and rejects all other source addresses.
  * - Each end has a static neighbor entry for the other, so ARP is not needed.
  * - MACs are set when the link is created, because udev would otherwise replace them.
  * - IPv6 is off, because IPv6 packets would bypass the firewall rules.
+ * Links are created in batches, which cuts the time for twenty from 600 ms to 150 ms.
  */
 import { bridgeMacOf } from '../../lib/mac.ts'
 import { isStandaloneId } from '../../proto/standalone-id.ts'
@@ -34,13 +34,13 @@ import { RESOLVER_ADDRESS } from './resolver.ts'
 import { formatSegmentChange } from './segment-commands.ts'
 
 /**
- * A flag that follows the task id in the interface alias (ifalias) of a task's link. It marks a
- * task that is allowed to send only DNS queries to the host.
+ * A keyword in the alias (ifalias) of a task's host-side veth interface. The keyword means that the
+ * host accepts only DNS queries from the task, and forwards none of its connections.
  */
 const CONFINED = 'confined'
 /**
- * A flag that follows the container id in the interface alias (ifalias) of a container's link. It
- * marks a standalone container on the default network.
+ * A keyword in the alias (ifalias) of a container's host-side veth interface. The keyword marks a
+ * standalone container on the default network.
  */
 const ON_BRIDGE = 'bridge'
 /**
@@ -85,9 +85,9 @@ export function formatChange(
     case 'flush-backends': {
       const lines = change.addresses.map((address) => `-D -p udp --reply-src ${address}`)
       const conntrack = [...inNamespace(change.namespace), 'conntrack']
-      // Pass a single command as arguments, because `conntrack` before version 1.4.7 cannot read
-      // commands from stdin. This covers most rolling updates, which usually remove one task at a
-      // time.
+      // `conntrack` before version 1.4.7 cannot read commands from stdin. So if there is only one
+      // address to flush, pass its command as arguments. This is the usual case, because most
+      // rolling updates remove one task at a time.
       return lines.length === 1
         ? [tryRun([...conntrack, ...lines.join().split(' ')])]
         : [tryRun([...conntrack, '--load-file', '-'], joinLines(lines))]
@@ -132,9 +132,9 @@ export function formatHostSides(changes: readonly LinkChange[]): RunCommand {
 }
 
 /**
- * Step 2 of link creation, run once per link. It configures the task's end of the link, and makes
- * the host reject spoofed source addresses. It also routes the task's DNS queries over this link,
- * even though they are sent to a loopback address.
+ * Step 2 of creating the veth pair between a task and the host. Configures the task's end, and
+ * makes the host reject spoofed source addresses. Also adds a route that sends packets for
+ * 127.0.0.11 to the host, where the DNS resolver runs.
  */
 export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
   const { link, namespace, place, address, gateway, lans } = change
@@ -163,17 +163,16 @@ export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
 }
 
 /**
- * Returns the commands that create a task's default route through the host. A task on a macvlan
- * network has its default route on that network instead. For such a task, the route through the
- * host is used only for replies on its published ports.
+ * Returns the commands that route a task's outgoing traffic through the host. Normally they add a
+ * default route. A task on a macvlan network already has a default route on that network. Such a
+ * task gets a second routing table instead, which is used only for replies on its published ports.
  */
 function formatWayOut(change: LinkChange, taskLink: string): readonly string[] {
   const { address, gateway, isConfined, lans } = change
   const route = `default via ${gateway} dev ${taskLink} src ${address}`
-  // Skip the default route if all of the task's networks are internal. Such a task may send nothing
-  // but DNS queries through its link to the host. Standalone containers always get the route,
-  // because they can join a non-internal network later. Until then, the host's firewall restricts
-  // their traffic.
+  // A task that has only internal networks must not reach the outside, so it gets no default route.
+  // A standalone container always gets the route, because it can join a non-internal network later.
+  // Until then, the host's firewall blocks the container's outbound traffic.
   if (isConfined && !isStandaloneId(change.taskId)) return []
   if (lans.length === 0) return [`route add ${route}`]
   return [`rule add from ${address} lookup ${ROUTES}`, `route add ${route} table ${ROUTES}`]
@@ -202,8 +201,8 @@ export function formatMark({
 }
 
 /**
- * Parses the interface alias (ifalias) of a task's link. The alias is set once the link is fully
- * configured.
+ * Extracts a task's id and network settings from the interface alias (ifalias) of its veth
+ * interface on the host. The alias is empty until the interface is fully configured.
  */
 export function parseMark(alias: string): Pick<
   TaskLink,

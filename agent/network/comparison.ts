@@ -31,8 +31,8 @@ export type KernelPart = {
 export type NetworkState = {
   readonly networkId: string
   /**
-   * The network's tasks and services according to the managers. Undefined if this node does not
-   * take part in the network.
+   * The network's tasks and services according to the managers. Undefined if the managers do not
+   * send this network to this node.
    */
   readonly wanted: NetworkTable | undefined
   /**
@@ -42,8 +42,8 @@ export type NetworkState = {
   readonly planned: KernelPart
   readonly found: KernelPart
   /**
-   * The virtual IPs in the kernel. Each one has a list of backends, the tasks that receive its
-   * connections. Undefined if no task on this node uses the network.
+   * Maps each of this network's virtual IPs to the addresses of its backend tasks, as read from the
+   * kernel. Undefined if no task on this node uses the network.
    */
   readonly kernelIps: VirtualIps | undefined
 }
@@ -91,8 +91,8 @@ export function readVirtualIps(listed: string): VirtualIps {
       map.split(',').map((pair) => pair.replace(/^\s*\d+ : /, '').trim()),
     )
   const led = new Map<string, readonly string[]>()
-  // Read the list of virtual IPs from the rule that rejects connections. The other rules leave out
-  // virtual IPs that have no backends.
+  // Read the virtual IPs from the nftables rule that jumps to the `refuse` chain. Only that rule
+  // lists all of them. The load-balancing rules leave out virtual IPs that have no backends.
   for (const [, set = ''] of listed.matchAll(/ip6? daddr (\{[^}]*\}|\S+) jump refuse/g))
     for (const [address] of set.matchAll(/[0-9a-f.:]+/g)) led.set(address, [])
   for (const [, address = '', chain = ''] of listed.matchAll(

@@ -16,17 +16,17 @@ export function listTouched(changes: readonly NetworkChange[]): ReadonlySet<stri
     touched.add('namespace' in change ? change.namespace : '')
     if ('segment' in change) touched.add(change.segment)
     if ('link' in change) touched.add(change.link)
-    // A macvlan link is created on a parent link in the host's own namespace. The change therefore
-    // affects the host's namespace too.
+    // Only macvlan and VLAN changes have a `group` field. These changes also touch the parent
+    // interface, which is in the host's namespace.
     if ('group' in change) touched.add('')
   }
   return touched
 }
 
 /**
- * Merges the result of a kernel scan (`read`) with the network state that the agent has configured
- * (`changed`). For objects that the agent changed during the scan, the scan may be outdated, so
- * `changed` takes precedence.
+ * Merges two versions of the host's network state. The parameter `read` is the state that was read
+ * from the kernel. The parameter `changed` is the state that the agent has configured. If the agent
+ * changed an object while the kernel was being read, `changed` takes precedence for that object.
  */
 export function joinKnown(
   read: KnownNetwork,
@@ -50,9 +50,10 @@ export function joinKnown(
 }
 
 /**
- * Whether the daemon changed a network object while the kernel was being scanned. The scan found
- * the object half-created, and `part` is the change that would remove it. If the daemon was still
- * creating the object, the object might be complete by now and must not be removed.
+ * Whether the cleanup action `part` affects a namespace or interface in `touched`. Such an action
+ * must be skipped. `touched` lists the objects that the daemon changed while it was reading the
+ * kernel's state. These objects can look half-created in that state, although they are complete by
+ * now.
  */
 export function isTouched(part: NetworkChange, touched: ReadonlySet<string>): boolean {
   return [...listTouched([part])].some((name) => name !== '' && touched.has(name))

@@ -23,13 +23,16 @@ import type { SegmentSubnet } from './segment-setup.ts'
 import type { VirtualIp } from './segment-table.ts'
 
 /**
- * The agent's view of the kernel's network state. It comes from the last applied plan or from a
- * scan of the kernel.
+ * The agent's view of the kernel's network state. The view is either read from the kernel, or
+ * derived from the configuration that the agent last applied.
  */
 export type KnownNetwork = {
   readonly links: readonly TaskLink[]
   readonly segments: readonly Segment[]
-  /** The interface groups (`ip link … group`) of the VLAN links that tsswarm created for tasks. */
+  /**
+   * The group ids (`ip link … group`) of the VLAN interfaces that tsswarm created for tasks. The
+   * group id marks an interface as one that tsswarm can remove.
+   */
   readonly vlanGroups: readonly number[]
   /**
    * The version of the host's nftables table. It is a digest of the rules. Empty if there is no
@@ -37,13 +40,13 @@ export type KnownNetwork = {
    */
   readonly hostTable: string
   /**
-   * The nftables table version in each task's namespace, by task id. Tasks with an unknown version
-   * are omitted.
+   * A digest of the nftables rules in each task's namespace, by task id. A task is omitted if its
+   * digest is unknown.
    */
   readonly taskTables: ReadonlyMap<string, string>
   /**
-   * The nftables table version in each network's namespace, by network id. Networks with an unknown
-   * version are omitted.
+   * A digest of the nftables rules in each network's namespace, by network id. A network is omitted
+   * if its digest is unknown.
    */
   readonly segmentTables: ReadonlyMap<string, string>
   /**
@@ -52,8 +55,8 @@ export type KnownNetwork = {
    */
   readonly bareTaskIds: ReadonlySet<string>
   /**
-   * The tasks' gateway address, as currently assigned to the host's loopback interface. Empty if
-   * the address is not assigned, or if IP forwarding is off.
+   * The tasks' gateway address, as found on the host's loopback interface. Empty if the interface
+   * has no such address, or if IP forwarding is off.
    */
   readonly gateway: string
   /**
@@ -146,9 +149,9 @@ export type NetworkChange =
       readonly mtu: number
     }
   /**
-   * Turns on packet forwarding in the ingress sandbox, the namespace that forwards connections from
-   * published ports to tasks. The sandbox's replies to clients are routed through its network link
-   * to the host.
+   * Sets up the ingress sandbox as a router. The sandbox is the namespace that forwards connections
+   * from published ports to tasks. This change turns on packet forwarding, and adds a route that
+   * sends replies back to the clients through the host.
    */
   | { readonly kind: 'open-sandbox'; readonly namespace: string; readonly gateway: string }
   | EndpointsChange
@@ -167,8 +170,9 @@ export type NetworkChange =
   | { readonly kind: 'remove-vlan'; readonly group: number }
 
 /**
- * Changes the interface alias (ifalias) of a task's link to the host. The alias stores the task's
- * network settings, so that a restarted daemon can determine which firewall rules the task needs.
+ * Updates the interface alias (ifalias) of a task's veth interface on the host. The alias stores
+ * the task's network settings, so that a restarted daemon can determine which firewall rules the
+ * task needs.
  */
 export type MarkChange = Pick<
   LinkChange,
@@ -224,8 +228,8 @@ export type EndpointsChange = {
 }
 
 /**
- * Creates a link between a task and a network's namespace. The link's interface in the network's
- * namespace is named the same as the host's end of the task's link to the host.
+ * Creates a veth pair that connects a task to a network's namespace. `link` is the name of the veth
+ * end in the network's namespace.
  */
 export type SegmentLinkChange = {
   readonly kind: 'add-segment-link'
@@ -242,8 +246,8 @@ export type LanLinkChange = {
   readonly namespace: string
   readonly network: LanLink
   /**
-   * The interface group (`ip link … group`) for the macvlan link's parent interface. Used only if
-   * the parent is a VLAN link that has to be created first.
+   * The parent of a macvlan interface can be a VLAN interface that does not exist yet. In that
+   * case, the parent is created with this group id (`ip link … group`).
    */
   readonly group: number
   readonly isWayOut: boolean
@@ -273,9 +277,9 @@ export function diffNetwork(known: KnownNetwork, plan: NetworkPlan): readonly Ne
 }
 
 /**
- * Returns the expected kernel state after a plan has been applied. If a change failed in a
- * namespace, that namespace's nftables table may be wrong. The result omits the versions of such
- * tables, so that they are written again.
+ * Returns the expected kernel state after a network configuration has been applied. If a change
+ * failed in a namespace, the nftables rules there might be wrong. The result marks those rules as
+ * unknown, so that the next update rewrites them.
  */
 export function knowPlan(
   plan: NetworkPlan,
@@ -426,9 +430,9 @@ function addSegmentLinks(known: KnownNetwork, plan: NetworkPlan): readonly Segme
 }
 
 /**
- * Returns changes that update the interface aliases of standalone containers' links to the host. An
- * alias records which firewall rules the container needs. Those rules can change when the container
- * joins or leaves a network.
+ * Returns changes that update the interface alias (ifalias) of each standalone container's veth
+ * interface. tsswarm stores flags in the alias that determine the container's firewall rules. The
+ * flags can change when the container joins or leaves a network.
  */
 function setMarks(known: KnownNetwork, plan: NetworkPlan): readonly MarkChange[] {
   return plan.links
@@ -446,7 +450,10 @@ function setMarks(known: KnownNetwork, plan: NetworkPlan): readonly MarkChange[]
     })
 }
 
-/** Returns the changes that unlink standalone containers from networks they have left. */
+/**
+ * Returns the kernel changes that delete the interfaces of standalone containers on networks that
+ * the containers no longer use.
+ */
 function removeSegmentLinks(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChange[] {
   return plan.links.flatMap((link) =>
     (findLink(known.links, link)?.networks ?? [])
@@ -636,8 +643,8 @@ function includesLink(links: readonly TaskLink[], link: TaskLink): boolean {
 }
 
 /**
- * Returns the entry in `links` with the same task and address as `link`. MTUs are not compared,
- * because the MTU of an existing link is never changed.
+ * Returns the entry in `links` with the same task and address as `link`. A different MTU is
+ * ignored, because an existing link keeps the MTU that it was created with.
  */
 function findLink(links: readonly TaskLink[], link: TaskLink): TaskLink | undefined {
   return links.find((each) => each.taskId === link.taskId && each.address === link.address)

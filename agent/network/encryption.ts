@@ -1,12 +1,11 @@
 /**
- * Computes the commands that set up WireGuard tunnels (called "paths" in the code) between nodes.
- * The tunnels carry the packets of encrypted networks (docs/encryption.md). The WireGuard links are
- * in a separate namespace, which outside packets can enter only through these links. In that
- * namespace, each node has one address and a route to every other node.
+ * Computes the commands that set up WireGuard tunnels between nodes. The tunnels carry the packets
+ * of encrypted networks (docs/encryption.md). The code calls a tunnel a "path". Each node keeps its
+ * WireGuard interfaces in a separate namespace, so that nobody can inject unencrypted packets.
  *
- * A WireGuard link has only one private key, so a key rotation creates a second link. The route to
- * another node switches to the new link once packets have been exchanged with that node over it.
- * The old link is removed only when no route uses it, so no packet is lost.
+ * A WireGuard interface has only one private key, so a key rotation creates a second interface. The
+ * route to a peer switches to the new interface once that interface has exchanged packets with the
+ * peer. The old interface is removed only when no route uses it, so no packet is lost.
  */
 import { isEncrypted, pathAddressOf } from '../../proto/encryption.ts'
 import type { PathKey } from '../../proto/gen/objects.ts'
@@ -106,9 +105,10 @@ export function planPaths(tables: readonly NetworkTable[], nodeId: string): Path
 }
 
 /**
- * Chooses the UDP port for the new WireGuard link in a key rotation. Successive links alternate
- * between ports `first` and `first + 1`. If the preferred port is in use, another port from the
- * range starting at `first` is chosen. Returns undefined if none is free.
+ * Chooses the UDP port for a new WireGuard link. Each key rotation creates a new link. The links
+ * alternate between the ports `first` and `first + 1`, as long as these are free. Otherwise the
+ * result is another of the `PATH_PORTS` ports that start at `first`. Returns undefined if all of
+ * them are in use.
  */
 export function choosePathPort(
   first: number,
@@ -153,9 +153,9 @@ export function formatPathLink(
   const namespace = pathsName(hash)
   const link = pathLinkName(hash, generation)
   return [
-    // Run `wg set` before moving the link to the WireGuard namespace. A userspace WireGuard process
-    // must attach to the link while it is still in the host's namespace. `wg set` succeeds only
-    // after the process has attached.
+    // A userspace WireGuard process can attach to the link only in the host's namespace. `wg set`
+    // succeeds only after that process has attached. So run `wg set` first, and move the link to
+    // the WireGuard namespace afterward.
     runWireGuard('', ['set', link, 'listen-port', String(port), 'private-key', STDIN], privateKey),
     run(['ip', 'link', 'set', link, 'netns', namespace]),
     run(['ip', '-n', namespace, 'link', 'set', link, 'addrgenmode', 'none']),
@@ -176,9 +176,9 @@ export function formatPathLinkRemoval(hash: string, name: string): readonly Netw
 }
 
 /**
- * Returns commands that update each WireGuard link's peers and add one route per remote node. Each
- * key rotation starts a new generation of keys. A link gets only the peer keys of the same
- * generation as its own key.
+ * Returns commands that update each WireGuard link's peers and add one route per remote node.
+ * During a key rotation, a node has one link for its old key and one for its new key. The old link
+ * gets the peers' old keys, and the new link gets their new keys.
  */
 export function formatPathChanges(
   hash: string,

@@ -65,9 +65,9 @@ export function planIngress(tables: readonly NetworkTable[], nodeId: string): In
 }
 
 /**
- * Returns the ingress ports (ports published on every node) that this host must open, keyed by port
- * reservation id. `addresses` holds the addresses at which the host reaches its tasks and the
- * ingress sandbox. The ingress sandbox is the network namespace that forwards connections to tasks
+ * Returns the ingress ports (ports published on every node) that this host must open, keyed by
+ * protocol and port number. The parameter `addresses` gives the IP address of each local task and
+ * of the ingress sandbox. The sandbox is the network namespace that forwards connections to tasks
  * on any node.
  */
 export function planIngressPorts(
@@ -125,7 +125,8 @@ export function newSandboxTable(ports: readonly IngressPort[]): NftTable {
     ),
     ...chains,
     formatHook('postrouting', 'nat hook postrouting', [`oifname ${INSIDE} masquerade`]),
-    // Tasks can send replies through the sandbox, but cannot open connections through it.
+    // Tasks can reply to clients through this namespace (the ingress sandbox), but cannot open new
+    // connections through it.
     formatHook('forward', 'filter hook forward', [`iifname ${INSIDE} ct state new drop`]),
   ]
   return newNftTable(NAMESPACE_TABLE, body.join(''))

@@ -1,4 +1,7 @@
-/** Tests the commands and the aliases for interfaces whose addresses a user has chosen. */
+/**
+ * Tests network interfaces with a MAC address or link-local addresses that a user chose. Covers the
+ * `ip` commands, and how these addresses are stored in the interface alias (ifalias).
+ */
 import { expect, test } from 'vitest'
 import { formatChange, formatHostSides, formatMark, parseMark } from './commands.ts'
 import type { LinkChange, SegmentLinkChange } from './diff.ts'

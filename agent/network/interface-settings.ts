@@ -1,7 +1,8 @@
 /**
- * Applies the MAC address and the link-local addresses that a user chose for an interface of a
- * standalone container. The settings are stored in the interface alias (ifalias) of a link, so that
- * a restarted daemon can repair the link. Tasks have no such settings.
+ * Applies the MAC address and the link-local addresses that a user chose for a standalone
+ * container's network interface. These settings are also stored in an interface alias (ifalias). A
+ * restarted daemon reads the alias, so it can recreate a lost interface with the same settings.
+ * Tasks have no such settings.
  */
 
 import { macOf } from '../../lib/mac.ts'
@@ -11,18 +12,25 @@ import type { Segment } from './segment.ts'
 import { findSetupVersion } from './segment-setup.ts'
 
 const LINK_LOCAL = { subnet: '169.254.0.0/16', gateway: '' } as const
-/** The first character of the settings in an interface alias. */
+/**
+ * A container's custom MAC and link-local addresses are saved as text in its interface's alias
+ * (ifalias). This character marks the start of that text.
+ */
 const MARK = '='
 
-/** Returns the link-local addresses of an interface with Docker's prefix lengths. */
+/**
+ * Returns an interface's link-local addresses in CIDR notation. As in Docker, the prefix length is
+ * 16 for IPv4 and 64 for IPv6.
+ */
 export function listLinkLocal(settings: InterfaceSettings | undefined): readonly string[] {
   const addresses = settings?.linkLocalAddresses ?? []
   return addresses.map((address) => `${address}/${address.includes(':') ? 64 : 16}`)
 }
 
 /**
- * Returns the part of an interface alias that stores the settings, or an empty list if there are
- * none. The part has no colons and no commas, because they separate the parts of an alias.
+ * Encodes the user's MAC address and link-local addresses as one field of an interface alias
+ * (ifalias). Returns a list with that field, or an empty list if `settings` is undefined. The field
+ * avoids colons and commas, because the alias uses these characters as separators.
  */
 export function formatSettingsMark(settings: InterfaceSettings | undefined): readonly string[] {
   if (settings === undefined) return []
@@ -34,7 +42,10 @@ export function isSettingsMark(part: string): boolean {
   return part.startsWith(MARK)
 }
 
-/** Parses the settings from the parts of an interface alias. */
+/**
+ * Extracts the user's MAC address and link-local addresses from the fields of an interface alias
+ * (ifalias). This is the inverse of `formatSettingsMark`.
+ */
 export function parseSettingsMark(parts: readonly string[]): {
   readonly settings?: InterfaceSettings
 } {
@@ -45,8 +56,9 @@ export function parseSettingsMark(parts: readonly string[]): {
 }
 
 /**
- * Adds the neighbor entries and the route that the settings of `links` need in a network's
- * namespace. Returns the segment itself if no link on its network has settings.
+ * Extends the configuration of a network's namespace (`segment`) to support containers with custom
+ * MAC or link-local addresses. The result has the additional neighbor entries and the route that
+ * these addresses need. `links` describes the network interfaces of the local containers.
  */
 export function withInterfaceSettings(segment: Segment, links: readonly TaskLink[]): Segment {
   const own = links.flatMap(({ networks }) =>
@@ -62,7 +74,8 @@ export function withInterfaceSettings(segment: Segment, links: readonly TaskLink
   }
   const hasLinkLocal = own.some(({ settings }) => listLinkLocal(settings).length > 0)
   const subnets = hasLinkLocal ? [...segment.subnets, LINK_LOCAL] : segment.subnets
-  // The result has no source. The next plan therefore starts from the network's table again.
+  // Remove the cache key, `source`, so that the result is never reused. The key does not cover the
+  // containers' custom addresses.
   const { source: _, ...planned } = segment
   return { ...planned, neighbours, subnets, setup: findSetupVersion(subnets) }
 }

@@ -48,8 +48,8 @@ export type KernelView = FirewallView & {
    */
   readonly links: readonly Omit<TaskLink, 'networks'>[]
   /**
-   * The tasks' links to overlay and macvlan networks, by task id. A link is left out if its
-   * configuration was interrupted.
+   * Each task's interfaces on overlay and macvlan networks, by task id. Half-created interfaces are
+   * left out.
    */
   readonly segmentLinks: ReadonlyMap<string, readonly SegmentLink[]>
   /**
@@ -58,24 +58,27 @@ export type KernelView = FirewallView & {
    */
   readonly lostLans: ReadonlyMap<string, readonly string[]>
   /**
-   * The interface groups (`ip link … group`) of the VLAN links that were created for this host's
-   * tasks.
+   * The group ids (`ip link … group`) of certain VLAN interfaces: those that tsswarm created for
+   * this host's tasks.
    */
   readonly vlanGroups: readonly number[]
   readonly linkNames: readonly string[]
   /** The names of the host's bridges. `linkNames` contains them too. */
   readonly bridgeNames: readonly string[]
-  /** Changes that remove namespaces and links whose creation was interrupted. */
+  /**
+   * The cleanup actions that would remove all half-created namespaces and interfaces from the
+   * kernel.
+   */
   readonly remains: readonly NetworkChange[]
   readonly segments: readonly Segment[]
   /**
-   * Versions of the nftables tables in the networks' namespaces, by network id. The version is
-   * empty if there is no table.
+   * A digest of the nftables rules in each network's namespace, by network id. The digest is empty
+   * if the namespace has no nftables table.
    */
   readonly segmentTables: ReadonlyMap<string, string>
   /** The version of the host's nftables table. Empty if there is no table. */
   readonly hostTable: string
-  /** All subnets where the host has a route or an address, except the subnets of its own tasks. */
+  /** The destination subnets of the host's routes. Routes to the host's tasks are left out. */
   readonly routes: readonly string[]
   readonly addresses: readonly string[]
   /**

@@ -1,12 +1,12 @@
 /**
- * Creates the `ip` commands for macvlan links, which connect tasks directly to the host's LAN. A
- * macvlan link is created inside the task's namespace, so it is not visible from the host. To make
- * its settings readable from the host, they are stored in the interface alias of the task's link to
- * the host (`commands.ts`).
+ * Creates the `ip` commands for macvlan interfaces, which connect tasks directly to the host's LAN.
+ * A macvlan interface is inside the task's namespace, where the host cannot see it. The macvlan
+ * settings are therefore also stored on the host, in the alias (ifalias) of the task's veth
+ * interface (`commands.ts`).
  *
- * Each macvlan link has a parent interface on the host. If the parent is a VLAN link that tsswarm
- * created, it is put in a dedicated interface group. The group shows which VLAN links tsswarm can
- * safely remove.
+ * Each macvlan interface has a parent interface on the host. If tsswarm creates a VLAN interface as
+ * the parent, tsswarm gives that interface a special group id. The group id shows which VLAN
+ * interfaces tsswarm can safely remove.
  */
 import { defined } from '../../lib/assert.ts'
 import { sha256 } from '../../lib/crypto.ts'
@@ -28,8 +28,8 @@ import { taskLinkName } from './names.ts'
 export const MARK_LENGTH_MAX = 255
 
 /**
- * Returns the interface group id for a VLAN link that this host creates. The id is derived from the
- * host's hash and the link name.
+ * Returns the group id (`ip link … group`) that marks a VLAN interface as created by this daemon.
+ * The id is derived from the interface name and from `hash`, which identifies the daemon.
  */
 export function vlanGroup(hash: string, name: string): number {
   const digest = sha256(new TextEncoder().encode(`${hash} ${name}`))
@@ -52,7 +52,8 @@ export function addLanLink(change: LanLinkChange): readonly NetworkCommand[] {
       ...['ip', 'link', 'add', ...formatTaskEnd(place).split(' '), 'link', lan.parent],
       ...['netns', namespace, 'address', mac, 'type', 'macvlan', 'mode', lan.mode],
     ]),
-    // Other machines may remember another MAC for this address, so the link announces its own.
+    // Other machines might have cached a different MAC for the container's IP address. `arp_notify`
+    // makes the new interface announce the MAC that the user chose.
     ...(settings?.macAddress
       ? [runSettings(namespace, '1', [`ipv4/conf/${name}/arp_notify`])]
       : []),
@@ -76,8 +77,8 @@ export function removeVlan(group: number): NetworkCommand {
 }
 
 /**
- * Serialises the settings of a task's macvlan link. The text is stored in the alias of the task's
- * link to the host, where the daemon can read it back.
+ * Serializes the settings of a task's macvlan interface. The daemon keeps the text on the host, in
+ * an interface alias (ifalias), and reads it back from there.
  */
 export function formatLanMark({ networkId, place, addresses, lan, settings }: LanLink): string {
   const parts = [networkId, place, addresses[0], lan.parent, lan.mode, lan.gateway]
@@ -85,8 +86,8 @@ export function formatLanMark({ networkId, place, addresses, lan, settings }: La
 }
 
 /**
- * Parses the description of a macvlan link that `formatLanMark` wrote. Returns undefined for any
- * other text.
+ * Parses the output of `formatLanMark` back into the settings of a macvlan interface. Returns
+ * undefined for any other text.
  */
 export function findLanMark(text: string): LanLink | undefined {
   const [networkId = '', place, address = '', parent = '', mode, gateway, ...rest] = text.split(':')

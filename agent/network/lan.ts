@@ -52,8 +52,8 @@ export function findVlan(name: string): Vlan | undefined {
 }
 
 /**
- * Whether a macvlan network's parent interface is available. It must either be in `linkNames`, or
- * be a VLAN that can be created on one of those interfaces.
+ * Whether a macvlan network's parent interface is available. `linkNames` lists the host's
+ * interfaces. The parent must be one of them, or a VLAN that can be created on one of them.
  */
 export function hasParent(linkNames: readonly string[], parent: string): boolean {
   return linkNames.includes(parent) || linkNames.includes(findVlan(parent)?.base ?? '')
@@ -73,8 +73,9 @@ export function isMadeFrom({ options, ipam }: ConfigNetwork, { lan, addresses }:
 }
 
 /**
- * Plans a macvlan link to the network. The link gets the next free address after `last`. Throws a
- * retriable SwarmError if no address is free.
+ * Returns the settings for a task's new interface on a macvlan network. The interface gets the next
+ * free address after `taken.last`, the most recently allocated address. Throws a retriable
+ * SwarmError if no address is free.
  */
 export function newLanLink(
   place: Pick<SegmentLink, 'networkId' | 'place'>,

@@ -29,14 +29,14 @@ export type NameAnswer =
   /** No task or service has this name, so the query must be forwarded to an upstream DNS server. */
   | { readonly kind: 'forward' }
   /**
-   * No task or service has this name, and the query must not be forwarded upstream, because the
-   * querying task has no access to networks outside the swarm.
+   * The query is refused. This is the result if no task or service has the name and the querying
+   * task has no access to outside networks.
    */
   | { readonly kind: 'refused' }
 
 /** The DNS names of tasks and services (a `NameTable`), indexed for fast lookups. */
 export type Names = {
-  /** The tasks that can send DNS queries, keyed by the task's address on its link to the host. */
+  /** The tasks that can send DNS queries, keyed by the source address of their queries. */
   readonly askers: ReadonlyMap<string, Asker>
   /** The networks of this node's tasks, by network id. */
   readonly networks: ReadonlyMap<string, NamedNetwork>
@@ -61,8 +61,8 @@ type NamedNetwork = {
 type Found = { readonly network: NamedNetwork; readonly name: string }
 
 /**
- * The number of addresses at the start of a DNS answer that are chosen at random. Shuffling more
- * would be pointless, because further addresses would not fit in a UDP reply.
+ * Only this many addresses at the start of a DNS answer are shuffled. Further addresses would not
+ * fit in a UDP reply anyway.
  */
 const DRAWN_MAX = 80
 /**
@@ -195,9 +195,9 @@ function answerReverse(
 }
 
 /**
- * Finds the network that has a DNS name, preferring names from the querying task's own stack. For
- * example, if two stacks both have a `db` service on a shared network, each stack's tasks resolve
- * their own `db`.
+ * Looks up a DNS name in `networks`, and returns the matching network and name. Names in the
+ * querying task's own stack take precedence. For example, if two stacks both have a `db` service on
+ * a shared network, each stack's tasks resolve their own `db`.
  */
 function findOwnFirst(
   networks: readonly NamedNetwork[],
@@ -219,9 +219,9 @@ function inStack(stack: string, name: string): string {
 }
 
 /**
- * Returns the first network on which the DNS name is defined. If there is none, the last part of
- * the name is treated as a network name. For example, `web.front` is looked up as `web` on the
- * network `front`.
+ * Returns the first entry of `networks` that defines the DNS name, along with the name. If there is
+ * none, the name's last part is tried as a network name. For example, `web.front` can return the
+ * network `front` and the name `web`.
  */
 function findIn(
   networks: readonly NamedNetwork[],
@@ -310,8 +310,8 @@ function addressKey({ bits, value }: Address): string {
 }
 
 /**
- * Moves randomly chosen DNS records to the front, and returns the new list. Many clients use only
- * the first few records, so the remaining ones keep their order.
+ * Returns a copy of the DNS records with randomly chosen records at the front. The end of a long
+ * list is not shuffled, because many clients use only the first few records.
  */
 function shuffle<T>(list: readonly T[], random: Random): readonly T[] {
   const mixed = [...list]

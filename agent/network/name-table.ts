@@ -14,8 +14,8 @@ export type NameTable = {
 }
 
 /**
- * A task that sends DNS queries. The resolver identifies the task by the source address of its
- * queries. This is the task's address on its link to the host, and it cannot be spoofed.
+ * A task that sends DNS queries. The resolver identifies the task by `address`, the source address
+ * of its queries. The address belongs to the task's veth pair with the host, and cannot be spoofed.
  */
 export type Asker = {
   readonly address: string
@@ -83,7 +83,7 @@ export type TaskNames = {
 
 export type NamedTask = Pick<Asker, 'links'> & {
   readonly id: string
-  /** The task's address on its link to the host. */
+  /** The task's address on the veth pair that connects the task to the host. */
   readonly address: string
   /** Ids of the task's networks, in interface order. */
   readonly networkIds: readonly string[]

@@ -13,8 +13,8 @@ export function linkPrefix(hash: string): string {
 }
 
 /**
- * Returns the name of the host's end of a task's link. `index` is the offset of the task's address
- * in the host's address pool.
+ * Each task is connected to the host by a veth pair. Returns the interface name for the host's end.
+ * `index` is the offset of the task's address in the host's address pool.
  */
 export function linkName(hash: string, index: number): string {
   const name = `${linkPrefix(hash)}-${index.toString(36)}`
@@ -36,8 +36,8 @@ export function findTaskOfNamespace(hash: string, name: string): string | undefi
 }
 
 /**
- * Returns the name of the namespace that holds a network's bridge and tunnel. It cannot collide
- * with a task's namespace name, because task ids contain no hyphen.
+ * Returns the name of the namespace that holds a network's bridge and tunnel. The hyphen in `net-`
+ * prevents a collision with a task's namespace, because task ids contain no hyphen.
  */
 export function segmentName(hash: string, networkId: string): string {
   return namespaceName(hash, `net-${networkId}`)
@@ -52,8 +52,8 @@ export function findNetworkOfNamespace(hash: string, name: string): string | und
 }
 
 /**
- * Returns the name of the namespace that holds the node's WireGuard links, which carry encrypted
- * network traffic. It cannot collide with a task's namespace name, because task ids contain no
+ * Returns the name of the namespace that holds the node's WireGuard links. The hyphen in
+ * `encrypted-paths` prevents a collision with a task's namespace, because task ids contain no
  * hyphen.
  */
 export function pathsName(hash: string): string {

@@ -1,6 +1,6 @@
 /**
- * Tests how a change from the managers is applied to a network table. The result is a new table,
- * and the original is not modified.
+ * Tests how updates from the managers are applied to a network table, the list of a network's tasks
+ * and services. An update returns a new table and leaves the original unmodified.
  */
 import { expect, test } from 'vitest'
 import {

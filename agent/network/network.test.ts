@@ -1,6 +1,7 @@
 /**
- * Tests how the host's network is configured for tasks and published ports: the plan, the changes
- * from an earlier plan, and the commands that make these changes.
+ * Tests how the host's network is configured for tasks and published ports. Covers the desired
+ * state (the plan), the differences between two plans, and the commands that apply these
+ * differences.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

@@ -20,7 +20,10 @@ export const REFUSE = [
 ] as const
 
 const VERSION_LENGTH = 16
-/** The priorities that nftables calls `dstnat`, `srcnat` and `filter`, by chain type and hook. */
+/**
+ * The standard nftables priority for each combination of chain type and hook. In nftables, these
+ * values are named `dstnat`, `srcnat` and `filter`.
+ */
 const PRIORITIES = {
   'nat hook prerouting': -100,
   'nat hook output': -100,
@@ -42,12 +45,12 @@ ${body}}
 }
 
 /**
- * Formats a chain of rules, and two base chains that both pass a hook's packets to it.
+ * Formats an nftables chain with the given rules, and two base chains that jump to it from the same
+ * hook.
  *
- * One base chain is not enough. While a table is being replaced, the kernel runs the new base chain
- * before the old one. If the transaction commits between the two, the packet finds both chains
- * empty, so it is neither translated nor filtered. The second base chain runs later and sees the
- * new rules.
+ * One base chain is not enough. If the table is replaced while a packet is passing the hook, the
+ * packet can miss both the old and the new rules. The second base chain has a later priority, so it
+ * runs after the replacement and applies the new rules.
  */
 export function formatHook(
   name: string,

@@ -76,8 +76,7 @@ export function formatFirewallRules(
   if (firewall === 'firewalld') {
     const change = `--${isWanted ? 'add' : 'remove'}-interface=${linkPrefix}+`
     // Update both the runtime and the permanent configuration of firewalld. Ignore failures,
-    // because firewalld might not be running. It is detected by its nftables table, which can
-    // remain in the kernel after firewalld stops.
+    // because firewalld might have stopped and left only its nftables table behind.
     return [[], ['--permanent']].map((scope) =>
       tryRun(['firewall-cmd', ...scope, '--zone=trusted', change]),
     )

@@ -30,7 +30,10 @@ export type NetworkPlan = {
    * its tasks.
    */
   readonly pool: string
-  /** The tasks' gateway, which is an address on the host's loopback interface. */
+  /**
+   * The address that all tasks on this host use as their gateway. Each task has its own veth pair
+   * to the host, so the shared address is assigned to the host's loopback interface.
+   */
   readonly gateway: string
   /** The network links between the tasks and this host, sorted by task id. */
   readonly links: readonly TaskLink[]
@@ -58,8 +61,8 @@ export type NetworkPlan = {
    */
   readonly taskTables: ReadonlyMap<string, NftTable>
   /**
-   * The nftables tables in the networks' namespaces, by network id. A network has no entry until
-   * its data arrives from the managers, and keeps its current table in the meantime.
+   * The desired nftables table for each network's namespace, by network id. A network has no entry
+   * until its data arrives from the managers. Until then, the table in the kernel is left as it is.
    */
   readonly segmentTables: ReadonlyMap<string, NftTable>
 }
@@ -79,22 +82,25 @@ export type TaskLink = {
    */
   readonly isConfined: boolean
   /**
-   * Whether this is a standalone container on the default network. Such containers reach each other
-   * through their network links to the host.
+   * Whether this is a standalone container on the default network. The host routes packets between
+   * such containers.
    */
   readonly isOnBridge?: boolean
-  /** The settings that the user of a standalone container chose for the default network. */
+  /**
+   * The MAC address and link-local addresses that were requested for a standalone container's
+   * interface on the default network.
+   */
   readonly settings?: InterfaceSettings
   /**
-   * The task's interfaces on its networks, numbered from eth0. The interface for the task's link to
-   * the host gets the next number after these.
+   * The task's interfaces on its networks, numbered from eth0. The task has one more interface,
+   * which connects it to the host and gets the next number.
    */
   readonly networks: readonly SegmentLink[]
 }
 
 export type SegmentLink = {
   readonly networkId: string
-  /** The zero-based position of this link among the task's interfaces. */
+  /** The zero-based position of this interface among the task's interfaces. */
   readonly place: number
   /**
    * The task's addresses on the network, with the subnet's prefix length. The IPv4 address comes
@@ -103,7 +109,10 @@ export type SegmentLink = {
   readonly addresses: readonly string[]
   /** The options that the service's spec sets for this network link. Absent if there are none. */
   readonly options?: LinkOptions
-  /** The settings that the user of a standalone container chose for this link. */
+  /**
+   * The MAC address and link-local addresses that were requested for this interface. Only
+   * standalone containers have such settings.
+   */
   readonly settings?: InterfaceSettings
   /**
    * The settings of a macvlan link, which attaches directly to one of the host's interfaces. Absent

@@ -1,12 +1,13 @@
 /**
  * Generates the DNAT rules for published ports in the host's nftables table. A port is forwarded
  * either to local tasks or to the ingress sandbox, a namespace that forwards to tasks on any node.
- * Ports that are open on all addresses and have one backend share an nftables map. Every other port
- * has its own rule.
+ * If a port is open on all addresses and has a single backend, it becomes an entry in one nftables
+ * map. Every other port has its own rule.
  *
- * The kernel cannot forward connections that arrive on loopback or IPv6 addresses. The keeper, a
- * helper process, proxies them instead. Unlike DNAT, the proxy hides the client's address. So if a
- * port must preserve that address, such connections from other machines are rejected.
+ * The kernel cannot forward connections to the host's loopback or IPv6 addresses. The keeper, a
+ * helper process, proxies these connections instead. Unlike DNAT, the proxy hides the client's
+ * address. So if a port must preserve that address, IPv6 connections from other machines are
+ * rejected.
  */
 import { findAddress, isSameAddress } from '../../lib/cidr.ts'
 import { formatSet } from './nft-table.ts'
@@ -20,8 +21,9 @@ export type PublishedPort = {
   readonly publishedPort: number
   readonly targetPort: number
   /**
-   * The port's forwarding destinations: the addresses of tasks, or of the ingress sandbox (the
-   * namespace that forwards to tasks on any node). Each connection goes to a random one.
+   * The addresses that the port is forwarded to. Each connection goes to a random address in this
+   * list. An ingress port normally has the address of the ingress sandbox, the namespace that
+   * forwards to tasks on any node. Other ports have the addresses of local tasks.
    */
   readonly backends: readonly string[]
   /**
@@ -33,8 +35,9 @@ export type PublishedPort = {
   /** The host addresses that the port is open on. Undefined means all addresses. */
   readonly openOn: readonly string[] | undefined
   /**
-   * Whether tasks must see the client's real address. If so, a connection is rejected when its
-   * source address cannot be preserved or no task can accept it.
+   * Whether tasks must see the client's real address. If so, connections go only to tasks on this
+   * node, and are rejected if no such task is ready. A connection is also rejected if the client's
+   * address cannot be preserved.
    */
   readonly preserveSource: boolean
 }
@@ -69,8 +72,8 @@ export function findOpenOn(
 }
 
 /**
- * Returns the elements of the shared nftables map for published ports. Ports that need their own
- * rule are left out.
+ * Returns the elements of the nftables map that forwards published ports. The map contains only
+ * ports that are open on all addresses and have a single backend.
  */
 export function formatPublishedMap(ports: readonly PublishedPort[]): string {
   const elements = ports
@@ -85,8 +88,8 @@ export function formatPublishedMap(ports: readonly PublishedPort[]): string {
 }
 
 /**
- * Returns forwarding rules for the published ports that need their own rule. All other ports share
- * one nftables map.
+ * Returns DNAT rules for the published ports that have several backends or are open only on certain
+ * addresses. A single nftables map handles all other ports.
  */
 export function formatLeads(ports: readonly PublishedPort[]): readonly string[] {
   return ports
@@ -100,10 +103,10 @@ export function formatLeads(ports: readonly PublishedPort[]): readonly string[] 
 }
 
 /**
- * Returns reject rules for the published ports that must preserve the client's address. The rules
- * reject any connection to such a port that an earlier rule did not forward. Connections from the
- * host itself are exempt if the port has a backend, because the keeper (a helper process) proxies
- * them.
+ * Returns firewall rules that keep clients away from the userland proxy on ports that must preserve
+ * the client's address. The proxy would hide that address, so the rules reject any connection that
+ * DNAT has not forwarded. Connections from the host itself are exempt, as long as a task serves the
+ * port.
  */
 export function formatRefusals(ports: readonly PublishedPort[]): readonly string[] {
   return ports
@@ -127,7 +130,7 @@ function matchPort({ protocol, publishedPort, openOn }: PublishedPort): readonly
 
 /**
  * Whether the address is a loopback or IPv6 address. nftables cannot forward connections that
- * arrive on such an address to tasks, so the keeper (a helper process) proxies them.
+ * arrive on such an address. The keeper (a helper process) proxies these connections instead.
  */
 function isPassedOn(address: string): boolean {
   return address.includes(':') || address.startsWith('127.')

@@ -37,10 +37,7 @@ class Net {
     }
   }
 
-  /**
-   * Waits until the peer is marked unreachable (or reachable again), and returns how long that
-   * took.
-   */
+  /** Advances time until the peer's state equals `isUnreachable`, and returns the elapsed time. */
   until(isUnreachable: boolean): number {
     const sinceMs = this.nowMs
     while (this.reachability.unreachable.has(FAR) !== isUnreachable) this.pass(STEP_MS)

@@ -17,10 +17,9 @@ import type { NetworkTable } from '../../proto/network-table.ts'
  */
 const PERIOD_MS = 1_000
 /**
- * In a large swarm, the probe interval is this value times the number of nodes. Even if all nodes
- * probe the same host, that host then gets at most 770 probes per second. This stays below Linux's
- * limit of 1,000 ICMP replies per second (`icmp_msgs_per_sec`). With 1,000 nodes, an unresponsive
- * node is still detected within 1.8 s.
+ * Each node in a large swarm adds this many milliseconds to the probe interval. As a result, a host
+ * receives at most 770 probes per second in total. The host can answer them all, because Linux
+ * allows 1,000 ICMP replies per second (`icmp_msgs_per_sec`).
  */
 const PERIOD_PER_NODE_MS = 1.3
 /** How long to wait for a reply before retrying a probe, in milliseconds. */
@@ -92,8 +91,8 @@ export class Reachability {
   }
 
   /**
-   * Returns the addresses of the nodes to probe now. An unanswered probe is retried quickly until
-   * the node is marked unreachable.
+   * Returns the addresses of the nodes to probe now. An unanswered probe is retried quickly. After
+   * several unanswered probes, the node counts as unreachable and is probed at the normal interval.
    */
   takeDue(nowMs: number): readonly string[] {
     const due: string[] = []

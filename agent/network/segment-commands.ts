@@ -1,8 +1,8 @@
 /**
- * Converts segment changes into `ip` and `bridge` commands. A segment is one network's namespace on
- * this host, with a bridge `br0` and a VXLAN device `vx0`. Unicast packets are routed instead of
- * bridged, so that requests and replies both pass through the segment's nftables table
- * (`segment-table.ts`). Broadcasts and multicasts reach only local tasks.
+ * Generates the `ip` and `bridge` commands that configure segments. Each network has its own Linux
+ * namespace on this host, called a segment, with a bridge `br0` and a VXLAN device `vx0`. Unicast
+ * packets are routed instead of bridged, because the segment's NAT rules must see both requests and
+ * replies (`segment-table.ts`). Broadcasts and multicasts reach only local tasks.
  *
  * The VXLAN device answers ARP and neighbor requests itself (`nolearning proxy`). It uses only
  * address data from the managers, so no task can hijack another task's traffic. VXLAN packets are
@@ -34,8 +34,9 @@ import type { Tunnel } from './segment.ts'
 import { BRIDGE, SEGMENT_MAC, setUpSegment, TUNNEL } from './segment-setup.ts'
 
 /**
- * The interfaces in a network's namespace that need neighbor (ARP) entries. The VXLAN device uses
- * its entries to answer ARP requests, and the bridge uses its entries to send packets.
+ * The interfaces in a network's namespace that need neighbor (ARP) entries. The entries on the
+ * VXLAN device are used to answer ARP requests. The entries on the bridge give the destination MAC
+ * for routed packets.
  */
 export const NEIGHBOUR_LINKS: readonly string[] = [TUNNEL, BRIDGE]
 
@@ -163,8 +164,8 @@ export function formatSegmentLinks(changes: readonly SegmentLinkChange[]): RunCo
 }
 
 /**
- * Step 2 of connecting tasks to a network: configures the network links inside the namespace of
- * each task.
+ * Step 2 of connecting tasks to a network. Step 1 has created the veth pairs. This step configures
+ * the interfaces inside a task's namespace.
  */
 export function formatSegmentTaskSide(
   namespace: string,
@@ -195,8 +196,9 @@ function nameOf({ place, options }: SegmentLink): string {
 }
 
 /**
- * Step 3 of connecting tasks to a network: attaches each task's link to the network's bridge.
- * Finally, each link gets an interface alias, which marks the link as complete.
+ * Step 3 of connecting tasks to a network: attaches each task's veth interface to the network's
+ * bridge. The last command of this step gives each interface an alias (ifalias), which marks the
+ * interface as complete.
  */
 export function formatSegmentSide(
   segment: string,

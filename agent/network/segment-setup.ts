@@ -11,8 +11,8 @@ import type { IpamConfig } from '../../proto/gen/specs.ts'
 import { inNamespace, type NetworkCommand, run, runLines, runSettings } from './command.ts'
 
 /**
- * One of a network's subnets. `gateway` is the address of the network's namespace in this subnet,
- * or empty if it has none.
+ * One of a network's subnets. `gateway` is the address of the network's bridge in this subnet. An
+ * empty string means that the bridge has no address there.
  */
 export type SegmentSubnet = Pick<IpamConfig, 'subnet' | 'gateway'>
 
@@ -28,9 +28,9 @@ const VERSION_LENGTH = 16
  */
 const ROUTER_ON = ['ipv4/ip_forward', 'ipv6/conf/all/forwarding', 'ipv6/conf/default/forwarding']
 /**
- * Sysctls that are turned off in a network's namespace: ICMP redirects and `bridge-nf-call-*`. The
- * `bridge-nf-call-*` sysctls apply the IP firewall rules to bridged packets too. A packet that is
- * both bridged and routed would then hit those rules twice.
+ * Sysctls that are turned off in a network's namespace: ICMP redirects and `bridge-nf-call-*`. If
+ * `bridge-nf-call-*` were on, the IP firewall rules would also apply to bridged packets. A packet
+ * that is both bridged and routed would hit those rules twice.
  */
 const ROUTER_OFF = [
   ...['ipv4/conf/all/send_redirects', 'ipv4/conf/default/send_redirects'],
@@ -41,8 +41,8 @@ const ROUTER_OFF = [
  * The anti-spoofing rules of a network's bridge:
  * - Neighbor and router advertisements from tasks are dropped, so that a task cannot pose as
  *   another task or as a router.
- * - Unicast ARP and neighbor requests are turned into broadcasts. That way they reach the VXLAN
- *   device, which answers on behalf of the tasks.
+ * - Unicast ARP and neighbor requests are turned into broadcasts, so that they reach the VXLAN
+ *   device. That device answers with trusted data from the managers.
  * - VLAN-tagged frames are dropped, because the tag would hide their content from these rules.
  */
 const GUARD = `table bridge tsswarm
@@ -119,8 +119,8 @@ function formatSetup(
 }
 
 /**
- * Returns the commands that give a network's namespace its own address in this subnet, and a route
- * to the subnet over the bridge.
+ * Returns the commands that assign the subnet's gateway address to a network's bridge, and add a
+ * route to the subnet through that bridge.
  */
 function formatSubnet({ subnet, gateway }: SegmentSubnet): readonly string[] {
   const isIpv6 = subnet.includes(':')

@@ -56,8 +56,9 @@ export function newSegmentTable(
   const body = [
     formatHook('prerouting', 'nat hook prerouting', byFamily(served, 'vmap', goTo)),
     ...served.map((each) => formatChain(chainName(each), [translation(each)])),
-    // A task that reaches itself through a virtual IP would drop packets with its own source
-    // address. Such packets therefore get the gateway's address.
+    // A task's connection to a virtual IP can be forwarded back to the same task. The task would
+    // drop these packets, because their source address is its own. So replace the source address
+    // with the gateway's address.
     formatHook(
       'postrouting',
       'nat hook postrouting',
@@ -73,8 +74,9 @@ export function newSegmentTable(
 }
 
 /**
- * Returns one rule for IPv4 and one for IPv6. Each rule contains all virtual IPs of its address
- * family, so that a packet needs only a single lookup.
+ * Returns two nftables expressions, one for IPv4 and one for IPv6, that look up a packet's
+ * destination among the virtual IPs. Each expression contains all virtual IPs of its address
+ * family, so that a packet needs only one lookup.
  */
 function byFamily(
   virtualIps: readonly VirtualIp[],

@@ -223,8 +223,8 @@ test('a task that is only on internal networks may only send DNS queries', () =>
 })
 
 /**
- * Generates random states for tasks 2 to 7. A task can be absent, on another node, or on this node.
- * A local task's network links may already exist.
+ * Generates a random placement for six tasks. Each task is absent, on another node, or on this
+ * node. `isLinked` says whether a local task is connected to its networks.
  */
 const world = fc.array(
   fc.record({

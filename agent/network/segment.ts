@@ -16,9 +16,11 @@ import type { TaskLink } from './plan.ts'
 import { findSetupVersion, SEGMENT_MAC, type SegmentSubnet } from './segment-setup.ts'
 
 /**
- * The planned or actual state of a segment, which is one network's namespace on this host. On an
- * encrypted network, VXLAN packets are sent only to the other nodes' WireGuard tunnel addresses
- * (`encryption.ts`). This ensures that they all go through WireGuard.
+ * The desired or actual state of a segment. A segment is the Linux namespace that holds one
+ * network's bridge and VXLAN device on this host.
+ *
+ * For an encrypted network, the node addresses in this state are WireGuard tunnel addresses
+ * (`encryption.ts`). All VXLAN packets of that network therefore go through WireGuard.
  */
 export type Segment = {
   readonly networkId: string
@@ -31,8 +33,10 @@ export type Segment = {
   /**
    * The neighbor (ARP) table, which maps every address on the network to a MAC. Local tasks are
    * included, because the VXLAN device answers ARP requests for them too. Virtual IPs map to the
-   * bridge's MAC. In a segment read from the kernel, an empty MAC means that the entries for that
-   * address are incomplete.
+   * bridge's MAC.
+   *
+   * The kernel needs each entry on both the bridge and the VXLAN device. An empty MAC means that a
+   * scan of the kernel found the two copies to differ, or one to be missing.
    */
   readonly neighbours: ReadonlyMap<string, string>
   /**
@@ -41,14 +45,14 @@ export type Segment = {
    */
   readonly setup: string
   /**
-   * The network's subnets, each with its gateway address. Set only in a plan, and empty when the
-   * segment is read from the kernel.
+   * The network's subnets, each with its gateway address. Set only if this object describes the
+   * desired state. Empty if the object was read from the kernel.
    */
   readonly subnets: readonly SegmentSubnet[]
   /**
-   * The inputs from which this segment was planned: the managers' network table and this node's
-   * address. Absent if the segment was read from the kernel, or if it also depends on the
-   * interface settings of standalone containers.
+   * The cache key for this namespace configuration: the managers' data for the network, and this
+   * node's address. The configuration is reused until the key changes. A configuration without a
+   * key is never reused.
    */
   readonly source?: { readonly table: NetworkTable; readonly nodeAddr: string }
 }
@@ -73,8 +77,8 @@ export type SegmentsInput = {
    */
   readonly links: readonly TaskLink[]
   /**
-   * The network namespaces from the previous plan. If the managers remove a network that a local
-   * task still uses, its namespace is carried over unchanged.
+   * The previous configuration of each network's namespace. If the managers remove a network that a
+   * local task still uses, the namespace keeps this configuration.
    */
   readonly known: readonly Segment[]
   readonly vxlanPort: number
@@ -86,7 +90,10 @@ export type SegmentsInput = {
   readonly hostAddresses: readonly string[]
 }
 
-/** Returns the planned namespace for each network that these tasks use, sorted by network id. */
+/**
+ * Returns the desired state of each network's Linux namespace, sorted by network id. Only networks
+ * that these tasks use are included.
+ */
 export function planSegments(input: SegmentsInput): readonly Segment[] {
   const tables = new Map(input.tables.map((table) => [table.network.id, table]))
   const used = new Set(
@@ -170,8 +177,9 @@ function findTunnelAddress(
 }
 
 /**
- * Returns this node's address as seen by other nodes. Every local endpoint in the network table has
- * this address, so the first match is used.
+ * Returns this node's address as seen by other nodes. The managers' data for a network lists each
+ * task with the address of the task's node. So the entry of any local task, or of the node itself,
+ * gives the result.
  */
 function findOwnAddress(
   { endpoints }: NetworkTable,

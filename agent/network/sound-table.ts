@@ -22,8 +22,8 @@ import type { NetworkTable } from '../../proto/network-table.ts'
 const PORT_MAX = 65_535
 
 /**
- * A cache of sanitised network tables. The same input table must always give the same result
- * object, because other code compares tables by object identity.
+ * Caches the result of `soundTable` for each input table. The same input must always give the same
+ * result object, because other code compares tables by object identity.
  */
 const results: WeakMap<NetworkTable, NetworkTable> = new WeakMap()
 /**
@@ -32,7 +32,10 @@ const results: WeakMap<NetworkTable, NetworkTable> = new WeakMap()
  */
 const sound: WeakSet<Endpoint | NetworkService> = new WeakSet()
 
-/** Returns the table without invalid entries, or the table itself if all are valid. */
+/**
+ * Returns a network's table of tasks and services with all invalid data removed, such as malformed
+ * addresses. If everything is valid, the same table object is returned.
+ */
 export function soundTable(table: NetworkTable): NetworkTable {
   const known = results.get(table)
   if (known !== undefined) return known
@@ -63,9 +66,9 @@ function soundMap<T extends Endpoint | NetworkService>(
 }
 
 /**
- * Returns a task's network table entry with invalid addresses and encryption keys removed. The
- * entry is kept even if its node address is empty, which happens when the task's node was removed
- * or has just joined.
+ * Returns a task's network endpoint with invalid addresses and invalid encryption keys removed. The
+ * address of the task's node can legitimately be empty, if that node was removed or has just
+ * joined.
  */
 function soundEndpoint(endpoint: Endpoint): Endpoint {
   const nodeAddr = findHostAddress(endpoint.nodeAddr) ?? ''
@@ -143,8 +146,8 @@ function soundIpam(config: IpamConfig): IpamConfig | undefined {
 }
 
 /**
- * Returns the valid addresses without duplicates, in the kernel's format. If nothing changes, the
- * same list object is returned.
+ * Returns the addresses in the kernel's format, without duplicates and without entries that are not
+ * unicast IP addresses. If the result equals the input, the input array itself is returned.
  */
 function soundAddresses(addresses: readonly string[]): readonly string[] {
   const found = addresses.flatMap((text) => findHostAddress(text) ?? [])

@@ -46,8 +46,8 @@ export type HostTableInput = Pick<
 export function newHostTable(input: HostTableInput): NftTable {
   const links = `"${linkPrefix(input.hash)}-*"`
   const body = [
-    // The kernel's own check of source addresses (rp_filter) depends on settings that other
-    // programs change.
+    // Drop packets from tasks if the source address is spoofed. The `rp_filter` sysctl does the
+    // same, but is not reliable, because other programs can change it.
     formatChain('sources', [
       'type filter hook prerouting priority raw; policy accept;',
       `iifname ${links} fib saddr . iif oif missing drop`,
@@ -76,7 +76,8 @@ ${formatPublishedMap(ports)}  }
       ...leadToResolver(input, links),
       ...forward('fib daddr type local'),
     ]),
-    // The keeper proxies connections to 127.0.0.1, because the kernel cannot forward them.
+    // Skip connections whose destination is a loopback address, because the kernel cannot forward
+    // them. A helper process (the keeper) proxies them instead.
     formatHook(
       'output',
       'nat hook output',
@@ -85,8 +86,9 @@ ${formatPublishedMap(ports)}  }
     formatHook('postrouting', 'nat hook postrouting', [
       ...hideCallers(input),
       ...keepNeighbours(input),
-      // A task that calls a published port can reach itself or another local task. The replies must
-      // return through the host.
+      // A task's connection to a published port can be forwarded to a local task, even to the
+      // caller itself. Use the gateway as the source address, so that replies return through the
+      // host, which must undo the DNAT.
       `ip saddr ${pool} oifname ${links} snat ip to ${gateway}`,
       `ip saddr ${pool} masquerade`,
     ]),
@@ -129,9 +131,9 @@ function leadToResolver({ dnsPort, gateway }: HostTableInput, links: string): re
 }
 
 /**
- * Formats a chain that limits how many DNS queries each task can send. Otherwise one task could
- * fill the resolver's queue and block the other tasks. The rule has a base chain of its own, so
- * that it counts each query only once.
+ * Formats an nftables chain that limits how many DNS queries each task can send. Otherwise one task
+ * could fill the resolver's queue and block the other tasks. The chain does not use `formatHook`,
+ * whose rules run twice per packet and would count each query twice.
  */
 function formatDnsLimit({ dnsPort }: HostTableInput, links: string): string {
   if (dnsPort === undefined) return ''
@@ -221,8 +223,8 @@ function acceptNeighbours({ links }: HostTableInput): readonly string[] {
 }
 
 /**
- * Returns the rule that exempts direct connections between standalone containers on the default
- * network from source NAT.
+ * Returns the rule that skips source NAT if one standalone container connects directly to another
+ * on the default network.
  */
 function keepNeighbours({ links }: HostTableInput): readonly string[] {
   const neighbours = listNeighbours(links)

@@ -50,10 +50,7 @@ export type BuildImage = {
 export type BuildStep = {
   /** The step's parent image. Undefined for `FROM scratch`. */
   readonly parent: BuildImage | undefined
-  /**
-   * The key of this step in the build cache. `listSteps` later returns the resulting image under
-   * this key.
-   */
+  /** The key under which the build cache stores the image that this step produces. */
   readonly key: string
   readonly config: JsonObject
   readonly author: string
@@ -65,18 +62,21 @@ export type BuildStep = {
 /** The source of the files that a step adds to the image. */
 export type StepFiles =
   | { readonly kind: 'none' }
-  /** The build step adds the files that a container wrote before it exited. */
+  /**
+   * A step that ran a container, as `RUN` does. The files that the container wrote become the
+   * image's new layer.
+   */
   | {
       readonly kind: 'container'
       readonly id: string
       /**
-       * Whether the container is still needed after the build step. If it is, its files are copied
-       * to the image. Otherwise they are moved, which is faster.
+       * True if the container is still needed after this image build step. Its files are then
+       * copied into the image. Otherwise they are moved, which is faster.
        */
       readonly isKept: boolean
     }
   /**
-   * The build step changes the files through a callback, `change`, which gets the path of the
-   * image's root folder.
+   * A step that edits the image's files directly, without a container. The `change` callback makes
+   * the edits, and gets the path of the image's root folder.
    */
   | { readonly kind: 'change'; readonly change: (root: string) => Promise<void> }

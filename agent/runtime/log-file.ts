@@ -28,8 +28,8 @@ const STDERR_FLAG = 1
  */
 const PARTIAL_FLAG = 2
 /**
- * This flag marks a record that holds a raw chunk of output. A record without this flag was written
- * by an older tsswarm version, and holds a single line.
+ * The flag for a log record that holds a chunk of output exactly as it was read from the pipe. A
+ * record without this flag was written by an older tsswarm version, and holds a single line.
  */
 const PIECE_FLAG = 4
 
@@ -41,7 +41,10 @@ export type LogPiece = {
    */
   readonly timestampMs: number
   readonly timestampNs: number
-  /** The output with its newlines. It may begin and end in the middle of a line. */
+  /**
+   * A chunk of the container's output, including any newline characters. The chunk can begin and
+   * end in the middle of a line.
+   */
   readonly text: Uint8Array
 }
 
@@ -112,8 +115,9 @@ export function readLogPiece(bytes: Uint8Array, offset: number): ReadPiece | und
 }
 
 /**
- * Returns the record that ends at `end`, along with its start offset. Returns undefined if there is
- * no such record or if its start is not in `bytes`.
+ * Reads the log record that ends at offset `end` in the buffer `bytes`. Returns the record and its
+ * start offset. Returns undefined if the buffer does not contain a complete record that ends at
+ * this offset.
  */
 export function readLogPieceBefore(
   bytes: Uint8Array,

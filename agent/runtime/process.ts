@@ -64,7 +64,10 @@ export interface ProcessKeeper {
   probeProcess(probe: ProcessProbe): Promise<ProbeOutcome>
   /** Aborts the task's running health check. */
   endProbe(taskId: string): Promise<void>
-  /** Returns the status of every process that still has a record, including exited ones. */
+  /**
+   * Returns the status of every task process. An exited process is listed until it is removed with
+   * `removeProcess`.
+   */
   listProcesses(): Promise<readonly ProcessStatus[]>
   /**
    * Calls the listener when a process exits. Exits are reported only while the daemon is connected
@@ -116,8 +119,8 @@ export type ProcessStatus = {
 export type ProcessRuntimeOptions = {
   readonly keeper: ProcessKeeper
   /**
-   * `logDirectory` contains a folder with log files for each task. The keeper, a helper process,
-   * writes these files.
+   * `logDirectory` has one subfolder per task, which holds that task's log files. The keeper, a
+   * helper process, writes these files.
    */
   readonly paths: { readonly logDirectory: string }
   readonly log: Log
@@ -214,9 +217,9 @@ class ProcessRuntime implements Runtime {
     const spec = containerOf(task, HOST)
     const [kind, ...words] = probe.test
     const giveUp = (): void => {
-      // Canceling fails only if the connection to the keeper (the helper process that runs the
-      // check) is lost. The error can be ignored, because the keeper still kills the check when it
-      // times out.
+      // The keeper (the daemon's helper process) runs the health check. The request to cancel the
+      // check fails only if the connection to the keeper is lost. That error can be ignored,
+      // because the keeper still kills the check when its timeout expires.
       keeper.endProbe(task.id).catch(() => undefined)
     }
     if (signal.aborted) return { kind: 'late', output: '' }
@@ -288,8 +291,8 @@ class ProcessRuntime implements Runtime {
         if (process.state === 'exited') this.#noteExit(process)
       }
     } catch (error) {
-      // A warning is enough. If the connection to the keeper (the helper process) was lost, the
-      // daemon lists the processes again when it reconnects.
+      // The task processes could not be listed. No retry is needed here: if the connection to the
+      // keeper (the daemon's helper process) was lost, this method runs again on reconnection.
       this.#options.log.warn({ error }, 'processes could not be looked up')
     }
   }

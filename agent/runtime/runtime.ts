@@ -33,22 +33,34 @@ export interface Runtime {
   readonly volumes?: LocalVolumes
   /** Manages this node's images. Undefined if the runtime has no images. */
   readonly images?: LocalImages
-  /** Stores the results of image builds. Undefined if this runtime has no images. */
+  /**
+   * The store for the results of image builds. This field is absent if the runtime does not support
+   * images.
+   */
   readonly building?: ImageBuilding
-  /** Shares images with other nodes. Undefined if this runtime has no images. */
+  /**
+   * The methods for sharing images with other nodes. This field is absent if the runtime does not
+   * support images.
+   */
   readonly sharing?: ImageSharing
   /**
    * Configures the swarm's networks on this node. Undefined if the runtime has no overlay networks.
    */
   readonly networks?: Networks
-  /** Finds faults in this node's networks. Undefined if the runtime has no overlay networks. */
+  /**
+   * The methods for diagnosing network problems on this node. This field is absent if the runtime
+   * does not support overlay networks.
+   */
   readonly diagnosis?: Diagnosis
   /**
    * Runs standalone containers, which belong to no service. Undefined if the runtime supports only
    * tasks.
    */
   readonly standalone?: StandaloneRuntime
-  /** Describes the container of a task. Undefined if the runtime has no containers. */
+  /**
+   * Returns the address of a task's container and the host paths of files such as its /etc/hosts.
+   * This method is absent if the runtime runs tasks as plain processes.
+   */
   readonly findPlace?: (taskId: string) => ContainerPlace
   /**
    * Describes the host. `warnings` lists the features that the host lacks, with advice on how to
@@ -175,7 +187,7 @@ export type BridgeNetworks = {
 
 export type BridgeAddresses = { readonly subnet: string; readonly gateway: string }
 
-/** The interface for the swarm's networks on this node. */
+/** The methods for configuring the swarm's networks on this node. */
 export interface Networks {
   /**
    * Configures the given networks on the node and removes all others. A task's networks must be
@@ -190,19 +202,20 @@ export interface Networks {
   watch(onChange: () => void): void
 }
 
-/** The interface for finding faults in this node's networks. */
+/** The methods for diagnosing network problems on this node, such as blocked traffic. */
 export interface Diagnosis {
   /**
-   * Compares the agent's and the kernel's network state with what the managers expect. If
-   * `networkId` is empty, all networks are compared.
+   * Compares three versions of a network's state: the one that the managers expect, the agent's
+   * copy, and the kernel's configuration. If `networkId` is empty, all networks are compared.
    */
   compareNetworks(
     wanted: readonly NetworkTable[],
     networkId: string,
   ): Promise<readonly HeldNetwork[]>
   /**
-   * Tests the host again for the features that it was missing, because a required program may have
-   * been installed since. `Runtime.describe` then returns the new result.
+   * Checks again whether the host supports the features that were missing at the last check. A
+   * required program might have been installed in the meantime. `Runtime.describe` then returns the
+   * new result.
    */
   testFeatures(): Promise<void>
   /** Returns other programs' firewall rules that block swarm traffic on this host. */
@@ -220,7 +233,7 @@ export interface ProbeEnd {
    * respond, each with the largest packet size that gets through.
    */
   reach(nodeIds: readonly string[]): Promise<readonly ProbedPeer[]>
-  /** Removes the connection test's temporary network from this node. */
+  /** Removes the temporary network that was created to test connectivity between nodes. */
   close(): Promise<void>
 }
 
@@ -230,7 +243,7 @@ export type ToldNetworks = {
    * network.
    */
   readonly tables: readonly NetworkTable[]
-  /** This node's ID. The ingress network's table lists each node's address by node ID. */
+  /** This node's ID. It is needed to look up this node's address on the ingress network. */
   readonly nodeId: string
   /**
    * The upstream DNS servers for external names, by task ID. Tasks without an entry use the node's
@@ -244,7 +257,10 @@ export type ToldNetworks = {
   readonly linkOptions?: ReadonlyMap<string, ReadonlyMap<string, LinkOptions>>
 }
 
-/** The content of a secret or config. A template is expanded separately for each task. */
+/**
+ * The content of a secret or config. If `isTemplate` is true, `data` is a template that is expanded
+ * separately for each task.
+ */
 export type Content = { readonly data: Uint8Array; readonly isTemplate: boolean }
 /** The contents of secrets and configs, by their IDs. */
 export type Contents = ReadonlyMap<string, Content>
@@ -360,7 +376,10 @@ export type Attach = {
   readonly hasInput: boolean
   readonly hasStdout: boolean
   readonly hasStderr: boolean
-  /** Whether the client first gets the output that is already in the log. */
+  /**
+   * If true, the attached client receives the container's earlier output from the log, followed by
+   * the live output.
+   */
   readonly isFromStart: boolean
   /**
    * If set, only output written after this wall-clock time (in milliseconds) is returned. To skip a
@@ -416,8 +435,8 @@ export interface Session {
   /** Kills the process and all of its descendants. */
   kill(): Promise<void>
   /**
-   * Releases this session's resources. The caller must call this after the process exits. Any
-   * background processes that the exited process started keep running.
+   * Releases the resources of this connection to a process in a container. Must be called after
+   * that process exits. Any background processes that it started keep running.
    */
   close(): Promise<void>
 }
@@ -442,8 +461,9 @@ export interface ContainerInspection {
    */
   findFile(taskId: string, path: string): Promise<FileStat>
   /**
-   * Streams a file or folder to `take` as a tar archive, preceded by its metadata. This also works
-   * on an exited container until it is removed.
+   * Reads a file or folder from the container. The callback `take.found` receives the metadata of
+   * the file or folder. The callback `take.data` then receives the contents as a tar stream. This
+   * also works on an exited container.
    */
   readFiles(taskId: string, path: string, take: FileTaker): Promise<void>
   /**
@@ -504,7 +524,10 @@ export type LogOptions = {
    * This option is not used with `follow`.
    */
   readonly untilMs: number
-  /** Whether the container was ever started. If so, a missing log is an error. */
+  /**
+   * True if the container was ever started. A started container should have log files, so missing
+   * files are reported as an error instead of as an empty log.
+   */
   readonly isStarted?: boolean
   readonly signal: AbortSignal
 }

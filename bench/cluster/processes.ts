@@ -34,11 +34,11 @@ export function residentMb(pid: number): number {
 export type SliceSpan = { readonly fromMs: number; readonly toMs: number }
 
 /**
- * Returns how long the process's main thread was blocked, with one sample per slice (an
- * uninterrupted stretch of work) in the given period:
+ * Returns the durations of the uninterrupted stretches of work on a process's main thread in the
+ * given period. Each list has one value per stretch:
  * - `passedMs`: the elapsed time
- * - `cpuMs`: the CPU time
- * - `workMs`: the CPU time minus any time that the CPU was stalled, for example by a hypervisor
+ * - `cpuMs`: the CPU time that the kernel reports, which includes pauses of the virtual machine
+ * - `workMs`: the CPU time without such pauses
  */
 export function readSlices(
   folder: string,

@@ -17,7 +17,8 @@ const CONNECTIONS = new Agent({ keepAlive: false })
 export type Services = { readonly tasks: number; readonly services: number }
 
 /**
- * Drains the managers' own nodes, because their agents would start real processes for the tasks.
+ * Drains the manager nodes, so that all tasks go to the simulated agents. The agents on the manager
+ * nodes are not simulated and would start an actual process for each task.
  */
 export async function drainManagers(state: State): Promise<void> {
   const [first] = state.hosts

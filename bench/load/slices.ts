@@ -11,18 +11,19 @@ import { join } from 'node:path'
 import { isMainThread } from 'node:worker_threads'
 
 export type SliceLine = {
-  /** When the last interval in `slices` ended, in wall-clock milliseconds. */
+  /** The time at which the last measurement in `slices` ended, in wall-clock milliseconds. */
   readonly atMs: number
   /**
-   * The slices recorded since the previous line of the file. A slice is the interval between two
-   * ticks of a 1 ms timer, so a long slice means that the main thread was busy.
+   * A batch of consecutive measurements, called slices. A slice is the interval between two ticks
+   * of a 1 ms timer. A long slice means that the main thread was blocked.
    */
   readonly slices: readonly Slice[]
 }
 
 /**
- * One period in which the main thread was blocked: its elapsed time and CPU time, in milliseconds.
- * For a long period, `processor` is the CPU that the thread was on at the end.
+ * One interval in which the main thread was blocked: its elapsed time and CPU time, in
+ * milliseconds. `processor` is the CPU that ran the thread at the end of the interval. It is
+ * recorded only if the CPU time is at least `LONG_MS`.
  */
 export type Slice = readonly [passedMs: number, cpuMs: number, processor?: number]
 
@@ -33,8 +34,8 @@ const LONG_MS = 10
 const folder = process.env['TSSWARM_BENCH_SLICES']
 const isDaemon = /\/node\/main\.[jt]s$/.test(process.argv[1] ?? '')
 if (isMainThread && isDaemon && folder !== undefined) {
-  // Do not pass the option that preloads this file on to child processes. The keeper, the daemon's
-  // helper process, cannot load TypeScript.
+  // `NODE_OPTIONS` preloads this TypeScript file, so child processes must not inherit the variable.
+  // One of them, the keeper (the daemon's helper process), cannot load TypeScript.
   delete process.env['NODE_OPTIONS']
   watch(join(folder, `${process.pid}.slices`))
 }

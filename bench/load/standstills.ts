@@ -2,9 +2,9 @@
  * Detects when a processor is stalled, for example because the hypervisor pauses this virtual
  * machine. The kernel wrongly counts a stall as CPU time of whichever program was running.
  *
- * This detector only reads the clock every millisecond. `cluster/standstills.ts` pins it to one
- * processor and gives it the highest priority, so no other program can delay it. A late reading
- * therefore means that the whole processor was stalled.
+ * This detector reads the clock every millisecond and does nothing else. `cluster/standstills.ts`
+ * pins the detector to one processor and gives it the highest priority, so no other program can
+ * delay it. A late reading therefore means that the whole processor was stalled.
  */
 import { appendFileSync } from 'node:fs'
 

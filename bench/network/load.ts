@@ -36,9 +36,9 @@ while True:
 `
 
 /**
- * A Python client that first measures round trips over one connection, and then opens new
- * connections with one round trip each. It closes these with a TCP reset, so that no ports remain
- * in TIME_WAIT.
+ * A Python client that first measures the round-trip time on one connection. It then measures how
+ * many new connections it can open per second. Each new connection makes one round trip and is
+ * closed with a TCP reset, so that no ports remain in TIME_WAIT.
  */
 const ASK = `
 import socket, struct, sys, time

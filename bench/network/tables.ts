@@ -44,8 +44,8 @@ export async function timeChanges(
     const at = change % NETWORKS
     const plan = plans[at]
     if (plan === undefined) break
-    // Each change removes one task from load balancing, and restores the task that was last removed
-    // on the same network.
+    // Simulate a task replacement: remove one backend from this network's load balancer, and
+    // restore the backend that was removed before.
     const stopped = plan.backends[Math.floor(change / NETWORKS) % BACKENDS]
     const serving = plan.backends.filter((backend) => backend !== stopped)
     tables = tables.with(at, newNetworkTable(plan, serving))

@@ -19,7 +19,7 @@ export type World = {
   readonly nodes: readonly Node[]
   /** Newly created tasks, placed on random nodes. Each service has 100 tasks. */
   readonly tasks: readonly Task[]
-  /** An update for each task that sets its state to running, in random order. */
+  /** A copy of every task with the state set to `running`. The list is in random order. */
   readonly updates: readonly Task[]
 }
 

@@ -16,21 +16,24 @@ export type ContextFiles = {
   /** The path of the Dockerfile in the archive. */
   readonly dockerfile: string
   /**
-   * A file that is added to the archive, such as a Dockerfile from outside the build context. The
-   * daemon can read it, but does not copy it into the image.
+   * An extra file from outside the build context, such as a Dockerfile, to include in the archive.
+   * The daemon can read this file, but does not copy it into the image.
    */
   readonly extra?: ExtraFile
 }
 
-/** Chooses the Dockerfile's name in the archive. The caller passes either its path or its text. */
+/**
+ * Chooses the Dockerfile's name in the build context archive. `source` holds either the path or the
+ * text of the Dockerfile.
+ */
 export function locateDockerfile(
   folder: string,
   source: { readonly path: string } | { readonly text: string },
 ): ContextFiles {
   if ('path' in source && !relative(folder, source.path).startsWith('../'))
     return { dockerfile: relative(folder, source.path) }
-  // A Dockerfile from outside the build context is added under an unused name. The name is not
-  // random, because a different name would invalidate the build cache.
+  // A Dockerfile from outside the build context is added to the archive under an unused name. The
+  // name must be the same in every build, because a new name would invalidate the build cache.
   let name = '.dockerfile.outside'
   while (existsSync(join(folder, name))) name += '.1'
   const text = 'text' in source ? source.text : readText(source.path, source.path)

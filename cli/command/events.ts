@@ -54,8 +54,8 @@ async function follow({ flags, world, client }: Invocation): Promise<void> {
   let since = parseMoment(flags.text('since'), 'since', world.nowMs())
   const managers = new Managers(client)
   /**
-   * The deadline for reconnecting. It is 0 before the first connection, so that an unreachable
-   * daemon is reported immediately.
+   * The time at which the command stops trying to reconnect. The initial value 0 is in the past, so
+   * the command fails immediately if its first connection attempt fails.
    */
   let untilMs = 0
   try {
@@ -112,8 +112,8 @@ class Managers {
   }
 
   /**
-   * Asks the current manager for the list of other managers. Errors are ignored, because the event
-   * stream will report them.
+   * Updates the list of managers to fail over to, by asking the manager that is currently in use.
+   * Throws if that request fails.
    */
   async learn(): Promise<void> {
     const { current } = this
@@ -130,7 +130,8 @@ class Managers {
 }
 
 /**
- * Adds a filter for tsswarm's default event types, unless the user filters by type or container.
+ * Limits the output to the default event types: config, node, secret, service and task. This limit
+ * is not added if the user filters by type or container.
  */
 function withTypes(filters: Filters): Filters {
   const isOpen = filters['type'] === undefined && filters['container'] === undefined

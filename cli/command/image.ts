@@ -310,8 +310,8 @@ async function findHolder(client: Client, name: string, world: World): Promise<C
   if (await hasIt(client)) return client
   for (const node of await listImageNodes(client))
     if (await hasIt(node.client).catch(() => false)) return node.client
-  // No node has the image. Send the request to the connected node anyway, so that it returns an
-  // error that names the image.
+  // No node has the image. Send the request anyway, to the daemon that the CLI is connected to.
+  // That daemon returns an error that names the image.
   return client
 }
 

@@ -1,7 +1,7 @@
 /**
- * `tsswarm network …` manages the swarm's networks with Docker's flags, columns and messages.
- * `--driver` and `--scope` are optional, because the default is a swarm-scoped overlay network.
- * Config-only networks are the exception: they are local to the connected node.
+ * `tsswarm network …` manages the swarm's networks with Docker's flags, columns and messages. By
+ * default, a new network is a swarm-scoped overlay network. A network created with `--config-only`
+ * instead exists only on the node whose daemon the CLI calls.
  */
 
 import { at, compact, type JsonObject, labelsAt, listAt, textAt, timeAt } from '../../lib/json.ts'

@@ -1,6 +1,6 @@
 /**
- * `tsswarm node …` manages the nodes of the swarm. As in Docker, `self` means the connected node,
- * but only in `inspect` and `ps`.
+ * `tsswarm node …` manages the nodes of the swarm. As in Docker, `inspect` and `ps` accept `self`
+ * as a node name. It means the node whose daemon the CLI calls.
  */
 
 import {

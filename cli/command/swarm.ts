@@ -129,8 +129,9 @@ export const initCommand: CommandSpec = {
 }
 
 /**
- * Warns if one of the host's routes overlaps the default subnet of the ingress network. The
- * managers then choose another subnet, unless all possible subnets overlap too.
+ * Prints a warning in two cases:
+ * - The ingress network's subnet overlaps one of the host's routes.
+ * - The managers chose a non-default subnet to avoid such an overlap.
  */
 async function warnOfSite(client: Client, world: World, flags: Flags): Promise<void> {
   const ingress = await client.get('/networks/ingress').catch(() => undefined)
@@ -162,8 +163,9 @@ function networkBody(flags: Flags): JsonObject {
 }
 
 /**
- * Throws a usage error if settings are combined with `--force-new-cluster`, because the new cluster
- * inherits the old swarm's settings and this node's availability.
+ * Throws a usage error if `--force-new-cluster` is used with a configuration flag, such as
+ * `--autolock` or `--availability`. The new cluster inherits the old swarm's settings and this
+ * node's availability.
  */
 function refuseSettings(flags: Flags): void {
   const refused = [...SETTING_FLAGS, ...NETWORK_FLAGS, AVAILABILITY_FLAG, LISTEN_FLAG]

@@ -101,8 +101,8 @@ describe('task exec', () => {
     expect(process?.exec.terminal).toEqual({ width: 80, height: 24 })
     expect(process?.sizes[0]).toEqual({ width: 100, height: 24 })
     await exec(['-it', 'web.1', 'say', 'x'], { terminal })
-    // The first command had no input, so it left the terminal mode alone. Only the second command
-    // switched to raw mode and back.
+    // The first `exec` ran without `-i`, so it did not change the terminal mode. Only the second
+    // `exec` switched to raw mode and back.
     expect(steps).toEqual(['not told', 'raw', 'not told', 'as before'])
   })
 

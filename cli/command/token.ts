@@ -1,6 +1,6 @@
 /**
  * `tsswarm token` creates, lists and removes API tokens for people and pipelines (docs/access.md).
- * When a token is created, nothing else is printed on stdout, so that scripts can capture it.
+ * `token create` prints only the new token on stdout, so that scripts can capture it.
  */
 import { DAY_UNITS, findDuration } from '../../lib/amount.ts'
 import { type Json, labelsAt, listAt, objectAt, textAt, textsAt, timeAt } from '../../lib/json.ts'

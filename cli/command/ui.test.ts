@@ -152,7 +152,8 @@ test('a terminal works over a WebSocket, but only with the session', async () =>
 })
 
 test('with --ssh, the command uses the socket that ssh forwards, and reports its end', async () => {
-  // A mock of ssh that connects the two sockets given with -L, unless the host is called `down`.
+  // A mock of ssh that connects the two sockets given with -L. For the hostname `down`, the mock
+  // fails instead.
   const script = [
     '#!/bin/sh',
     'while [ "$1" != -L ]; do shift; done',

@@ -55,8 +55,8 @@ export async function complete(
 }
 
 /**
- * Returns the values of the flags before the command (`tsswarm --host … COMMAND`), by long name
- * without dashes.
+ * Returns the flags that precede the command, as in `tsswarm --host … COMMAND`. The result maps
+ * each flag's long name, without the leading `--`, to the flag's value.
  */
 export function readHostFlags(words: readonly string[]): ReadonlyMap<string, string> {
   const given = new Map<string, string>()
@@ -73,8 +73,8 @@ export function readHostFlags(words: readonly string[]): ReadonlyMap<string, str
 }
 
 /**
- * Splits `--flag=value` into two words. This also works for bash, which passes the `=` as a
- * separate word.
+ * Normalizes `--flag=value` to two words: the flag and the value. Bash passes three words
+ * (`--flag`, `=`, `value`), and the `=` is dropped. Other shells pass one word, which is split.
  */
 function splitWords(words: readonly string[]): {
   readonly before: readonly string[]

@@ -80,7 +80,10 @@ const HOST_SWITCHES: readonly Field[] = [
   ['privileged', 'Privileged'],
 ]
 
-/** The API has no such security option. It expects empty lists of protected paths instead. */
+/**
+ * The API does not accept `systempaths=unconfined` as a security option. The CLI translates this
+ * option to empty `MaskedPaths` and `ReadonlyPaths` lists.
+ */
 const UNPROTECTED = 'systempaths=unconfined'
 
 export type Wanted = {
@@ -164,7 +167,10 @@ function readBindings(flags: Flags): JsonObject {
   )
 }
 
-/** Reads a value of `--publish`. Unlike a service, a container accepts a range for a single port. */
+/**
+ * Parses a value of `--publish`. Unlike a service, a container accepts a range of host ports for
+ * one container port, as in `8000-8010:80`.
+ */
 function parsePublished(
   text: string,
 ): readonly (Omit<ShortPort, 'published'> & { readonly published: number | string | undefined })[] {
@@ -197,7 +203,10 @@ function readEndpoints(flags: Flags, networks: readonly string[]): JsonObject {
   return Object.fromEntries([[first, settings], ...others.map((name) => [name, {}])])
 }
 
-/** Returns a parser for a limit such as `/dev/sda:10`. `name` is the field for the amount. */
+/**
+ * Returns a parser for a per-device I/O limit such as `/dev/sda:10`. `name` is the API field, such
+ * as `Rate` or `Weight`, that receives the number after the colon.
+ */
 function newLimitParser(name: string, parseAmount: Parse): Parse {
   return (text, flag) => {
     const [, path, amount] = /^(\/dev\/.+):([^:]+)$/.exec(text) ?? []

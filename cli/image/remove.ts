@@ -56,7 +56,10 @@ async function hasCopy({ client }: ImageNode, id: string): Promise<boolean> {
   }
 }
 
-/** Returns lines such as `Untagged: shop:6` for the daemon's list of removed names and images. */
+/**
+ * Formats the daemon's response to an image removal. Returns one line for each removed tag or
+ * image, such as `Untagged: shop:6`.
+ */
 export function formatRemoved(removed: readonly Json[]): readonly string[] {
   return removed.flatMap((each) => [...labelsAt(each)].map(([key, value]) => `${key}: ${value}`))
 }

@@ -37,7 +37,7 @@ export async function listImageNodes(client: Client): Promise<readonly ImageNode
         client: client.atNode(textAt(node, 'ID')),
       }))
   } catch (error) {
-    // The connected node is not a manager, so it does not know the other nodes.
+    // The daemon that the CLI called is not a manager, so it cannot list the other nodes.
     if (error instanceof SwarmError && error.code === 'unavailable') return own
     throw error
   }
@@ -83,8 +83,8 @@ function withCopies(images: readonly SwarmImage[]): readonly SwarmImage[] {
 }
 
 /**
- * Adds the nodes that have an untagged copy to a list of images that was filtered by name. Such a
- * filter leaves out the copies, because they do not have the tag.
+ * Completes each image's list of nodes after a query by image name. A node that pulled an image by
+ * digest stores it without a tag, so the query by name misses that node.
  */
 export async function addCopyNodes(
   images: readonly SwarmImage[],
@@ -92,7 +92,8 @@ export async function addCopyNodes(
 ): Promise<readonly SwarmImage[]> {
   if (nodes.length < 2) return images
   const filters = encodeFilters({ dangling: ['true'] })
-  // The first list has already warned about the nodes that do not answer.
+  // Suppress warnings about nodes that do not answer. The query that produced `images` has already
+  // printed those warnings.
   const copies = await listSwarmImages({ warn: () => undefined }, nodes, { filters })
   return images.map(({ image, nodes: known }) => {
     const copy = copies.find((each) => textAt(each.image, 'Id') === textAt(image, 'Id'))

@@ -14,7 +14,10 @@ export type ExaminedNode = {
   readonly findings: readonly Json[]
 }
 
-/** A special check name for findings that are only side effects of an unreachable node. */
+/**
+ * Each result in the `tsswarm doctor` report names the check that produced it. This placeholder
+ * name marks results that are only side effects of an unreachable node.
+ */
 const CONSEQUENCE = ''
 
 const NOTES: ReadonlyMap<string, string> = new Map([
@@ -46,8 +49,8 @@ export function formatExamination(examined: readonly ExaminedNode[], paint: Pain
   )
   return [
     ...swarm('quorum'),
-    // Without a leader, `tsswarm doctor` can examine only the connected node. The other nodes then
-    // have no findings and are left out of the report.
+    // If the swarm has no leader, `tsswarm doctor` examines only the node that received the
+    // request. The other nodes have no check results at all, so the report omits them.
     ...hosts.filter(({ findings }) => nodes.length === 1 || findings.length > 0).map(format),
     ...swarm('subnets', 'services'),
     ...(note === undefined ? [] : [note]),
@@ -56,8 +59,9 @@ export function formatExamination(examined: readonly ExaminedNode[], paint: Pain
 }
 
 /**
- * If an unreachable node causes findings on other nodes, moves those findings to the unreachable
- * node, so that they do not count as separate problems.
+ * Groups the problems in the `tsswarm doctor` report by cause. An unreachable node can make checks
+ * fail on other nodes. Those failures are moved under the unreachable node, so that they do not
+ * count as separate problems.
  */
 function groupByCause(nodes: readonly ExaminedNode[]): readonly ExaminedNode[] {
   const silent = new Set(nodes.filter(isSilent).map(({ id }) => id))
@@ -85,8 +89,8 @@ function isSilent({ findings }: ExaminedNode): boolean {
 }
 
 /**
- * Whether the finding is about a single node. Swarm-wide findings are reported by the manager that
- * ran the checks.
+ * Returns true if a check result concerns a single node, and false if it concerns the whole swarm.
+ * The API lists swarm-wide results among the results of the manager that ran the checks.
  */
 function isOfNode(finding: Json): boolean {
   return !['quorum', 'subnets', 'services'].includes(checkOf(finding))

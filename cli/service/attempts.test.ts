@@ -42,8 +42,9 @@ const NODES: readonly Json[] = [
 const CRASH = 'task: non-zero exit (1)'
 
 /**
- * Simulates waiting for a service. `scenes` has one task list per second. Returns the progress
- * after each second until the wait ends.
+ * Simulates the CLI waiting for a service to converge, with one poll per second. `scenes` holds the
+ * task list for each poll. Returns the progress computed at each poll, and stops early if the wait
+ * succeeds or fails.
  */
 function play(wanted: Json, scenes: readonly (readonly Json[])[]): readonly Progress[] {
   const steps: Progress[] = []

@@ -29,20 +29,20 @@ type Failures = {
 
 export type Attempts = {
   /**
-   * The IDs of tasks that failed before the command started waiting. Their failures are not
-   * counted. Undefined until the first poll.
+   * The IDs of tasks that had already failed when the CLI began to wait for the service. These old
+   * failures do not make the CLI give up. Undefined until the first poll.
    */
   readonly earlier: ReadonlySet<string> | undefined
   /** The failures in each slot, or on each node for global services. */
   readonly failures: ReadonlyMap<string, Failures>
   /**
-   * For each slot, the time when the command first saw that all of the slot's tasks had ended and
-   * had not been replaced.
+   * The time at which the CLI first saw each slot vacant. A slot is vacant if all of its tasks have
+   * ended and none has been replaced.
    */
   readonly overSinceMs: ReadonlyMap<string, number>
   /**
-   * When each stuck task was first seen with an error. A stuck task is waiting for a suitable node
-   * or for its image.
+   * Maps the ID of each stuck task to the time at which the CLI first saw it stuck. A task is stuck
+   * if it cannot start yet and reports an error, such as no suitable node or a failed image pull.
    */
   readonly stuckSinceMs: ReadonlyMap<string, number>
 }
@@ -147,7 +147,7 @@ function since(
 
 /**
  * Returns whether the restart policy allows unlimited restarts. If so, every failed task is
- * eventually replaced, even if a leader election delays that.
+ * eventually replaced, so the CLI keeps waiting even if a replacement is late.
  */
 function isEndless(service: Json): boolean {
   const restart = at(service, 'Spec', 'TaskTemplate', 'RestartPolicy')

@@ -7,8 +7,8 @@ import { type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 const NODES_MAX = 3
 
 /**
- * Adds a note to a service's port list if some nodes failed to open a port. On a terminal the note
- * comes first, because long cells are truncated.
+ * Formats the ports column of the service table, with a note if some nodes failed to open a port.
+ * On a terminal, the note precedes the ports, because the end of a long table cell is cut off.
  */
 export function withClosedNote(ports: string, service: Json, isTerminal: boolean): string {
   const note = formatClosedNote(service)

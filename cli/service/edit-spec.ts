@@ -1,7 +1,7 @@
 /**
- * Builds the spec for `service update` by applying the flags to the current spec. Whatever the
- * flags do not change keeps its value and order, including unknown fields, because any difference
- * would restart all tasks.
+ * Builds the spec for `service update` by applying the flags to the current spec. All other parts
+ * of the spec are preserved exactly, including unknown fields and the order of list items. Any
+ * accidental difference would restart all tasks.
  */
 
 import { editCapabilities } from '../../lib/capability-lists.ts'

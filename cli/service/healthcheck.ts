@@ -20,8 +20,8 @@ const SETTINGS = [
 ] as const
 
 /**
- * Applies the health check flags to `before`. `path` is where the health check is stored in that
- * JSON object, and defaults to its location in a service spec.
+ * Applies the health check flags to the JSON object `before`. `path` locates the health check
+ * within that object. The default path is the one used in a service spec.
  */
 export function applyHealthcheck(before: Json, flags: Flags, path: readonly string[] = PATH): Json {
   const given = ['health-cmd', ...SETTINGS.map(([flag]) => flag)].filter((name) =>

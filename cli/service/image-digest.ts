@@ -1,10 +1,11 @@
 /**
  * Pins the image in a service's spec to the current digest of its tag. All nodes then run the same
- * image, even if the tag is moved later. If the user then updates the service to the same tag, it
- * gets the new image.
+ * image, even if the tag is moved later. To switch to the tag's new image, the user updates the
+ * service with the same tag, which looks up the digest again.
  *
- * The daemon looks up the digest in the registry. If that fails, the command prints a warning and
- * uses the plain tag. Images that were loaded manually need no registry.
+ * The daemon looks up the digest in the registry. If the lookup fails, the command uses the plain
+ * tag and prints a warning. The warning is omitted for manually loaded images, which need no
+ * registry.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, setAt, textAt } from '../../lib/json.ts'
@@ -13,8 +14,10 @@ import type { World } from '../command.ts'
 
 const IMAGE = ['TaskTemplate', 'ContainerSpec', 'Image']
 /**
- * Digest lookup errors that need no warning: the image was loaded manually, the nodes' runtime does
- * not use images, or the image name is invalid (the daemon reports that later anyway).
+ * If the lookup of an image's digest fails with one of these codes, the CLI prints no warning:
+ * - `already-exists`: The image was loaded manually.
+ * - `unimplemented`: The nodes run tasks as plain processes, without images.
+ * - `invalid-argument`: The image name is invalid. The daemon reports that later anyway.
  */
 const QUIET_CODES: readonly string[] = ['already-exists', 'unimplemented', 'invalid-argument']
 const PLATFORMS = ['TaskTemplate', 'Placement', 'Platforms']
@@ -40,9 +43,9 @@ export async function pinImage(
   if (digest === '') return spec
   const platforms = listAt(found, 'Platforms')
     .map((platform) => ({
-      // ARM nodes report the architecture `armv6l` or `armv7l`, while their images say `arm`, so
-      // the two would never match. `arm` is therefore replaced with an empty string, which matches
-      // any architecture.
+      // An image for ARM has the architecture `arm`, but ARM nodes report `armv6l` or `armv7l`, so
+      // no node would match. The service's placement rules therefore get an empty string instead of
+      // `arm`. An empty string matches any architecture.
       Architecture: textAt(platform, 'architecture').replace(/^arm$/, ''),
       OS: textAt(platform, 'os'),
     }))

@@ -1,7 +1,9 @@
 /**
- * Computes the progress display for a job from the API's data: the completed runs, the active
- * tasks, and a line per task if there are only a few. The command stops waiting when the job is
- * complete. Unlike Docker's CLI, it also stops when the job has failed and will not be retried.
+ * Computes the progress display while the CLI waits for a job. The display shows the number of
+ * completed runs and active tasks. For a small job, it also shows one line per task.
+ *
+ * The CLI stops waiting when the job is complete. Unlike Docker's CLI, it also stops when the job
+ * has failed and will not be retried.
  */
 import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
 import type { Progress, Sight, Watch } from './progress.ts'
@@ -24,8 +26,9 @@ const STUCK_MS = 5_000
 const STATES = [...LIVE_STATES, 'complete']
 
 /**
- * Returns a job's progress after polling its service, tasks and nodes. `watch` carries the state
- * from earlier polls. For jobs, `watch.convergedAtMs` is when the last active task ended.
+ * Computes a job's progress from the service, tasks and nodes that the caller has just polled.
+ * `watch` carries the state from earlier polls. This function uses `watch.convergedAtMs` to store
+ * the time since which the job has had no active task.
  */
 export function jobProgressOf(watch: Watch, { service, tasks, nodes, nowMs }: Sight): Progress {
   const iteration = numberAt(service, 'JobStatus', 'JobIteration', 'Index')
@@ -50,8 +53,9 @@ export function jobProgressOf(watch: Watch, { service, tasks, nodes, nowMs }: Si
     lines.set('verify', 'job complete')
     return { watch, lines, end: { kind: 'converged' } }
   }
-  // For jobs, `convergedAtMs` is when the last active task ended. It starts at 0 if `stack deploy`
-  // left the job unchanged. A value of 0 is replaced with the current time.
+  // For a job, `convergedAtMs` is the time since which no task has been active. `stack deploy` can
+  // pass 0 as a placeholder. Treat 0 as unset, or the job would appear to have been idle for a long
+  // time.
   const idleSinceMs = active > 0 ? undefined : watch.convergedAtMs || nowMs
   const next = { ...watch, convergedAtMs: idleSinceMs }
   if (!isKnown || idleSinceMs === undefined || nowMs - idleSinceMs < STUCK_MS)

@@ -68,8 +68,9 @@ function readEnvFile(path: string, warn?: (line: string) => void): readonly stri
 }
 
 /**
- * Describes the part of a value that `--env-file` keeps but a shell or Compose would strip: quotes,
- * a comment or surrounding spaces. The description is used in a warning.
+ * Checks an `--env-file` value for quotes, a comment or surrounding spaces. A shell or Compose
+ * would strip these, but `--env-file` keeps them. Returns a description of what it found, such as
+ * "its quotes", or undefined if it found nothing.
  */
 function findSurprise(value: string): string | undefined {
   if (/^(["']).*\1$/.test(value)) return 'its quotes'

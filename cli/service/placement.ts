@@ -1,9 +1,10 @@
 /**
  * Applies the task placement flags: Docker's `--placement-pref` and `--generic-resource`, and
  * tsswarm's `--affinity`, `--anti-affinity`, `--placement-strategy` and `--max-unavailable`.
- * Preferences are ordered from coarsest to finest, so an update appends new ones at the end. To
- * replace or remove an item, an update matches generic resources by kind, and affinities by service
- * name.
+ *
+ * An update appends new placement preferences after the existing ones, which keep their higher
+ * priority. When an update replaces or removes an item, it identifies a generic resource by its
+ * kind, and an affinity by its service name.
  */
 
 import {
@@ -26,8 +27,8 @@ const AFFINITIES = [...PLACEMENT, 'Affinities']
 const GENERIC = ['TaskTemplate', 'Resources', 'Reservations', 'GenericResources']
 
 /**
- * Which command is being run. `service create` has one flag per list of placement settings.
- * `service update` has two: one to add items and one to remove them.
+ * The command that is being run, which determines the flag names. For example, `service create` has
+ * `--placement-pref`, while `service update` has `--placement-pref-add` and `--placement-pref-rm`.
  */
 export type Verb = 'create' | 'update'
 
@@ -75,16 +76,17 @@ type ListFlag = {
   readonly path: readonly string[]
   readonly parse: (text: string, flag: string) => JsonObject
   /**
-   * Parses the value of the list's removal flag (`--…-rm`), and returns the key of the item to
-   * remove. Undefined if that flag takes the same format as the `--…-add` flag.
+   * An optional parser for a removal flag, such as `--generic-resource-rm`. It returns the key of
+   * the item to remove. By default, the parser of the matching `-add` flag is used.
    */
   readonly parseKey?: (text: string) => string
   readonly keyOf: (item: Json) => string
 }
 
 /**
- * Returns the values that the user wants to add to and remove from a list. For example, an update
- * reads `constraint` from `--constraint-add` and `--constraint-rm`.
+ * Returns the values that the user wants to add to and remove from a list in the service's spec.
+ * For example, if `flag` is `affinity`, `service update` takes the values from `--affinity-add` and
+ * `--affinity-rm`.
  */
 type Given = (flag: string) => {
   readonly add: readonly string[]

@@ -54,7 +54,10 @@ export type Watch = {
    * The display position of each slot or node. Positions are assigned in order of first appearance.
    */
   readonly places: ReadonlyMap<string, number>
-  /** Whether the user requested a rollback. If not, a rollback means that the update failed. */
+  /**
+   * True if the CLI is waiting for a rollback that the user requested. If false, any rollback is an
+   * automatic one, which means that the update failed.
+   */
   readonly wantsRollback: boolean
   readonly attempts: Attempts
 }
@@ -100,8 +103,8 @@ export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
   const isUpdating = status === 'updating' || status === 'rollback_started'
   const monitorMs = monitorOf(sight.service)
   const convergedAtMs = count.isConverged ? (watch.convergedAtMs ?? sight.nowMs) : undefined
-  // If the status is `updating`, a normal update is in progress. A rollback that follows it is
-  // automatic, not one that the user requested, so it counts as a failure.
+  // Once the CLI has seen the status `updating`, it assumes that any later rollback is automatic.
+  // An automatic rollback means that the update failed.
   const wantsRollback = watch.wantsRollback && status !== 'updating'
   const next: Watch = { ...watch, attempts, convergedAtMs, wantsRollback, places: count.places }
   const lines = new Map(count.lines)
@@ -111,9 +114,10 @@ export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
     return watch.wantsRollback
       ? converged(next, lines, ref)
       : { watch: next, lines, end: { kind: 'failed', message: ROLLED_BACK } }
-  // The status `completed` is not enough to stop waiting if tasks have failed, because an update
-  // with the failure action `continue` completes even if no task runs. The status always belongs to
-  // the current update, because each update resets it.
+  // If tasks have failed, the CLI keeps waiting even though the update status is `completed`. An
+  // update with the failure action `continue` completes even if no task runs.
+  //
+  // `completed` cannot be left over from an earlier update, because each update resets the status.
   const hasFailed = attempts.failures.size + attempts.overSinceMs.size > 0
   if (status === 'completed' && (count.isConverged || !hasFailed))
     return converged(next, lines, ref)
@@ -200,9 +204,9 @@ function holdersOf(tasks: readonly Json[], isGlobal: boolean): ReadonlyMap<strin
 }
 
 /**
- * Returns whether to display `task` instead of `holder`, another task in the same slot. The task
- * whose desired state comes earlier in the lifecycle wins. If the desired states are equal, the
- * task whose actual state comes earlier wins.
+ * Compares two tasks in the same slot, and returns true if `task` should be displayed instead of
+ * `holder`. The task that is earlier in its lifecycle wins, so a replacement wins over a task that
+ * has ended. Desired states are compared first, and actual states break a tie.
  */
 function isAhead(task: Json, holder: Json): boolean {
   const order = STATES.indexOf(desired(task)) - STATES.indexOf(desired(holder))
@@ -247,8 +251,9 @@ function linesOf(count: {
 }
 
 /**
- * Returns a task's description for the progress output. If tasks in this slot have failed, the
- * result is the text `failures` instead, unless this task is pending or running.
+ * Returns a task's text for the progress output. `failures` is a summary of the failures in the
+ * task's slot. If given, the summary replaces the task's state, unless the task is pending or
+ * running.
  */
 function describeTask(task: Json, failures: string | undefined): string {
   const isFirst = failures === undefined || state(task) === 'running' || state(task) === 'pending'

@@ -50,8 +50,8 @@ export function parseFileFlag(text: string, flag: string): FileFlag {
 function readValues(text: string, flag: string): ReadonlyMap<string, string> {
   const fields = parseFields(text, flag)
   const [first] = fields
-  // A value without `=` is just the name of a secret or config. The original text is used, because
-  // the parser converts keys to lower case.
+  // A flag value without `=` is just the name of a secret or config. Take the name from the raw
+  // flag value, because `parseFields` treats the name as a key and converts it to lower case.
   if (fields.length === 1 && first?.[1] === undefined) return new Map([['source', text.trim()]])
   const values = new Map<string, string>()
   for (const [name, value] of fields) {
@@ -65,8 +65,8 @@ function readValues(text: string, flag: string): ReadonlyMap<string, string> {
 }
 
 /**
- * Returns the spec with secrets and configs added and removed according to the flags. An added file
- * replaces an existing one with the same target.
+ * Returns the spec with secrets and configs added and removed according to the flags. An added
+ * secret or config replaces an existing one that has the same target path in the container.
  */
 export async function applyReferences(
   client: Client,

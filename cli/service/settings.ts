@@ -120,8 +120,9 @@ const SETTINGS: readonly Setting[] = [
 ]
 
 /**
- * The boolean flags, each with the path of its field in the service's spec. A flag that does not
- * change the field's value leaves the spec untouched.
+ * The boolean flags, each with the path of its field in the service's spec. A field is written only
+ * if its value changes. For example, `--tty=false` does not add `TTY: false` to a spec that lacks
+ * the field.
  */
 const SWITCHES: readonly (readonly [string, readonly string[]])[] = [
   ['read-only', [...CONTAINER, 'ReadOnly']],

@@ -1,6 +1,6 @@
 /**
- * Tests the service specs that `service create` and `service update` send for their flags, and that
- * the real API code accepts each flag.
+ * Tests how `service create` and `service update` turn their flags into service specs. Also checks
+ * that the real API code accepts the resulting specs.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

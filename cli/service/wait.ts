@@ -27,7 +27,10 @@ export type Wait = {
   /** The service's name or ID, as the user typed it. */
   readonly ref: string
   readonly isQuiet: boolean
-  /** Whether the user requested a rollback. If not, a rollback means that the update failed. */
+  /**
+   * True if the CLI is waiting for a rollback that the user requested. If false, any rollback is an
+   * automatic one, which means that the update failed.
+   */
   readonly isRollback?: boolean
 }
 

@@ -1,4 +1,4 @@
-/** Extracts the dependencies that a service is waiting for from its API JSON. */
+/** Reads a service's API JSON and returns the dependencies that the service is waiting for. */
 import { type Json, listAt, textAt } from '../../lib/json.ts'
 import { describeAwaited } from '../../proto/dependency-goal.ts'
 

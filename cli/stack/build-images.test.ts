@@ -19,8 +19,8 @@ let folder = ''
 let swarm: CliSwarm
 let requests: BuildRequest[] = []
 /**
- * A byte in hexadecimal. The digest of the next image that is built consists of this byte repeated.
- * An empty string makes the build fail.
+ * Controls the result of the next fake build. The value is one byte in hexadecimal, which is
+ * repeated to form the image's digest. An empty string makes the build fail.
  */
 let result = ''
 

@@ -1,8 +1,10 @@
 /**
- * Builds a stack's images on the connected node. Other nodes fetch each image from this node, or
- * from a registry if the image name includes one. Each service has a label with a hash of its
- * image's build inputs (files and settings). The image is rebuilt only if this hash changes, so
- * deploying from a fresh checkout or through another manager restarts nothing.
+ * Builds a stack's images on the node whose daemon the CLI calls. Other nodes fetch each image from
+ * that node. If an image's name begins with a registry host, they can pull it from that registry.
+ *
+ * A label on each service stores a hash of the image's build inputs (files and settings). If the
+ * hash is unchanged, the image is not rebuilt, and the service's tasks keep running. This holds
+ * even when the user deploys from a fresh checkout or through another manager.
  */
 import { createHash } from 'node:crypto'
 import { statSync } from 'node:fs'
@@ -33,8 +35,9 @@ export const PLANNED_DIGEST: string = `sha256:${'0'.repeat(64)}`
 
 export type BuiltImages = {
   /**
-   * Maps each full image name to the service spec fields that pin that image. These are the image
-   * name with its digest, the image's platforms, and a label with the hash of the build inputs.
+   * Maps each image's name to the fields that a service spec needs in order to run exactly this
+   * build. The fields are the image reference (`name@digest`), the image's platforms, and a label
+   * with the hash of the build inputs.
    */
   readonly pins: ReadonlyMap<string, Json>
   /** The builds that were run. In a dry run, the builds that would have been run. */
@@ -90,9 +93,10 @@ async function listDeployed({ client }: Given, stack: string): Promise<readonly 
 }
 
 /**
- * Reads a service's build label: the hash of the build's inputs, and the image that was built. The
- * label includes the image because `service update` might have given the service a different image
- * since the build.
+ * Reads the service label that records the last build. The label holds the hash of the build's
+ * inputs and the resulting image. If the inputs are unchanged, a deployment reuses the image from
+ * the label. The service's own image field is unsuitable, because `service update` might have
+ * changed it since the build.
  */
 function readLabel(spec: Json): { readonly fingerprint: string; readonly image: string } {
   const [fingerprint = '', image = ''] = textAt(spec, 'Labels', BUILD_LABEL).split(' ')
@@ -155,8 +159,8 @@ async function push({ world, client }: Given, name: string): Promise<string> {
 }
 
 /**
- * Pins a newly built image to its digest. The tag alone does not change, so without the digest the
- * service's spec would stay the same and no task would restart.
+ * Pins a newly built image to its digest. A rebuilt image keeps its tag. Without the digest, the
+ * service's spec would therefore stay the same, and no task would restart.
  */
 async function pinBuilt(
   given: Given,

@@ -83,8 +83,9 @@ export async function deployStack(
 }
 
 /**
- * Adds the images that a deployment would build to the plan, and shows their placeholder digests as
- * `(new build)`.
+ * Extends the result of a dry run (`stack plan`) with the list of images that a deployment would
+ * build. These images have no real digest yet, so the output shows `(new build)` in place of the
+ * digest.
  */
 function withBuilds(plan: Json, { changed }: BuiltImages): Json {
   const changes = listAt(plan, 'Changes').map((change) => {
@@ -142,8 +143,9 @@ async function pinServices(
 }
 
 /**
- * Returns `spec` with the image digest, the platforms and the labels from `pinned`. A platform set
- * in the Compose file takes precedence.
+ * Returns `spec`, changed to run a built image. `pinned` is a partial spec that holds the image's
+ * digest, platforms and build label. If the Compose file specifies a platform, that platform is
+ * kept.
  */
 function withPin(spec: Json, pinned: Json): Json {
   const labels = { ...objectAt(spec, 'Labels'), ...objectAt(pinned, 'Labels') }

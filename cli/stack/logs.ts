@@ -164,8 +164,9 @@ function newPrefixes(client: Client, stack: string): (line: Line) => Promise<str
         const host = names.nodes.get(nodeId) ?? nodeId
         prefixes.set(textAt(each, 'ID'), `${taskName(each, names.services)}@${host}`)
       }
-      // A task that the managers have removed cannot be looked up. Cache a fallback prefix with its
-      // service and node, so that its remaining lines do not each trigger a request.
+      // The managers have removed this task, so its name cannot be looked up. Cache `service@node`
+      // as the prefix for its log lines. Otherwise, each remaining line would trigger another
+      // lookup.
       if (!prefixes.has(task)) prefixes.set(task, `${service}@${names.nodes.get(node) ?? node}`)
       for (const { length } of prefixes.values()) width = Math.max(width, length)
     }

@@ -23,8 +23,8 @@ type Options = {
 }
 
 /**
- * Returns when all services converge or the user interrupts the wait. If any services fail, throws
- * an error with each one's reason.
+ * Waits until all services converge or the user interrupts the wait. If any services fail, throws
+ * an error that gives the reason for each one.
  */
 export async function waitForStack(
   { world, client }: { readonly world: World; readonly client: Client },
@@ -95,7 +95,7 @@ async function findSettled(client: Client, changes: readonly Json[]): Promise<Re
       at(service, 'JobStatus') === undefined &&
       listAwaitedNames(service).length === 0 &&
       (state === '' || state.endsWith('completed')) &&
-      // Only a replicated service can count as converged with zero running tasks. For a global
+      // Zero running tasks is a valid end state only for a replicated service. For a global
       // service, zero might just mean that its tasks have not been created yet.
       (running > 0 || at(service, 'Spec', 'Mode', 'Replicated') !== undefined) &&
       running === numberAt(service, 'ServiceStatus', 'DesiredTasks')
@@ -105,8 +105,9 @@ async function findSettled(client: Client, changes: readonly Json[]): Promise<Re
 }
 
 /**
- * Returns the initial state for watching a service. If the deployment did not change the service,
- * the wait ends as soon as all of its tasks are running.
+ * Returns the progress state with which the CLI starts waiting for a service. If the deployment did
+ * not change the service, this state skips the usual monitoring period. The CLI then stops waiting
+ * as soon as all of the service's tasks are running.
  */
 function firstWatch(change: Json): Watch {
   if (textAt(change, 'Action') !== 'none') return newWatch

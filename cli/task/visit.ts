@@ -45,8 +45,8 @@ export async function findContainer(client: Client, ref: string): Promise<string
     client.nameInErrors(task.id, ref)
     return task.id
   } catch (error) {
-    // The connected node is a worker and cannot list tasks. The name is passed on unchanged,
-    // because a worker can still find its own containers by their full names.
+    // The daemon that the CLI called is a worker, so it cannot list tasks to resolve `ref` to an
+    // ID. Return `ref` unresolved. A worker can still find its own containers by their full names.
     if (error instanceof SwarmError && error.code === 'unavailable') return ref
     throw error
   }
@@ -92,8 +92,9 @@ export function resizeAt(client: Client, path: string): Visit['resize'] {
 }
 
 /**
- * Forwards this process's signals to the container. Calls `leave` if forwarding fails or the user
- * keeps interrupting. Returns a function that stops forwarding.
+ * Forwards this process's signals to the container, and returns a function that stops forwarding.
+ * Calls `leave` to detach from the container if forwarding fails, or on the third SIGINT or
+ * SIGTERM.
  */
 export function forwardSignals(
   { world, client }: Pick<Invocation, 'world' | 'client'>,

@@ -73,8 +73,8 @@ function shorten(cell: string, width: number, cut: 'end' | 'middle' | 'id'): str
     const mark = / \*$/.exec(cell)?.[0] ?? ''
     return letters.slice(0, width - mark.length).join('') + mark
   }
-  // A shortened cell keeps its last characters: half of the width for a name, and only the closing
-  // quote for an error message.
+  // `endLength` is the number of characters that follow the ellipsis. A name is cut in the middle
+  // (`abc…xyz`). Other text is cut at the end, but a closing quote is preserved (`"abc…"`).
   const endLength = cut === 'middle' ? Math.floor((width - 1) / 2) : cell.endsWith('"') ? 1 : 0
   const start = letters.slice(0, width - 1 - endLength)
   return [...start, '…', ...letters.slice(letters.length - endLength)].join('')

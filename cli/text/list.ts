@@ -20,7 +20,10 @@ export const FORMAT_FLAG: FlagSpec = {
   help: "Output format: table, 'table TEMPLATE', json, raw or a Go template",
 }
 
-/** The `--no-trunc` flag for lists that are truncated only to fit a narrow terminal. */
+/**
+ * The `--no-trunc` flag. It makes a table show its cells in full instead of shortening them to fit
+ * a narrow terminal.
+ */
 export const NO_TRUNC_FLAG: FlagSpec = {
   flags: '--no-trunc',
   help: 'Do not truncate output, even on a narrow terminal',

@@ -1,6 +1,6 @@
 /**
- * Prints a table. On a terminal, the table is fitted to the width and states are coloured. Other
- * output keeps Docker's layout, because scripts may parse it.
+ * Prints a table. On a terminal, the table is fitted to the terminal's width, and state values are
+ * shown in colour. Output to a pipe or file keeps Docker's layout, because scripts may parse it.
  */
 import type { World } from '../command.ts'
 import { type Colour, newPaint } from './colour.ts'

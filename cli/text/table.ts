@@ -18,8 +18,9 @@ export function alignColumns(lines: readonly string[]): string {
 }
 
 /**
- * Aligns rows of cells in the same way as `alignColumns`. `format` may add invisible characters to
- * a cell, such as colours.
+ * Pads the cells with spaces so that the columns line up, and returns the table as one string.
+ * `format` can add invisible characters to a cell, such as colour codes. These characters do not
+ * count toward the column's width.
  */
 export function alignCells(
   rows: readonly (readonly string[])[],

@@ -72,9 +72,9 @@ export function parseChoice(text: string, flag: string, choices: readonly string
 }
 
 /**
- * Converts a time to the Unix timestamp (in seconds) that the API expects. The text can be a
- * duration before now, a date, or a Unix timestamp. It can also be an event ID, which is returned
- * unchanged.
+ * Converts the value of a flag such as `--since` to the form that the API expects. A date or a
+ * duration before now becomes a Unix timestamp in seconds. Any other value, such as a Unix
+ * timestamp or an event ID, is returned unchanged.
  */
 export function parseMoment(
   text: string | undefined,

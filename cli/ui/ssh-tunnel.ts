@@ -43,8 +43,8 @@ export async function openSshTunnel(
   const local = join(folder, 'api.sock')
   const options = OPTIONS.flatMap((option) => ['-o', option])
   const args = [...options, '-N', '-L', `${local}:${remote}`, '--', destination]
-  // Ctrl-C sends SIGINT to `ssh` too. The shell makes `ssh` ignore the signal, because `tsswarm ui`
-  // still needs the tunnel to end the dashboard session.
+  // Ctrl-C sends SIGINT to `ssh` too, so start `ssh` through a wrapper shell that makes it ignore
+  // the signal. After Ctrl-C, `tsswarm ui` still uses the tunnel to sign out of the dashboard.
   const ssh = spawn('sh', ['-c', 'trap "" INT; exec ssh "$@"', 'ssh', ...args], {
     env,
     stdio: ['ignore', 'ignore', 'inherit'],

@@ -18,8 +18,8 @@ import {
 import { isRunningTask, listAnswers, listTasks, REPLICAS } from './hello.ts'
 
 /**
- * The time limit for replicas to be running on other hosts after their own host loses power. It
- * allows for five missed heartbeats plus container startup.
+ * After a host loses power, its replicas must be replaced on other hosts within this time. The
+ * limit allows for five missed heartbeats plus container startup.
  */
 const REPLACED_MS = 20_000
 const BACK_MS = 30_000

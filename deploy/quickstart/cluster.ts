@@ -1,8 +1,10 @@
 /**
- * Creates and controls the quickstart cluster. It starts a daemon for each host and calls
- * `cli/tsswarm`, as a user would. The hosts are recorded in a file, so that later commands can find
- * them. As root on Linux, hosts are network namespaces and tasks are containers. Otherwise, hosts
- * are processes on the loopback interface.
+ * Creates and controls the quickstart cluster, which simulates several hosts on one machine. This
+ * module starts a daemon for each host and calls `cli/tsswarm`, as a user would. The hosts are
+ * recorded in a file, so that later commands can find them.
+ *
+ * If the quickstart runs as root on Linux, each host is a network namespace, and tasks are
+ * containers. Otherwise, each host is just a daemon process that listens on the loopback interface.
  */
 import { execFile, spawn } from 'node:child_process'
 import {
@@ -63,7 +65,7 @@ export type State = {
 
 export const isContainers: boolean = process.platform === 'linux' && process.getuid?.() === 0
 
-/** A cluster's folder and the network that connects its hosts. */
+/** The folder that holds a cluster's state files, and the network that connects its hosts. */
 export type QuickstartPlace = { readonly folder: string; readonly net: Net }
 
 /**
@@ -81,9 +83,9 @@ function findPlace(folder: string | undefined): QuickstartPlace {
       net: { prefix: 'tsq', number: 77 },
     }
   const hash = hashOf(folder)
-  // `number` selects the subnet of the cluster's hosts, so each cluster needs a different number.
-  // For a cluster in a custom folder, the number is derived from a hash of the folder's path. It is
-  // at least 257, because the end-to-end tests use the numbers below 256.
+  // Derive the subnet number from the folder's path, so that clusters in different folders are
+  // unlikely to collide. A cluster uses two subnets, `number - 1` and `number`, so pick only odd
+  // numbers. Start at 257, because the end-to-end tests use the subnets below 256.
   return {
     folder,
     net: { prefix: `tsq${hash.slice(-4)}`, number: 257 + 2 * (hashNumber(folder) % 127) },

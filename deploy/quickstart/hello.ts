@@ -49,8 +49,9 @@ export async function listTasks(host: Host): Promise<readonly TaskRow[]> {
 }
 
 /**
- * Returns one greeting from each replica. The greeting is the replica's HTTP response, or a line
- * from its log if the hosts are plain processes.
+ * Returns one greeting from each replica. If the replicas run in containers, the greeting is the
+ * replica's HTTP response. If they run as plain processes, the greeting is a line from the
+ * replica's log.
  */
 export async function listAnswers(state: State): Promise<readonly string[]> {
   const [first] = state.hosts

@@ -16,8 +16,8 @@ export type Net = {
    */
   readonly prefix: string
   /**
-   * Selects the /24 subnet of the simulated hosts, from 1 (198.18.1.0) to 511 (198.19.255.0). The
-   * subnet just below it is used for the link between the simulated hosts and the real machine.
+   * The index of the simulated hosts' /24 subnet, from 1 (198.18.1.0) to 511 (198.19.255.0). The
+   * preceding /24 subnet is also used, to connect the simulated hosts to the real machine.
    */
   readonly number: number
 }

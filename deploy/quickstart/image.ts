@@ -16,8 +16,10 @@ export type ImageFile = {
   readonly uid: number
   readonly gid: number
   /**
-   * A file's content, a link's target, or a character device's major and minor numbers, such as
-   * `1:3`.
+   * The meaning depends on `kind`:
+   * - For a file, this is the file's data.
+   * - For a link, this is the target path.
+   * - For a device, these are the major and minor numbers, such as `1:3`.
    */
   readonly content: string | Uint8Array
 }

@@ -1,7 +1,8 @@
 /**
- * Finds and kills all of a simulated host's processes: the daemon, its helper process (the keeper),
- * containerd, shims, containers and their children. A process belongs to the host if its command
- * line, or that of an ancestor, mentions the host's state directory or run directory.
+ * Finds and kills all processes of a simulated host: the daemon, the daemon's helper process (the
+ * keeper), containerd, shims and containers. A process belongs to the host if its command line
+ * mentions the host's state directory or run directory. All descendants of such a process also
+ * belong to the host.
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
@@ -68,14 +69,17 @@ export function unmountBelow(folders: readonly string[]): void {
   for (const target of targets) run('umount', '--lazy', target)
 }
 
-/** Removes the host's cgroups from every cgroup hierarchy. */
+/**
+ * Removes the cgroups of one simulated host from every cgroup hierarchy. `hash` identifies the
+ * simulated host.
+ */
 export function removeCgroups(hash: string): void {
   const roots = ['/sys/fs/cgroup', ...listFolders('/sys/fs/cgroup')]
   const names = [hash, `keeper-${hash}`, `containerd-${hash}`]
   for (const root of roots) {
     for (const name of names) removeFolders(`${root}/tsswarm/${name}`)
-    // All simulated hosts on this machine share this parent cgroup. It cannot be removed while it
-    // contains cgroups of other hosts.
+    // All simulated hosts on this machine share this parent cgroup. Removing it succeeds only after
+    // the last simulated host's cgroups are gone.
     if (existsSync(`${root}/tsswarm`)) run('rmdir', `${root}/tsswarm`)
   }
 }

@@ -15,8 +15,8 @@ const BUDGET = 24_000_000
 export const FILE_BYTES_MAX: number = 2 * 1024 * 1024
 
 /**
- * The cost of one YAML value. It is charged against the project's size limit, which is measured in
- * characters.
+ * The cost of one YAML value, in characters. This cost counts toward the size limit of an expanded
+ * Compose project.
  */
 const NODE_COST = 40
 

@@ -69,12 +69,15 @@ export function addDefaults(node: Node, budget: Budget): Node {
   return transform(node, [], DEFAULTS, budget)
 }
 
-/** Applies the conversion rules to the tree, bottom-up. */
+/**
+ * Converts the short forms in a Compose file's YAML tree to their long forms, children first.
+ * `rules` holds the conversion for each path in the tree.
+ */
 function transform(node: Node, path: Path, rules: PathTable<Transform>, budget: Budget): Node {
   const inner = transformInner(node, path, rules, budget)
   const transformed = rules.find(path)?.(inner, path, budget) ?? inner
-  // Keep the node's YAML tag (`!reset` or `!override`). It is needed later, when this Compose file
-  // is merged with the preceding ones.
+  // Keep the value's YAML tag (`!reset` or `!override`). The tag is needed later, when this Compose
+  // file is merged with the preceding ones.
   return inner.mark === undefined ? transformed : { ...transformed, mark: inner.mark }
 }
 

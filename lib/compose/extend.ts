@@ -26,8 +26,8 @@ export type Extending = {
 }
 
 /**
- * A Compose file with services that other services extend. `done` caches each of its services after
- * that service's own `extends` has been resolved.
+ * A Compose file that contains base services for `extends`. A base service can use `extends` too.
+ * `done` caches the fully resolved base services by name.
  */
 type Source = {
   readonly path: string

@@ -53,9 +53,9 @@ const MERGERS = newPathTable<Merger>({
 })
 
 /**
- * Merges a value from a later Compose file into the value from the earlier files. If the later
- * value has the YAML tag `!reset` or `!override`, it replaces the earlier value. The result keeps
- * the tag, because it must also apply in subsequent merges.
+ * Merges a value from an overriding Compose file (`later`) into a base value (`earlier`). A value
+ * with the YAML tag `!reset` or `!override` replaces the base value. The result keeps the tag, so
+ * that the tag also takes effect if the result is merged into another base.
  */
 export function mergeNodes(earlier: Node | undefined, later: Node, path: Path = []): Node {
   if (earlier === undefined || later.mark !== undefined) return later

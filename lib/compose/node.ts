@@ -24,7 +24,7 @@ export type ListNode = Common & { readonly kind: 'list'; readonly items: readonl
 
 export type ValueNode = Common & {
   readonly kind: 'value'
-  /** The value. `undefined` stands for YAML's `null`. */
+  /** The parsed YAML scalar. `undefined` stands for YAML's `null`. */
   readonly value: string | number | boolean | undefined
   /**
    * The value as a string, formatted as Docker Compose's Go code would format it. Large numbers

@@ -1,6 +1,9 @@
 /**
- * Fills in the implicit parts of a merged Compose project: the default network, object names,
- * dependencies implied by other keys, and hook images.
+ * Fills in the implicit parts of a merged Compose project:
+ * - the default network
+ * - the names of objects such as networks and volumes
+ * - the `depends_on` entries that links, shared namespaces and shared volumes imply
+ * - the image of each `pre_start` hook, which defaults to the service's image
  */
 
 import { cleanPath } from './host-path.ts'

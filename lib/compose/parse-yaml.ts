@@ -1,7 +1,8 @@
 /**
- * Parses the text of a Compose file into trees, one for each YAML document. It resolves anchors and
- * merge keys (`<<`), and keeps the tags `!reset` and `!override`. The `yaml` library splits the
- * text into nodes. This file decides their types and checks the keys.
+ * Parses the text of a Compose file into trees, one for each YAML document. The `yaml` library
+ * parses the syntax. This module then determines each value's type, and refuses map keys that are
+ * duplicates or are not strings. It also resolves anchors and merge keys (`<<`), and keeps the tags
+ * `!reset` and `!override`.
  */
 import {
   type Alias,
@@ -121,8 +122,7 @@ function readList(source: YAMLSeq, place: Place, reading: Reading): Sized {
   for (const item of source.items) {
     const found = read(item, place, reading)
     size = addSize(size, found.size, place)
-    // Drop a list item that is tagged `!reset`. In a map, this tag removes the same key from an
-    // earlier file. A list item has no key, so there is nothing else to remove.
+    // The YAML tag `!reset` deletes a value, so leave a list item with this tag out of the list.
     if (found.node.mark !== 'reset') items.push(found.node)
   }
   return { node: { kind: 'list', items, place }, size }

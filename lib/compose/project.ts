@@ -1,7 +1,7 @@
 /**
  * Loads a Compose project: finds its files, reads its variables, chooses its name, and returns the
- * canonical model defined by the Compose Specification. This is the only entry point for loading
- * projects from outside this folder. All errors are SwarmErrors that give the file, line and cause.
+ * canonical model defined by the Compose Specification. Code outside `lib/compose` must load
+ * projects through this module. All errors are SwarmErrors that give the file, line and cause.
  */
 import { SwarmError } from '../errors.ts'
 import { Budget } from './budget.ts'
@@ -44,8 +44,8 @@ export type ProjectRequest = {
   readonly profiles: readonly string[]
   readonly name: string | undefined
   /**
-   * Whether `name` is a stack name. As in Docker, stack names may contain uppercase letters, but
-   * Compose project names may not.
+   * If true, `name` is validated as a stack name instead of a Compose project name. As in Docker,
+   * only stack names can contain uppercase letters.
    */
   readonly isStack?: boolean
   /** The process's environment variables. They take precedence over variables from env files. */
@@ -100,7 +100,8 @@ export type TextRequest = {
 
 /**
  * Loads a project from the text of one Compose file. Error messages call this file `compose.yaml`.
- * No variables are set, and keys that refer to other files are refused.
+ * No environment variables are available for `${NAME}` interpolation. Keys that refer to other
+ * files are refused.
  */
 export function loadText({ name, text, budget }: TextRequest): Project {
   const path = '/compose.yaml'
@@ -141,9 +142,10 @@ type Located = {
 }
 
 /**
- * Finds the project's Compose files, folder and variables. If the caller lists no files, a variable
- * in the environment or in `.env` can name the files. Once the files are known, `.env` is read from
- * the folder that contains them.
+ * Finds the project's Compose files, folder and variables. If the caller lists no files,
+ * `COMPOSE_FILE` can name them. That variable comes from the environment or from the current
+ * folder's `.env`. If the Compose files are in another folder, that folder's `.env` is read as
+ * well.
  */
 function locateProject(request: ProjectRequest, loading: Loading): Located {
   const toPath = (path: string): string =>

@@ -32,9 +32,9 @@ export type Loading = {
 }
 
 /**
- * The fixed cost of loading a file, in characters. It counts toward the project's size limit, in
- * addition to the file's length. Without it, tiny files could include each other a huge number of
- * times.
+ * A project has a size limit, measured in characters. Each load of a file counts as this many
+ * characters, in addition to the file's text. Without this surcharge, tiny files could include each
+ * other a huge number of times.
  */
 const LOAD_COST = 5000
 

@@ -1,15 +1,16 @@
 /**
- * Fills in values from the environment where a Compose file gives only a variable name: in a
- * service's `environment: [NAME]`, and in the `environment` key of secrets and configs.
+ * Looks up the environment variables that a Compose file names without a value, and fills in the
+ * values. Such names appear in two places: a service's `environment: [NAME]` list, and the
+ * `environment` key of a secret or config.
  */
 import { findNode, findText, itemsOf, type Node, newValue, withEntry } from './node.ts'
 
 export type Environment = ReadonlyMap<string, string>
 
 /**
- * A secret or config can take its value from an environment variable. The value is then stored
- * under this key, and is never printed. A Compose file is also allowed to set the key directly,
- * because Docker Compose uses the same key.
+ * A secret or config can take its value from an environment variable. The value is then stored in a
+ * field with this name, and is never printed. For compatibility with Docker Compose, a Compose file
+ * can also set this field directly.
  */
 export const VALUE_KEY = 'x-#value'
 

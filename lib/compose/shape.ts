@@ -25,7 +25,9 @@ export type Shape = {
    * out.
    */
   readonly print: (node: Node, path: Path) => Json | undefined
-  /** The default value to print if the Compose file omits the key. */
+  /**
+   * The value that `docker compose config` shows for this key if the Compose file omits the key.
+   */
   readonly absent?: Json
 }
 
@@ -68,7 +70,8 @@ type TextRules = {
 }
 
 /**
- * Returns the schema of a string. An empty string is omitted when the Compose project is printed.
+ * Returns the schema for a Compose key with a string value. Like `docker compose config`, the
+ * schema's `print` omits an empty string.
  */
 export function text({ types = ['string'], oneOf, pattern }: TextRules = {}): Shape {
   return {
@@ -87,8 +90,8 @@ export function text({ types = ['string'], oneOf, pattern }: TextRules = {}): Sh
 type FlagRules = {
   readonly types?: readonly ValueType[]
   /**
-   * The key's default value. A key with this value is omitted when the Compose project is printed.
-   * If `silent` is undefined, both `true` and `false` are printed.
+   * The boolean value that `docker compose config` leaves out of its output, because it is the
+   * default. If undefined, the value is always printed.
    */
   readonly silent?: boolean
 }
@@ -169,8 +172,8 @@ function shorten(value: number): number {
 }
 
 /**
- * Returns the schema of a memory or disk size. The size is printed as a string that holds the
- * number of bytes. Some keys accept -1 for "no limit".
+ * Returns the schema for a memory or disk size, such as `512m`. Some Compose keys accept -1 for "no
+ * limit". The schema's `print` returns the number of bytes as a string.
  */
 export function size(rules: Pick<NumberRules, 'types' | 'min'> = {}): Shape {
   return {
@@ -200,7 +203,10 @@ export function duration({ keepsZero = false }: Pick<NumberRules, 'keepsZero'> =
   }
 }
 
-/** Returns the schema of a list. An empty list is omitted when the Compose project is printed. */
+/**
+ * Returns the schema for a Compose key with a list value. Like `docker compose config`, the
+ * schema's `print` omits an empty list.
+ */
 export function list(
   item: Shape,
   { isUnique = false }: { readonly isUnique?: boolean } = {},
@@ -238,8 +244,8 @@ export const textOrTexts: Shape = {
 }
 
 /**
- * Returns the schema of a value that can be written in several forms (text, list or map), each with
- * its own schema. The value is always printed in its long form.
+ * Returns the schema for a Compose value that can be written in several forms: as text, as a list
+ * or as a map. `shapes` holds one schema for each allowed form.
  */
 export function either(shapes: Partial<Readonly<Record<Node['kind'], Shape>>>): Shape {
   const kinds = { value: 'string', list: 'list', map: 'map' } as const
@@ -261,8 +267,8 @@ export function either(shapes: Partial<Readonly<Record<Node['kind'], Shape>>>): 
 }
 
 /**
- * Returns a schema like `shape` that also accepts an empty value. When the Compose project is
- * printed, an empty value is normally omitted, but some maps print it as `null`.
+ * Wraps a schema so that it also accepts an empty YAML value. Printing an empty value yields
+ * undefined.
  */
 export function optional(shape: Shape): Shape {
   return {
@@ -355,8 +361,8 @@ export function object(
 }
 
 /**
- * Adds a default to a key's schema. If the Compose file omits the key, `absent` is printed as its
- * value.
+ * Adds a default value to a key's schema. If the Compose file omits the key, the normalized project
+ * still contains the key, with the default as its value.
  */
 export function always(shape: Shape, absent: Json = {}): Shape {
   return { ...shape, absent }
@@ -371,7 +377,10 @@ function suggest(name: string, known: readonly string[]): string {
 const PAIR_VALUES: readonly ValueType[] = ['string', 'number', 'boolean', 'null']
 
 type PairRules = {
-  /** Whether a name without a value is printed as `null` rather than as an empty string. */
+  /**
+   * Controls how a name without a value, such as a bare `FOO`, is printed: `true` gives `FOO:
+   * null`, and `false` gives `FOO: ""`.
+   */
   readonly keepsEmpty?: boolean
   readonly types?: readonly ValueType[]
 }
@@ -414,8 +423,8 @@ export function pairs({ keepsEmpty = false, types = PAIR_VALUES }: PairRules = {
 }
 
 /**
- * Returns the schema of driver options: a map whose values are strings or numbers. All values are
- * printed as strings.
+ * Returns the schema for driver options: a map whose values are strings or numbers. The schema's
+ * `print` converts all values to strings.
  */
 export function options(types: readonly ValueType[] = ['string', 'number']): Shape {
   const values: Shape = {

@@ -5,8 +5,8 @@ import { type Node, newMap, newValue, type Path, refuseNode, type ValueNode } fr
 
 const PORT_MAX = 65_535
 /**
- * The cost of one port against the project's size limit, counted in YAML values. A port in long
- * form is one map with up to five values.
+ * One port counts as this many YAML values toward the size limit of a Compose project: one for the
+ * port's map, and five for its fields.
  */
 const NODES_OF_PORT = 6
 const PROTOCOLS = new Set(['tcp', 'udp', 'sctp'])

@@ -28,7 +28,10 @@ export const ulimit: Shape = either({
   map: object({ soft: integer(), hard: integer() }, { required: ['soft', 'hard'] }),
 })
 
-/** A device count. The value `all` is printed as -1. */
+/**
+ * The schema for a number of devices. Like `docker compose config`, the schema's `print` turns
+ * `all` into -1.
+ */
 export const deviceCount: Shape = {
   check: text({ types: ['string', 'integer'] }).check,
   print: (node, path) => {

@@ -77,8 +77,8 @@ function findEnd(template: string, open: number, substitution: Substitution): nu
     else if (character === '}') depth -= 1
     if (depth === 0) return at
   }
-  // The braces are unbalanced, which is allowed inside a default value. Assume that the variable
-  // ends at the last closing brace in the text.
+  // The braces are unbalanced. This is allowed in a variable's default value, as in `${NAME:-{}`.
+  // Assume that the `${…}` expression ends at the last closing brace in the text.
   const last = template.lastIndexOf('}')
   if (last < open) throw refuseTemplate(template, substitution)
   return last

@@ -84,7 +84,10 @@ export function formatWithDocuments({
   return [text, ...documents.map(({ content, name }) => `${content}${name}`)].join('\n')
 }
 
-/** Parses an ONBUILD trigger of an image. Its here-documents follow the first line. */
+/**
+ * Parses the instruction that an image stores as an ONBUILD trigger. In `text`, the instruction
+ * comes first, and any here-documents follow on the next lines.
+ */
 export function parseTrigger(text: string, escapeChar: string): Instruction {
   const lines = text.split('\n')
   const first = joinLines(lines, 0, escapeChar)

@@ -25,7 +25,10 @@ const CHECK_FLAGS: Readonly<Record<string, string>> = {
 }
 const SECOND_NS = 1_000_000_000
 
-/** Whether the instruction changes only the image's settings and not its files, as ENV does. */
+/**
+ * Returns whether a Dockerfile instruction changes only the image's settings and leaves the image's
+ * files alone. ENV is an example.
+ */
 export function isSetting(name: string): boolean {
   return Object.hasOwn(SETTINGS, name)
 }

@@ -18,8 +18,8 @@ export function exportProject(stack: string, objects: Json): string {
 
 /**
  * Returns a message for each object that the exported Compose file does not describe completely.
- * `changes` lists what deploying the exported file would change. Deploying a complete file would
- * change nothing, so each change reveals a missing setting.
+ * `changes` lists what a deployment of that file would modify. A complete file would match the
+ * cluster exactly, so each difference reveals a missing setting.
  */
 export function listOmissions(changes: readonly Json[]): readonly string[] {
   return changes
@@ -48,9 +48,9 @@ function toModel(stack: string, objects: Json): JsonObject {
     listAt(spec, 'TaskTemplate', 'ContainerSpec', 'Mounts').map((mount) => textAt(mount, 'Source')),
   )
   const all = new Set([...networks, ...sources, ...used('Secret'), ...used('Config')])
-  // An object's key in the Compose file is its name without the stack prefix. If another object
-  // already has that short name, the key is the full name. For example, if the stack `shop` uses
-  // both `shop_data` and an external `data`, the keys are `shop_data` and `data`.
+  // An object's key in the Compose file is normally its name without the stack prefix: in the stack
+  // `shop`, `shop_data` gets the key `data`. If the stack also uses an external object named
+  // `data`, the keys would collide. In that case, `shop_data` keeps its full name as the key.
   const keyOf = (name: string): string => {
     const key = stripStack(name, stack)
     return all.has(key) ? name : key
@@ -111,8 +111,8 @@ function exportNetwork(network: Json): JsonObject {
 }
 
 /**
- * Converts a config to Compose format. Returns undefined if its data is binary, in which case the
- * exported file only references the config.
+ * Converts a Swarm config object to an entry in a Compose file. Returns undefined if the config's
+ * data is binary. The Compose file then lists the config as external.
  */
 function exportConfig(config: Json): JsonObject | undefined {
   const data = Buffer.from(textAt(config, 'Data'), 'base64')

@@ -268,8 +268,8 @@ function exportMode(mode: Json): JsonObject {
   const job = at(mode, 'ReplicatedJob')
   if (job !== undefined)
     return { mode: 'replicated-job', replicas: numberAt(job, 'TotalCompletions') }
-  // Write the mode even though `replicated` is the default. Without a mode, the service would be
-  // deployed as a job if another service waits for it to complete.
+  // Write `mode: replicated` explicitly. Otherwise, redeploying the exported file would turn this
+  // service into a job if another service waits for it to complete.
   return { mode: 'replicated', replicas: numberAt(mode, 'Replicated', 'Replicas') }
 }
 

@@ -28,7 +28,7 @@ export function isJobByUse({ awaited, service, name }: ServiceContext): boolean 
 }
 
 /**
- * Returns the names of the services that other services depend on with
+ * Returns the names of the services that appear in a `depends_on` with the condition
  * `service_completed_successfully`.
  */
 export function listAwaited(model: Json): ReadonlySet<string> {

@@ -1,15 +1,18 @@
 /**
- * Converts `pre_start` hooks. Each hook becomes a job that runs once with the settings of its
- * service. The job runs again if its settings change, for example its image.
+ * Converts the `pre_start` hooks of a Compose service to jobs. Each job runs once with the settings
+ * of the service. The job runs again if its settings change, for example its image.
  *
- * A new version of the service starts only after its last hook has completed. If a hook fails, the
- * old version therefore keeps running.
+ * A new version of the service starts only after all of its hooks have completed. If a hook fails,
+ * the old version therefore keeps running.
  */
 import { at, compact, type Json, type JsonObject, listAt, objectAt, setAt } from '../json.ts'
 import { mapService } from './map-service.ts'
 import type { ServiceContext } from './mapping.ts'
 
-/** The keys that a hook inherits from its service, unless the hook sets them itself. */
+/**
+ * The Compose settings that a `pre_start` hook inherits from its service. The hook can override
+ * them.
+ */
 const SHARED: readonly string[] = [
   ...['cap_add', 'cap_drop', 'configs', 'depends_on', 'devices', 'dns', 'dns_opt', 'dns_search'],
   ...[
@@ -46,8 +49,9 @@ function toService(service: Json, hook: Json): JsonObject {
   const { per_replica: _perReplica, environment, ...own } = objectAt(hook)
   const placement = at(service, 'deploy', 'placement')
   const networks = Object.entries(objectAt(service, 'networks')).map(([key, details]) => {
-    // The hook's job does not inherit the service's aliases and fixed addresses, because it would
-    // then receive connections that are meant for the service.
+    // A `pre_start` hook runs as a separate Swarm job. The job must not inherit the service's
+    // aliases and fixed addresses. Otherwise the job would receive connections that are meant for
+    // the service.
     const { aliases, ipv4_address, ipv6_address, ...rest } = objectAt(details)
     return [key, rest] as const
   })

@@ -57,8 +57,8 @@ const toNumber =
   (value) => [[path, Number(value)]]
 
 /**
- * A conversion rule that ignores a Compose key without telling the user. It is for keys that nobody
- * expects to affect a cluster.
+ * A conversion rule that skips a Compose key without telling the user. The rule is for keys that
+ * other code handles, such as `build` and `env_file`.
  */
 const nothing: Rule = () => []
 
@@ -76,8 +76,9 @@ const notSupported =
   }
 
 /**
- * Returns the conversion rule for a Compose key that may only be set to a default value. The rule
- * ignores the default values listed in `values`, and throws for any other value.
+ * Returns the conversion rule for a Compose key of which tsswarm supports only the default
+ * behaviour. `values` lists the ways to write that default. The rule accepts those values and
+ * throws for any other.
  */
 const onlyDefault =
   (key: string, values: readonly string[], reason: string): Rule =>
@@ -208,8 +209,8 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
 }
 
 /**
- * The list fields of the spec that several Compose keys add entries to. Their entries are
- * concatenated.
+ * These fields of a service's spec are lists. Several Compose keys can contribute to the same list,
+ * so the contributions are concatenated.
  */
 const JOINED = ['Mounts', 'Devices']
 
@@ -317,7 +318,8 @@ function checkHooks(value: Json, context: ServiceContext): readonly Setting[] {
 function mapDependencies(value: Json, context: ServiceContext): readonly Setting[] {
   const { project, stack } = context
   const dependencies = Object.entries(objectAt(value))
-    // An optional dependency on a service whose profile is not active has no effect.
+    // Skip a dependency if the project does not contain the service that it names. This happens if
+    // the dependency is optional and that service's profile is inactive.
     .filter(([name]) => at(project.model, 'services', name) !== undefined)
     .map(([name, dependency]) =>
       compact({

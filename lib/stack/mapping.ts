@@ -30,8 +30,8 @@ export type ServiceContext = StackContext & {
   readonly name: string
   readonly service: Json
   /**
-   * The services that must complete before other services can start, identified by their keys in
-   * the Compose file.
+   * The names of the Compose services that another service waits for with
+   * `service_completed_successfully`.
    */
   readonly awaited: ReadonlySet<string>
 }

@@ -44,8 +44,8 @@ export class AddressBook {
   }
 
   /**
-   * Records the current addresses of a service, node or task. Pass undefined as `object` after a
-   * removal to free its addresses.
+   * Records the current addresses of a service, node or task. For a removed object, pass undefined
+   * as `object`. This frees the addresses that the object held.
    */
   note(table: HolderTable, id: string, object: Service | Node | Task | undefined): void {
     this.#hold({ table, id }, object === undefined ? NONE : listHeld(object))

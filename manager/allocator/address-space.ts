@@ -56,8 +56,8 @@ export class AddressSpace {
 
   /**
    * Makes the next search for a free address start after the highest address in use. A new leader
-   * does not know which lower addresses were freed recently. Skipping all of them avoids reusing
-   * one right away.
+   * does not know which addresses were freed recently. By skipping all lower addresses, the leader
+   * avoids reusing a freed one right away.
    */
   skipTaken(): void {
     for (const place of this.#taken.keys()) this.#lastGiven = Math.max(this.#lastGiven, place)
@@ -88,8 +88,9 @@ export class AddressSpace {
   }
 
   /**
-   * Returns the first free address in `wanted`, or undefined if all are taken. On a dual-stack
-   * network, the result also includes the IPv6 address at the same offset in its subnet.
+   * Finds the first free IPv4 address in `wanted`. Returns `[ipv4]`, or `[ipv4, ipv6]` on a
+   * dual-stack network, where both addresses have the same host number. Returns undefined if all
+   * wanted addresses are taken.
    */
   findFreeOf(wanted: readonly string[]): readonly string[] | undefined {
     for (const address of wanted) {

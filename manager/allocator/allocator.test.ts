@@ -445,8 +445,8 @@ test('no address is assigned twice, and no task waits while one is free', () => 
         const waiting = [...desk.view.tasks.by('unallocated', 'new')]
         if (waiting.length > 0) expect(used).toBe(5)
       }
-      // An election must not change any assignment, so the new leader's allocator must have nothing
-      // to do.
+      // A leader election must not change any assigned address, so the new leader's allocator must
+      // have nothing to do.
       desk.elect()
       expect(desk.settle()).toBe(0)
     }),

@@ -91,11 +91,11 @@ function listIds(tasks: Iterable<Task>): readonly string[] {
 
 type Observed = {
   /**
-   * Whether an address or port may have been freed. If so, the allocator retries all objects that
-   * are waiting for one.
+   * True if an address or port might have become free since the allocator's last run. The allocator
+   * then retries all objects that are waiting for an address or port.
    */
   readonly isFreed: boolean
-  /** The IDs of changed tasks that have no addresses yet. Most changed tasks already have them. */
+  /** The IDs of the tasks that changed since the allocator's last run and still need addresses. */
   readonly newTasks: readonly string[]
 }
 

@@ -27,7 +27,8 @@ import {
 import { getNetworkMtu, hasNetworkDriver } from '../model/node.ts'
 
 /**
- * The lowest VXLAN ID that tsswarm assigns. Docker's own networks use lower IDs, starting at 4,096.
+ * The lowest VXLAN ID that tsswarm assigns. Docker counts up from 4,096 for its own networks, so
+ * starting much higher avoids collisions.
  */
 const VNI_MIN: number = 2 ** 20
 const VNI_MAX = 2 ** 24 - 1

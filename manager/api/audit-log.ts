@@ -26,8 +26,8 @@ export type AuditEntry = {
   /** The permission that the caller lacked. Only set for denied requests. */
   readonly Reason?: string
   /**
-   * The number of this caller's earlier denied requests that were left out of the audit log to keep
-   * it small.
+   * The audit log rate-limits each caller's denied requests. This is the number of denials that
+   * were left out since the caller's last logged denial.
    */
   readonly Skipped?: number
 }

@@ -169,9 +169,11 @@ export interface StandaloneContainers {
    */
   wait(id: string, condition: StandaloneWait, signal: AbortSignal): Promise<StandaloneEnd>
   /**
-   * Waits for the container's next start, so that an attaching client sees the output from the
-   * beginning. `runs` is how many times the container has started so far. The container's files are
-   * kept until the caller calls `end` on the result, even if the container is removed.
+   * Waits for the container's next start, on behalf of an attaching client. `runs` is the number of
+   * times that the container has started so far.
+   *
+   * Returns a handle that delays the removal of a `--rm` container, so that the client can read the
+   * output. Call `end` on the handle to release the container.
    */
   visit(id: string, runs: number, signal: AbortSignal): Promise<StandaloneVisit>
   /** Returns the networks that users have created on this node for standalone containers. */
@@ -213,8 +215,8 @@ export type WantedEndpoint = {
    */
   readonly links: readonly string[]
   /**
-   * True for a swarm-scoped network, false for a local one. On a worker, `networkId` may hold the
-   * network's name instead, because workers do not know the IDs of all swarm networks.
+   * True for a swarm-scoped network, false for a local one. For a swarm-scoped network, `networkId`
+   * can hold the network's name, because a worker cannot always resolve the name to an ID.
    */
   readonly ofSwarm: boolean
 }
@@ -356,8 +358,8 @@ export type InitRequest = {
   readonly dataPathPort: number
   /**
    * Whether to recover an existing cluster with this node as its only manager, for example after
-   * losing the other managers. The cluster keeps its state and settings. Only the addresses in this
-   * request are used, and the other fields are ignored.
+   * losing the other managers. The cluster keeps its state and settings, so all other fields of
+   * this request are ignored, except `advertiseAddr`.
    */
   readonly forceNewCluster: boolean
 }

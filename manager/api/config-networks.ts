@@ -10,15 +10,16 @@ import { checkNetworkName } from '../model/naming.ts'
 import { checkIpamConfig } from './networks.ts'
 
 /**
- * The drivers allowed for a config-only network. The Docker CLI sends "bridge" by default, and
- * shows "null" for existing config-only networks.
+ * The driver names that are accepted in `docker network create --config-only`. "bridge" is the
+ * Docker CLI's default. "null" is the driver that Docker reports for such a network.
  */
 const DRIVERS = ['', 'null', 'bridge', 'macvlan']
 const PREFIX_MIN = 8
 const PREFIX_MAX = 30
 
 /**
- * Validates `spec` and returns the config-only network. Throws SwarmError `invalid-argument` with
+ * Validates the spec from `docker network create --config-only`, and returns the network to create.
+ * Such a network only holds settings for other networks. Throws SwarmError `invalid-argument` with
  * the name of the invalid field.
  */
 export function newConfigNetwork(spec: NetworkSpec): WantedConfigNetwork {

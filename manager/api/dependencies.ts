@@ -49,9 +49,9 @@ export function checkNoCycle(view: View, services: Iterable<Service>): void {
 }
 
 /**
- * Returns the changes that restart dependent services. If a service declares a dependency with
- * `restart`, the service is restarted whenever that dependency's tasks are replaced. `before` and
- * `after` are the cluster states before and after the user's request.
+ * Returns the service updates that restart dependent services. A service can set the `restart`
+ * option on a dependency. The service then restarts whenever the dependency's tasks are replaced.
+ * `before` and `after` are the cluster states before and after the user's request.
  *
  * A service is skipped if its own tasks are being replaced anyway. Jobs are skipped too, because a
  * job reruns only when the job itself changes.
@@ -86,7 +86,8 @@ export function restartDependents(before: View, after: View): readonly Put<'serv
 
 /**
  * Increases `forceUpdate` in the service's spec, so that all tasks of the service are replaced.
- * `old` is the service as it was before the user's changes.
+ * `old` is the service before the user's request. The new spec version and the rollback target are
+ * derived from `old`.
  */
 function restart(old: Service, service: Service): Service {
   const { spec } = service
@@ -102,10 +103,11 @@ function restart(old: Service, service: Service): Service {
 }
 
 /**
- * Handles a request that both updates a service and removes one of its dependencies. If that
- * dependency was satisfied before the request, the returned changes release the update, which would
- * otherwise wait forever. A service that was already waiting for the dependency keeps waiting.
- * `before` and `after` are the cluster states before and after the user's request.
+ * Returns the changes that stop services from waiting forever for a removed dependency. `before`
+ * and `after` are the cluster states before and after a user's request.
+ *
+ * This is needed if one request both updates a service and removes one of its dependencies. A
+ * service that was already waiting for that dependency keeps waiting.
  */
 export function forgetRemoved(before: View, after: View): readonly Put<'services'>[] {
   return [...after.services.list()].filter(isWaiting).flatMap((service) => {

@@ -41,10 +41,7 @@ class Follower {
     this.store.replaceBy(reader.finish())
   }
 
-  /**
-   * Passes the changes since the last call to the event log, as the main loop does in a real
-   * manager.
-   */
+  /** Feeds the store's new changes into the event log, as the main loop does in a real manager. */
   tell(): void {
     this.#tell()
   }
@@ -122,8 +119,9 @@ test('a reader that asks for older events gets a gap and all later events', () =
     const { gap, events } = follower.log.read(from, 10)
     expect([gap, events.length]).toEqual([missing, 4])
   }
-  // A client that missed events is told the ID at which the gap ends. If it resumes from that ID,
-  // it must get the oldest event in memory, and must not be told about the gap again.
+  // The event log keeps only recent events. A client that missed older ones receives the ID of the
+  // last dropped event. If the client resumes from that ID, it must not be told about the gap
+  // again.
   expect(follower.log.read(follower.log.find(missing), 10).gap).toBeUndefined()
 })
 

@@ -22,9 +22,9 @@ const EVENT_BYTES_MAX: number = 8 * 2 ** 20
 /** The measured memory overhead of one event, excluding its strings, in bytes. */
 const EVENT_BASE_BYTES = 450
 /**
- * The number of event IDs reserved for each change in a Raft log entry. One change can cause
- * several events. The first ID goes to the event about the changed object. If the object is a task,
- * the other IDs go to events about its container.
+ * One change in a Raft log entry can cause several events, so each change reserves this many event
+ * IDs. The first ID is for the event about the changed object. A task uses the remaining IDs for
+ * events about its container.
  */
 const IDS_PER_CHANGE = 8
 
@@ -61,9 +61,9 @@ export class EventLog {
   readonly #events: Deque<Kept>
   #bytes = 0
   /**
-   * The sequence number of the oldest event in memory, counting from 0. When this manager catches
-   * up from a Raft snapshot, it misses an unknown number of events. The whole gap uses up one
-   * sequence number.
+   * The sequence number of the oldest event in memory. Events are numbered from 0. The numbering
+   * also skips one number whenever this manager catches up from a Raft snapshot. That number stands
+   * for all the events that the manager missed.
    */
   #first = 0
   #missing: EventId = { epoch: 0, index: 0, position: 0 }
@@ -97,10 +97,10 @@ export class EventLog {
   }
 
   /**
-   * Returns the sequence number at which a reconnecting client must start reading. `after` is the
-   * last event that the client saw. The result is -1 if an event that followed `after` is no longer
-   * in memory. Otherwise it is the number of the oldest event in memory, so the caller must skip
-   * the events up to `after`.
+   * Returns the sequence number from which to replay events to a reconnecting client. `after` is
+   * the last event that the client saw. The replay always starts at the oldest event in memory, so
+   * the caller must skip the events up to `after`. Returns -1 if an event that the client missed is
+   * no longer in memory.
    */
   find(after: EventId): number {
     const isKnown = after.epoch >= this.#epoch && compareEventIds(after, this.#missing) >= 0

@@ -1,8 +1,8 @@
 /**
  * EventTeller converts cluster state changes into user-facing events: Docker Swarm's events, plus
  * task events. An event depends only on the object's old and new versions, so all managers report
- * the same events. Changes that do not matter to users produce no event. If a task's container
- * changed too, the task event includes the corresponding Docker container events.
+ * the same events. Changes that do not matter to users produce no event. A task event also records
+ * what happened to the task's container, so that clients can be sent Docker's container events.
  */
 import { isEqual } from '../../lib/equal.ts'
 import type { Config, Network, Node, Secret, Service } from '../../proto/gen/objects.ts'
@@ -116,8 +116,8 @@ export class EventTeller {
   ): SwarmEvent | undefined {
     const key = keyOf(telling.type, step.is ?? step.was)
     const before = keyOf(telling.type, step.was)
-    // If the object's name changed, remove the old name from the map. This can happen when one Raft
-    // log entry removes an object and creates another with the same ID.
+    // One Raft log entry can remove an object and reuse its ID under a different name. In that
+    // case, forget the old name.
     if (before !== key && this.#newest.get(before) === step.id) this.#newest.delete(before)
     const newest = this.#newest.get(key)
     if (step.is !== undefined) this.#newest.set(key, step.id)

@@ -16,7 +16,10 @@ export type SwarmEvent = {
    * The labels of the task's service, which decide who may see the event. Only set for task events.
    */
   readonly serviceLabels?: ReadonlyMap<string, string>
-  /** The events of the task's container. Undefined if the change did not affect a container. */
+  /**
+   * For a task event, what happened to the task's container. Undefined if the event involves no
+   * container.
+   */
   readonly container: ContainerNews | undefined
 }
 

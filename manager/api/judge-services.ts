@@ -54,7 +54,8 @@ function judgeTasks(
   if (running >= count) return []
   const error = findError(tasks)
   const message = `"${name}" has ${running} of ${count} tasks running${error === '' ? '' : `: ${error}`}`
-  // If no task reports an error, the missing tasks may just be starting, so this is only a warning.
+  // The service has too few running tasks. If no task reports an error, the other tasks might still
+  // be starting, so report only a warning.
   if (error === '') return [{ check: 'services', result: 'warning', message, advice: '' }]
   const cause = down.find((node) => error.includes(`${nameOfNode(node)} is down`))
   if (cause !== undefined)

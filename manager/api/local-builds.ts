@@ -10,8 +10,9 @@ import type { BuildKitApi } from './http/buildkit-api.ts'
 
 export interface LocalBuilds {
   /**
-   * Builds an image and returns its ID. The build calls `report` with each piece of output and
-   * awaits the result. An error before the first output means that the build request is invalid.
+   * Builds an image and returns its ID. The build calls `report` with each piece of output, and
+   * pauses until that call resolves. An error before the first output means that the build request
+   * is invalid.
    */
   build(
     request: BuildRequest,
@@ -41,7 +42,7 @@ export type NamedContext =
   | { readonly kind: 'image'; readonly reference: string }
   | { readonly kind: 'folder'; readonly folder: ClientFolder }
 
-/** The inputs of a build that only buildx and other BuildKit clients can provide. */
+/** Additional build inputs. Only BuildKit clients such as buildx can provide them. */
 export type BuildxInputs = {
   /**
    * The folder containing the Dockerfile. Undefined if the Dockerfile is part of the build context.
@@ -54,8 +55,8 @@ export type BuildxInputs = {
 
 export type BuildRequest = {
   /**
-   * The build context: an archive, the URL of an archive or a Dockerfile, or a folder on the
-   * client's machine. Undefined for an empty context.
+   * The build context: an archive, a folder on the client's machine, or a URL. A URL can point to
+   * an archive or to a Dockerfile. Undefined for an empty context.
    */
   readonly context: AsyncIterable<Uint8Array> | URL | ClientFolder | undefined
   /** The path of the Dockerfile within the build context. */

@@ -10,8 +10,9 @@ import type { ServiceSpec } from '../../proto/gen/specs.ts'
 type Item = Readonly<Record<string, unknown>>
 
 /**
- * The lists in a spec that are merged item by item. Each list's function returns the key that
- * identifies an item. Other lists, such as command arguments, are treated as a single value.
+ * When two updates of a spec are merged, the lists named here are merged item by item. Each name
+ * maps to a function that returns an item's identifying key. Other lists, such as command
+ * arguments, are treated as a single value.
  */
 const KEYS: Readonly<Record<string, (item: Item) => unknown>> = {
   mounts: ({ target }) => target,

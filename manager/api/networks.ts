@@ -133,8 +133,8 @@ function checkOverlay(view: View, spec: NetworkSpec): void {
 }
 
 /**
- * Validates a macvlan network. Most settings are rejected, because they must be set on each node's
- * config-only network instead.
+ * Validates a macvlan network. Settings such as the subnet are rejected here, because each node
+ * defines them locally with `docker network create --config-only`.
  */
 function checkMacvlan({ configFrom, ipam, ipv6, options, internal, ingress }: NetworkSpec): void {
   if (configFrom === '')

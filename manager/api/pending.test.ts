@@ -1,6 +1,7 @@
 /**
- * Tests the detailed error messages for unschedulable tasks, and the list of resources reserved by
- * services.
+ * Tests two features that help users see why a task cannot be scheduled:
+ * - the task's detailed error message
+ * - the list of resources that services have reserved on each node
  */
 import { expect, test } from 'vitest'
 import type { Node, Task } from '../../proto/gen/objects.ts'

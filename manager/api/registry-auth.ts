@@ -14,8 +14,8 @@ import type { View } from '../store/view.ts'
 export type Copy = RegistryAuthCopy & { readonly image: string }
 
 /**
- * Replaces outdated registry credentials in services. Credentials that another client has changed
- * in the meantime are left alone.
+ * Replaces outdated registry credentials in services. The request lists the outdated credentials.
+ * If a service's credentials have changed since that list was made, they are left alone.
  *
  * The replacement does not count as a service update. It does not disturb running tasks, updates or
  * jobs, and the service can still be rolled back to its previous spec.

@@ -66,12 +66,12 @@ const PERMISSIONS: Readonly<Partial<Record<Body['kind'], Permission>>> = {
   clusterUpdate: 'cluster:update',
 }
 
-/** The caller of a write, and the cluster's state before and after the write. */
+/** The client that requested a write, and the cluster's state before and after the write. */
 type Write = { readonly caller: ApiCaller; readonly before: View; readonly after: View }
 
 /**
- * Evaluates a write from a caller with limited rights by calling `handle`, and refuses it if the
- * caller lacks a required permission.
+ * Handles a write from a caller with limited rights. `handle` computes the write's changes without
+ * storing them. The write is refused if the caller lacks a permission that those changes require.
  */
 export function handleRestricted(
   view: View,
@@ -132,8 +132,8 @@ function checkChange(write: Write, change: Change): void {
     case 'configs': {
       const kind = change.table === 'secrets' ? 'secret' : 'config'
       const is = after[change.table].get(id)?.spec
-      // Check a new version of a secret or config as an update of the previous version, even though
-      // the store holds it as a new object.
+      // The store holds each version of a secret or config as a separate object. Even so, creating
+      // a new version requires the permission to update the previous version.
       const was = before[change.table].get(id) ?? listVersions(before, kind, nameOf(is)).at(-1)
       checkObject(write, kind, was?.spec, is)
       return
@@ -179,18 +179,19 @@ function checkService(write: Write, was: Service | undefined, is: Service | unde
   if (was?.spec !== undefined && is?.spec !== undefined && isDependentRestart(was.spec, is.spec))
     return
   checkObject(write, 'service', was?.spec, is?.spec)
-  // Privileged settings need special permissions (grants). Check the grants only if the change
-  // affects what the containers run. Such a change would let the caller run its own code with the
-  // service's privileges. A caller without the grants can still scale or restart the service.
+  // A service with privileged settings can be deployed only by a caller with special permissions
+  // (grants). The caller also needs those grants to change what the containers run, because the
+  // caller's code would get the service's privileges. Other changes, such as scaling or restarting,
+  // need no grants.
   if (is?.spec === undefined || (was?.spec !== undefined && runsTheSame(was.spec, is.spec))) return
   const needed = listNeededGrants(write.after, write.caller, is.spec.task)
   checkGrants(write.caller, needed, `deploy service ${nameOf(is.spec)}`)
 }
 
 /**
- * Returns whether the change only restarts the service because one of its dependencies changed.
- * Such a restart is allowed even if the service is outside the caller's scope, because the
- * service's owner opted in.
+ * Returns whether the change only restarts a service that has dependencies. Such a change is exempt
+ * from the access check on the service. Otherwise, a user could not update a service if that
+ * triggers the restart of another user's dependent service.
  */
 function isDependentRestart(was: ServiceSpec, is: ServiceSpec): boolean {
   const task = is.task && { ...is.task, forceUpdate: was.task?.forceUpdate ?? 0 }
@@ -255,9 +256,9 @@ function checkObject(
 }
 
 /**
- * Refuses to create an object with a name that another stack might use. Otherwise, that stack's
- * next deployment would adopt the caller's object. The stack might then write its secret data where
- * the caller can read it, or join the caller's network.
+ * Refuses to create a service, secret, config or network named `<stack>_...` if the caller has no
+ * access to that stack. Deployments reuse existing objects by name. The caller could otherwise
+ * plant a secret or network for that stack to use, and then read the stack's data or traffic.
  */
 function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated | undefined): void {
   const name = nameOf(spec)
@@ -272,9 +273,9 @@ function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated 
 }
 
 function checkRevision(caller: ApiCaller, stack: Stack | undefined): void {
-  // Revisions without services need no check. They are placeholders that store the last revision
-  // number of a removed stack. As a side effect, removing any stack can delete old placeholders,
-  // even those of stacks outside the caller's scope.
+  // A revision without services is a tombstone that stores the last revision number of a removed
+  // stack. Removing any stack can delete the oldest tombstones, even those of stacks outside the
+  // caller's scope. Tombstones are therefore exempt from the scope check.
   if (stack === undefined || stack.services.length === 0 || isStackInScope(caller, stack)) return
   throw newDenial(caller, `may not change stack ${stack.name}`)
 }

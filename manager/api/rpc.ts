@@ -66,7 +66,10 @@ export type RpcHost = {
   readonly relay: (request: RelayRequest) => Promise<RelayReply>
   readonly command: (nodeId: string, command: AgentCommand, hops: number) => Promise<boolean>
   readonly digest: (index: number) => Promise<Uint8Array>
-  /** Records a connection check from another manager, identified by `raftId`. */
+  /**
+   * Records a probe from the manager `raftId`. Managers probe each other periodically, so that each
+   * one knows that it is reachable.
+   */
   readonly probed: (raftId: number) => void
   readonly session: (
     nodeId: string,
@@ -237,11 +240,12 @@ export async function renewCertificateOf(
 }
 
 /**
- * Rejects another manager's periodic connection check if that manager's certificate has expired by
- * the local clock. The certificate was valid when the connection opened, so the local clock is
- * probably wrong. With a wrong clock, the local manager also rejects new connections, so it should
- * not be the leader. The rejected checks make the local manager count as unreachable, so it
- * transfers leadership.
+ * Rejects another manager's periodic probe if that manager's certificate has expired by the local
+ * clock. Managers renew their certificates before they expire, so the local clock is probably
+ * wrong.
+ *
+ * With a wrong clock, the local manager refuses new connections and should not lead. If it rejects
+ * enough probes, it considers itself unreachable and gives up leadership.
  */
 function refuseExpired(host: RpcHost, { certificate }: CallContext): void {
   if (certificate === undefined) return
@@ -261,8 +265,8 @@ type Issue = {
 }
 
 /**
- * Signs a certificate. Before returning it, waits for the leader to validate the request again and
- * record the certificate.
+ * Signs a certificate on this manager. The leader must then approve the request and record the
+ * certificate. This function returns the certificate only after that.
  */
 async function issue(host: RpcHost, csrPem: string, wanted: Issue): Promise<CertificateReply> {
   const view = host.view()

@@ -16,8 +16,8 @@ type Readers = { readonly [K in TableName]: (caller: ApiCaller, object: Tables[K
 const NO_LABELS: ReadonlyMap<string, string> = new Map()
 
 const MAY_READ: Readers = {
-  // Every caller may read the cluster object, because all routes need the cluster's version and
-  // settings.
+  // Every caller is allowed to read the cluster object, because the API needs the cluster's version
+  // and settings to serve any caller's requests.
   clusters: () => true,
   nodes: (caller) => may(caller, 'node:read'),
   services: (caller, { spec }) => may(caller, 'service:read', labelsOf(spec)),
@@ -46,8 +46,9 @@ export function mayRead<K extends TableName>(
 }
 
 /**
- * Returns whether the caller may read a secret, config or network. Either the object must match the
- * caller's stacks or labels, or the caller must have been granted access to the object by name.
+ * Returns whether the caller is allowed to read a secret, config or network. A caller's token can
+ * be limited to objects with certain labels or in certain stacks. Such a caller can read an object
+ * outside that scope only if the caller was granted access to the object by name.
  */
 export function mayReadShared(
   caller: ApiCaller,
@@ -69,7 +70,10 @@ export function labelsOf(spec: Annotated | undefined): ReadonlyMap<string, strin
   return spec?.annotations?.labels ?? NO_LABELS
 }
 
-/** Returns the part of the view that the caller may read. Tables are filtered lazily. */
+/**
+ * Returns the part of the cluster state that the caller is allowed to read. Objects are filtered
+ * when they are accessed, not in advance.
+ */
 export function scopeView(view: View, caller: ApiCaller): View {
   if (caller.isAdmin) return view
   const scope = <K extends TableName>(name: K, table: TableView<Tables[K]>): TableView<Tables[K]> =>

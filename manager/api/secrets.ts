@@ -62,9 +62,9 @@ export const handleConfigCreate: Handle<ConfigCreate> = (view, request, { random
 }
 
 /**
- * Updates a secret. If the request has new data and allows replacement, creates a new version and
- * switches the secret's services over to it. Otherwise only the labels can change. The name never
- * changes.
+ * Updates a secret. If the request sets `replaceData`, the data is stored as a new version of the
+ * secret, and all services that use the secret switch to that version. Otherwise only the labels
+ * can change. The name never changes.
  */
 export const handleSecretUpdate: Handle<SecretUpdate> = (view, request, context) =>
   update(view, 'secret', request, context)
@@ -150,9 +150,9 @@ function replace(
 }
 
 /**
- * Returns a secret or config version with the given data, and the change that stores this version
- * as the newest. If an older version has the same data, that version is reused. This avoids
- * restarting services that were rolled back to the older version.
+ * Makes `spec` the newest version of a secret or config. Returns the change to store, and the
+ * version. If an older version has the same data, that version is reused and keeps its ID. Services
+ * that already use that version, for example after a rollback, then do not have to restart.
  */
 function newVersion(
   kind: Kind,

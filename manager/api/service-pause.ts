@@ -33,8 +33,9 @@ function pause(status: UpdateStatus): UpdateStatus {
 }
 
 /**
- * Returns the status of a resumed update or rollback. Earlier task failures still count, so the
- * next failure might pause the update or rollback again.
+ * Returns the status that marks a paused update or rollback as running again. The list of failed
+ * tasks is kept and still counts toward `maxFailureRatio`. The next failure might therefore cause
+ * another pause.
  */
 function resume(status: UpdateStatus): UpdateStatus {
   return isRollback(status)

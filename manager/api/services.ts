@@ -48,7 +48,9 @@ import { checkPublished, resolveNetworks } from './validate-networks.ts'
 import { checkReferenced } from './validate-references.ts'
 
 /**
- * Creates the service, and refuses circular dependencies. `reply.id` is the ID of the new service.
+ * Creates the service. A service can wait for other services before it starts, and the request is
+ * refused if services would wait for each other in a cycle. `reply.id` is the ID of the new
+ * service.
  */
 export const handleServiceCreate: Handle<ServiceCreate> = (view, request, context) => {
   const created = createService(view, request, context)
@@ -104,8 +106,8 @@ export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, contex
 }
 
 /**
- * Returns `changes` plus the restarts that they trigger in dependent services. Throws if the
- * services' dependencies form a cycle.
+ * Takes changes to the cluster state, and adds the updates that restart services whose dependencies
+ * changed. Returns the combined list. Throws if the services' dependencies form a cycle.
  */
 export function withDependents(view: View, changes: readonly Change[]): readonly Change[] {
   const draft = new Draft(view)
@@ -126,7 +128,10 @@ export function changeSpec(
     readonly service: Service
     readonly spec: ServiceSpec
     readonly registryAuthFrom?: number
-    /** If true, the update reruns a job only if it changes the job's spec. */
+    /**
+     * By default, every update reruns a job. If this is true, the job reruns only if its spec
+     * changes.
+     */
     readonly keepsJob?: boolean
   },
   context: HandlerContext,
@@ -143,8 +148,9 @@ export function changeSpec(
   const isOfStack = findStackName(service) !== undefined
   const spec = isOfStack ? keepEquivalent(before, complete) : complete
   if (isEqual(spec, before) && isSettled(service, keepsJob)) return []
-  // A job does not rerun if only its registry credentials changed, or if a rebuild produced the
-  // same image. The new values are still stored.
+  // With `keepsJob`, a job does not rerun if only its registry credentials or its build label
+  // changed. That label identifies the image's source files, which can change without changing the
+  // image. The new values are still stored.
   const isSameJob = keepsJob && isSameSpec(withoutBuild(spec), withoutBuild(before))
   const jobStatus = isSameJob
     ? service.jobStatus
@@ -155,12 +161,12 @@ export function changeSpec(
 }
 
 /**
- * Returns whether an update that leaves the spec unchanged can be ignored. Such an update is
- * ignored unless it resumes a paused update or reruns a job.
+ * Returns whether a request that leaves the spec unchanged can be ignored. Such a request is
+ * ignored unless it resumes a paused rolling update or reruns a job.
  *
- * No-op updates are common, because `docker stack deploy` resends all services of a stack. Storing
- * a no-op update would overwrite the previous spec, which is needed for a rollback. It would also
- * disrupt an update in progress.
+ * These requests are common, because `docker stack deploy` resends all services of a stack. Storing
+ * the unchanged spec would overwrite the previous spec, which is needed for a rollback. It would
+ * also disrupt a rolling update in progress.
  */
 function isSettled({ updateStatus, jobStatus }: Service, keepsJob: boolean): boolean {
   const isPaused = updateStatus?.state === 'paused' || updateStatus?.state === 'rollback-paused'
@@ -219,8 +225,8 @@ export function referToVersions(
 }
 
 /**
- * Returns the service with a new spec. The old spec normally becomes the rollback target.
- * `formerOf` lists the exceptions.
+ * Returns a copy of the service with its spec replaced by `spec`. The old spec normally becomes the
+ * rollback target. See `formerOf` for the exceptions.
  */
 function withSpec(service: Service, spec: ServiceSpec): Service {
   const updated: Service = { ...service, spec, specVersion: service.specVersion + 1 }
@@ -263,8 +269,9 @@ function rollBackByHand(
 }
 
 /**
- * Returns the status of a job for its next run. A job runs when it is created, and again after each
- * change.
+ * Returns the `JobStatus` that starts a new run of a job, with the next iteration number. A job
+ * runs when it is created, and again when it is updated. Returns undefined if the service is not a
+ * job.
  */
 function nextJobStatus(
   spec: ServiceSpec | undefined,

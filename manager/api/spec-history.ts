@@ -14,9 +14,12 @@ const BYTES_MAX = 8 * 2 ** 20
 type Former = {
   readonly id: string
   readonly spec: ServiceSpec
-  /** The earliest service version known to have this spec. */
+  /**
+   * The service's version number (`meta.version`) just before this spec was replaced. Earlier
+   * versions might have had the same spec.
+   */
   readonly from: number
-  /** The service version that replaced this spec. */
+  /** The service version (`meta.version`) at which this spec was replaced. */
   readonly until: number
   readonly bytes: number
 }
@@ -28,8 +31,8 @@ export class SpecHistory {
   readonly #formers: Former[] = []
   #bytes = 0
   /**
-   * The oldest version of the cluster state after which all spec changes are in this history.
-   * Earlier changes may be missing.
+   * The history is complete from this version of the cluster state onward. Earlier spec changes
+   * might be missing.
    */
   #begin = Number.POSITIVE_INFINITY
 

@@ -343,8 +343,8 @@ describe('handleStackDeploy()', () => {
 })
 
 /**
- * Deploys the `shop` stack with these services, and returns the changes. `data` lists its configs,
- * each holding a single byte.
+ * Deploys the `shop` stack with these services, and returns the changes. `data` defines the stack's
+ * configs: it maps each config's name to the config's content, a single byte.
  */
 function deploy(
   store: Store,

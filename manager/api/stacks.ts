@@ -1,8 +1,8 @@
 /**
  * Handles requests to deploy, roll back and remove stacks (docs/stacks.md). A stack's objects
- * change atomically: if one change fails, nothing changes. Stacks are identified by Docker's label
- * on their services, so this includes stacks created by Docker clients. Each deployment is stored
- * as a revision that users can roll back to.
+ * change atomically: if one change fails, nothing changes. A stack is identified by Docker's stack
+ * label on its services, so these requests also work on stacks that Docker clients created. Each
+ * deployment is stored as a revision that users can roll back to.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -77,10 +77,11 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
 }
 
 /**
- * Handles the dependencies between services at the end of a deployment. Throws if they form a
- * cycle. Restarts each service that is configured to restart when one of its dependencies changes.
+ * Runs at the end of a deployment. Throws if the dependencies between services form a cycle.
+ * Restarts each service that is configured to restart when one of its dependencies changes.
  *
- * `view` is the state before the deployment. Returns `outcomes` with the restarts added.
+ * `view` is the state before the deployment. `outcomes` tells the user what happened to each
+ * object. Returns that list with the restarted services added.
  */
 function finishOrder(
   view: View,
@@ -170,8 +171,8 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
     )
   }
   const draft = new Draft(view)
-  // Other clients may have changed the stack since its last deployment. Save the current state as a
-  // revision first, so that those changes can be restored later.
+  // Other clients might have changed the stack since its last deployment. Save the current state as
+  // a revision before rolling back, so that those changes can be restored later.
   addRevision(draft, name, context.random)
   const stack = { name, services: listFormerSpecs(view, wanted) }
   if (stack.services.length === 0)
@@ -214,8 +215,9 @@ export const handleStackRemove: Handle<StackRemove> = (view, { name, expectedRev
 }
 
 /**
- * Throws an error if a service that is not part of the stack uses one of the stack's networks.
- * Networks are removed last, so this is checked before anything is removed.
+ * Throws an error if a service outside the stack uses one of the stack's networks. When a stack is
+ * removed, the client removes the networks in a later step. Without this early check, that step
+ * would fail after the rest of the stack was already gone.
  */
 function checkNetworksUnused(view: View, stack: string): void {
   for (const { id, spec } of view.networks.list()) {
@@ -279,8 +281,8 @@ type DeployedFile = {
   readonly kind: FileKind
   readonly object: FileObject
   /**
-   * Whether the secret or config already existed and the deployment switched it to a different
-   * version.
+   * True if the deployment switched an existing secret or config to a different version of its
+   * data.
    */
   readonly isReplaced: boolean
   readonly outcome: ObjectChange
@@ -293,9 +295,9 @@ function deployFile(
 ): DeployedFile {
   const [known] = listVersions(draft.view, kind, nameOf(spec)).slice(-1)
   const labels = known?.spec?.annotations?.labels
-  // True if the secret or config already exists and does not belong to this stack. Such an object
-  // gets the new data but keeps its labels. If it got this stack's label, it would be deleted along
-  // with the stack.
+  // True if a secret or config with this name already exists outside this stack. That object gets
+  // the new data but keeps its labels. It must not get this stack's label, because removing the
+  // stack would then delete it.
   const isForeign =
     labels !== undefined && labels.get(STACK_LABEL) !== spec.annotations?.labels.get(STACK_LABEL)
   const owned = isForeign ? { ...spec, annotations: { name: nameOf(spec), labels } } : spec
@@ -307,11 +309,11 @@ function deployFile(
 
 /**
  * Updates services that are not part of this deployment but use one of its secrets or configs. If
- * the deployment created a new version, these services switch to it. Returns the services that
- * restart as a result.
+ * the deployment created a new version of the secret or config, these services switch to that
+ * version. Returns the services that restart as a result.
  *
- * Unchanged secrets and configs are ignored, because a service may have been deliberately rolled
- * back to an older version.
+ * If a secret or config is unchanged, services that use an older version of it keep that version. A
+ * user might have rolled those services back on purpose.
  */
 function updateOtherUsers(draft: Draft, files: readonly DeployedFile[]): readonly ObjectChange[] {
   const changes = referToVersions(
@@ -325,8 +327,8 @@ function updateOtherUsers(draft: Draft, files: readonly DeployedFile[]): readonl
 }
 
 /**
- * Resolves the secrets and configs that a service references only by name to the IDs of their
- * newest versions.
+ * A service can reference a secret or config by name, without an ID. Fills in the ID of the newest
+ * version for each such reference.
  */
 function withReferences({ view }: Draft, spec: ServiceSpec): ServiceSpec {
   const { task } = spec
@@ -348,9 +350,9 @@ type StackServices = { readonly name: string; readonly services: readonly Servic
 
 /**
  * Creates or updates a stack's services, one after another. A deployment can move a published port
- * from one service to another. The check for port conflicts therefore ignores the old ports of
- * these services. Each service is checked against the new ports of the services that were processed
- * earlier.
+ * from one service to another. The check for port conflicts therefore ignores the old ports of all
+ * services in the deployment. A service's new ports count as taken once that service has been
+ * processed.
  */
 function deployServices(
   draft: Draft,
@@ -374,9 +376,9 @@ function deployServices(
 }
 
 /**
- * Returns the service without the published ports whose numbers the user chose, so that another
- * service in the stack can claim those ports. Automatically assigned ports are kept, because they
- * never move between services.
+ * Returns a copy of the service without the published ports that the user chose. The port conflict
+ * check uses this copy, so that a deployment can move such a port to another service. Automatically
+ * assigned ports are kept, because they never move between services.
  */
 function withoutPorts(service: Service): Service {
   const { spec } = service
@@ -416,8 +418,8 @@ function deployService(
 }
 
 /**
- * Returns whether a job has failed. A job has failed if it has a slot in which every task ended
- * without completing.
+ * Returns whether a job has failed. A job has failed if, for one of its replicas, no task has
+ * succeeded and no task is still active.
  */
 function hasFailed(view: View, service: Service): boolean {
   const slots = new Map<string, boolean>()
@@ -431,11 +433,12 @@ function hasFailed(view: View, service: Service): boolean {
 }
 
 /**
- * Keeps the digest of a service's image if the request has the same tag but no digest. The client
- * probably could not reach the registry, and dropping the digest would restart all tasks.
+ * A stack deployment can name an image by tag alone, while the existing service has the same tag
+ * plus a digest. In that case, the returned spec keeps the existing digest. The client probably
+ * could not reach the registry, and dropping the digest would restart all tasks.
  *
- * If the image is unchanged and the request lists no platforms, the service also keeps its
- * platforms.
+ * If the image is unchanged and the new spec lists no platforms, the existing platforms are kept
+ * too.
  */
 function keepDigest({ spec: before }: Service, spec: ServiceSpec): ServiceSpec {
   const image = before?.task?.container?.image ?? ''

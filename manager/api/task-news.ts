@@ -48,7 +48,8 @@ export type TaskNews = {
 }
 
 /**
- * The data common to all tasks with the same spec. Their events share one object to save memory.
+ * The part of a task event that is the same for all tasks with the same spec. To save memory, the
+ * events of those tasks share one `Origin` object.
  */
 export type Origin = {
   readonly serviceId: string
@@ -135,8 +136,9 @@ export class TaskNoter {
 }
 
 /**
- * Expands a compact task event into a full one. The attributes are named like the container's
- * labels, and the task name follows Docker's container naming format.
+ * Task events are stored in a compact form to save memory. This function builds the full event that
+ * clients see. Attribute keys such as `com.docker.swarm.task.id` match Docker's container labels.
+ * The task's name has the same format as Docker's container names.
  */
 export function putIntoWords(news: TaskNews): SwarmEvent {
   const { action, id, origin, container, exitCode, error, was, is } = news
@@ -165,8 +167,8 @@ export function putIntoWords(news: TaskNews): SwarmEvent {
 }
 
 /**
- * Returns how many bytes of text this compact event will have after it is expanded into a full
- * event. Labels are not counted.
+ * Estimates the total size of the strings in a task event as clients see it, in bytes. Labels are
+ * not counted.
  */
 export function measureNews({ id, nodeId, origin, error }: TaskNews): number {
   const { serviceId, service, image } = origin

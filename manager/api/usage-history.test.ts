@@ -21,7 +21,10 @@ function usage(millicores: number, serviceIds: readonly string[] = []): NodeUsag
   return { ...emptyNodeUsage, millicores, memoryBytes: 1_000, services }
 }
 
-/** Reports the usage of node `n1` and takes a sample every 5 s. */
+/**
+ * Simulates the time from `fromMs` to `toMs` in steps of 5 s. In each step, node `n1` reports its
+ * CPU and memory usage to the history, and the history takes a sample.
+ */
 function run(history: UsageHistory, fromMs: number, toMs: number, at: (ms: number) => number) {
   for (let nowMs = fromMs; nowMs < toMs; nowMs += 5_000) {
     history.report('n1', usage(at(nowMs)), nowMs)

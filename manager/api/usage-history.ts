@@ -29,7 +29,10 @@ export type Load = {
 export type Subject = { readonly kind: 'node' | 'service'; readonly id: string }
 
 export type Point = {
-  /** How long ago the point's interval began, in milliseconds. */
+  /**
+   * Each data point covers one time interval. This is how long ago that interval began, in
+   * milliseconds.
+   */
   readonly ageMs: number
   /** The mean usage in the interval. Undefined if nothing was reported. */
   readonly load: Load | undefined
@@ -113,14 +116,17 @@ function addTo(all: Map<string, Series>, id: string, load: Load, nowMs: number):
   series.coarse.add(load, nowMs)
 }
 
-/** Stores the mean usage of the latest intervals. NaN marks an interval without samples. */
+/**
+ * Stores the mean CPU and memory usage for each recent time interval. NaN marks an interval without
+ * samples.
+ */
 class RingBuffer {
   readonly #stepMs: number
   readonly #cpu = new Float32Array(POINTS).fill(Number.NaN)
   readonly #memory = new Float32Array(POINTS).fill(Number.NaN)
   /**
-   * `#latest` is the index of the most recent time interval with samples. `#samples` is the number
-   * of samples in that interval.
+   * Time intervals are numbered by dividing the time by `#stepMs`. `#latest` is the number of the
+   * most recent interval with a usage sample. `#samples` counts the samples in that interval.
    */
   #latest = -1
   #samples = 0

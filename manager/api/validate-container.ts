@@ -46,9 +46,9 @@ function checkHost(line: string): void {
 }
 
 /**
- * Checks a kernel parameter (sysctl) of a container. `shared` says whether the container shares the
- * host's network and IPC namespaces. Parameters of a shared namespace are refused, because they
- * would change the host.
+ * Checks a kernel parameter (sysctl) of a container. `shared` has one flag for the network
+ * namespace and one for the IPC namespace. A flag is true if the container shares that namespace
+ * with the host. Parameters of a shared namespace are refused, because they would change the host.
  */
 function checkSysctl(
   name: string,

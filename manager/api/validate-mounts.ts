@@ -1,7 +1,8 @@
 /**
- * Validates combinations of mount options. The error messages match Docker's, although Docker
- * checks these options only when it creates a container. Node-specific conditions, such as whether
- * a directory exists, are checked later on the node.
+ * Validates combinations of mount options. Docker checks these only when it creates a container,
+ * but tsswarm already checks them when a service is created or updated. The error messages match
+ * Docker's. Node-specific conditions, such as whether a directory exists, are checked later on the
+ * node.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Mount } from '../../proto/gen/specs.ts'

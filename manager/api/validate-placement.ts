@@ -12,8 +12,8 @@ import { checkServiceName } from '../model/naming.ts'
 import { nameKey } from '../store/schema.ts'
 
 /**
- * The maximum number of placement preferences. Each preference divides the nodes into smaller
- * groups. After this many, the groups are too small to divide further.
+ * The maximum number of placement preferences. Each preference splits the nodes into smaller
+ * groups. In practice, eight preferences leave groups that are too small to split further.
  */
 const PREFERENCES_MAX = 8
 const AFFINITIES_MAX = 32

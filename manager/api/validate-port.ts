@@ -18,9 +18,8 @@ const PORT_MAX = 65_535
 const INTERFACE = /^[^\s:/]{1,15}$/
 const LOOPBACK = parseSubnet('127.0.0.0/8')
 /**
- * Published ports cannot be bound to addresses in these subnets: multicast, reserved and
- * link-local. Link-local addresses are excluded because several interfaces of a node can have the
- * same link-local address.
+ * A published port cannot be bound to a multicast, reserved or IPv6 link-local address. Link-local
+ * addresses are refused because several interfaces of a node can have the same link-local address.
  */
 const SHARED = ['224.0.0.0/3', 'ff00::/8', 'fe80::/10'].map(parseSubnet)
 

@@ -42,12 +42,12 @@ import { checkReferences } from './validate-references.ts'
 
 /**
  * The maximum size of a service's spec in bytes. A service contains its current and its previous
- * spec, and both must fit into one log entry of 1 MiB.
+ * spec, and the two together must fit into one log entry of 1 MiB.
  */
 export const SERVICE_SPEC_BYTES_MAX = 400_000
 /**
- * The maximum size of a node's settings, in bytes. The same limit applies to the labels of other
- * objects.
+ * A size limit in bytes. It applies to the whole spec of a node or of the swarm, and to the name
+ * and labels of a secret or config.
  */
 export const ANNOTATIONS_BYTES_MAX = 16_384
 /**

@@ -56,22 +56,22 @@ export function findRole(
   const [cluster] = view.clusters.list()
   if (cluster?.revoked.has(claims.nodeId) === true) return undefined
   const node = view.nodes.get(claims.nodeId)
-  // A new node may be missing from this manager's copy of the state. In that case, trust the role
-  // in its certificate. The node cannot be a removed one, because those were rejected above. Also,
-  // a node can read only the data that its own tasks need.
+  // A new node can be missing from this manager's copy of the state. In that case, trust the role
+  // in the node's certificate. This is safe for two reasons. Removed nodes were already rejected
+  // above. And an unknown worker gains nothing, because a worker can read only the data for its own
+  // tasks.
   const stored =
     node === undefined ? claims.role : storedRole(node.spec?.role, node.member !== undefined)
   return claims.role === 'manager' && stored === 'manager' ? 'manager' : 'worker'
 }
 
 /**
- * Returns a cutoff for the manager certificates of a demoted or removed node, in wall-clock
- * milliseconds. Certificates that expire at or before the cutoff are refused. Returns 0 if the node
- * is still a manager or is unknown.
- *
- * For a demoted node, the cutoff is the latest expiry recorded in `view`. A certificate that
- * expires later is newer than the state in `view`, so the node might have been promoted again since
- * then.
+ * Returns a wall-clock cutoff time, in milliseconds. The node's manager certificates are refused if
+ * they expire at or before the cutoff. The cutoff depends on the node:
+ * - Still a manager, or unknown: 0, which refuses none.
+ * - Removed: the maximum value, which refuses all.
+ * - Demoted: the latest expiry on record for the node. This lets newer certificates through, in
+ *   case `view` is stale and the node was promoted again.
  */
 export function barredUntilMs(view: View, nodeId: string): number {
   const [cluster] = view.clusters.list()

@@ -1,9 +1,9 @@
 /**
- * The rules of the certificate authority (CA). They cover the role in a node's certificate, the
- * cluster's initial state, and join token rotation. Any manager can sign a certificate, but the
- * leader validates the request again before recording it. This second check rejects a join token
- * that was rotated in the meantime. `certificate-life.ts` determines how long certificates are
- * valid.
+ * The rules of the certificate authority (CA): which role a node's certificate gets, which objects
+ * a new cluster starts with, and how join tokens are rotated. Any manager can validate a node's
+ * certificate request and sign the certificate. The leader then validates the request again before
+ * recording the certificate. This second check rejects a join token that was rotated in the
+ * meantime. `certificate-life.ts` determines how long certificates are valid.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
@@ -215,12 +215,12 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
 }
 
 /**
- * Returns whether the root with this digest is allowed to sign a new certificate. During a root
+ * Returns whether the root CA with this digest is allowed to sign a new certificate. During a root
  * rotation, a lagging manager might still sign with the old root.
  *
- * The old root is allowed for a joining node, which is asked to renew its certificate afterward.
- * The old root is not allowed for a renewal, because each node is asked to renew only once. The
- * node would keep a certificate from the old root, and the rotation would never finish.
+ * A rotation asks each node only once to renew its certificate. A renewal must therefore use the
+ * new root, or the rotation would never finish. A joining node can use the old root, because it has
+ * not been asked yet.
  */
 function maySign(root: RootCa, digest: string, isJoin: boolean): boolean {
   return digest === signingRoot(root).digest || (isJoin && digest === root.digest)

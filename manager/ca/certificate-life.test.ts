@@ -78,8 +78,9 @@ test.each([
 describe('Offers', () => {
   /**
    * Offers a node a series of certificates, as if they came from different managers. Returns a
-   * pair. The first item says, for each certificate, whether the node accepts it immediately. The
-   * second is the best certificate, or undefined if the node should keep its current one.
+   * pair. The first item says, for each certificate, whether the node can stop asking further
+   * managers. The second item is the valid offer that expires last, or undefined if no offer
+   * improves on the node's current certificate.
    */
   function offered(
     held: CertificateClaims,

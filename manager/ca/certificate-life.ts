@@ -1,11 +1,11 @@
 /**
- * Determines how long node certificates are valid and when nodes renew them. Also picks the best
- * certificate if several managers sign one. `ca.ts` determines the roles in certificates.
+ * Determines how long node certificates are valid and when nodes renew them. If a node gets
+ * certificates from several managers, this file also picks the best one.
  *
- * A manager signs a certificate by its own clock, but the node verifies it by the node's clock. If
- * the clocks disagree, neither side knows which is wrong. To tolerate this, certificates are
- * backdated, and a node asks another manager if a new certificate expires too soon. See "Wrong
- * clocks" in docs/certificates.md.
+ * A manager sets a certificate's dates by its own clock, but the node checks them by the node's
+ * clock. If the clocks disagree, neither side knows which is wrong. To tolerate this, certificates
+ * are backdated. And if a new certificate expires too soon, the node tries another manager. See
+ * "Wrong clocks" in docs/certificates.md.
  */
 import { DAY_MS } from '../../lib/clock.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -41,9 +41,9 @@ export function renewalMs(life: Life, fraction: number): number {
 /** Returns the time from a certificate's signing to its expiry. */
 export function getLifetimeMs({ notBeforeMs, notAfterMs }: Life): number {
   const datedBackMs = notBeforeMs + BACKDATE_MS
-  // Certificates are normally backdated by ten years, so those years do not count as lifetime. An
-  // external CA might not backdate its certificates, though. If the validity period is ten years or
-  // less, assume that the period started at signing.
+  // A certificate's `notBefore` date is normally ten years before the signing, so add ten years to
+  // get the signing time. An external CA might not backdate its certificates, though. If the
+  // certificate is valid for ten years or less in total, take `notBefore` as the signing time.
   return notAfterMs - (datedBackMs < notAfterMs ? datedBackMs : notBeforeMs)
 }
 
@@ -60,17 +60,17 @@ export class Offers<T> {
   #best: { readonly offer: T; readonly notAfterMs: number } | undefined
 
   /**
-   * `held` describes the node's current certificate. An offered certificate is chosen only if it
-   * expires later or has a different role.
+   * `held` describes the node's current certificate. A new certificate from a manager replaces the
+   * current one only if the new one expires later or has a different role.
    */
   constructor(held: CertificateClaims) {
     this.#held = held
   }
 
   /**
-   * Adds a certificate from one manager to the candidates. Returns true if it is valid and not yet
-   * due for renewal, so the node can stop asking managers. `wallMs` is the current time on the
-   * node.
+   * Records a certificate that a manager has issued for the node's renewal. Returns true if the
+   * certificate is valid and not yet due for renewal, so the node can stop asking managers.
+   * `wallMs` is the current time on the node.
    */
   add(offer: T, claims: CertificateClaims, wallMs: number): boolean {
     if (!isValidAt(claims, wallMs)) return false
@@ -81,8 +81,8 @@ export class Offers<T> {
   }
 
   /**
-   * The offered certificate that expires last. Undefined if the node should keep its current
-   * certificate, because no offered one has a different role or lasts longer.
+   * The certificate that the node should switch to: the valid offer that expires last. Undefined if
+   * no offer changes the node's role or outlasts its current certificate.
    */
   get best(): T | undefined {
     return this.#best?.offer

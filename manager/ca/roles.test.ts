@@ -1,6 +1,6 @@
 /**
- * Tests which managers must leave the Raft group. Also tests that each stored node records whether
- * the node belongs to the group.
+ * Tests that demoted and removed managers must leave the Raft group. Also tests that `Node.member`
+ * in the cluster state follows the group's membership.
  */
 import { expect, test } from 'vitest'
 import type { Node } from '../../proto/gen/objects.ts'

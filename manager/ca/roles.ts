@@ -1,8 +1,8 @@
 /**
  * Reconciles the Raft group's membership with the roles that users set for the nodes
- * (`Node.spec.role`). The result lists the members that must leave the group, and updates each
- * node's `Node.member` field. Promotions are not handled here: a new manager first gets its
- * certificate and then asks to join the group itself.
+ * (`Node.spec.role`). It finds the members that must leave the group. It also keeps `Node.member`
+ * up to date, which records a node's Raft membership in the cluster state. Promotions are not
+ * handled here: a new manager first gets its certificate and then asks to join the group itself.
  */
 import type { Node } from '../../proto/gen/objects.ts'
 import type { Member } from '../../proto/gen/types.ts'
@@ -10,7 +10,9 @@ import type { Change } from '../store/change.ts'
 import type { View } from '../store/view.ts'
 
 export type RolePlan = {
-  /** The node updates that bring `Node.member` in line with the Raft group's current membership. */
+  /**
+   * The changes to node objects that make `Node.member` match the Raft group's current membership.
+   */
   readonly changes: readonly Change[]
   /**
    * The Raft IDs of managers that must leave the group because their nodes were demoted or removed.
@@ -24,9 +26,8 @@ export function planRoles(view: View, members: readonly Member[]): RolePlan {
   const memberOf = new Map(members.map((member) => [member.nodeId, member]))
   for (const member of members)
     if (view.nodes.get(member.nodeId)?.spec?.role !== 'manager') leaving.push(member.raftId)
-  // Collect the nodes in a map, so that each is processed only once. Several Raft members can
-  // belong to one node, but `Node.member` stores only one of them. Looping over the members would
-  // overwrite that field on every run.
+  // Loop over nodes, not over Raft members. While a manager's Raft membership is being replaced,
+  // two members belong to the same node. They would keep overwriting each other in `Node.member`.
   const nodes = new Map([...view.nodes.by('manager', 'manager')].map((node) => [node.id, node]))
   for (const { nodeId } of members) {
     const node = view.nodes.get(nodeId)

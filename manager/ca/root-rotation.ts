@@ -26,7 +26,10 @@ export function reconcileRoot({ view, random }: Round): Outcome {
   }
 }
 
-/** Returns the stored form of a root certificate, including new worker and manager join tokens. */
+/**
+ * Returns the cluster's record for a root CA: the certificate, its key, and the worker and manager
+ * join tokens. A join token contains the certificate's digest, so new tokens are generated.
+ */
 export function newRootCa(
   root: Pick<RootCa, 'certificatePem' | 'keyPem' | 'digest'>,
   random: Random,

@@ -2,13 +2,16 @@
  * AppliedNotifier batches the messages from the main thread to the consensus thread. Most messages
  * are sent, in order, as soon as the main thread finishes its current work.
  *
- * Reports of the applied index are delayed instead. They only allow log entries to be freed, which
- * is not urgent enough to wake the consensus thread. Only the newest report is kept. It is sent
- * along with the next message of another kind, or after 40 ms.
+ * The exception is the report of the applied log index. The consensus thread needs that report only
+ * to free log entries, which is not urgent enough to wake the thread. Only the newest report is
+ * kept. It is sent along with the next message of another kind, or after 40 ms.
  */
 import type { ConsensusInput } from './consensus-interface.ts'
 
-/** The maximum delay for an applied-index report, in milliseconds. */
+/**
+ * The main thread delays reporting its applied log index, to avoid waking the consensus thread.
+ * This is the maximum delay in milliseconds.
+ */
 const HOLD_MS = 40
 
 export class AppliedNotifier {
@@ -23,9 +26,9 @@ export class AppliedNotifier {
   }
 
   /**
-   * Returns the messages to send now, in order. The main thread calls this when it finishes its
-   * current work. The result is empty if the only pending message is an applied-index report that
-   * is not due yet.
+   * Returns the messages to send to the consensus thread now, in order. The main thread calls this
+   * when it finishes its current work. If the only pending message is the applied log index, that
+   * message is held back until `HOLD_MS` have passed since the last send.
    */
   take(nowMs: number): readonly ConsensusInput[] {
     const isLate = this.#applied !== undefined && nowMs - this.#toldMs >= HOLD_MS

@@ -17,7 +17,7 @@ const HOLD_MS = 10
 
 export class CommitNotifier {
   #held: MainEvent[] = []
-  /** When events were last delivered to the main thread, as monotonic time in milliseconds. */
+  /** The time of the last delivery to the main thread, as monotonic time in milliseconds. */
   #toldMs = Number.NEGATIVE_INFINITY
 
   /**
@@ -34,8 +34,9 @@ export class CommitNotifier {
   }
 
   /**
-   * Returns the time in milliseconds until the delayed log entries must be delivered to the main
-   * thread. Returns undefined if no entries are delayed.
+   * A follower briefly holds back committed log entries, to deliver them to the main thread in
+   * batches. Returns the time until the next batch is due, in milliseconds. Returns undefined if no
+   * entries are held back.
    */
   waitMs(nowMs: number): number | undefined {
     if (this.#held.length === 0) return undefined

@@ -14,8 +14,9 @@ export class Compaction {
   /** Whether a snapshot request to the main thread is outstanding. */
   #isAsked = false
   /**
-   * If the newest snapshot does not reach this log index, a new snapshot is needed immediately. If
-   * the index is 0, the next snapshot can wait for the usual interval.
+   * The log index that the newest snapshot must cover. If the snapshot ends before this index, a
+   * new snapshot is taken without waiting for the usual interval. 0 means that there is no such
+   * requirement.
    */
   #neededAt = 0
   #oldSnapshots = 0
@@ -41,7 +42,7 @@ export class Compaction {
     return this.#oldSnapshots
   }
 
-  /** Counts the bytes of entries that were appended to the log. */
+  /** Adds the size of newly appended entries to the count of bytes since the last snapshot. */
   grew(entries: readonly Entry[]): void {
     for (const entry of entries) this.#bytes += entry.data.length
   }

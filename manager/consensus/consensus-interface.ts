@@ -12,9 +12,9 @@ import type { Role } from '../raft/state.ts'
 
 export type MembershipChange =
   /**
-   * Adds the member as a learner. The leader promotes the learner to a voter once the learner has
-   * caught up. The same change removes all other members on the same node, because a node can have
-   * only one member.
+   * Adds a Raft member as a learner. The leader promotes the learner to a voter once the learner
+   * has caught up. A node can have only one Raft ID. If the node is already in the group under an
+   * older Raft ID, the same change removes that older member.
    */
   | { readonly kind: 'add'; readonly member: Member }
   | { readonly kind: 'update'; readonly member: Member }
@@ -51,7 +51,10 @@ export type ConsensusInput =
    * main thread is stalled.
    */
   | { readonly kind: 'main-progress'; readonly counter: number }
-  /** Reports whether the log's disk is full. Nothing can be written to the log while it is. */
+  /**
+   * Tells the consensus code that the disk with the Raft log has filled up, or has space again.
+   * Nothing can be written to the log while the disk is full.
+   */
   | { readonly kind: 'disk'; readonly isFull: boolean }
   | { readonly kind: 'peer'; readonly raftId: number; readonly state: 'connected' | 'closed' }
   | {
@@ -130,7 +133,7 @@ export type MainEvent =
   | { readonly kind: 'disk'; readonly isFull: boolean }
   /**
    * Requests a snapshot of the replicated state from the main thread, so that old log entries can
-   * be removed. The main thread answers with the input `snapshot`.
+   * be removed. The main thread answers with a message of kind `snapshot`.
    */
   | { readonly kind: 'snapshot-wanted' }
 
@@ -155,8 +158,8 @@ export type ConsensusConfig = {
   readonly random: Random
   readonly log: Log
   /**
-   * The contents of the log on disk. On a real manager, `snapshot` is always defined, because a new
-   * cluster starts with a snapshot.
+   * The contents of the log on disk. `snapshot` is undefined only in tests, because a new cluster
+   * starts with a snapshot.
    */
   readonly hardState: HardState
   readonly entries: readonly Entry[]

@@ -25,8 +25,8 @@ type Disk = Pick<ConsensusConfig, 'hardState' | 'entries' | 'snapshot'>
 class Peer {
   readonly raftId: number
   /**
-   * This member's simulated disk. As in the real write-ahead log, a new commit index is not written
-   * by itself. It is saved with the next log entries or vote.
+   * This member's simulated disk. As in the real write-ahead log, a new commit index does not
+   * trigger a write. The index is saved along with the next log entries or vote.
    */
   disk: Disk
   readonly consensus: Consensus
@@ -296,9 +296,9 @@ test('a leader that the others cannot call hands over to one that they can call'
   const soon = group.peers.filter((peer) => !peer.isCut).map(roleOf)
   group.tick(200)
 
-  // The control ports of both remaining managers are unreachable, so at first neither starts an
-  // election. Eventually one of them must become the leader anyway, because no reachable manager is
-  // left.
+  // The leader is cut off, and both other managers have unreachable control ports. Such managers
+  // delay their elections, to give a reachable manager the chance to win. Eventually one of the two
+  // must become the leader anyway.
   expect(soon).toEqual(['follower', 'follower'])
   expect([leader, next]).toContain(group.leader())
 })
@@ -477,7 +477,9 @@ test('a node that is added twice at the same time ends up as one member', () => 
 })
 
 test('a learner that was replaced by another member of its node forgets its leader', () => {
-  // A learner that was replaced must forget its old leader, or it could never rejoin the group.
+  // Node 4 joins again under a new Raft ID, which removes its old learner from the group. The old
+  // learner must forget its leader. A learner starts no elections, so it would otherwise wait for
+  // that leader forever.
   const group = new Group([1, 2, 3])
   const leader = group.leader()
   const replaced = group.add(4)
@@ -677,7 +679,8 @@ test('a single manager answers no read before it has committed an entry in its t
     for (const event of ready.events) if (event.kind === 'read-ready') indexes.push(event.index)
     const sequence = ready.persist.at(-1)?.sequence
     if (sequence !== undefined) consensus.step({ kind: 'persisted', sequence })
-    // Requests another read after each step, until the first read is confirmed.
+    // Keep requesting reads until Raft confirms one, so that a read arrives at every stage of the
+    // startup.
     if (indexes.length === 0) consensus.step({ kind: 'read-index', id: 2 })
   }
 

@@ -64,8 +64,8 @@ const ELECTION_TICKS_AFTER_CLOSE = 3
 /** A learner forgets its leader after this many ticks without a message from the leader. */
 const LEARNER_PATIENCE_TICKS = 5 * ELECTION_TICKS
 /**
- * A manager with an unreachable control port is allowed to start an election only after the group
- * has been leaderless for this many ticks (5 s).
+ * A manager normally starts no election while the other managers cannot connect to its control port
+ * (2377 by default). This rule is waived after this many ticks without a leader (5 s).
  */
 const LEADERLESS_TICKS = 100
 /**
@@ -108,31 +108,32 @@ export class Consensus {
   /** Whether this leader has proposed a membership change that has not been applied yet. */
   #isChanging = false
   /**
-   * The log index of the empty entry that the leader proposes after a membership change (see
-   * `#announceChange`). The value is 'due' if the entry has not been proposed yet, and 0 if no
-   * entry is needed.
+   * Tracks the empty log entry that the leader proposes after each membership change
+   * (`#announceChange` explains why). The value is one of these:
+   * - The log index of the empty entry.
+   * - The string 'due', if the entry has not been proposed yet.
+   * - 0, if no entry is needed.
    */
   #announcement: number | 'due' = 0
   /**
-   * The Raft IDs of members that need a newer snapshot, because they joined after the current one
-   * was taken.
+   * The Raft IDs of members that joined after the current snapshot was taken. These members need a
+   * newer snapshot.
    */
   #unsent: number[] = []
   #isDiskFull = false
   /** Whether a quorum of the members can connect to this manager's control port. */
   #isReached = true
   /**
-   * The members that did not take over when this leader asked them to. A leader asks for a takeover
-   * when the other members cannot reach its control port. A member might decline because it is
-   * unreachable too.
+   * The members to which this leader has tried and failed to transfer leadership. A leader tries a
+   * transfer when the other managers cannot reach its control port.
    */
   #unwilling = new Set<number>()
   /** The number of ticks since the group last had an active leader. */
   #leaderlessTicks = 0
   #fatal: string | undefined
   /**
-   * The Raft ids of senders that are not known members but whose messages are accepted anyway. Such
-   * messages are accepted only while no leader is known, because one of these senders might be the
+   * The Raft IDs of non-members whose messages are accepted anyway. The local member list can be
+   * out of date. So while no leader is known, a message from a non-member might come from the
    * leader (see `admits`).
    */
   #admitted: readonly number[] = []
@@ -169,9 +170,9 @@ export class Consensus {
   }
 
   /**
-   * Whether all membership changes are complete, so that the other members could elect a new leader
-   * without this one. This requires that no change is pending, and that a quorum has recorded on
-   * disk that the last change is committed.
+   * Whether all membership changes are complete. They are complete when no change is pending and a
+   * quorum has the last change on disk, marked as committed. Only then can the other members
+   * reliably elect a new leader without this member.
    */
   get isMembershipSettled(): boolean {
     if (this.#role !== 'leader' || !this.#changes.isEmpty || this.#isNewLeader()) return false
@@ -204,10 +205,11 @@ export class Consensus {
    * Returns whether this manager is fit to lead. It is unfit in these cases:
    * - Its main thread is stalled.
    * - Its disk is full.
-   * - The other managers cannot reach its control port.
+   * - The other managers cannot connect to its control port, where they forward writes and
+   *   heartbeats.
    *
-   * The last rule is waived once the group has had no leader for a while. In that case, the control
-   * ports of all managers are probably unreachable, but one of the managers still has to lead.
+   * The last rule is waived once the group has had no leader for a while, because all managers
+   * probably have the same problem. Raft uses a separate port, so an election can still succeed.
    */
   #isFit(): boolean {
     const isNeeded = this.#leaderlessTicks >= LEADERLESS_TICKS
@@ -282,8 +284,8 @@ export class Consensus {
 
   /**
    * Returns whether this member accepts messages from an authenticated sender with this Raft ID.
-   * Unknown senders are accepted only while this member has no leader. The current leader may have
-   * joined so recently that this member's log does not list it yet.
+   * While this member knows no leader, it also accepts unknown senders. Such a sender might be a
+   * leader that joined too recently to appear in this member's log.
    */
   admits(raftId: number): boolean {
     if (this.#raft.knows(raftId)) return true
@@ -450,8 +452,8 @@ export class Consensus {
       this.#changes.applied(request)
       this.#out.events.push({ kind: 'members-changed', id: request })
     }
-    // Schedule an empty entry. Members record on disk that a membership change is committed only
-    // when they write a later entry.
+    // The members must record on disk that this change is committed. They write the commit index
+    // only together with a new entry, so schedule an empty entry.
     if (this.#role === 'leader' && confState.votersOutgoing.length === 0) this.#announcement = 'due'
     this.#publishMembers()
   }
@@ -484,9 +486,11 @@ export class Consensus {
   }
 
   /**
-   * Proposes a log entry from the main thread. If Raft cannot accept the entry yet, it is queued,
-   * because later entries depend on it. An entry from an earlier term is dropped, because the main
-   * thread has already been told that the term ended.
+   * Proposes a log entry that the main thread built during the term `input.term`. If that term has
+   * ended, the entry is dropped. The main thread learns of the new term through a separate event.
+   *
+   * If Raft cannot accept the entry yet, the entry is queued. It must not be lost, because the main
+   * thread builds later entries on top of it.
    */
   #propose(input: { readonly term: number; readonly data: Uint8Array }): void {
     if (this.#role !== 'leader' || this.#term !== input.term) return
@@ -498,9 +502,9 @@ export class Consensus {
    * Proposes the queued entries in order. Entries stay queued during a membership change or a
    * leadership transfer.
    *
-   * An entry must never follow a pending membership change. Otherwise, a member that is being
-   * removed could end up with the longest log. After a crash, the remaining members might need that
-   * member's vote. It would refuse to vote for them, because their logs are shorter.
+   * An entry must never follow a pending membership change. Such an entry might reach only a member
+   * that is being removed, which would then have the longest log. After a crash, the remaining
+   * members might need that member's vote. It would refuse, because their logs are shorter.
    */
   #proposeHeld(): void {
     if (this.#isChanging || this.#group.confState.votersOutgoing.length > 0) return
@@ -661,7 +665,7 @@ export class Consensus {
 
 /**
  * Returns whether the message carries a snapshot that was taken before the receiver joined. The
- * receiver would reject it, and a newer snapshot is already in progress.
+ * receiver would reject such a snapshot. Every join triggers a new snapshot, which is sent instead.
  */
 function isUseless({ snapshot, to }: Message): boolean {
   if (snapshot === undefined) return false

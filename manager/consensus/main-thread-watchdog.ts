@@ -13,7 +13,7 @@
 export const MAIN_STALLED_TICKS = 60
 /** If the main thread stalls for this many ticks (30 s), the process exits. */
 export const MAIN_DEAD_TICKS = 600
-/** The retry interval for leadership transfers (500 ms), which can fail. */
+/** A leadership transfer can fail, so it is retried after this many ticks (500 ms). */
 const HAND_OVER_RETRY_TICKS = 10
 
 export class MainThreadWatchdog {
@@ -25,8 +25,8 @@ export class MainThreadWatchdog {
   #stalledTicks = 0
 
   /**
-   * Records the main thread's progress counter, and is called once per tick. If the counter stops
-   * changing, the main thread is stalled.
+   * Records the current value of a counter that the main thread increments as it works. Call this
+   * once per Raft tick. If the value stops changing, the main thread is stalled.
    */
   see(counter: number): void {
     this.#stalledTicks = counter === this.#counter ? this.#stalledTicks + 1 : 0

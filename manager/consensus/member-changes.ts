@@ -99,9 +99,9 @@ export class MemberChanges {
 }
 
 /**
- * Splits a membership change into Raft configuration changes. Adding a member also removes any
- * previous members that ran on the same node. Those members are looked up here, because the
- * request's sender might not know all of them.
+ * Splits a membership change into Raft configuration changes. A node that joins again can still be
+ * in the group under old Raft IDs, so adding a member also removes those IDs. They are looked up
+ * here, because the caller might not know all of them.
  */
 function listSteps(change: MembershipChange, group: RaftGroup): readonly ConfChangeSingle[] {
   switch (change.kind) {

@@ -9,12 +9,16 @@
  */
 import type { Message } from '../raft/message.ts'
 
-/** The maximum delay for an empty append message, in milliseconds. */
+/**
+ * An append message without entries is held back for at most this many milliseconds, in case a
+ * later message makes it redundant.
+ */
 const HOLD_MS = 5
 
 /**
- * An empty append message that is being delayed. It carries only a new commit index. `sinceMs` is
- * when the delay began. If a newer message replaces this one, it inherits that time.
+ * An append message that is being held back. It has no entries and only announces a new commit
+ * index. `sinceMs` is the time at which the delay began. Replacing the message with a newer one
+ * does not restart the delay.
  */
 type Held = { readonly message: Message; readonly sinceMs: number }
 
@@ -63,11 +67,11 @@ function isOnlyCommit(message: Message): boolean {
 }
 
 /**
- * Returns whether the later message makes the earlier one redundant.
+ * Returns whether the later message makes the earlier one redundant, so that the earlier one can be
+ * dropped.
  *
- * The earlier message may be a probe, which the leader sends to find where the follower's log
- * matches its own. Dropping a probe is safe too. Until the follower answers, Raft sends nothing for
- * a higher index, so the later message must be the same probe.
+ * This is also safe for a probe, which the leader sends to find where a follower's log matches its
+ * own. Until the follower answers, any later append message is a repeat of that probe.
  */
 function isCovered(earlier: Message, later: Message): boolean {
   return (

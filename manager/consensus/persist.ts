@@ -39,9 +39,9 @@ export class Persister {
   }
 
   /**
-   * Writes all pending requests to the log. Returns the sequence number of the last request that
-   * became durable, or undefined if there is none. If the disk is full, the rest waits for the next
-   * call. Other errors are thrown.
+   * Writes the queued `Persist` requests to the log. Returns the sequence number of the last
+   * request that became durable, or undefined if none did. If the disk is full, the unwritten
+   * requests stay queued for the next call. Other errors are thrown.
    */
   run(): number | undefined {
     const effects = this.#waiting
@@ -62,11 +62,12 @@ export class Persister {
 }
 
 /**
- * Writes all requests to the log in order, and returns the last one's sequence number. After each
- * write, calls `onDurable` with the sequence number of the last durable request.
+ * Performs the disk writes in `effects` in order. Each one has an increasing sequence number, and
+ * the last number is returned. Whenever writes become durable, `onDurable` is called with the
+ * highest of their numbers.
  *
  * Throws if a write fails. If the disk is full but the log is still usable (`Wal.isStopped` is
- * false), the caller can retry the remaining requests. After any other failure, the process must
+ * false), the caller can retry the remaining writes. After any other failure, the process must
  * exit.
  */
 export function persistAll(
@@ -104,9 +105,9 @@ export function persistAll(
       }
     }
     sequence = effect.sequence
-    // Report a snapshot as durable before starting the next write. If that write finds the disk
-    // full, all requests that were not reported as durable are retried. Without this early report,
-    // the snapshot would be written twice.
+    // The snapshot is on disk, so tell the caller now. The next write might find the disk full, and
+    // the caller then retries every write that was not reported. That retry must not write the
+    // snapshot again.
     const isAlone = effect.snapshot !== undefined || effect.compaction !== undefined
     if (isAlone) onDurable(sequence)
   }
@@ -114,7 +115,10 @@ export function persistAll(
   return sequence
 }
 
-/** Returns the newest snapshot of an opened log with its data, or undefined if there is none. */
+/**
+ * Reads the log's newest snapshot, including the snapshot's data. Returns undefined if the log has
+ * no snapshot.
+ */
 export function loadSnapshot(opened: OpenedWal): Snapshot | undefined {
   if (opened.snapshot === undefined) return undefined
   const data = joinBytes([...opened.wal.readSnapshot()])

@@ -61,7 +61,7 @@ export class RaftGroup {
     return state
   }
 
-  /** Drops all entries older than `state` from the history of the group's membership. */
+  /** Forgets the memberships that the group had before the log index `state.index`. */
   forgetBefore(state: GroupState): void {
     this.#history = this.#history.filter((change) => change.index >= state.index)
   }

@@ -1,6 +1,6 @@
 /**
- * Tests which reads are confirmed by the answer to a ReadIndex request, and which answers are too
- * old to be used.
+ * Tests the batching of reads into ReadIndex requests. An answer confirms only the reads that were
+ * waiting when its request was sent. An answer to a superseded request is ignored.
  */
 import { expect, test } from 'vitest'
 import { ReadRounds } from './read-rounds.ts'

@@ -1,6 +1,6 @@
 /**
- * Tests that a member stops if, and only if, a heartbeat shows that it has lost acknowledged
- * entries.
+ * A member can lose log entries after acknowledging them, for example if its disk is restored from
+ * a backup. Tests that the member stops if, and only if, a heartbeat reveals such a loss.
  */
 import { expect, test } from 'vitest'
 import { emptyMessage, type Message } from '../raft/message.ts'

@@ -1,6 +1,6 @@
 /**
- * Tests that Raft's responses are released in order, each one only after its data is on disk or
- * applied.
+ * Tests that StorageQueue holds back Raft's acknowledgements until the acknowledged entries are on
+ * disk or applied, and then returns them in order.
  */
 import { expect, test } from 'vitest'
 import { emptyConfState, emptyMessage, type Message, NO_BYTES } from '../raft/message.ts'

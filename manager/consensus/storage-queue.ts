@@ -1,7 +1,8 @@
 /**
- * StorageQueue holds the Raft core's output until it is written to disk or applied by the main
- * thread. Items are processed in order. As in etcd's asynchronous storage writes, each item carries
- * responses, which `consensus.ts` delivers only when the item is done. This guarantees two things:
+ * StorageQueue tracks the work that the Raft core has requested: disk writes, and batches of
+ * entries for the main thread to apply. Each kind of work completes in order. Each request comes
+ * with responses, which are Raft messages for other members or for the core itself. `consensus.ts`
+ * delivers the responses only when the work is done. This guarantees two things:
  * - A member acknowledges entries only when they are on its disk.
  * - The Raft core considers an entry applied only when the main thread has applied it.
  */
@@ -51,8 +52,8 @@ export class StorageQueue {
   }
 
   /**
-   * Dequeues and returns the oldest disk write if it has completed, and otherwise returns
-   * undefined. `sequence` is the number of the last completed write.
+   * Dequeues and returns the oldest disk write if it has completed. Otherwise returns undefined.
+   * The caller passes the sequence number of the last completed write.
    */
   takePersisted(sequence: number): Persisting | undefined {
     const first = this.#persisting[0]
@@ -66,15 +67,18 @@ export class StorageQueue {
     return this.#persisting.some(({ persist }) => persist.snapshot !== undefined)
   }
 
-  /** Records that the main thread has received entries up to `index`. */
+  /**
+   * Records that the committed log entries up to `index` were passed to the main thread to be
+   * applied.
+   */
   addApply(index: number, responses: readonly Message[]): void {
     this.#applying.push({ index, responses })
   }
 
   /**
-   * Dequeues the oldest batch of entries if the main thread has applied all of it, and returns the
-   * responses that were waiting on it. Otherwise returns undefined. `index` is the last applied
-   * index.
+   * Dequeues the oldest batch of log entries if the main thread has applied the whole batch.
+   * Returns the batch's acknowledgments for the Raft core, or undefined if nothing was dequeued.
+   * `index` is the last applied log index.
    */
   takeApplied(index: number): readonly Message[] | undefined {
     const first = this.#applying[0]

@@ -11,8 +11,8 @@ import type { RaftGroup } from './raft-group.ts'
 const PROMOTE_BEHIND_ENTRIES = 100
 
 /**
- * The leader's inputs for deciding member roles: its own Raft status, the group, and which members
- * were recently active.
+ * The data that the leader uses to promote a learner, pick a successor or remove a member. It
+ * consists of the leader's Raft status, the list of members, and their recent activity.
  */
 export type LeaderSight = {
   readonly status: Status

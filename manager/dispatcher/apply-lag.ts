@@ -1,19 +1,19 @@
 /**
- * ApplyLag detects when this manager's store lags behind the leader. Each heartbeat reply contains
- * the leader's applied index, which the local store must reach in time. If the store does not,
- * `dispatcher.ts` ends the sessions, and the agents connect to other managers. Agents would not
- * notice the lag themselves, because their heartbeats are still answered.
+ * ApplyLag detects that this manager's store lags behind the leader. Each heartbeat reply contains
+ * the leader's applied index. If the local store does not reach that index within five heartbeat
+ * periods, `dispatcher.ts` disconnects the agents, and they move to other managers. Agents would
+ * not notice the lag themselves, because their heartbeats are still answered.
  *
- * Only one index is tracked at a time. Newer indexes are ignored until the store reaches the
- * tracked one. This tolerates a manager that is always slightly behind, for example under load or
- * while installing a snapshot.
+ * The store only has to reach one reported index at a time, and newer indexes are ignored until
+ * then. A busy manager therefore passes the check even if it is always slightly behind the newest
+ * index.
  */
 
 export class ApplyLag {
   #own: number
   /**
-   * The leader's applied index that the local store must catch up to, and the monotonic time when
-   * the leader reported it. Undefined if the local store is caught up.
+   * Set only while the local store lags behind the leader. `index` is a log index that the leader
+   * has applied. `sinceMs` is the monotonic time at which the leader reported that index.
    */
   #awaited: { readonly index: number; readonly sinceMs: number } | undefined
 
@@ -29,16 +29,16 @@ export class ApplyLag {
   }
 
   /**
-   * Records that the leader's store has applied entries up to `index`. An `index` of 0 means that
-   * the leader did not report its index.
+   * Records that the leader's store has applied entries up to `index`. Does nothing if `index` is
+   * 0, which means that the leader reported no index.
    */
   heard(index: number, nowMs: number): void {
     if (index > this.#own) this.#awaited ??= { index, sinceMs: nowMs }
   }
 
   /**
-   * Returns the leader's applied index if the local store has failed to catch up to it within
-   * `limitMs`. Otherwise returns undefined.
+   * Returns a log index that the leader reported at least `limitMs` ago and that the local store
+   * has still not reached. Returns undefined if there is no such index.
    */
   findMissing(limitMs: number, nowMs: number): number | undefined {
     const awaited = this.#awaited

@@ -1,14 +1,14 @@
 /**
  * AssignmentSet computes the messages that tell one agent its tasks (docs/sessions.md). A session's
- * first message contains all of the node's tasks, and later ones contain only the differences. Each
- * message carries the cluster's epoch and a log index, so the agent can recognize outdated
- * messages.
+ * first message contains all of the node's tasks, and later ones only the differences. The agent
+ * recognizes outdated messages by their log index and their epoch, a number that
+ * `--force-new-cluster` increases.
  *
- * A task is included from the `assigned` state until it is deleted from the store. It is not resent
- * if only its status changes, because the status comes from the agent. Nor is it resent for changes
- * to fields that only managers use. Registry credentials are not stripped, because a task goes only
- * to its own node. `dependencies.ts` selects secrets and configs, and `session-networks.ts` selects
- * network data.
+ * A task is first sent when it reaches the `assigned` state, and stays in the set until it is
+ * deleted. It is not resent if only its status changes, because the status comes from the agent.
+ * Nor is it resent for changes to fields that only managers use. A task is sent with its registry
+ * credentials, because it goes only to its own node. `dependencies.ts` selects secrets and configs,
+ * and `session-networks.ts` selects network data.
  */
 import { assert } from '../../lib/assert.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -28,11 +28,12 @@ import { SessionNetworks } from './session-networks.ts'
 
 export class AssignmentSet {
   readonly #nodeId: string
-  /** The last version of each task that was sent to the agent. */
+  /** Each task as it was last sent to the agent, by task id. */
   #sent = new Map<string, Task>()
   /**
-   * The epoch and log index of the cluster state that the agent was last sent. Undefined before the
-   * first message.
+   * Identifies the cluster state behind the last message to the agent. It consists of a log index
+   * and an epoch, a number that `--force-new-cluster` increases. Undefined before the first
+   * message.
    */
   #mark: AssignmentMark | undefined
   /** The ids of tasks that may have changed since they were last sent to the agent. */
@@ -41,8 +42,8 @@ export class AssignmentSet {
   readonly #networks: SessionNetworks
 
   /**
-   * `book` holds the network data that all of this manager's sessions share. The caller must update
-   * `book` before passing a newer view to `next`.
+   * `book` holds the endpoints and virtual IPs of all networks, and is shared by all sessions. The
+   * caller must update `book` before passing a newer state of the store to `next`.
    */
   constructor(nodeId: string, book: NetworkBook) {
     this.#nodeId = nodeId
@@ -92,8 +93,8 @@ export class AssignmentSet {
   }
 
   /**
-   * Returns whether `view` is older than the cluster state that the agent was last sent. Such a
-   * view must not be used for the next message.
+   * Returns whether `view` is older than the view from which the last message to the agent was
+   * built. An older view must not be used for the next message.
    */
   isBehind(view: View): boolean {
     return this.#mark !== undefined && compareMarks(markOf(view), this.#mark) < 0

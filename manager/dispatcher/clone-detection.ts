@@ -4,15 +4,15 @@
  * silent. If both instances keep sending heartbeats, there are two hosts. The newer instance is
  * then refused for as long as the older one is alive.
  *
- * A delayed heartbeat from a dead process must not look like a clone. So the older instance must
- * send two heartbeats before the newer one is refused. Both must arrive more than one heartbeat
+ * A heartbeat from a dead process can arrive late, so one heartbeat does not prove that the older
+ * instance is alive. Two are required. Heartbeats count only if they arrive more than one heartbeat
  * period after the newer instance appeared.
  */
 
 /**
- * A second agent process for a node can mean either a restart or a clone. If the first process
- * stays silent for this many heartbeat periods, a restart is assumed, and the second process takes
- * over.
+ * The number of heartbeat periods after which a node's new agent process replaces the old one, if
+ * the old one stays silent. The silence shows that the agent restarted, and that the new process is
+ * not running on a copy of the host.
  */
 const SETTLED_PERIODS = 10
 /**
@@ -36,13 +36,16 @@ export type CloneDetection = {
    * heartbeat.
    */
   holder: number
-  /** The ID of the node's accepted agent process. Empty before the first heartbeat. */
+  /**
+   * The ID of the agent process that the leader treats as this node's real agent. Other processes
+   * can claim the same node, for example on a cloned host. Empty before the first heartbeat.
+   */
   instance: string
   /** Whether the node was `ready` when this manager last checked its heartbeats. */
   wasReady: boolean
   /**
-   * A newer agent process with the same node identity as the accepted one. It is not yet known
-   * whether the node restarted or was cloned.
+   * A second agent process that claims to be this node. It is not yet known if the agent restarted
+   * or if the host was cloned.
    */
   rival: { readonly instance: string; readonly sinceMs: number; alternations: number } | undefined
   /**
@@ -52,7 +55,10 @@ export type CloneDetection = {
   refused: { readonly instance: string; untilMs: number } | undefined
 }
 
-/** The agent process that sent the current heartbeat or request. */
+/**
+ * Describes the sender of a heartbeat or request. `instance` is the ID of the sending agent
+ * process.
+ */
 type Speaker = { readonly instance: string; readonly periodMs: number; readonly nowMs: number }
 
 export type Heartbeat = Speaker & {
@@ -66,8 +72,8 @@ export type Heartbeat = Speaker & {
 }
 
 /**
- * Returns the initial state for a node that has not sent a heartbeat yet. Until it does, its
- * silence is measured from `heardMs`.
+ * Returns an empty heartbeat record for a node. The node's heartbeat timeout counts from the time
+ * `heardMs` until the first heartbeat arrives.
  */
 export function newCloneDetection(heardMs: number): CloneDetection {
   return {
@@ -103,9 +109,8 @@ export function noteHeartbeat(heard: CloneDetection, heartbeat: Heartbeat): stri
  * Returns why this agent process is refused as a clone, or undefined if it is accepted. If two
  * hosts share a node identity, only one of their agents is accepted.
  *
- * If the accepted agent goes silent, any message from the refused agent makes that agent the
- * accepted one. Waiting for a heartbeat would not work, because an agent must register before it
- * can send heartbeats.
+ * If the accepted agent goes silent, the refused agent is accepted as soon as it registers or sends
+ * a heartbeat.
  */
 export function refusalOf(heard: CloneDetection, speaker: Speaker): string | undefined {
   dropRefusal(heard, speaker)
@@ -135,9 +140,9 @@ function hearInUse(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbe
 function hearNewer(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbeat): void {
   const { rival } = heard
   if (rival === undefined || rival.instance !== instance) {
-    // If `rival` is set, the heartbeat comes from a third agent process with the same node
-    // identity. The node probably restarted twice, which means that the second process was not a
-    // clone. The second process therefore replaces the first as the accepted one.
+    // If `rival` is set, this is the third agent process with the same node identity. Assume that
+    // the agent restarted twice, and accept the second process as the node's agent. The third
+    // process could still be a clone.
     if (rival !== undefined) heard.instance = rival.instance
     heard.rival = { instance, sinceMs: nowMs, alternations: 0 }
   } else if (rival.alternations === 0 && nowMs - rival.sinceMs > SETTLED_PERIODS * periodMs) {

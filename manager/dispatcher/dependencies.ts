@@ -1,8 +1,9 @@
 /**
- * The `Dependencies` class tracks the secrets and configs that a node has received for its tasks
- * (docs/secrets.md). A secret or config is sent with the first task that needs it. It is removed
- * from the node once all tasks that use it have started their containers. These tasks never need it
- * again, because a container is never started twice.
+ * The `Dependencies` class tracks the secrets and configs that an agent has received for its tasks
+ * (docs/secrets.md). A secret or config is sent with the first task that needs it. The agent needs
+ * the data only to start a container, and a container is never started twice. So once all tasks
+ * that use the data have started, the agent is told to drop its own copy. The containers keep their
+ * files.
  */
 import type { Dependency } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'

@@ -3,12 +3,12 @@
  * on every manager, not just the leader.
  *
  * Before a session starts, the local store must catch up with the latest committed state, and the
- * leader must register the node. The dispatcher then sends the agent its assignments, changes to
- * its node object, and the managers' addresses. It also relays the agent's heartbeats to the leader
+ * leader must register the node. The dispatcher then keeps the agent informed of its tasks, its
+ * node's settings and the managers' addresses. It also relays the agent's heartbeats to the leader
  * and returns the replies.
  *
- * The leader decides which nodes are alive (`node-status.ts`) and evaluates the agents' writes
- * (`handlers.ts`).
+ * The leader decides which nodes are alive (`node-status.ts`). It also validates and stores the
+ * agents' registrations and task statuses (`handlers.ts`).
  */
 import { type Code, SwarmError } from '../../lib/errors.ts'
 import { LivedTime } from '../../lib/lived-time.ts'
@@ -64,8 +64,9 @@ const LEADERLESS_MS = 1_000
 const LEADER_SILENT_MS = 4_000
 const EXPIRE_INTERVAL_MS = 1_000
 /**
- * The maximum number of sessions per second that this manager ends when it is lagging or cannot
- * reach a leader. The limit prevents all agents from reconnecting at once.
+ * A manager that lags or cannot reach a leader disconnects its agents, so that they try other
+ * managers. It disconnects at most this many per second, to keep them from all reconnecting at
+ * once.
  */
 const SENT_ELSEWHERE_MAX = 1_000
 
@@ -88,7 +89,10 @@ export type DispatcherInput =
    */
   | { readonly kind: 'blocked'; readonly session: number }
   | { readonly kind: 'drained'; readonly session: number }
-  /** The store has applied more log entries. `changes` contains all changes of these entries. */
+  /**
+   * Tells the dispatcher that the store has applied more log entries. `changes` lists the object
+   * changes that these entries made.
+   */
   | { readonly kind: 'applied'; readonly view: View; readonly changes: readonly Change[] }
   /**
    * The whole store was replaced, for example by a snapshot from the leader, so any object may have
@@ -108,7 +112,10 @@ export type DispatcherInput =
    * was refused.
    */
   | { readonly kind: 'read-index-done'; readonly id: number; readonly index: number | undefined }
-  /** A command for a node's agent. The dispatcher always responds with a `command-done` output. */
+  /**
+   * Asks the dispatcher to deliver a command to a node's agent. The dispatcher always reports the
+   * result with `command-done`.
+   */
   | {
       readonly kind: 'command'
       readonly id: number
@@ -119,9 +126,9 @@ export type DispatcherInput =
 export type DispatcherOutput =
   | { readonly kind: 'send'; readonly session: number; readonly message: SessionMessage }
   /**
-   * Closes a session's stream. If `reason` is set, the agent receives it as the stream's status.
-   * The dispatcher has already removed the session, so the caller does not need to send a `closed`
-   * input.
+   * Asks the caller to close a session's stream. If `reason` is set, the agent receives it as the
+   * stream's status. The dispatcher has already removed the session, so the caller need not report
+   * the closing back.
    */
   | {
       readonly kind: 'close'
@@ -133,13 +140,13 @@ export type DispatcherOutput =
    */
   | { readonly kind: 'write'; readonly id: number; readonly request: WriteRequest }
   /**
-   * Heartbeats to relay to the leader. A `relay-done` input always follows, even if no leader
-   * responds.
+   * Asks the caller to relay heartbeats to the leader. The caller must always report back with
+   * `relay-done`, even if no leader responds.
    */
   | { readonly kind: 'relay'; readonly id: number; readonly request: RelayRequest }
   /**
-   * Asks Raft for the newest committed log index, which a quorum must confirm. The answer always
-   * arrives as the input `read-index-done`.
+   * Asks the caller to get the latest commit index from Raft, confirmed by a quorum. The caller
+   * must always report back with `read-index-done`.
    */
   | { readonly kind: 'read-index'; readonly id: number }
   | { readonly kind: 'command-done'; readonly id: number; readonly isDelivered: boolean }
@@ -257,9 +264,9 @@ export class Dispatcher {
   }
 
   /**
-   * Advances the clock, and expires sessions and requests that have timed out. Call this about
-   * every 50 ms, and before passing in the inputs of each main loop iteration. `nowMs` is the
-   * monotonic time.
+   * Advances the clock, and expires sessions and requests that have timed out. `nowMs` is the
+   * monotonic time. Call this method at the start of each main loop iteration, and about every 50
+   * ms when the loop is idle.
    */
   tick(nowMs: number): void {
     this.#nowMs = this.#time.at(nowMs)
@@ -477,12 +484,12 @@ export class Dispatcher {
   }
 
   /**
-   * Closes running sessions if this manager lags behind the leader, because their nodes would not
-   * receive new tasks from this manager.
+   * Disconnects the active agents if this manager lags behind the leader, because they would
+   * receive no new tasks here.
    *
-   * If a node reconnects to this manager, the new session waits for the store to catch up.
-   * Meanwhile, the node's heartbeats are still relayed to the leader. This keeps the node from
-   * being marked as down, even if it can reach only lagging managers.
+   * An agent that can reach only lagging managers might connect again. It then gets no tasks until
+   * the store has caught up. Its heartbeats are still relayed to the leader, so its node is not
+   * marked as down.
    */
   #sendElsewhere(limitMs: number): void {
     const missing = this.#lag.findMissing(limitMs, this.#nowMs)
@@ -591,8 +598,8 @@ export class Dispatcher {
   }
 
   /**
-   * Sends the queued writes to the leader, and a ReadIndex request if a session needs one. If too
-   * many requests are in flight, the rest stay queued.
+   * Sends a ReadIndex request if a newly connected agent is waiting for one. Then sends queued
+   * writes to the leader, up to the limit on writes in flight.
    */
   #ask(): void {
     const read = this.#reads.take(this.#nowMs)

@@ -56,8 +56,8 @@ const BEFORE_VERSION_3: Partial<NodeDescription> = {
   ...{ imagePort: 0, loadedImages: [] },
 }
 /**
- * The longest downtime that a node can announce when it disconnects. Longer values are capped at
- * one hour.
+ * A node that shuts down can announce how long it will be away. The announced time is capped at
+ * this value (one hour).
  */
 export const RETURN_MAX_MS: number = 60 * 60_000
 
@@ -91,8 +91,9 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
 }
 
 /**
- * Handles standalone containers that have moved to this node but are still listed in another node's
- * description. Returns those other nodes, with the containers removed from their descriptions.
+ * Removes stale entries for standalone containers from other node records, and returns the changed
+ * copies. An entry is stale if the given node now reports the same container. This happens when a
+ * host rejoins under a new node ID.
  */
 function listRobbed(view: View, { id, description }: Node): readonly Node[] {
   const ids = new Set(description?.attachments.map(({ containerId }) => containerId))
@@ -189,8 +190,8 @@ function toKnownStatus(view: View, status: TaskStatus): TaskStatus {
 }
 
 /**
- * Returns whether the cluster version is at least 3. Fields added in version 3 must not be stored
- * before that.
+ * Returns whether all managers support cluster version 3, a feature level. Until they do, the
+ * fields that version 3 introduced must not be stored.
  */
 function areKnown(view: View): boolean {
   const [cluster] = view.clusters.list()
@@ -201,7 +202,10 @@ function shortenReason(port: ClosedPort): ClosedPort {
   return { ...port, reason: shortenText(port.reason) }
 }
 
-/** Returns the node that sent the request. Throws if the request is for a different node. */
+/**
+ * Returns the node `nodeId`. Throws if the caller is not that node, because a node can only report
+ * on itself.
+ */
 function getCallersNode(view: View, nodeId: string, { caller }: HandlerContext): Node {
   if (caller.nodeId !== nodeId)
     throw new SwarmError('permission-denied', `node ${caller.nodeId} may not speak for ${nodeId}`)
@@ -249,7 +253,8 @@ function shorten(status: TaskStatus): TaskStatus {
     hostPorts: status.hostPorts.slice(0, HOST_PORTS_MAX),
     networks: status.networks.slice(0, NETWORKS_MAX).map(({ networkId, addresses }) => ({
       networkId: networkId.slice(0, TEXT_LENGTH_MAX),
-      // Drop invalid addresses, because other nodes use the stored addresses to answer DNS queries.
+      // Drop any invalid IP address that the agent reports for the task. Other nodes would return
+      // it in DNS answers.
       addresses: addresses.filter(isHostAddress).slice(0, 2),
     })),
     health: status.health && shortenHealth(status.health),

@@ -22,8 +22,8 @@ const RELAY_TIMEOUT_MS = 4_000
  */
 const HELD_MS = 1_000
 /**
- * The maximum age of an ended session's last heartbeat, in milliseconds. An older heartbeat is not
- * forwarded to the leader.
+ * When an agent's connection breaks, its last heartbeat is still forwarded to the leader, unless
+ * the heartbeat is older than this many milliseconds.
  */
 const ENDED_MS_MAX = 1_000
 
@@ -48,13 +48,19 @@ export class HeartbeatRelay {
   readonly #holder: number
   #waiting = new Map<Session, number>()
   /**
-   * Heartbeats that the leader has not answered yet. A heartbeat is removed from this map once its
-   * agent has been told about the delay.
+   * The agents that have not heard back about their newest heartbeat, with that heartbeat's
+   * sequence number. An agent is removed when the leader answers, or when the agent is told that
+   * the leader is slow.
    */
   #unreported = new Map<Session, number>()
-  /** Sessions that ended before their last heartbeat was sent to the leader. */
+  /**
+   * The sessions that ended before this manager could forward their last heartbeat to the leader.
+   */
   #ended: Session[] = []
-  /** When heartbeats started waiting for a reply from the leader, in monotonic milliseconds. */
+  /**
+   * The monotonic time, in milliseconds, since which this manager has been waiting for the leader
+   * to answer the agents' heartbeats.
+   */
   #silentSinceMs = 0
   #inFlight: { readonly id: number; readonly heartbeats: Heartbeats } | undefined
   /**
@@ -121,11 +127,11 @@ export class HeartbeatRelay {
   }
 
   /**
-   * Returns the next batch of heartbeats for the leader, or undefined if no batch is due. If
-   * `isUrgent` is true, even an empty batch is sent.
+   * Returns the next batch of heartbeats for the leader, or undefined if no batch is due.
    *
-   * The batch also tells the leader that all nodes connected to this manager have applied the
-   * network changes up to log index `settledIndex`.
+   * Each batch also carries a progress report: all nodes connected to this manager have applied the
+   * network changes up to log index `settledIndex`. If `isUrgent` is true, a batch is returned even
+   * if it contains only that report.
    */
   take(
     nowMs: number,
@@ -137,8 +143,8 @@ export class HeartbeatRelay {
     }
     if (this.#waiting.size === 0 && this.#ended.length === 0 && !isUrgent) return undefined
     if (nowMs - this.#sentMs < RELAY_INTERVAL_MS) return undefined
-    // If no heartbeats are waiting for a reply, reset the timer that measures how long the leader
-    // has been unresponsive.
+    // A batch without pending heartbeats restarts the timer that measures how long the leader has
+    // been unresponsive.
     if (this.#waiting.size === 0) this.#silentSinceMs = nowMs
     const id = this.#lastId + 1
     this.#lastId = id
@@ -156,9 +162,9 @@ export class HeartbeatRelay {
   }
 
   /**
-   * Returns the leader's answer to each heartbeat of the batch `id`. If the leader did not answer,
-   * `reply` is undefined. The result is then empty, and the heartbeats are sent again with the next
-   * batch.
+   * Completes the batch `id`, and returns the leader's answer to each of its heartbeats. The caller
+   * passes undefined as `reply` if the leader did not answer. In that case, the method returns an
+   * empty list and queues the heartbeats again.
    */
   finish(id: number, reply: RelayReply | undefined, nowMs: number): readonly Answer[] {
     if (this.#inFlight?.id !== id) return []

@@ -37,7 +37,10 @@ function take(logs: Logs): readonly LogsOutput[] {
   return outputs
 }
 
-/** Returns the nodes that receive a request for logs, each with the requested tasks. */
+/**
+ * Shortens each log request in `outputs` to its node ID, request ID and task IDs. Other elements
+ * stay unchanged.
+ */
 function asked(outputs: readonly LogsOutput[]): readonly unknown[] {
   return outputs.map((output) =>
     output.kind === 'command' && output.command.body?.kind === 'logs'

@@ -17,7 +17,10 @@ import { compareTaskState } from '../../proto/task-state.ts'
 import { type Change, changedId } from '../store/change.ts'
 import type { View } from '../store/view.ts'
 
-/** The maximum number of subscriptions. Further subscriptions end immediately with a warning. */
+/**
+ * The maximum number of log subscriptions, such as `docker service logs` calls, on one manager.
+ * Further subscriptions end immediately with a warning.
+ */
 const SUBSCRIPTIONS_MAX = 256
 /** The timeout for a node to open its log stream after it is asked for logs. */
 const DIAL_TIMEOUT_MS = 10_000
@@ -57,8 +60,8 @@ export type LogsInput =
       readonly request: LogRequest
     }
   /**
-   * The client that was reading the logs disconnected. The subscription is cancelled without an
-   * `end` output.
+   * The client that was reading the logs disconnected. The subscription is cancelled, and no `end`
+   * message is sent for it.
    */
   | { readonly kind: 'cancel'; readonly id: string }
   /**
@@ -67,8 +70,8 @@ export type LogsInput =
    */
   | { readonly kind: 'started'; readonly ask: string }
   /**
-   * The node has sent all lines of the task. `error` says why some lines are missing, or is empty
-   * if none are missing.
+   * The node has stopped sending the task's log. `error` says why the log is incomplete, or is
+   * empty if the log is complete.
    */
   | {
       readonly kind: 'task-ended'
@@ -163,13 +166,16 @@ type Subscription = {
    * their nodes were not available.
    */
   readonly seen: Set<string>
-  /** The distinct reasons why log lines are missing. */
+  /**
+   * The reasons why the client did not get all of the requested log lines. They are sent as a
+   * warning when the subscription ends.
+   */
   readonly reasons: Set<string>
 }
 
 /**
- * Selects the entire log. Used for tasks that started after the client subscribed, because all
- * their lines are new.
+ * The range that covers a task's entire log. It is used for tasks that started after the client
+ * subscribed, because all their lines are new.
  */
 const ALL: LogExtent = { tail: -1, sinceMs: 0 }
 
@@ -312,8 +318,8 @@ export class Logs {
   }
 
   /**
-   * Abandons a log request that the node will not complete. In follow mode, the missing lines are
-   * requested again later.
+   * Closes a log request after the agent disconnected or did not respond. In follow mode, a new
+   * request for the missing lines is sent later.
    */
   #lose(ask: string, what: string): void {
     const subscription = this.#subscriptions.get(subscriptionOf(ask))
@@ -332,7 +338,9 @@ export class Logs {
     this.#endIfComplete(subscription)
   }
 
-  /** Requests the missing logs of broken streams once their nodes are available again. */
+  /**
+   * Retries the tasks whose log requests failed. Each task is retried once its node is ready again.
+   */
   #retry(subscription: Subscription): void {
     const { lost, reasons, selector } = subscription
     for (const [taskId, { nodeId, extent, retryMs }] of lost) {
@@ -391,8 +399,8 @@ export class Logs {
   }
 
   /**
-   * Requests the logs of each task only once. The request is sent as soon as the task's node can
-   * answer.
+   * Requests the logs of these tasks, except for tasks that were already requested. In follow mode,
+   * the request for a task is postponed until the task has a container and its node is ready.
    */
   #ask(subscription: Subscription, tasks: readonly Task[], extent: LogExtent): void {
     const { request, seen, reasons, lost } = subscription
@@ -400,8 +408,8 @@ export class Logs {
     for (const task of tasks) {
       const { id, nodeId } = task
       if (seen.has(id)) continue
-      // Skips tasks that have no container yet. If their logs were requested now, the agent would
-      // assume that the container had already exited.
+      // In follow mode, wait until the task has a container. An agent that finds no container would
+      // assume that the task had already ended.
       if (request.follow && !hasLog(task)) continue
       if (compareTaskState(task.status?.state ?? 'new', 'assigned') < 0 || nodeId === '') {
         reasons.add(`task ${id} has not been scheduled`)
@@ -438,8 +446,8 @@ export class Logs {
   }
 
   /**
-   * Ends the subscription if all lines have arrived. In follow mode, it ends only when no more
-   * lines can come, for example because the service was removed.
+   * Ends the subscription if all requested log lines have arrived. A subscription in follow mode
+   * stays open as long as new tasks can appear, for example until the service is removed.
    */
   #endIfComplete(subscription: Subscription): void {
     const { id, asks, lost, request, reasons } = subscription
@@ -464,8 +472,9 @@ export class Logs {
 }
 
 /**
- * Returns whether the task's logs can be requested now: the task either has a container or ended
- * without one.
+ * Returns whether the task's logs can be requested now. That is the case once the task has a
+ * container. It is also the case once the task has ended, because there is then no container to
+ * wait for.
  */
 function hasLog({ status }: Task): boolean {
   return status?.container !== undefined || compareTaskState(status?.state ?? 'new', 'running') >= 0

@@ -45,8 +45,8 @@ export type Page = {
 }
 
 /**
- * The ids of the services and endpoints on a network that were added, changed or removed. An
- * endpoint is a task, a standalone container or a node on the network.
+ * The ids of one network's added, changed or removed services and endpoints. An endpoint is a task,
+ * a standalone container or a node on the network.
  */
 export type Touched = ReadonlySet<string>
 
@@ -129,16 +129,16 @@ export class NetworkBook {
 
   #note(view: View, change: Change): void {
     const id = changedId(change)
-    // Use the task object from the change instead of looking it up in the store. Task changes are
-    // frequent, and the lookup would cost more than the rest of this method.
+    // `change` already contains the new task object, so do not look the task up in the store. Tasks
+    // change often, and the lookup would cost more than the rest of this method.
     if (change.table === 'tasks')
       this.#noteTask(view, id, change.kind === 'remove' ? undefined : change.object)
     else if (change.table === 'services') this.#noteService(view, id)
     else if (change.table === 'nodes') {
       this.#noteEnd(view, id)
       this.#noteAttached(view, id)
-      // A change to a node also affects the endpoints of the node's tasks. Each endpoint includes
-      // the node's address, and accepts no new connections while the node is down.
+      // Refresh the endpoints of the node's tasks. Each endpoint contains the node's address, and
+      // is marked as not serving while the node is down.
       for (const task of view.tasks.by('node', id)) this.#noteTask(view, task.id, task)
     }
   }
@@ -154,8 +154,8 @@ export class NetworkBook {
       if (known !== undefined) known.network = network
       else {
         this.#pages.set(id, { network, endpoints: new Map(), services: new Map() })
-        // Add the services that already use this network. They may have been attached before the
-        // network was allocated.
+        // Add the services that already use this network to its data. A service can refer to a
+        // network before the network has been given a subnet.
         for (const service of view.services.list())
           if (listAttachments(service.spec?.task).some(({ target }) => target === id))
             this.#noteService(view, service.id)
@@ -164,7 +164,10 @@ export class NetworkBook {
     this.#touch(id, id)
   }
 
-  /** Updates the endpoint of a task. `task` is undefined if the task was removed. */
+  /**
+   * Updates the task's record (its endpoint) in the data of each of its networks. `task` is
+   * undefined if the task was removed.
+   */
   #noteTask(view: View, id: string, task: Task | undefined): void {
     const networks = task !== undefined && isThere(task) ? listTaskAddresses(task) : []
     if (networks.length === 0 && !this.#places.has(id)) return
@@ -190,8 +193,8 @@ export class NetworkBook {
     const containerIds = new Set(attached.map(({ containerId }) => containerId))
     const networkIds = new Set(attached.flatMap(({ address }) => address?.networkId ?? []))
     // Find the standalone containers that this node no longer reports, so that their endpoints can
-    // be removed. Skip containers that moved to another node, because their endpoints are still in
-    // use.
+    // be removed. Skip containers that another node now reports, as happens when a host rejoins
+    // under a new node ID.
     const gone = [...before].filter((id) => !containerIds.has(id) && !this.#isElsewhere(id, nodeId))
     for (const id of [...gone, ...containerIds]) {
       const places = attached
@@ -301,8 +304,8 @@ function endpointOf(
     serviceId: task.serviceId,
     name: formatTaskName(task),
     serving: isMeantToRun && getState(task) === 'running',
-    // Only tasks with a health check are marked as starting. Other tasks finish starting almost
-    // immediately, so the state is not worth an extra message to every node.
+    // Only tasks with a health check are marked as starting. Other tasks start too quickly to be
+    // worth an extra message to every node on the network.
     starting: isMeantToRun && getState(task) === 'starting' && isChecked(task),
     path: pathOf(node, network),
   }
@@ -336,8 +339,8 @@ function endOf(node: Node, { addresses }: NetworkAddress, network: Network): End
 }
 
 /**
- * Returns a standalone container's endpoint on the network, or undefined if its node's data path
- * address is not known yet.
+ * Returns a standalone container's endpoint on the network. Returns undefined if the overlay
+ * traffic address of the container's host is not known yet.
  */
 function guestOf(
   node: Node,
@@ -354,8 +357,8 @@ function guestOf(
 }
 
 /**
- * Returns a standalone container's aliases on the network, represented as a service without a
- * virtual IP.
+ * Returns a service record that holds a standalone container's DNS aliases on the network. The
+ * record has no virtual IP.
  */
 function aliasesOf(node: Node, id: string, network: Network): NetworkService | undefined {
   const [name, ...aliases] = findAttachment(node, id, network)?.aliases ?? []

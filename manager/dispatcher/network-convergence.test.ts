@@ -1,6 +1,6 @@
 /**
- * Tests how the manager tracks which network changes the nodes have applied, and when tasks that
- * wait for these changes may stop.
+ * Tests how a manager tracks the network changes that the nodes have applied. A task that is being
+ * shut down must keep running until all nodes have stopped sending it new connections.
  */
 import { expect, test } from 'vitest'
 import { NetworkConvergence } from './network-convergence.ts'

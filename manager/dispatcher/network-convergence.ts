@@ -9,22 +9,26 @@
  */
 import type { Session } from './session.ts'
 
-/** The log indexes of the first and the last network change that a node has not confirmed yet. */
+/** The range of log indexes with network changes that a node has not yet reported as applied. */
 type Behind = { first: number; last: number }
 
 export class NetworkConvergence {
-  /** The nodes that have not yet confirmed all of their network changes, by session. */
+  /**
+   * Maps each session to the network changes that its node has not yet reported as applied.
+   * Sessions of up-to-date nodes are left out.
+   */
   readonly #behind: Map<Session, Behind> = new Map()
   /**
-   * The sessions whose nodes are waiting to stop a task. Each maps to a log index: the task may
-   * stop once every node has applied the network changes up to that index.
+   * The sessions of nodes that are waiting to stop a task. Each value is the log index that all
+   * nodes must reach first, so that none of them opens new connections to the task.
    */
   readonly #waiting: Map<Session, number> = new Map()
   /** The index of the last log entry that changed a network. */
   #changedIndex = 0
   /**
-   * The last progress reported to the leader: all nodes connected to this manager have applied the
-   * network changes up to this log index. 0 if the leader has no report yet.
+   * The log index that this manager last reported to the leader, or 0 if the leader has no report
+   * yet. The report says that all nodes connected to this manager have applied the network changes
+   * up to that index.
    */
   #reportedIndex = 0
 
@@ -32,7 +36,8 @@ export class NetworkConvergence {
    * Returns whether this manager must contact the leader immediately. It must do so in two cases:
    * - The nodes connected to this manager have applied network changes, and this manager has not
    *   told the leader yet.
-   * - A task cannot stop until the leader confirms that all nodes have applied a network change.
+   * - One of these nodes is waiting to stop a task, and needs to learn from the leader that all
+   *   nodes have applied a network change.
    *
    * `index` is the local store's last applied log index.
    */
@@ -47,15 +52,18 @@ export class NetworkConvergence {
   }
 
   /**
-   * Records the progress reported to the leader: all nodes connected to this manager have applied
-   * the network changes up to the log index `index`. Pass 0 if the report was lost or the leader
-   * changed.
+   * Sets the log index that the leader is assumed to know as this manager's progress. Call this
+   * after each progress report. Pass 0 to force a new report, if the last one was lost or the
+   * leader changed.
    */
   reported(index: number): void {
     this.#reportedIndex = index
   }
 
-  /** Records that the log entry at `index` changed the network data for the session's node. */
+  /**
+   * Records that the session's node has yet to apply the network changes in the log entry at
+   * `index`.
+   */
   noteChange(session: Session, index: number): void {
     const behind = this.#behind.get(session)
     if (behind === undefined) this.#behind.set(session, { first: index, last: index })
@@ -73,8 +81,9 @@ export class NetworkConvergence {
   }
 
   /**
-   * Records that a task on the session's node is waiting to stop. It may stop only after every node
-   * has applied the network changes up to the log index `index`.
+   * Records that the agent of this session is waiting to stop a task. The task must keep running
+   * until every node has applied the network changes up to log index `index`. Until then, a node
+   * could still open connections to the task.
    */
   wait(session: Session, index: number): void {
     this.#waiting.set(session, index)
@@ -96,9 +105,9 @@ export class NetworkConvergence {
   }
 
   /**
-   * Returns the sessions whose nodes are now allowed to stop their tasks. A task must keep running
-   * until it has been removed from the network tables of every node. `index` is the log index up to
-   * which all nodes have applied network changes. Each session is returned only once.
+   * Takes the log index up to which all nodes have applied network changes. Returns the sessions
+   * that were waiting for this index or a lower one (see `wait`), and forgets them. Their agents
+   * can now stop the tasks that were told to shut down.
    */
   takeSettled(index: number): readonly Session[] {
     const done = [...this.#waiting]

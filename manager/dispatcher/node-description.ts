@@ -34,8 +34,9 @@ const DIGEST = /^sha256:[0-9a-f]{64}$|^sha512:[0-9a-f]{128}$/
 const MEDIA_TYPE = /^application\/vnd\.[a-z0-9.+-]{1,100}$/
 
 /**
- * Throws SwarmError 'invalid-argument' with the name of the field if the description is invalid.
- * `others` contains all nodes of the cluster.
+ * Validates the description that a node reports about itself. Throws SwarmError 'invalid-argument'
+ * with the name of the invalid field. `others` lists the nodes to check for conflicts, and can
+ * include the node itself.
  */
 export function checkDescription(
   nodeId: string,

@@ -1,11 +1,11 @@
 /**
- * NodeSessions indexes this manager's sessions by node. A node normally has one session. If the
- * node opens another, the outcome depends on the agent process:
- * - If the process is the same, the old connection must have broken. The old session is replaced
- *   immediately.
- * - If the process is different, it might be running on a clone of the host. A clone must not
- *   disrupt the original host, so the old session is replaced only after the leader accepts the new
- *   process.
+ * NodeSessions indexes this manager's sessions by node. A node normally has one session. If a node
+ * opens a second session, there are two cases:
+ * - Both sessions come from the same agent process. The old connection must have broken, so the old
+ *   session is replaced immediately.
+ * - They come from different processes. The new process might be running on a clone of the host,
+ *   and a clone must not disrupt the original. The old session is therefore replaced only after the
+ *   leader has accepted the new process's registration.
  *
  * `dispatcher.ts` closes replaced sessions, and `clone-detection.ts` detects clones.
  */
@@ -13,9 +13,9 @@ import type { Session } from './session.ts'
 
 export class NodeSessions {
   /**
-   * Each node's sessions, in the order their opening messages arrived. A node has several sessions
-   * only if several agent processes claim to be that node. Only the first of them can be
-   * registered.
+   * Each node's sessions, oldest first. A node has several sessions only if several agent processes
+   * claim to be that node. When the leader accepts a session, all older sessions of the node are
+   * closed.
    */
   #byNode = new Map<string, readonly Session[]>()
 

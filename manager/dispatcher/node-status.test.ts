@@ -49,8 +49,8 @@ class Leader {
   }
 
   /**
-   * Runs the reconciler at `nowMs` with the given changed nodes. Returns when it must run next, in
-   * cluster time.
+   * Runs the reconciler at `nowMs` with the given changed nodes. Returns the cluster time at which
+   * the reconciler must run next.
    */
   round(nowMs: number, changed: readonly string[] = [], clusterMs = nowMs): number | undefined {
     this.wait(nowMs)
@@ -75,9 +75,9 @@ class Leader {
   }
 
   /**
-   * Simulates a progress report from the manager with Raft id `holder`. The report says that all
-   * nodes connected to that manager have applied the network changes up to log index
-   * `settledIndex`. Returns the log index that every node in the cluster has reached.
+   * Reports to the leader that one manager's nodes have applied the network changes up to log index
+   * `settledIndex`. `holder` is that manager's Raft id. Returns the leader's answer, which is the
+   * lowest index that any manager has reported.
    */
   settle(nowMs: number, holder: number, settledIndex: number): number {
     this.wait(nowMs)
@@ -116,9 +116,9 @@ test('all nodes are checked at intervals, even if the next one is due very soon'
   const firstMs = leader.round(ELECTED_MS) ?? 0
   const clusterMs = 1_000_000_000
 
-  // The next check is only a tiny fraction of a millisecond away. Floating-point rounding loses
-  // this delay when it is added to the large cluster time. The leader must still schedule the check
-  // in the future, or it would loop forever.
+  // The next check for missed heartbeats is only 1e-11 ms away. Adding so little to a large
+  // timestamp has no effect in floating point. The leader must still schedule the check in the
+  // future, or it would loop forever.
   const nextMs = leader.round(firstMs - 1e-11, [], clusterMs)
 
   expect(nextMs).toBe(clusterMs + 250)
@@ -154,9 +154,8 @@ test('nodes that become silent together get additional time to return', () => {
   }
 
   const [together, before] = [downAt(12_000), downAt(16_900)]
-  // One of the silent nodes sends a heartbeat again. The grace period grows with the number of
-  // silent nodes. That number now drops, but the grace period of the remaining silent nodes must
-  // not shrink.
+  // The more nodes are silent, the longer the leader waits before it marks them as down. Here one
+  // node sends a heartbeat again. The wait for the other nodes must not get shorter as a result.
   leader.beat(ELECTED_MS + 16_950, 'i1')
   const [early, late] = [downAt(16_999), downAt(17_000)]
 
@@ -256,9 +255,8 @@ test('a restart is not a clone, also when late heartbeats of the old process fol
     leader.beat(21_000, 'new'),
     leader.beat(21_500, 'old'),
     leader.beat(22_900, 'old'),
-    // This is the old process's only heartbeat that arrives more than one heartbeat period after
-    // the new process appeared. One late heartbeat is not enough to conclude that two machines
-    // share an identity.
+    // The old agent process sends this heartbeat more than one heartbeat period after the new
+    // process appeared. It takes two such heartbeats to prove that both processes are alive.
     leader.beat(23_500, 'old'),
     ...[24_000, 30_000, 45_000].map((nowMs) => leader.beat(nowMs, 'new')),
   ]
@@ -325,9 +323,9 @@ test('a refused instance can register when the other one has died, and is heard 
     leader.beat(nowMs + 100, 'first')
   }
 
-  // The refused agent process cannot send heartbeats, because its session ends when its
-  // registration is refused. Even so, this process must be accepted once the other process has gone
-  // silent.
+  // Two agent processes claim this node, and the leader has refused the one named `first`. A
+  // refused process cannot send heartbeats and can only try to register. That attempt must succeed
+  // once the process named `clone` has gone silent.
   leader.wait(35_900)
   const early = leader.findRefusal('n1', 'first')
   leader.round(36_300)
@@ -366,8 +364,8 @@ test('the network progress of all nodes is that of the slowest manager', () => {
   const behind = leader.settle(ELECTED_MS + 1_100, 1, 8)
   leader.settle(ELECTED_MS + 1_200, 2, 8)
   const all = leader.settle(ELECTED_MS + 1_300, 1, 9)
-  // Manager 2 has not reported for a long time, as if it had failed or had no nodes left. Its last
-  // report of applied network changes is therefore ignored.
+  // Manager 2 has been silent for a long time, so the leader no longer counts it when computing the
+  // network progress.
   const alone = leader.settle(ELECTED_MS + 30_000, 1, 12)
 
   expect([early, behind, all, alone]).toEqual([0, 5, 8, 12])

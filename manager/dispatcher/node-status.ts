@@ -39,8 +39,9 @@ const RETURN_MS_EACH = 5
  */
 const SETTLED_PERIODS = 2
 /**
- * After an election, the new leader waits this long before it uses the managers' reports of applied
- * network changes, so that every manager has had time to report.
+ * Each manager reports to the leader which network changes its agents have applied. After an
+ * election, the new leader waits this long before it combines the reports, so that every manager
+ * has time to send one.
  */
 const SETTLED_MS = 1_000
 
@@ -57,8 +58,7 @@ export type NodeStatusOptions = {
 /**
  * The minimum time between scans of all nodes, in milliseconds. Thousands of silent nodes can each
  * time out at a different moment. If each timeout caused a scan, the leader would be too busy to
- * receive heartbeats. The limit does not apply to a node that changes in the store, which is
- * checked immediately.
+ * receive heartbeats. A node whose stored object changes is still checked immediately.
  */
 const LOOK_MS_MIN = 250
 
@@ -81,16 +81,19 @@ export class NodeStatus {
    */
   #toLook = new Set<string>()
   /**
-   * Each manager's latest report of network progress, keyed by Raft id. All nodes connected to that
-   * manager have applied the network changes up to the log index `index`. `atMs` is when the report
-   * arrived.
+   * The latest report from each manager, keyed by Raft id. A report says that all nodes connected
+   * to that manager have applied the network changes up to the log index `index`. `atMs` is the
+   * time at which the report arrived.
    */
   readonly #settled: Map<number, { readonly index: number; readonly atMs: number }> = new Map()
-  /** When all nodes are checked next, in milliseconds. No node can time out before then. */
+  /**
+   * The time at which all nodes are next checked for missed heartbeats, in milliseconds. No node
+   * can time out before then.
+   */
   #nextScanMs: number
   /**
-   * The peak number of nodes that were silent at the same time. It is reset when a scan finds no
-   * silent node.
+   * The peak number of nodes whose heartbeats were overdue at the same time. It is reset to 0 once
+   * no node is overdue.
    */
   #overdueMax = 0
 
@@ -121,8 +124,8 @@ export class NodeStatus {
   }
 
   /**
-   * Records the heartbeats that a manager relayed for its sessions, and returns the reply for that
-   * manager. `view` is the state of the leader's store.
+   * Runs on the leader. Records a batch of agent heartbeats that a manager relayed, and returns the
+   * reply to that manager. `view` is the state of the leader's store.
    */
   relay(view: View, request: RelayRequest): RelayReply {
     const periodMs = heartbeatPeriodOf(view)
@@ -175,8 +178,10 @@ export class NodeStatus {
   }
 
   /**
-   * Marks nodes as down if they have sent no heartbeat for too long. If two hosts share a node
-   * identity, the node's status gets a message that identifies both agents.
+   * Updates the status of nodes in two ways:
+   * - It marks a node as down if the node has sent no heartbeat for too long.
+   * - It adds a warning if two agent processes on different hosts claim the same node. The warning
+   *   names both processes.
    */
   reconcile(round: Round): Outcome {
     const periodMs = heartbeatPeriodOf(round.view)
@@ -205,8 +210,9 @@ export class NodeStatus {
       this.#toLook.add(nodeId)
       const refused = heard.refused.instance
       this.#log.warn({ node: nodeId, inUse: instance, refused }, 'cloned identity found')
-      // Another host with the same node identity has registered and overwritten the node's stored
-      // address and description. Make the original host register again to restore them.
+      // Two hosts share this node identity, and the duplicate has overwritten the node's stored
+      // address and description. This heartbeat is from the original host. Refuse it once, so that
+      // the original host registers again and restores the data.
       return `another host, ${refused}, registered as this node: register anew`
     }
     return reason
@@ -222,8 +228,8 @@ export class NodeStatus {
   }
 
   /**
-   * Returns the nodes to check now: all of them if any node may have timed out, and otherwise only
-   * those that changed.
+   * Returns the nodes whose status must be checked now. If a heartbeat timeout might have expired,
+   * these are all nodes. Otherwise they are only the nodes that changed since the last run.
    */
   #nodesToLook({ view, changed }: Round, periodMs: number): Iterable<Node> {
     if (changed.all || this.#nowMs >= this.#nextScanMs) {
@@ -273,8 +279,9 @@ export class NodeStatus {
     const overdueMs = heard.heardMs + MISSED_PERIODS_MAX * time.periodMs
     const downMs = overdueMs + Math.max(0, this.#overdueMax - 1) * RETURN_MS_EACH
     if (this.#nowMs >= downMs) return down('heartbeat failure')
-    // A node that has missed its heartbeats is not marked as down at once. All silent nodes are
-    // counted first, because the grace period grows with their number.
+    // Check once when the node's heartbeat becomes overdue, and again when the node is due to be
+    // marked as down. The first check counts all silent nodes, because the timeout grows with their
+    // number.
     this.#scanBy(this.#nowMs < overdueMs ? overdueMs : downMs)
     return this.#nameClones(node, heard)
   }
@@ -291,10 +298,9 @@ export class NodeStatus {
   }
 
   /**
-   * Returns a node's heartbeat record, creating it if necessary. A change to the `ready` state
-   * counts as a heartbeat. Nodes need time to reconnect after an election. A new record therefore
-   * assumes that the last heartbeat arrives no earlier than one heartbeat period after the
-   * election.
+   * Returns a node's heartbeat record, creating it if necessary. A node that has just become ready
+   * is treated as if it had just sent a heartbeat. After a leader election, nodes get one extra
+   * heartbeat period to reconnect.
    */
   #heardOf(node: Node, periodMs: number): CloneDetection {
     const known = this.#heard.get(node.id)

@@ -1,8 +1,10 @@
 /**
- * PacedQueue limits how many writes of one kind are in flight at once. Each write is identified by
- * a key, usually its session. Writes start in FIFO order. After a temporary failure, the whole
- * queue pauses. A key is queued at most once, so the queue is never longer than the number of
- * sessions. If a key is added while its write is in flight, another write follows.
+ * PacedQueue limits how many writes of one kind, such as node registrations, are in flight to the
+ * leader at once. The queue holds keys, and a key is usually the agent session that requested the
+ * write. Writes start in FIFO order. After a temporary failure, the whole queue pauses.
+ *
+ * A key is queued at most once, so the queue is never longer than the number of sessions. If a key
+ * is added while its write is in flight, the key is queued again when that write ends.
  */
 import { assert } from '../../lib/assert.ts'
 
@@ -10,8 +12,8 @@ export class PacedQueue<K extends object> {
   readonly #inFlightMax: number
   #waiting = new Set<K>()
   /**
-   * The keys whose writes are in flight, each mapped to whether another write was requested in the
-   * meantime.
+   * The keys (usually agent sessions) that have a write in flight. The value is true if the key was
+   * added again after the write started.
    */
   #inFlight = new Map<K, boolean>()
   /** The queue is paused until this time, in monotonic milliseconds. */
@@ -45,8 +47,8 @@ export class PacedQueue<K extends object> {
   }
 
   /**
-   * Returns the key of the next write and marks it as in flight. Returns undefined if no write is
-   * waiting or none may start now.
+   * Dequeues the oldest key and marks its write as in flight. Returns undefined if the queue is
+   * empty, is paused after a failure, or has too many writes in flight.
    */
   take(nowMs: number): K | undefined {
     if (nowMs < this.#restUntilMs || this.#inFlight.size >= this.#inFlightMax) return undefined

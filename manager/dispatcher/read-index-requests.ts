@@ -59,8 +59,8 @@ export class ReadIndexRequests<S extends object> {
   }
 
   /**
-   * Ends a request that has failed. The sessions that were waiting for its answer are included in
-   * the next request.
+   * Records that a ReadIndex request has failed. The sessions that were waiting for its answer now
+   * wait for the next request, which is sent after a delay.
    */
   fail(id: number, nowMs: number): void {
     for (const session of this.finish(id)) this.#waiting.add(session)

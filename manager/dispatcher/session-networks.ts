@@ -1,10 +1,11 @@
 /**
- * SessionNetworks selects the network data for one node and records what was sent. A node receives
- * data for the ingress network and for every network that its tasks and standalone containers use.
+ * SessionNetworks selects the network data for one node and records what was sent
+ * (docs/overlay.md). A node receives data for the ingress network and for every network that its
+ * tasks and standalone containers use.
  *
- * Each node also has its own address on the ingress network. Tasks on that network need the
- * addresses of all nodes to reply to clients. A node therefore receives the other nodes' addresses
- * only if it runs such a task (docs/overlay.md).
+ * One part of the ingress data is not sent to every node: the other nodes' own addresses on that
+ * network. A node receives these addresses only if it runs a task on the ingress network. A client
+ * can connect through any node, and the task must send its replies back to that node.
  */
 import {
   type Endpoint,
@@ -16,8 +17,8 @@ import { hasLeftNetworks } from '../model/networks.ts'
 import type { NetworkBook, Page, Touched } from './network-book.ts'
 
 /**
- * How much of a network's data is sent to a node. Each node has its own address on the ingress
- * network. With `without-ends`, the node does not receive the ingress addresses of the other nodes.
+ * The part of a network's data that is sent to a node. `without-ends` is used only for the ingress
+ * network. It leaves out the addresses that the other nodes have on that network.
  */
 type Part = 'all' | 'without-ends'
 
@@ -32,8 +33,8 @@ export class SessionNetworks {
   readonly #nodeId: string
   readonly #book: NetworkBook
   /**
-   * Records, by network id, whether the node has received all of a network's data or only a part.
-   * Undefined means that the network's data must be resent.
+   * For each network id, the extent of the data that was sent to the node (full or partial). A
+   * value of undefined means that the data must be resent.
    */
   #sent: Map<string, Part | undefined> = new Map()
   /**
@@ -47,8 +48,9 @@ export class SessionNetworks {
   }
 
   /**
-   * Marks these endpoints and services as possibly changed, so that any changes go into the next
-   * message to the node. Returns false if the node does not need this network's data.
+   * Notes that these endpoints and services of the network `networkId` must be checked for changes
+   * before the next message to the node. Returns false if the node does not need that network's
+   * data.
    */
   touch(networkId: string, ids: Touched): boolean {
     if (!this.#sent.has(networkId))

@@ -44,7 +44,7 @@ export class SessionUpdates {
   #sessions = new Map<string, Session>()
   /** Sessions with unsent assignments. */
   #due = new Set<Session>()
-  /** The size of the secrets and configs that are being sent to each session, in bytes. */
+  /** Maps each session to the number of bytes of secrets and configs that are in flight to it. */
   #carried = new Map<Session, number>()
 
   constructor({ view, send, close }: SessionUpdatesOptions) {
@@ -137,8 +137,8 @@ export class SessionUpdates {
   }
 
   /**
-   * Sends the pending assignments of every session whose last message was at least `INTERVAL_MS`
-   * ago.
+   * Sends each agent the pending changes to its tasks. An agent normally gets at most one such
+   * message per `INTERVAL_MS`.
    */
   tick(nowMs: number): void {
     for (const session of this.#carried.keys())
@@ -172,9 +172,9 @@ export class SessionUpdates {
 
   #noteNetworks(session: Session, message: Assignments): void {
     const { index } = this.#view
-    // The node has not yet applied the network data in the session's first message, so record the
-    // message's log index as unconfirmed. Before a task on a network stops, every node must confirm
-    // that its network data is up to date.
+    // The session's first message contains the node's complete network tables. Count the node as
+    // behind until it confirms that it has applied them, because its old tables might still route
+    // connections to a task that is about to stop.
     if (message.full && message.networks.length > 0) this.convergence.noteChange(session, index)
     const isEnding = message.updates.some(
       (task) => task.networks.length > 0 && !isWanted(task.desiredState),
@@ -183,8 +183,9 @@ export class SessionUpdates {
   }
 
   /**
-   * Returns whether the session's secrets and configs fit within the limit on bytes in flight, and
-   * reserves the bytes if they do.
+   * The total size of the secrets and configs in flight to all agents is limited. Returns whether
+   * those in this agent's next message fit within the limit. If they do, their size is added to the
+   * total.
    */
   #mayCarry(session: Session): boolean {
     const bytes = session.assignments.measureDependencies(this.#view)

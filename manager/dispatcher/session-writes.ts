@@ -1,9 +1,11 @@
 /**
  * SessionWrites forwards agents' writes to the leader: registrations, task statuses and goodbyes
- * (announcements that a node is leaving). Each kind of write has its own queue, which limits the
- * writes in flight. Only a session's newest write is queued, so no queue is longer than the number
- * of sessions. All writes are idempotent and are retried after temporary failures. `handlers.ts`
- * processes them on the leader.
+ * (announcements that a node is leaving). `handlers.ts` processes them on the leader. All writes
+ * are idempotent and are retried after temporary failures.
+ *
+ * Each kind of write has its own queue and its own limit on writes in flight. A queue keeps only
+ * the newest write of each session, so it is never longer than the number of sessions. Nothing is
+ * lost, because an agent repeats its data until the data is acknowledged.
  */
 import { defined } from '../../lib/assert.ts'
 import type { SwarmError } from '../../lib/errors.ts'
@@ -14,8 +16,8 @@ import { PacedQueue } from './paced-queue.ts'
 import type { Session } from './session.ts'
 
 /**
- * The limits on registrations and status reports in flight. Writes are sent concurrently, because
- * the leader can commit them together.
+ * The maximum numbers of registrations and of status reports in flight. Many are allowed at once,
+ * because the leader can commit them together.
  */
 const REGISTRATIONS_MAX = 64
 const REPORTS_MAX = 256
@@ -26,8 +28,8 @@ const REPORTS_MAX = 256
 const RETRY_MS = 250
 /**
  * The timeout for storing a node's announcement that it is leaving or restarting. After the
- * timeout, the announcement is dropped. The leader then marks the node as down once it has missed
- * enough heartbeats.
+ * timeout, the announcement is dropped. The node is still marked as down later, because its
+ * heartbeats stop.
  */
 const LEAVE_TIMEOUT_MS = 10_000
 
@@ -36,8 +38,8 @@ export type WriteOutcome =
   | { readonly kind: 'refused'; readonly error: SwarmError }
 
 /**
- * An agent's announcement that its node is leaving (a goodbye). It is stored even if the agent has
- * already closed the connection.
+ * An agent's announcement that its node is shutting down or leaving the cluster. The announcement
+ * is forwarded to the leader even if the agent has already closed the connection.
  */
 type Leave = { readonly session: Session; readonly body: NodeLeave; readonly untilMs: number }
 
@@ -73,8 +75,8 @@ export class SessionWrites {
   }
 
   /**
-   * Writes the registration of the session's node, with the newest description that the agent has
-   * sent.
+   * Queues a request for the leader to mark the session's node as ready. The request carries the
+   * newest node description that the agent has sent.
    */
   register(session: Session): void {
     this.#registrations.add(session)
@@ -93,9 +95,9 @@ export class SessionWrites {
   }
 
   /**
-   * Records in the cluster state that the session's node is leaving. The node is marked as
-   * disconnected if it said that it will return, and as down otherwise. The session's other writes
-   * are cancelled.
+   * Queues a write that records that the session's node is going offline. The node is marked as
+   * disconnected if it plans to return, and as down otherwise. Any pending registration or status
+   * report of the session is cancelled.
    */
   leave(session: Session, returnMs: number, nowMs: number): void {
     this.forget(session)
@@ -106,8 +108,8 @@ export class SessionWrites {
   }
 
   /**
-   * Cancels the pending registration and status reports of an ended session. A pending announcement
-   * that the node is leaving is still stored.
+   * Cancels the queued writes of an ended session, with one exception: an announcement that the
+   * node is leaving is still sent to the leader.
    */
   forget(session: Session): void {
     this.#registrations.remove(session)
@@ -115,8 +117,8 @@ export class SessionWrites {
   }
 
   /**
-   * Returns the next write to send to the leader, such as a node registration. Returns undefined if
-   * none may start now.
+   * Returns the next write request for the leader, such as a node registration. Returns undefined
+   * if each queue is empty, is paused after a failure, or has too many writes in flight.
    */
   take(nowMs: number): { readonly id: number; readonly request: WriteRequest } | undefined {
     const job = this.#takeJob(nowMs)
@@ -129,8 +131,9 @@ export class SessionWrites {
   }
 
   /**
-   * Returns the result of a write, or undefined if the write will be retried or its session has
-   * ended.
+   * Handles the leader's answer to the write request `id`, and returns the result for the agent
+   * that requested the write. Returns undefined if the write will be retried, or if that agent has
+   * disconnected.
    */
   finish(id: number, outcome: WriteOutcome, nowMs: number): Finished | undefined {
     const job = this.#inFlight.get(id)
@@ -149,8 +152,8 @@ export class SessionWrites {
   }
 
   /**
-   * Abandons the goodbyes (announcements that a node is leaving) that the leader did not store in
-   * time. Returns their sessions.
+   * A departing node sends a goodbye, which the leader must store. This method stops retrying the
+   * goodbyes that have timed out. It returns their sessions, so that the caller can close them.
    */
   giveUp(nowMs: number): readonly Session[] {
     const late = [...this.#leaves].filter((leave) => leave.untilMs <= nowMs)

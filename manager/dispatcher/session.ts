@@ -17,9 +17,9 @@ import { AssignmentSet } from './assignments.ts'
 import type { NetworkBook } from './network-book.ts'
 
 /**
- * The time allowed per node for renewing certificates during a root rotation, in milliseconds. The
- * managers cannot sign all certificates at once, so renewals are spread out. For 1,000 nodes, they
- * are spread over 20 s.
+ * During a root rotation, the managers cannot sign all certificates at once. The renewals are
+ * therefore spread over a window of this many milliseconds times the number of nodes. For 1,000
+ * nodes, the window is 20 s.
  */
 const RENEWAL_MS_EACH = 20
 
@@ -36,12 +36,14 @@ export type Phase =
    * agent never receives an outdated state.
    */
   | 'catching-up'
-  /** The session waits until the leader has registered the node. */
+  /**
+   * In this phase, the agent gets no tasks yet, because the leader still has to register the node.
+   */
   | 'registering'
   | 'running'
   /**
-   * The agent announced that its node is leaving. The session waits until the leader has stored the
-   * announcement.
+   * The agent announced that its node is leaving. The session is closed once the leader has stored
+   * the announcement.
    */
   | 'leaving'
   | 'closed'
@@ -76,8 +78,8 @@ export type Session = {
   /** The monotonic time at which assignments were last sent, in milliseconds. */
   assignedMs: number
   /**
-   * When the connection's send buffer filled up, in monotonic milliseconds. Undefined while it has
-   * space.
+   * The monotonic time at which the connection's send buffer filled up, in milliseconds. Undefined
+   * while the buffer has space.
    */
   blockedMs: number | undefined
   /** The batch of task statuses that is being written or will be written next. */
@@ -165,8 +167,8 @@ function nodeChangeOf(
   const [cluster] = view.clusters.list()
   const root = cluster?.rootCa
   const isRoleOther = node.certificateRole !== role
-  // A node reports its trusted root certificates when it registers. A node that has not reported
-  // them yet has just joined, so its certificate is new and needs no renewal.
+  // After a rotation of the root CA, a node must renew its certificate. A node that has just joined
+  // is exempt, because its certificate is new. Only such a node has an empty `trustRootPem`.
   const hasSaid = (node.description?.trustRootPem ?? '') !== ''
   const isRootOther = root !== undefined && hasSaid && !isCertifiedBy(node, signingRoot(root))
   return {

@@ -67,21 +67,25 @@ export const BUILT_IN_ROLES: ReadonlyMap<string, readonly string[]> = new Map([
 ])
 
 /**
- * Permissions that take effect only if the caller also has the `privileged` grant. The grant is
- * required because standalone containers and builds can access the whole host, and because changing
- * an image can change the code that any service runs.
+ * The permissions to create standalone containers, run builds and change images. They take effect
+ * only if the caller is also allowed to run privileged containers (the `privileged` grant).
+ * Containers and builds can access the whole host, and a changed image can change the code that any
+ * service runs.
  */
 const NEEDS_PRIVILEGED = /^(?:container:create|image:update)$/
 /**
- * Permissions for objects that belong to no stack. A caller that is limited to stacks or labels
- * never gets them.
+ * Permissions for objects that belong to no stack, such as images and nodes. A caller never gets
+ * these permissions if its access is limited to certain stacks or to objects with certain labels.
  */
 const NEEDS_NO_SCOPE =
   /^(?:volume:|image:|audit:|container:(?:create|delete)$|(?:node|cluster):(?!read$))/
 
 const NO_LABELS: Labels = new Map()
 
-/** The administrator identity of clients on the local socket and on the mutual TLS listener. */
+/**
+ * The identity of every client that uses the local socket or the mutual TLS listener. It has
+ * administrator rights.
+ */
 export const ADMIN: ApiCaller = {
   ...{ tokenId: '', narrowedTo: '', name: 'local', role: 'admin', isAdmin: true },
   ...{ allowed: new Set(PERMISSIONS), stacks: [], labels: NO_LABELS, grants: [] },
@@ -106,8 +110,8 @@ export function findPermissions(view: View, role: string): readonly string[] | u
 }
 
 /**
- * Returns a copy of the identity whose rights are capped at those of the given built-in role. The
- * copy never gains a right that the identity lacks.
+ * Returns a copy of the identity. The copy's rights are capped at those of the given built-in role.
+ * The copy never gains a right that the original lacks.
  */
 export function narrow({ tokenId, narrowedTo }: Identity, role: string): Identity {
   if (role === '' || role === 'admin') return { tokenId, narrowedTo }
@@ -218,15 +222,18 @@ export function checkAdmin(caller: ApiCaller, action: string): void {
   if (!caller.isAdmin) throw newDenial(caller, `may not ${action}: this needs the role admin`)
 }
 
-/** Throws SwarmError `permission-denied` if the caller is limited to certain stacks or labels. */
+/**
+ * Throws SwarmError `permission-denied` if the caller's access is limited to certain stacks or to
+ * objects with certain labels.
+ */
 export function checkUnscoped(caller: ApiCaller, action: string): void {
   if (isScoped(caller))
     throw newDenial(caller, `may not ${action}, because it is limited to stacks or labels`)
 }
 
 /**
- * Returns a phrase for error messages that lists the labels an object needs for this caller to
- * access it.
+ * Describes, for an error message, which labels an object must have to be accessible to this
+ * caller.
  */
 export function formatScope({ stacks, labels }: ApiCaller): string {
   const all = [...labels].map(([name, value]) => `${name}=${value}`).join(' and ')

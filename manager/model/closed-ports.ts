@@ -24,8 +24,8 @@ export function listClosedPorts({ nodes }: View): ReadonlyMap<string, readonly P
 }
 
 /**
- * Returns a service's published ports that some nodes could not open, in the order the service
- * lists them.
+ * Returns a service's published ports that some nodes could not open. The ports are in the same
+ * order as in the service.
  */
 export function findClosedPorts(
   closed: ReadonlyMap<string, readonly PortClosedOn[]>,
@@ -38,9 +38,9 @@ export function findClosedPorts(
 }
 
 /**
- * Returns the service's host-mode ports that keep a task from running because a node failed to open
- * them. Nodes do not report host-mode ports in their descriptions, so this function finds the ports
- * in the error messages of failed tasks.
+ * Returns the service's host-mode ports that a node failed to open, if the failure still keeps a
+ * task from running. Nodes do not report such ports directly, so this function finds them in the
+ * error messages of failed tasks.
  */
 export function findFailedHostPorts(view: View, service: Service): readonly PortClosedOn[] {
   const ports = listPorts(service).filter(({ publishMode }) => publishMode === 'host')

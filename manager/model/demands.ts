@@ -21,8 +21,8 @@ export type NetworkDemand = {
 export type Demands = {
   readonly constraints: readonly Constraint[]
   /**
-   * The requirements that the task's networks place on a node. Only the requirements are stored,
-   * not the networks, so that the many networks with identical requirements can be treated alike.
+   * The features that a node needs for the task's networks: driver, encryption and MTU. The
+   * networks' ids are left out, so that tasks on different networks can have equal demands.
    */
   readonly networks: readonly NetworkDemand[]
   readonly platforms: readonly Platform[]

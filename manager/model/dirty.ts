@@ -55,9 +55,9 @@ export function isTaskDirty(task: Task, service: Service, node: Node | undefined
 }
 
 /**
- * Returns a faster equivalent of `isTaskDirty` for checking many tasks of one service. It compares
- * each spec version only once, because all tasks with that version have the same spec, apart from
- * renewed registry credentials.
+ * Returns a function that tells whether a task is outdated and must be replaced. The function is
+ * faster than `isTaskDirty` for many tasks of one service. It compares each spec version with the
+ * service's current spec only once, and reuses the result.
  */
 export function newDirtyTest(
   service: Service,

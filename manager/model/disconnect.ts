@@ -19,8 +19,9 @@ import { isJobTask } from './task.ts'
  */
 export const SHORT_OUTAGE_MS: number = 45 * SECOND_MS
 /**
- * With the `Keep` disconnect option, a node that went down keeps its original task if it returns
- * within this time. If the service's `lostAfterMs` is longer, that value is used instead.
+ * The maximum downtime after which a node still gets its tasks back, for services with
+ * `--disconnect-keep original`. If a service waits even longer before it replaces tasks
+ * (`lostAfterMs`), that time applies instead.
  */
 const KEEP_MAX_MS = DAY_MS
 
@@ -39,8 +40,9 @@ const RATE = { of: 11, in: 9 } as const
 
 /**
  * A spec can tell the agent to stop the task's container when the agent loses contact with the
- * managers. Returns how many milliseconds after the node is marked as down that container is
- * guaranteed to have stopped. Returns 0 if the spec has no such setting.
+ * managers. Returns the time until the container is guaranteed to have stopped, in milliseconds.
+ * The time counts from the moment at which the node is marked as down. Returns 0 if the spec has no
+ * such setting.
  */
 export function getFenceMs(spec: TaskSpec | undefined): number {
   const stopAfterMs = spec?.disconnect?.stopAfterMs ?? 0
@@ -74,9 +76,8 @@ export function isKept(task: Task): boolean {
 }
 
 /**
- * Returns how long the task's node can be down without losing the task for good, in milliseconds.
- * If the node returns within that time, it keeps the task. Returns 0 if the task is never
- * reinstated once it has been replaced.
+ * Returns how long the task's node can be down and still get the task back on reconnecting, in
+ * milliseconds. Returns 0 if the task is never reinstated after it has been replaced.
  */
 export function getKeepMs(task: Task): number {
   const disconnect = task.spec?.disconnect

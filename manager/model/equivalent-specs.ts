@@ -96,8 +96,9 @@ function withoutDigest(image: string): string {
 }
 
 /**
- * Returns the requested spec. If a field's new value is equivalent to its previous value, the
- * previous value is kept. So if all fields are equivalent, the result equals the previous spec.
+ * Merges the requested spec `asked` with the previous spec `before`. Each field gets its requested
+ * value, unless that value is just another way to write the previous one. So if no field changes
+ * its meaning, the result equals `before`.
  */
 export function keepEquivalent(before: ServiceSpec, asked: ServiceSpec): ServiceSpec {
   const spec = keepFields(before, asked, SERVICE)

@@ -8,7 +8,10 @@ import { SwarmError } from '../../lib/errors.ts'
 import { emptyGenericResource, type GenericResource } from '../../proto/gen/types.ts'
 
 type Taken = {
-  /** The number of unnamed resources of one kind that are in use. */
+  /**
+   * The number of units in use, for a resource that the node advertises as a plain count (such as
+   * `gpu=2`) rather than as a list of names.
+   */
   readonly count: number
   /**
    * The number of tasks that hold each named resource. This is normally 1, but it is 2 while an old

@@ -1,7 +1,7 @@
 /**
- * A grant lets a caller's containers use something outside their isolation or outside the caller's
- * scope, such as a host path (docs/access.md). This file determines which grants a container needs.
- * A grant has the form `NAME` or `NAME=VALUE`.
+ * A grant is an extra permission of an API user (docs/access.md). It lets the user's containers use
+ * something that is normally off limits, such as a host path or another stack's secret. A grant has
+ * the form `NAME` or `NAME=VALUE`. This file determines which grants a container spec requires.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../proto/gen/specs.ts'
@@ -22,8 +22,8 @@ const PLAIN_GRANTS = [
  */
 const VALUE_GRANTS = ['host-path', 'device', 'capability', 'secret', 'config', 'network', 'volume']
 /**
- * Matches grants that refer to an object by name, such as `secret=db`. Only these grants can end
- * with the wildcard `*`. Wildcards are not allowed in host paths, because a matching path could
+ * Matches the grants (extra permissions) that name an object, such as `secret=db`. Only these
+ * grants can end with the wildcard `*`. A `host-path=` grant cannot, because a matching path could
  * contain symlinks.
  */
 const NAME_GRANTS = /^(?:secret|config|network|volume)=/
@@ -50,7 +50,10 @@ export function checkGrant(grant: string): void {
     refuse('write a capability like CAP_NET_ADMIN')
 }
 
-/** Returns whether the caller has this grant, or one that includes it. */
+/**
+ * Returns whether the caller has the grant (extra permission) `needed` or a broader one. For
+ * example, `host-path` covers `host-path=/data`.
+ */
 export function hasGrant({ isAdmin, grants }: ApiCaller, needed: string): boolean {
   return (
     isAdmin ||
@@ -74,8 +77,8 @@ export function checkGrants(caller: ApiCaller, needed: readonly string[], action
 }
 
 /**
- * Returns the grants that a caller needs in order to run its own code in a container with this
- * spec.
+ * Returns the grants (extra permissions) that a caller needs for a container with this spec. They
+ * are required for any action that runs code of the caller's choice in the container.
  */
 export function listNeededGrants(
   view: View,
@@ -99,8 +102,9 @@ function listHostGrants({ container, logDriver }: TaskSpec): readonly string[] {
     ...(container.privileged ? ['privileged'] : []),
     ...(isUnconfined ? ['unconfined'] : []),
     ...(container.pidHost || container.ipcHost ? ['host-namespaces'] : []),
-    // A log driver that sends logs to a server needs a grant. The node connects to that server as
-    // root, and reads any files that the driver's options name.
+    // A log driver that sends logs to a server requires an extra permission, because the driver
+    // runs as root on the node. It connects to any server and reads any files that its options
+    // name.
     ...(isServerDriver(logDriver?.name ?? '') ? ['log-server'] : []),
     ...container.capabilityAdd.map((name) => `capability=${name}`),
     ...container.devices.map(({ pathOnHost }) => `device=${pathOnHost}`),
@@ -112,16 +116,17 @@ function listMountGrants(mount: Mount): readonly string[] {
   if (mount.type !== 'bind') return listVolumeGrants(mount.volumeOptions)
   if (API_SOCKETS.includes(mount.source)) return ['api-socket']
   const isReadOnly = mount.readOnly && !mount.readOnlyNonRecursive
-  // Two kinds of paths need the unrestricted `host-path` grant. The real value of a path with a
-  // template is not known yet. A path ending in `:ro` is ambiguous: a writable mount of `/data:ro`
-  // would match the read-only grant for `/data`.
+  // Permission to mount one path is written `host-path=/data`, or `host-path=/data:ro` for
+  // read-only access. Plain `host-path` allows every path. It is required in two cases:
+  // - The path contains a template, so its real value is not known yet.
+  // - The directory's own name ends in `:ro`, which could be mistaken for the read-only suffix.
   if (mount.source.includes(TEMPLATE) || mount.source.endsWith(READ_ONLY)) return ['host-path']
   return [`host-path=${mount.source}${isReadOnly ? READ_ONLY : ''}`]
 }
 
 /**
- * Returns the grants that a volume with these driver options needs. The options are arguments of
- * mount(8).
+ * Returns the grants (extra permissions) that a caller needs to use a volume with these driver
+ * options. The options are arguments of mount(8).
  */
 export function listVolumeGrants(options: ReadonlyMap<string, string>): readonly string[] {
   if (options.size === 0) return []
@@ -130,15 +135,16 @@ export function listVolumeGrants(options: ReadonlyMap<string, string>): readonly
   const flags = o.split(',')
   if (flags.every((flag) => ['bind', 'rbind', 'ro', 'rw'].includes(flag)) && o.includes('bind'))
     return [`host-path=${device}`]
-  // With options such as `bind` or `move`, mount(8) ignores the file system type and treats the
-  // device as a host path. Such a volume is not remote, even if its type is `nfs`.
+  // With options such as `bind` or `move`, mount(8) ignores the file system type and mounts a host
+  // path. Such a volume therefore needs the `host-path` permission, even if its type is `nfs`.
   const isRemote = REMOTE_TYPES.includes(type) && !/bind|move|remount|loop|x-/i.test(o)
   return isRemote ? ['remote-volumes'] : ['host-path']
 }
 
 /**
- * Returns the grants that a network needs. Any network other than a plain overlay has access to the
- * hosts' networks or ports, so it needs the `host-network` grant.
+ * Returns the grants (extra permissions) that a caller needs to use a network. The ingress network
+ * and all non-overlay networks require `host-network`, because they give access to the hosts'
+ * networks or ports.
  */
 export function listNetworkGrants(spec: NetworkSpec | undefined): readonly string[] {
   return spec?.driver === 'overlay' && !spec.ingress ? [] : ['host-network']
@@ -154,8 +160,8 @@ function listAttachmentGrants(view: View, caller: ApiCaller, target: string): re
 }
 
 /**
- * Returns the grants (extra permissions) needed because the task uses secrets, configs or volumes
- * outside the caller's scope.
+ * Returns the grants (extra permissions) that the caller needs to deploy this task spec. There is
+ * one grant for each secret, config or volume that the spec uses and the caller has no access to.
  */
 function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): readonly string[] {
   const files = (['secret', 'config'] as const).flatMap((kind) =>
@@ -184,9 +190,11 @@ export function isOwnName(view: View, caller: ApiCaller, name: string): boolean 
 }
 
 /**
- * Objects in a stack are named `<stack>_<name>`. Returns a stack outside the caller's scope that
- * this name could belong to, if there is one. The longest matching stack name wins: if both `shop`
- * and `shop_eu` exist, `shop_eu_data` belongs to `shop_eu`.
+ * Returns the stack that `name` appears to belong to, but only if the caller has no access to that
+ * stack. Objects in a stack are named `<stack>_<name>`.
+ *
+ * Returns undefined if one of the caller's own stacks is a longer match. For example, the owner of
+ * `shop_eu` can use `shop_eu_data` even if the stack `shop` exists.
  */
 export function findForeignStack(view: View, caller: ApiCaller, name: string): string | undefined {
   const own = caller.stacks.filter((stack) => name.startsWith(`${stack}_`))

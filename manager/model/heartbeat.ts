@@ -12,8 +12,8 @@ const HEARTBEAT_PERIOD_MS = 2_000
  */
 const BEATS_PER_SECOND = 1_000
 /**
- * The upper limit for the heartbeat period, which grows automatically with the number of nodes. The
- * limit equals Docker Swarm's period. At this limit, a dead node is detected within 25 s.
+ * The heartbeat period grows automatically with the number of nodes, up to this limit. The limit
+ * equals Docker Swarm's period. At this limit, a dead node is detected within 25 s.
  */
 const SHARED_PERIOD_MAX_MS = 5_000
 

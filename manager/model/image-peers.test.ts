@@ -1,6 +1,8 @@
 /**
- * Tests which peers a node gets an image from, which nodes may read an image, and which image a
- * name refers to.
+ * Tests how nodes share images:
+ * - The choice of peers to fetch an image from.
+ * - The permission to fetch an image.
+ * - The lookup of a loaded image by its name.
  */
 import { expect, test } from 'vitest'
 import type { Node, Task } from '../../proto/gen/objects.ts'

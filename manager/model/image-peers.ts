@@ -1,5 +1,6 @@
 /**
- * Decides which peers a node fetches an image from, and which nodes may fetch it.
+ * Decides whether a node is allowed to fetch an image from other nodes, and which nodes it fetches
+ * from.
  *
  * The nodes that use an image are sorted, with those that already have it first. Every manager
  * computes the same order. The order defines a tree, in which each node fetches from its parent and
@@ -57,9 +58,9 @@ export function listImagePeers(view: View, nodeId: string, image: string): reado
 }
 
 /**
- * Returns whether the node is allowed to fetch the image from other nodes. It is allowed only if
- * one of its tasks uses the image. The result also says whether any such task has credentials for
- * the image's registry.
+ * Returns two facts that determine a node's access to an image on other nodes:
+ * - `allowed`: one of the node's tasks uses the image. Otherwise the node must not fetch the image.
+ * - `credentials`: one of those tasks has credentials for the image's registry.
  */
 export function findImageReader(view: View, nodeId: string, image: string): ImageReader {
   const key = imageKey(image)
@@ -106,15 +107,17 @@ export function findLoadedImage(
 }
 
 /**
- * Nodes fetch an image from each other along a tree. Returns this node's ancestors in that tree,
- * from its parent up to the root. Nodes are identified by their position in a sorted list, and
- * `own` is this node's position. `holders` is the number of nodes that already have the image.
+ * Nodes pass an image on to each other in a tree pattern. Returns a node's chain of sources: its
+ * parent, its grandparent, and so on.
+ *
+ * Nodes are numbered from 0, and `own` is the number of the node in question. `holders` is the
+ * count of nodes that already have the image. They get the lowest numbers.
  */
 function listAbove(own: number, holders: number): readonly number[] {
   const above: number[] = []
   for (let at = own; at >= Math.max(holders, 1); ) {
-    // Move up to the parent in the distribution tree. Each node fetches the image from its parent.
-    // If no node has the image yet, position 0 is the root and pulls it from the registry.
+    // Compute the parent of node `at`. If no node has the image yet, node 0 acts as the only source
+    // and pulls the image from the registry.
     at = Math.floor((at - Math.max(holders, 1)) / READERS_OF_NODE)
     above.push(at)
   }
@@ -157,8 +160,8 @@ function toPeer({ id, status, description }: Node, holder: boolean): ImagePeer {
 }
 
 /**
- * Returns the node's sort key for distributing this image. The order differs from image to image,
- * so that the same nodes are not always first.
+ * Returns the node's sort key for this image. Nodes with low keys get the image first and pass it
+ * on. The key depends on the image, so that this work does not always fall on the same nodes.
  */
 function rankOf(image: string, nodeId: string): number {
   return crc32c(new TextEncoder().encode(`${nodeId} ${imageKey(image)}`))

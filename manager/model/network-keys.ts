@@ -18,8 +18,9 @@ export function findKeysDueMs(networks: Iterable<Network>): number | undefined {
 }
 
 /**
- * Returns the encrypted networks with their key generation incremented, which makes the nodes
- * replace their keys. `now` is cluster time.
+ * Returns copies of the encrypted networks in which `keyGeneration` has been increased. The
+ * increase makes the nodes replace their keys. `now` is the cluster time (the leader's replicated
+ * clock).
  */
 export function rotateKeys(networks: Iterable<Network>, now: number): readonly Network[] {
   const encrypted = [...networks].filter((network) => network.keyGeneration > 0)

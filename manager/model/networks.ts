@@ -1,6 +1,6 @@
 /**
- * Determines which networks services and tasks are attached to (see docs/overlay.md): those in the
- * service's spec, plus the ingress network if the service publishes a port on all nodes. The
+ * Determines the networks of a service or a task (see docs/overlay.md). They are the networks in
+ * the service's spec, plus the ingress network if the service publishes a port on all nodes. The
  * special network "host", which means that a task uses its node's network directly, is never
  * included.
  */
@@ -127,8 +127,8 @@ export function findTakenPort(
 }
 
 /**
- * Returns whether two published ports conflict. Two ports in host mode can have the same number,
- * because the scheduler places their tasks on different nodes.
+ * Returns whether two published ports conflict. Two host-mode ports never conflict, because the
+ * scheduler does not put two tasks with the same host port on one node.
  */
 function areInWay(left: PortConfig, right: PortConfig): boolean {
   return (

@@ -57,8 +57,8 @@ export function listMissingReferences(
 }
 
 /**
- * Returns the ids of the secrets and configs that the task still needs. Once its container has
- * started, it needs none.
+ * Returns the ids of the secrets and configs that the agent still needs for this task. The agent
+ * needs the data only to set up the container, so the list is empty once the container has started.
  */
 export function listWaitedFor(task: Task): readonly string[] {
   const references = referencesOf(task)

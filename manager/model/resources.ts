@@ -64,8 +64,9 @@ export function countGeneric(resources: readonly GenericResource[], kind: string
 }
 
 /**
- * Adds two lists of generic resources, or subtracts `right` if `sign` is -1. The result has only a
- * count for each kind, because specific named resources are assigned later.
+ * Adds two lists of generic resources (such as GPUs), or subtracts `right` if `sign` is -1. The
+ * result has only a count for each kind. Individual units, such as a specific GPU, are chosen
+ * later.
  */
 function sumGeneric(
   left: readonly GenericResource[],

@@ -19,7 +19,10 @@ export function getRestartDelayMs(task: Task): number {
   return maxMs === 0 ? delayMs : Math.min(maxMs, delayMs * 2 ** countInRow(task))
 }
 
-/** Returns the consecutive restart count for the successor of a task that has ended. */
+/**
+ * Takes a task that has ended. Returns the number of restarts in a row, including the restart that
+ * will replace this task.
+ */
 export function countRestarts(task: Task): number {
   return (task.spec?.restart?.maxDelayMs ?? 0) === 0 ? 0 : countInRow(task) + 1
 }
@@ -31,8 +34,8 @@ export function hasGrownFully(task: Task): boolean {
 }
 
 /**
- * Returns the number of consecutive restarts that led to this task. If the task ran for at least
- * the maximum restart delay, it counts as healthy and the count resets to 0.
+ * Returns the number of consecutive restarts that led to this task. Returns 0 if the task ran for
+ * at least the maximum restart delay, because such a healthy run resets the backoff.
  */
 function countInRow(task: Task): number {
   const maxMs = task.spec?.restart?.maxDelayMs ?? 0

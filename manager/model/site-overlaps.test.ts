@@ -1,6 +1,6 @@
 /**
- * Tests which swarm networks overlap with the nodes' routes, and the message that describes the
- * overlaps.
+ * Tests the detection of swarm networks whose subnets overlap with routes on the nodes. Also tests
+ * the warning message.
  */
 import { expect, test } from 'vitest'
 import { emptyIpamConfig } from '../../proto/gen/specs.ts'

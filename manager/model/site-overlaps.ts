@@ -21,8 +21,8 @@ export type SiteOverlap = {
 }
 
 /**
- * Returns the networks whose subnet overlaps with a node's route. New networks that have no subnet
- * yet are skipped.
+ * Returns the networks whose subnet overlaps with any route in any node's routing table. New
+ * networks that have no subnet yet are skipped.
  */
 export function findSiteOverlaps(
   networks: Iterable<Network>,
@@ -48,8 +48,8 @@ export function findSiteOverlaps(
 }
 
 /**
- * Returns a message that names the swarm networks that overlap with node routes and explains the
- * consequences. All networks in `found` must overlap with the same routes.
+ * Returns a warning about swarm networks that overlap with routes in the nodes' routing tables. The
+ * caller must pass only networks that all overlap with the same routes.
  */
 export function formatSiteOverlaps(found: readonly SiteOverlap[]): string {
   const networks = found.map(({ name, subnet }) => `"${name}" (${subnet})`)

@@ -1,6 +1,7 @@
 /**
- * Tests that every new spec field is tagged with a cluster version, and that a spec is refused if
- * it uses a field that the cluster version does not support.
+ * The cluster version is the feature level that all managers support. Tests that every new spec
+ * field declares the level that it requires, and that a spec is refused if the cluster has not
+ * reached that level.
  */
 import { join } from 'node:path'
 import { expect, test } from 'vitest'

@@ -3,8 +3,8 @@
  * such a field but ignore it. A spec that uses the field is therefore refused until all managers
  * support it.
  *
- * All other fields belong to cluster version 2, which every manager supports. They are listed in
- * `test/released-specs.ts`. A test fails if a field is in neither list.
+ * The fields that every manager supports are listed in `test/released-specs.ts`. They make up the
+ * base feature level, cluster version 2. A test fails if a field is listed neither here nor there.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { isObject } from '../../lib/json.ts'

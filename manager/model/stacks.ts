@@ -40,14 +40,16 @@ export function getLastNumber(view: View, name: string): number {
 }
 
 /**
- * Returns the tombstones of a removed stack. They stay in the store to preserve the stack's last
- * revision number.
+ * Returns a one-element list with the stack's tombstone, or an empty list if there is none. A
+ * tombstone is a record that preserves the last revision number of a removed stack.
  */
 export function listEnded(view: View, name: string): readonly Stack[] {
   return listStored(view, name).filter(isEnded)
 }
 
-/** The maximum number of removed stacks whose last revision number is kept. */
+/**
+ * The store remembers the last revision number of each removed stack, for at most this many stacks.
+ */
 const ENDED_MAX = 500
 
 /**

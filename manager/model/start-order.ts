@@ -21,8 +21,9 @@ export function isWaiting({ waitsFor }: Pick<Service, 'waitsFor'>): boolean {
 }
 
 /**
- * Returns whether the task must wait before it starts. While a service is waiting for other
- * services, tasks with its new spec must not start.
+ * Returns whether the task must wait before it starts. This is the case if the service is waiting
+ * for its dependencies, and the task's spec has not been allowed to start yet. Tasks with an older
+ * spec are not held back.
  */
 export function isHeldBack(service: Service, { specVersion }: Pick<Task, 'specVersion'>): boolean {
   return isWaiting(service) && specVersion > service.startedSpecVersion
@@ -39,12 +40,11 @@ export function mayHaveAbandonedTasks(service: Service): boolean {
 }
 
 /**
- * Returns the service object from which this task's replacement should be created. Usually that is
- * `service` itself, unchanged.
+ * Returns the service object from which to create this task's replacement. Usually that is
+ * `service` itself.
  *
- * While a service waits for its dependencies, tasks with its new spec must not start. If this task
- * has an earlier spec, the result is a copy of the service with that earlier spec. The replacement
- * can then start at once.
+ * While an update waits for the service's dependencies, only tasks with an old spec can start. So
+ * for an old task, the result is a copy of the service with that task's spec.
  */
 export function versionFor(service: Service, task: Task): Service {
   if (!isWaiting(service) || isHeldBack(service, task) || service.spec === undefined) return service
@@ -61,10 +61,11 @@ type Start = Pick<Service, 'waitsFor' | 'startedSpecVersion'>
 /**
  * Returns the fields that make a new or updated service wait for its dependencies:
  * - `waitsFor` lists the dependencies.
- * - `startedSpecVersion` is the newest spec version whose tasks may start during the wait.
+ * - `startedSpecVersion` is the last spec version from before the wait. Only tasks with a newer
+ *   version are held back.
  *
  * `before` and `after` are the service before and after the change. `before` is undefined for a new
- * service. A change that replaces no tasks, such as scaling, does not start a wait.
+ * service. A change that replaces no tasks, such as scaling, causes no new wait.
  */
 export function startOf(before: Service | undefined, after: Service): Start {
   const names = (after.spec?.dependencies ?? []).map(({ service }) => service)
@@ -89,11 +90,12 @@ export function replacesTasks(before: Service, after: Service): boolean {
 }
 
 /**
- * Returns the new `previousSpec` and its version for a service that changes from `before` to
- * `after`. Normally the spec of `before` becomes the previous one. In two cases, that spec has not
- * proved itself yet, so `previousSpec` stays unchanged:
- * - The service is still waiting for dependencies, so no task has run with that spec.
- * - The update to that spec is unfinished, and the change replaces no tasks, as with scaling.
+ * Returns the rollback target (a spec and its version) for a service that changes from `before` to
+ * `after`. Normally the outgoing spec becomes the target. The existing target is kept instead in
+ * two cases:
+ * - The outgoing spec has never run, because the service is still waiting for dependencies.
+ * - The outgoing spec is still being rolled out, and the change replaces no tasks (as with
+ *   scaling).
  */
 export function formerOf(
   before: Service,
@@ -104,16 +106,19 @@ export function formerOf(
   const isContinued = isUnfinished(before) && !replacesTasks(before, after)
   if (previousSpec === undefined || !(isUntried || isContinued))
     return { previousSpec: spec ?? emptyServiceSpec, previousSpecVersion: specVersion }
-  // A rollback of the update must not undo the scaling.
+  // If the service is scaled during an unfinished update, copy the new replica count into the
+  // previous spec. A rollback then keeps that count.
   const mode = after.spec?.mode
   const isScaled = isContinued && !isEqual(spec?.mode, mode)
   return { previousSpec: isScaled ? { ...previousSpec, mode } : previousSpec, previousSpecVersion }
 }
 
 /**
- * Returns the update status of a service that changes from `before` to `after`. A running update
- * continues if the change replaces no tasks, so that it still notices if its last new tasks fail.
- * Otherwise the status is cleared, and the update reconciler begins a new update if necessary.
+ * Returns the update status of a service that changes from `before` to `after`. If a rolling update
+ * is running and the change replaces no tasks (as with scaling), the status is carried over. The
+ * update can then keep watching its new tasks for failures.
+ *
+ * Otherwise returns undefined, and the update reconciler begins a new update if necessary.
  */
 export function statusOf(before: Service, after: Service): UpdateStatus | undefined {
   const status = findCurrentStatus(before)
@@ -122,7 +127,7 @@ export function statusOf(before: Service, after: Service): UpdateStatus | undefi
   return { ...status, targetSpecVersion: after.specVersion, failedTaskIds: [] }
 }
 
-/** Returns whether an update away from the service's previous spec is running or paused. */
+/** Returns true if the service has a running or paused update that started from `previousSpec`. */
 function isUnfinished(service: Service): boolean {
   const status = findCurrentStatus(service)
   return (status?.state === 'updating' || status?.state === 'paused') && !status.followsRollback

@@ -1,9 +1,9 @@
 /**
- * Creates tasks and changes their two states (see docs/task-model.md). The managers set the desired
- * state. The observed state is part of the task's status, which the agent usually reports. Both
- * states can only advance. These functions also record when each change happened, because other
- * rules depend on it. The orchestrators, the scheduler and the request handlers decide which state
- * a task gets and when.
+ * Creates tasks and changes their states (see docs/task-model.md). Each task has a desired state
+ * and an observed state. The managers set the desired state. The observed state is part of the
+ * task's status, which the agent usually reports. Both states can only advance. These functions
+ * also record the time of each change, because delays and timeouts count from it. The
+ * orchestrators, the scheduler and the request handlers decide which state a task gets and when.
  */
 import { assert } from '../../lib/assert.ts'
 import { newId } from '../../lib/id.ts'
@@ -21,8 +21,9 @@ import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.t
 import type { View } from '../store/view.ts'
 
 /**
- * The time of a change, in milliseconds. All rules use the cluster time `now`. The wall-clock time
- * is only displayed to users.
+ * The time at which a task changes, on two clocks, in milliseconds. `now` is the cluster time (the
+ * leader's replicated clock), which all delays and deadlines use. `wallMs` is only displayed to
+ * users.
  */
 export type Stamp = { readonly now: number; readonly wallMs: number }
 
@@ -108,7 +109,7 @@ export function isOfOldIteration(task: Task, service: Service): boolean {
   return task.jobIteration !== (service.jobStatus?.iteration ?? 0)
 }
 
-/** Returns whether the task belongs to a job and therefore runs to completion only once. */
+/** Returns whether the task belongs to a job. Such a task is not restarted after it completes. */
 export function isJobTask(task: Task): boolean {
   return task.jobIteration > 0
 }
@@ -166,8 +167,8 @@ export function withStatus(task: Task, status: TaskStatus, now: number): Task {
 }
 
 /**
- * Returns a copy of the task with an observed state that a manager sets without a report from the
- * agent. The container and port details are preserved.
+ * Returns a copy of the task with its observed state set to `state`. Managers use this function to
+ * change the state without a report from the agent. The container and port details are preserved.
  */
 export function withManagerState(
   task: Task,
@@ -190,10 +191,7 @@ export type NodeAssignment = {
   readonly generic: readonly GenericResource[]
 }
 
-/**
- * Returns a copy of a pending task, assigned to a node. This runs for every task, so the fields are
- * copied one by one for speed.
- */
+/** Assigns a pending task to a node, and returns the result as a copy. */
 export function withAssignment(
   task: Task,
   assignment: NodeAssignment,
@@ -229,10 +227,10 @@ export function isUnseen(task: Task): boolean {
 
 /**
  * Returns whether the task's failure is blamed on the daemon, the host or the container runtime.
- * Such a task is replaced immediately and does not count as an update failure.
+ * Such a failure does not count against an update, and the task is replaced immediately.
  *
  * Returns false for the second such failure in a row, because the task itself might be crashing the
- * daemon. `before` contains the slot's earlier tasks.
+ * daemon. `before` lists the earlier tasks of the same replica.
  */
 export function wasUnseen(task: Task, before: readonly Task[]): boolean {
   if (!isUnseen(task)) return false

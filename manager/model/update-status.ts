@@ -42,8 +42,9 @@ export function isRollback(status: UpdateStatus | undefined): boolean {
 }
 
 /**
- * Returns the config for replacing the service's tasks: the rollback config if a rollback restored
- * the current spec, and the update config otherwise. Returns undefined if the user has not set it.
+ * Returns the settings for replacing the service's tasks. These are the spec's rollback settings
+ * during or after a rollback, and its update settings otherwise. Returns undefined if the spec has
+ * no such settings.
  */
 export function findUpdateConfig(service: Service): UpdateConfig | undefined {
   const { spec } = service
@@ -51,8 +52,9 @@ export function findUpdateConfig(service: Service): UpdateConfig | undefined {
 }
 
 /**
- * Returns the service with its previous spec restored and its status set to a new rollback.
- * `message` is the reason for the rollback. Returns undefined if there is no previous spec.
+ * Returns the service with its previous spec restored and its update state set to
+ * `rollback-started`. `message` is the reason for the rollback. Returns undefined if there is no
+ * previous spec.
  */
 export function rollBack(
   service: Service,
@@ -66,8 +68,8 @@ export function rollBack(
     previousSpec: undefined,
     specVersion,
     previousSpecVersion: 0,
-    // A rollback normally does not wait for other services. The exception is a service that is
-    // still waiting to start for the first time.
+    // A rollback does not wait for the service's dependencies, unless the service has never
+    // started.
     waitsFor: service.startedSpecVersion === 0 ? service.waitsFor : [],
     updateStatus: {
       ...emptyUpdateStatus,

@@ -18,13 +18,15 @@ import { mayStart } from './global.ts'
 import { findFinished, isMissing, listSlots, listWanted } from './slots.ts'
 
 /**
- * Returns how many more slots may be left without a running task, or Infinity if the service has no
- * disruption budget.
+ * Returns how many more of the service's slots (replicas) can be stopped. The service's disruption
+ * budget limits how many slots are unavailable at once. Returns Infinity if the service has no
+ * budget.
  *
- * Every slot without a running task uses up part of the budget. The exception is a slot whose task
- * has ended and will not be restarted. Even such a slot counts in two cases:
- * - An update will start a new task in it.
- * - One of its earlier tasks is on a down node and may resume when the node returns.
+ * A slot without a running task is unavailable, unless the slot is finished. A slot is finished if
+ * all of these hold:
+ * - Its task has ended and will not be restarted.
+ * - No update will start a new task in it.
+ * - None of its earlier tasks can resume when a down node returns.
  */
 export function countDisruptionsLeft(
   { view, now }: Pick<Round, 'view' | 'now'>,
@@ -48,26 +50,26 @@ export function countDisruptionsLeft(
 }
 
 /**
- * Returns whether this task belongs to a global service and is waiting for its node, which is down,
- * to return. Such a task does not count against the disruption budget, because it cannot run
- * anywhere else and the node might never return.
+ * Returns whether this is a global service's task that is being kept for a down node. Such a task
+ * does not count towards the service's limit on unavailable tasks (the disruption budget). It
+ * cannot run anywhere else, and the node might never return.
  */
 function isKeptAway(view: View, task: Task): boolean {
   return task.slot === 0 && isKept(task) && view.nodes.get(task.nodeId)?.status?.state === 'down'
 }
 
 /**
- * Returns whether the drain deadline of the task's node has passed. The task must then stop even if
- * its service's disruption budget is used up. Always false for global services, because they need
- * no task on a drained node.
+ * Returns whether the task is about to be stopped because the time limit for draining its node is
+ * over. Such a replica already counts as unavailable. Always false for global services, because
+ * they need no task on a drained node.
  */
 function endsNow(view: View, task: Task, now: number): boolean {
   return task.slot > 0 && isDrainOver(view, task, now)
 }
 
 /**
- * Returns whether an update will start a new task in a slot whose last task has ended for good.
- * This is the case if that task's spec is outdated and the update is not paused.
+ * Takes a task that has ended and will not be restarted. Returns whether an update will replace the
+ * task anyway. An update does so if the task's spec is outdated and the update is not paused.
  */
 function isDue(view: View, service: Service, last: Task): boolean {
   if (isPaused(findCurrentStatus(service))) return false
@@ -89,9 +91,8 @@ export function isLastAvailable(view: View, task: Task, tasks: Iterable<Task>): 
 }
 
 /**
- * Returns whether this task makes its slot count as available. A task on a down node does not
- * count, because it may have stopped. A task that was replaced while its node was down does not
- * count either.
+ * Returns whether this task counts as an available replica. A task on a down node does not, because
+ * it might have stopped. Nor does a task that was replaced while its node was down.
  */
 function isAvailable(view: View, task: Task): boolean {
   return isServing(view, task) && task.desiredState === 'running' && !isMissing(task)

@@ -15,8 +15,8 @@ import { getState } from '../model/task.ts'
 const START_FIRST: Part<ServiceSpec> = { update: { parallelism: 1, order: 'start-first' } }
 const ONE_AWAY: Part<ServiceSpec> = { disruptionBudget: { maxUnavailable: 1 } }
 /**
- * Enables fencing: an agent stops the task after 60 seconds without contact with the managers. A
- * replacement for a fenced task may start only after that task has ended.
+ * A spec with fencing enabled: an agent that loses contact with the managers for 60 seconds stops
+ * the service's tasks. With this setting, a replacement starts only after the old task has ended.
  */
 const FENCED: Part<ServiceSpec> = { task: { disconnect: { stopAfterMs: 60_000 } } }
 const DEADLINE_MS = 100_000
@@ -125,9 +125,9 @@ describe.each([
     const story = begin({ ...ONE_AWAY, task }, 3)
     for (const id of ['n1', 'n2', 'n3']) story.set(id, 'drain')
 
-    // Every task that the drain stops must be replaced, even with the restart condition `none`.
-    // Otherwise its slot would count as finished rather than unavailable, and the disruption budget
-    // would let the drain stop more tasks.
+    // The drain must leave two of the three replicas running. For that, a stopped task must be
+    // replaced even with the restart condition `none`. Otherwise its replica would not count as
+    // unavailable, and the drain would go on stopping tasks.
     expect(story.states().filter((state) => state === 'running').length).toBe(2)
     expect(new Set(story.wanted().map(({ slot }) => slot)).size).toBe(3)
   })
@@ -153,8 +153,8 @@ describe.each([
     story.set(first?.nodeId, 'drain')
     story.update()
 
-    // One task is replaced because its node is drained, and its replacement already gets the new
-    // spec. The other task is replaced by the update.
+    // The drain replaces one task, and creates the replacement with the updated spec. The rolling
+    // update therefore only has to replace the other task.
     for (let round = 0; round < 6; round++) {
       story.comeUp()
       story.stopOld()
@@ -304,8 +304,8 @@ class DrainStory {
   }
 
   /**
-   * Sets whether the simulated agents automatically prepare tasks with the desired state `ready`,
-   * which must not start yet.
+   * Sets whether the simulated agents prepare a task as soon as its desired state is `ready`.
+   * Preparing a task does not start it.
    */
   set isPreparing(is: boolean) {
     this.#world.isPreparing = is

@@ -1,12 +1,13 @@
 /**
  * The drain reconciler moves tasks off nodes that are drained or no longer satisfy the tasks'
  * constraints (docs/task-model.md). This is an extension to Docker Swarm. A running task keeps
- * running while its successor is prepared on another node. If the two are allowed to overlap, the
- * old task runs until the successor is running. Otherwise the old task stops first, as soon as the
- * disruption budget allows. Tasks that are not running yet are replaced at once.
+ * running while its successor is prepared on another node. If the two can safely run at the same
+ * time (`draining-tasks.ts`), the old task runs until the successor is running. Otherwise the old
+ * task stops first, as soon as the disruption budget allows. Tasks that are not running yet are
+ * replaced at once. At a node's drain deadline, all its remaining tasks are stopped.
  *
- * At a node's drain deadline, all its remaining tasks are stopped. If the tasks no longer have to
- * leave the node, this reconciler stops the successors that are no longer needed.
+ * If a drain is cancelled midway, a slot can be left with two tasks. This reconciler then stops the
+ * surplus task.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTaskDirty } from '../model/dirty.ts'
@@ -111,8 +112,8 @@ type Parts = {
   /** Tasks that should run but must leave their node. */
   readonly leaving: readonly Task[]
   /**
-   * Tasks that should run and do not have to leave their node. Includes tasks that have no node
-   * yet.
+   * The slot's other tasks that should run: those that are not being moved off a node. A task that
+   * has not been scheduled yet belongs here too.
    */
   readonly staying: readonly Task[]
 }
@@ -132,9 +133,9 @@ function getUntilMs(view: View, task: Task): number {
 }
 
 /**
- * If a slot has several up-to-date tasks, keeps the best one (see `listByMerit`) and stops the
- * others. Only considers `staying`, the tasks that do not have to leave their nodes. Outdated tasks
- * are left for the rolling update to replace.
+ * Stops a slot's surplus tasks, for example after a drain was cancelled. `staying` contains the
+ * tasks that are not being moved off a node. Of those that match the service's current spec, only
+ * the best is kept (see `listByMerit`). Tasks with an older spec are left to the rolling update.
  */
 function endSurplus({ round, service }: Drain, staying: readonly Task[]): readonly Change[] {
   const current = staying.filter(
@@ -145,12 +146,11 @@ function endSurplus({ round, service }: Drain, staying: readonly Task[]): readon
 
 /**
  * Replaces a task that must leave its node. A task that is not running yet is replaced at once. A
- * running task keeps running while its replacement is prepared, and is stopped in any of these
- * cases:
- * - Another task in the slot is running.
+ * running task is stopped in any of these cases:
+ * - Its replacement is running.
  * - The drain deadline has passed.
- * - The replacement cannot start until the old task stops, and the disruption budget allows the
- *   stop.
+ * - The replacement cannot start until the old task stops, and the service can afford one more
+ *   unavailable replica (see `disruption.ts`).
  */
 function moveOn(
   drain: Drain,
@@ -180,9 +180,11 @@ function moveOn(
 /**
  * Returns whether the running task must stop before its replacement can start. There are two such
  * cases:
- * - The replacement is prepared, but the two tasks must not run at the same time.
- * - The replacement has been unschedulable for too long. This case does not apply if the running
- *   task is being rebalanced or is allowed to stay until the drain deadline.
+ * - The replacement is ready to start, but the two tasks must not run at the same time.
+ * - The scheduler has failed to find a node for the replacement within the time limit.
+ *
+ * The second case does not apply if the running task is being rebalanced, or is allowed to stay
+ * until the drain deadline.
  */
 function isToMakeRoom({ round, service }: Drain, task: Task, successor: Task): boolean {
   const { view, now } = round

@@ -1,13 +1,14 @@
 /**
  * Determines which tasks are moved to another node rather than just stopped. A task is moved if its
- * node is drained or no longer satisfies the task's constraints, or if `rebalance.ts` selected the
- * task. The replacement is prepared on another node before the old task stops. If the two are
- * allowed to run at the same time, the replacement also starts first.
+ * node is drained or violates the task's constraints, or if `rebalance.ts` selected it. Only tasks
+ * of replicated services are moved, because other tasks are tied to their node.
  *
- * Only tasks of replicated services are moved, because other tasks are tied to their node. If no
- * node has room for the replacement, the old task is usually stopped soon anyway. The exceptions
- * are services with start-first updates or a disruption budget, whose tasks keep running until the
- * drain deadline.
+ * The replacement's container is created before the old task stops. If the two tasks can safely run
+ * at the same time, the replacement is also started before the old task stops.
+ *
+ * If no node has room for the replacement, a drain stops the old task after a short wait. But if
+ * the service has start-first updates or a disruption budget, the old task runs until the drain
+ * deadline.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
@@ -27,8 +28,8 @@ export function isMoved(service: Service): boolean {
 }
 
 /**
- * Returns whether this task is allowed to stay on its drained node until the drain deadline. This
- * applies when no other node has room for the task's replacement.
+ * Returns whether this task is allowed to stay on its drained node until the drain deadline.
+ * Callers ask this after finding that no other node has room for the task's replacement.
  */
 export function isWaitedFor(view: View, service: Service, task: Task): boolean {
   const isDrained = view.nodes.get(task.nodeId)?.spec?.availability === 'drain'
@@ -36,9 +37,9 @@ export function isWaitedFor(view: View, service: Service, task: Task): boolean {
 }
 
 /**
- * Returns whether the new task `after` may run at the same time as the slot's old task `before`.
- * The first matching rule applies:
- * - No, if either task is fenced (stopped by its agent after losing contact with the managers).
+ * Returns whether a new task can run at the same time as the old task that it replaces. The first
+ * matching rule applies:
+ * - No, if either task has fencing enabled, which guarantees that only one of them runs at a time.
  * - No, if both use the same node's host network.
  * - Yes, if the service uses start-first updates.
  * - Yes, if the task is only moving to another node and two copies cannot corrupt shared data.
@@ -55,9 +56,9 @@ export function mayRunBeside(
 }
 
 /**
- * Returns whether the service has a single replica with a writable volume or bind mount. The
- * service's program might expect to be the only writer. The storage might be shared between nodes,
- * so running a second task at the same time could corrupt the data.
+ * Returns whether the service has a single replica with a writable volume or bind mount. Such a
+ * service probably expects to be the only writer. A second task could corrupt the data, even from
+ * another node, because nodes can share storage.
  */
 function hasOwnData({ spec }: Service): boolean {
   const { mode } = spec ?? {}

@@ -59,7 +59,7 @@ function running(
   return world
 }
 
-/** Node n1 with less memory, so that a task that reserves 3 GiB no longer fits. */
+/** Node n1 after its memory has shrunk to 1 GiB. A task that reserves 3 GiB no longer fits. */
 const SHRUNK = node({
   id: 'n1',
   ...zoned('a'),
@@ -175,9 +175,9 @@ test('a changed constraint rejects nothing: the update replaces tasks slot by sl
 test.each(['any', 'none'] as const)(
   'a service with a budget loses no more at once than that, restarted %s',
   (condition) => {
-    // The rejected task must be replaced, even with the restart condition `none`. Otherwise its
-    // slot would count as finished rather than unavailable. The disruption budget would then allow
-    // the second task to be stopped too.
+    // The node becomes too small for either task, but `maxUnavailable` is 1. The second task must
+    // therefore run until the first one's replacement is running. That replacement must be created
+    // even with the restart condition `none`.
     const world = running(3 * GIB, { disruptionBudget: { maxUnavailable: 1 } }, condition)
 
     world.setNode(SHRUNK)
@@ -194,9 +194,9 @@ test.each(['any', 'none'] as const)(
 test.each(['any', 'none'] as const)(
   'of fenced tasks it loses no more either, restarted %s, and each has a successor that waits for it',
   (condition) => {
-    // The stopped task must be replaced, even with the restart condition `none`. Otherwise its slot
-    // would not count as unavailable, and the disruption budget would allow stopping the other task
-    // too.
+    // The node becomes too small for either task, but `maxUnavailable` is 1. So t2 stops first, and
+    // t1 must run until t2's replacement is running. That replacement must be created even with the
+    // restart condition `none`.
     const world = running(3 * GIB, { disruptionBudget: { maxUnavailable: 1 } }, condition, 12_000)
 
     world.setNode(SHRUNK)

@@ -1,15 +1,13 @@
 /**
- * The enforcer rejects tasks that no longer fit their node. When an active node changes, the
- * enforcer checks that the node still has enough resources. If not, the longest-running tasks stay.
- * The enforcer also checks the placement constraints of jobs and global services. For other
- * services, `drain.ts` checks the constraints and moves the tasks.
+ * The enforcer evicts tasks that no longer fit their node. If an active node has too few resources
+ * left, the most recently started tasks are evicted. The enforcer also checks the placement
+ * constraints of jobs and global services. `drain.ts` does that for other services.
  *
  * The enforcer acts only when the service's disruption budget allows. It sets the task's observed
  * state to `rejected`, and the restart reconciler then stops and replaces the task.
  *
- * Fenced tasks are an exception. A task is fenced if its agent stops it after losing contact with
- * the managers. Only the agent is allowed to report that such a task has ended, so the enforcer
- * tells the task to stop instead of rejecting it.
+ * Some tasks must never run alongside their replacement (fencing). For those, the enforcer only
+ * requests a stop, and the agent reports when the task has ended.
  */
 import { defined } from '../../lib/assert.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -33,8 +31,8 @@ import { endTasks, listSlotTasks, updateTask } from './slots.ts'
 
 export function newEnforcer(): Reconcile {
   /**
-   * Maps a service id to the nodes where the service's tasks must be stopped. The tasks are stopped
-   * once the disruption budget allows it.
+   * Maps a service id to the nodes where the service's tasks are waiting to be stopped. They wait
+   * because the service has reached its limit on unavailable tasks (the disruption budget).
    */
   const waiting = new Map<string, Set<string>>()
   const budgets = new Budgets()
@@ -53,10 +51,11 @@ export function newEnforcer(): Reconcile {
 type Waiting = Map<string, Set<string>>
 
 /**
- * Returns the ids of the nodes to check:
- * - Nodes that changed.
- * - Nodes with a task that must stop but is blocked by its service's disruption budget. They are
- *   rechecked only when that service or one of its tasks changes.
+ * Returns the ids of the nodes to check for tasks that no longer fit. A node is returned in two
+ * cases:
+ * - The node changed.
+ * - A service's disruption budget blocked an eviction on the node, and that service or one of its
+ *   tasks has changed since.
  */
 function listTouched({ view, changed }: Round, waiting: Waiting): Iterable<string> {
   if (changed.all) return [...view.nodes.list()].map((node) => node.id)
@@ -72,8 +71,8 @@ function listTouched({ view, changed }: Round, waiting: Waiting): Iterable<strin
 }
 
 /**
- * Tracks how many more tasks each service's disruption budget allows the current run to stop. The
- * counts are shared by all nodes that the run checks.
+ * Counts how many more tasks of each service can be evicted without exceeding the service's
+ * `maxUnavailable` limit. The counts are reset for each pass over the nodes.
  */
 class Budgets {
   #round: Round | undefined
@@ -91,8 +90,8 @@ class Budgets {
   }
 
   /**
-   * Returns whether the disruption budget allows stopping the task, and charges the budget if it
-   * does.
+   * Returns whether the task can be stopped without exceeding the service's limit on unavailable
+   * tasks (the disruption budget). If so, the task is counted towards that limit.
    */
   take(service: Service, task: Task): boolean {
     const round = defined(this.#round, 'a round was begun')
@@ -136,10 +135,10 @@ function lookAt(round: Round, nodeId: string, { budgets, waiting }: Memory): Loo
 }
 
 /**
- * Tells a fenced task to stop, and creates a replacement unless the service is global. A task is
- * fenced if its agent stops it after losing contact with the managers. A fenced task cannot simply
- * be marked as rejected, because its replacement must not start until the agent reports that the
- * fenced task has ended.
+ * Evicts a fenced task, which is a task that must never run alongside its replacement. Tells the
+ * task to stop, and creates a replacement unless the service is global. Marking the task as
+ * rejected would be unsafe, because the replacement could then start while the old container is
+ * still running.
  */
 function end(round: Round, task: Task): readonly Change[] {
   const service = round.view.services.get(task.serviceId)
@@ -161,7 +160,10 @@ function reject({ now, wallMs }: Round, task: Task): Change {
   )
 }
 
-/** Returns the tasks that should run on the node, longest-running first. */
+/**
+ * Returns the tasks that are assigned to the node and have neither ended nor been told to stop. The
+ * longest-running task comes first, and tasks that have not started come last.
+ */
 function listHeld(view: View, node: Node): readonly Task[] {
   const startMs = (task: Task): number => task.runningClusterMs || Number.MAX_SAFE_INTEGER
   return [...view.tasks.by('node', node.id)]

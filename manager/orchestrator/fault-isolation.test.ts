@@ -1,5 +1,6 @@
 /**
- * Tests that a failed assertion for one object does not affect other objects.
+ * Tests that a control loop skips a service, task or node whose check throws an error, and still
+ * processes all others.
  */
 import { expect, test } from 'vitest'
 import { node, service, storeWith, task } from '../../test/build.ts'

@@ -103,9 +103,9 @@ function lookAtSlot(round: Round, key: string): Look {
 }
 
 /**
- * Stops a global service's tasks on a node that is down. A task that was not running is stopped
- * immediately. A running task is stopped only after it has been declared lost and the grace period
- * for the node's return has ended.
+ * Gives up on a global service's tasks on a down node, by setting their desired state to
+ * `shutdown`. This happens at once for a task that was not running. A running task is kept for as
+ * long as the service's disconnect settings allow, in case the node comes back.
  */
 function lookAtAway({ view, now }: Round, wanted: readonly Task[]): Look {
   const untilMs = (task: Task): number =>
@@ -134,8 +134,8 @@ export function mayStart(service: Service, node: Node | undefined): boolean {
 }
 
 /**
- * Returns whether the service's existing tasks are allowed to keep running on the node, ignoring
- * whether the node is down.
+ * Returns whether the service's existing tasks are allowed to stay on the node. The result does not
+ * depend on the node being up.
  */
 function mayKeepUp(service: Service, node: Node): boolean {
   return node.spec?.availability !== 'drain' && matchesPlacement(service, node)

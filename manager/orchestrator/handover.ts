@@ -1,11 +1,13 @@
 /**
- * Hands an old task's ports and resources over to its successor when no node has room for both
- * (`overlap.ts`). The successor is assigned to the old task's node and prepared there while the old
- * task is still running.
+ * Hands an old task's ports and resources over to its successor when no node has room for the
+ * successor (`overlap.ts`). The successor is assigned to the old task's node and prepared there
+ * while the old task is still running.
  *
  * The successor's `takesRoomOf` field names the old task. The successor starts only after that task
- * ends, so the two never use a port or resource at the same time. The scheduler counts the
- * reservations of both tasks, so that no third task can take the resources during the handover.
+ * ends, so the two never use a port or resource at the same time.
+ *
+ * During the handover, the scheduler counts the reservations of both tasks, even if they exceed the
+ * node's capacity. This keeps a third task from taking the resources.
  */
 
 import { defined } from '../../lib/assert.ts'
@@ -39,14 +41,14 @@ export function needsHandover({ kind, keep }: SlotWork): boolean {
 }
 
 /**
- * Decides which new tasks take over the ports and resources of old tasks. Its state covers a single
- * run of the update reconciler.
+ * Decides which new tasks take over the ports and resources of old tasks. Call `begin` at the start
+ * of each run of the update reconciler.
  */
 export class Handovers {
   /**
-   * The nodes that have been assigned a task in this run. Each node gets at most one task per run,
-   * because the store does not show these assignments until the run ends. Two tasks could otherwise
-   * claim the same free resources.
+   * The nodes that have been assigned a task in the current run of the update reconciler. The store
+   * does not show these assignments until the run ends, so a second task could claim the same free
+   * resources. Each node therefore gets at most one task per run.
    */
   readonly #nodeIds: Set<string> = new Set()
 
@@ -55,10 +57,12 @@ export class Handovers {
   }
 
   /**
-   * Returns the changes that assign the slot's new task to the old task's node, so that the new
-   * task can take over the old task's resources. Returns undefined if the handover must be retried
-   * in the next run. If some managers are too old to support handovers, the old task is stopped
-   * instead, and the scheduler places the new one.
+   * Lets a new task take over the ports and reserved resources of the old task that it replaces.
+   * Returns one of these:
+   * - Normally, the changes that assign the new task to the old task's node.
+   * - Changes that just stop the old task, if some managers are too old to support such a handover.
+   * - Undefined, if the node has just received another task. The caller must try again in its next
+   *   run.
    */
   handOver({ view, now, wallMs }: Round, { keep, old }: SlotWork): readonly Change[] | undefined {
     const after = { ...defined(keep, 'the slot has a new task'), madeByUpdate: true }
@@ -75,7 +79,10 @@ export class Handovers {
   }
 }
 
-/** Returns the generic resources for the new task, preferring those of the old task. */
+/**
+ * Picks the generic resources, such as GPUs, for the task `after`, which replaces the task
+ * `before`. The units that `before` holds are picked first.
+ */
 function chooseGeneric(view: View, before: Task, after: Task): readonly GenericResource[] {
   const total = view.nodes.get(before.nodeId)?.description?.resources?.generic ?? []
   const isOfOld = ({ kind, name }: GenericResource): boolean =>

@@ -40,7 +40,10 @@ export function newJobReconciler(): Reconcile {
   })
 }
 
-/** Returns the ids of changed services, and of jobs with a task that has ended or should end. */
+/**
+ * Returns the ids of the services that changed since the last run. Also returns a job's id if one
+ * of its tasks has just ended or been told to stop.
+ */
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
   const ids = new Set(changed.ids.services)

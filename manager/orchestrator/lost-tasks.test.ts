@@ -1,7 +1,8 @@
 /**
- * Tests when tasks on down nodes are replaced (docs/disconnect.md). If a task is fenced (stopped by
- * its agent after losing contact with the managers), its successor must wait until the task is
- * guaranteed to have stopped. A new leader must reach the same decision.
+ * Tests when tasks on down nodes are replaced (docs/disconnect.md). With fencing enabled, an agent
+ * that loses contact with the managers stops its tasks after a timeout. The leader cannot observe
+ * that stop, so it must delay the replacement for long enough. The delay must survive a leader
+ * change.
  */
 import { expect, test } from 'vitest'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -10,9 +11,9 @@ import { node, type Part, service } from '../../test/build.ts'
 import { Orchestration } from '../../test/orchestration.ts'
 
 /**
- * How long until a task on an unreachable node is guaranteed to have stopped, in milliseconds: (30
- * s agent timeout + 10 s stop grace period + 10 s margin) · 11/9. The factor allows for clock
- * drift.
+ * A task is guaranteed to have stopped this many milliseconds after its node is marked as down. The
+ * value is the sum of `stopAfterMs` (30 s), the stop grace period (10 s) and a margin (10 s). The
+ * sum is multiplied by 11/9, because each of two clocks can be off by 10%.
  */
 const FENCE_MS = 61_112
 const FENCED: Part<Disconnect> = { stopAfterMs: 30_000 }
@@ -147,8 +148,8 @@ test('it counts against the disruption budget', () => {
 
   world.turnNode('n2', 'ready', { spec: { availability: 'drain' }, drainUntilMs: 9e6 })
 
-  // The replacement task could not be scheduled even if the old task stopped, so the old task must
-  // keep running.
+  // The task on the drained node n2 must keep running, because the only other node is down and
+  // cannot take a replacement.
   expect(states(world)).toEqual(['n1 running', 'n2 running', ' ready'])
 })
 

@@ -122,8 +122,9 @@ class Play {
   /** Each task's desired state after the previous step, by task id. */
   #desired = new Map<string, string>()
   /**
-   * Slot counts from the previous step, by service id. `#inFlight` counts the slots that an update
-   * left without a running task. `#doubled` counts the slots with two running tasks.
+   * Two counts for each service id, saved after each step of the simulation:
+   * - `#inFlight`: the slots that have no running task because of an update.
+   * - `#doubled`: the slots that have two running tasks.
    */
   #inFlight = new Map<string, number>()
   #doubled = new Map<string, number>()
@@ -202,8 +203,8 @@ class Play {
           expect(wanted.length).toBeLessThanOrEqual(1)
       }
       expect(['paused', 'completed', undefined]).toContain(service.updateStatus?.state)
-      // Skip slots where the update's new task failed. If that task failed before it could start,
-      // the outdated task is supposed to keep running.
+      // No outdated task should remain, so check for them. Skip any replica whose new task failed,
+      // because its outdated task might have been left running on purpose.
       const failedIds = service.updateStatus?.failedTaskIds ?? []
       const isLeft = ({ tasks }: Slot): boolean => tasks.some(({ id }) => failedIds.includes(id))
       const updated = filled.filter((slot) => !isLeft(slot))
@@ -246,7 +247,7 @@ class Play {
     this.#world.report(task.id, defined(next, 'a task that does not run has a next state'))
   }
 
-  /** Returns the tasks on reachable nodes that have not ended. */
+  /** Returns the tasks that have not ended and whose nodes are reachable. */
   #listReachable(): readonly Task[] {
     return [...this.#world.view.tasks.list()].filter(
       (task) =>
@@ -289,8 +290,9 @@ class Play {
       (slot) => this.#isBeingReplaced(service, slot) && !isServing(slot),
     ).length
     const doubled = slots.filter((slot) => this.#isDoubled(service, slot)).length
-    // An update is allowed to exceed its parallelism in two cases:
-    // - Several new tasks were waiting for free resources and are all scheduled at once.
+    // Two events can make an update exceed its parallelism through no fault of its own, so the
+    // check allows for them:
+    // - Several new tasks that were waiting for free resources are scheduled at once.
     // - An old task exits on its own while its replacement is being prepared.
     const unplaced = slots.filter(({ tasks }) => tasks.some(isUnplaced)).length
     const beside = slots.filter(
@@ -321,8 +323,9 @@ class Play {
   }
 
   /**
-   * Checks that an update replaces no more slots at once than its parallelism allows. If the count
-   * was already over the limit after the previous step, it must not grow.
+   * Checks that an update is not replacing too many slots at once. `count` must not exceed the
+   * larger of two limits: the update's parallelism, and the sum of `count` and `waiting` from the
+   * previous simulation step. `before` stores that sum for each service.
    */
   #checkWithin(
     before: Map<string, number>,
@@ -385,9 +388,9 @@ class Play {
     const node = this.#world.view.nodes.get(task.nodeId)
     const state = node?.status?.state
     if (this.#setup.disconnect?.stopAfterMs === 10_000) {
-      // A task on an unreachable node is guaranteed to have stopped after 36,667 ms. That is (10 s
-      // agent timeout + 10 s stop grace period + 10 s margin) · 11/9, where the factor allows for
-      // clock drift.
+      // A task is guaranteed to have stopped 36,667 ms after its node is marked as down. That is
+      // (10 s `stopAfterMs` + 10 s stop grace period + 10 s margin) * 11/9. The factor allows for
+      // clock drift between the agent and the leader.
       const sinceMs = node?.stateSinceMs ?? task.endedClusterMs
       const isSilent = node === undefined ? getState(task) === 'orphaned' : state === 'down'
       const isOver = isSilent && sinceMs + 36_667 <= this.#world.now
@@ -406,8 +409,9 @@ function isServing(slot: Slot): boolean {
 }
 
 /**
- * Returns whether the orchestrator chose to stop this slot's running task. This is true if the slot
- * has no running task in the later state `after`, although the node could have kept running it.
+ * Returns whether the orchestrator stopped this slot's running task by choice, rather than because
+ * the task had to leave its node. `slot` is the state before the orchestrator's changes, and
+ * `after` is the store with those changes.
  */
 function isTakenDown(slot: Slot, after: View, service: Service): boolean {
   const now = slot.tasks.map((task) => after.tasks.get(task.id) ?? task)
@@ -431,9 +435,8 @@ function isTakenDown(slot: Slot, after: View, service: Service): boolean {
 }
 
 /**
- * Returns the service's effective update order. It is always stop-first for fenced tasks (those
- * that stop when their agent loses contact with the managers), because two fenced tasks in a slot
- * must never overlap.
+ * Returns the service's effective update order. The order is always stop-first if fencing is
+ * enabled, because fencing guarantees that a task and its replacement never run at the same time.
  */
 function orderOf({ order, disconnect }: Setup): UpdateConfig['order'] {
   return disconnect?.stopAfterMs === 10_000 ? 'stop-first' : order

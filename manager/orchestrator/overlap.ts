@@ -2,9 +2,10 @@
  * Determines whether a slot's old task must stop before its successor can start. The old task can
  * be in the way because of a published port, reserved resources, or the limit on replicas per node.
  *
- * Usually some node has room for the new task anyway. If none does, the new task stays pending. It
- * then takes the old task's place, provided that it fits on the old task's node (`handover.ts`).
- * The result is computed from the node's tasks, so every leader gets the same result.
+ * Usually the scheduler finds some node with room for the successor. If it finds none,
+ * `handover.ts` assigns the successor to the old task's node, provided that the successor fits
+ * there once the old task is gone. These checks use only stored tasks, so every leader decides in
+ * the same way.
  */
 import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
 import { emptyResources, type Resources } from '../../proto/gen/types.ts'
@@ -48,8 +49,8 @@ export function needsRoomOf(view: View, before: Task, after: Task): boolean {
 }
 
 /**
- * Returns whether the task must wait to start because it takes over the ports and resources of an
- * old task that has not ended.
+ * A new task can take over the ports and resources of an old task. Returns whether this task is
+ * still waiting for that old task to end.
  */
 export function waitsForRoom(view: View, { takesRoomOf }: Task): boolean {
   const before = takesRoomOf === '' ? undefined : view.tasks.get(takesRoomOf)
@@ -99,7 +100,7 @@ export function couldRunOn(view: View, node: Node, task: Task): boolean {
 
 /**
  * Returns whether the node is ready and meets the task's requirements, such as constraints and
- * platform. Tasks already on the node are ignored.
+ * platform. Does not check that the node has enough free resources.
  */
 function isOpenTo(view: View, node: Node, task: Task): boolean {
   return isNodeReady(node) && node.description?.diskFull !== true && meetsDemands(view, node, task)

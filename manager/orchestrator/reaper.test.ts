@@ -125,8 +125,9 @@ test('the last task of a slot that is kept does not protect older ones', () => {
         spec: { restart },
         desiredState: 'shutdown',
         status: { state: 'failed' },
-        // Mark d1 and d2 as restart attempts, but not d3. When old tasks are pruned from a slot's
-        // history, restart attempts are deleted last.
+        // The tasks get the ids d1 to d3. Make d1 and d2 look as if the restart policy had created
+        // them. Such tasks are deleted last, because the policy counts them to enforce
+        // `maxAttempts`.
         ...(at < 3 && { replaces: `d${at - 1}`, startAfterMs: at }),
         createdClusterMs: at,
         endedClusterMs: at + 1,

@@ -29,9 +29,11 @@ export const ORPHAN_MS: number = DAY_MS
 const HISTORY_LIMIT = 5
 
 /**
- * Creates the reaper, the control loop that deletes tasks. The reaper checks individual tasks, and
- * can mark them as orphaned, mark them for removal, or delete them. It also checks slots, to trim
- * their task history.
+ * Creates the reaper, the control loop that cleans up tasks. It does the following:
+ * - It marks a task as orphaned if the task's node is removed or stays down too long.
+ * - It sets the desired state `remove` for the tasks of removed services.
+ * - It deletes a task with that desired state once the task has stopped.
+ * - It deletes each slot's oldest ended tasks.
  */
 export function newReaper(): Reconcile {
   return newReconciler({
@@ -43,9 +45,10 @@ export function newReaper(): Reconcile {
 }
 
 /**
- * Returns the ids of the tasks to check. A task is checked when it changes, or when its node, its
- * service or the history limit changes. Service changes matter because the tasks that an update
- * created can be deleted only after the update ends.
+ * Returns the ids of the tasks that might now have to be deleted or marked as orphaned. A task is
+ * included if the task, its node or its service changed. If the cluster settings changed, all tasks
+ * are included. Services matter because the tasks that an update created can be deleted only after
+ * the update ends.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all || changed.ids.clusters.size > 0) return listIds(view.tasks.list())
@@ -90,9 +93,9 @@ function decideFate(round: Round, task: Task): readonly Change[] {
 }
 
 /**
- * Returns the cluster time at which to delete an ended task of a global service whose node was
- * removed. The history limit would keep such a task forever, because its slot gets no new tasks.
- * Returns undefined for all other tasks.
+ * Returns the cluster time at which to delete a global service's ended task whose node was removed.
+ * Returns undefined for any other task. The task history limit would never delete such a task,
+ * because a removed node gets no newer tasks.
  */
 function getExpiryMs(view: View, task: Task): number | undefined {
   if (task.slot !== 0 || isJobTask(task) || isWanted(task.desiredState) || !isDead(task))
@@ -118,8 +121,9 @@ function getInWayMs(view: View, task: Task): number {
 }
 
 /**
- * Returns the cluster time when the task will be marked as orphaned unless its node returns.
- * Returns undefined if the node can still report that the task ended.
+ * A task that was told to stop is marked as orphaned if its node stays down for too long. Returns
+ * the cluster time at which that happens. Returns undefined if the node is not down, or if the task
+ * is not waiting to stop.
  */
 function getOrphanMs(view: View, task: Task): number | undefined {
   if (isWanted(task.desiredState) || isDead(task)) return undefined
@@ -148,7 +152,8 @@ function trimSlot({ view, now }: Round, key: string): Look {
   // Tasks that count as restart attempts are deleted last, because the restart policy enforces its
   // limit by counting them.
   const isKeptLonger = (task: Task): boolean => getMaxAttempts(task) > 0 && isAttempt(task, tasks)
-  // First exclude the tasks that must be kept. The oldest of the remaining tasks are then deleted.
+  // Exclude the tasks that must be kept. Of the rest, delete the oldest until the history limit is
+  // met.
   const candidates = dead.filter(
     (task) =>
       !(isFree && task === tasks.at(-1)) &&
@@ -161,23 +166,23 @@ function trimSlot({ view, now }: Round, key: string): Look {
   ]
     .slice(0, dead.length - limit)
     .filter((task) => !isMadeByUpdateUnderWay(task, service) && getInWayMs(view, task) <= now)
-  // If tasks are deleted, check the slot again. Other tasks might have been kept only because the
-  // deleted tasks still existed.
+  // If tasks were deleted, trim the slot's history again. Some of the rules above depend on the
+  // slot's other tasks, so more tasks might be deletable now.
   return { changes: removed.map(removeTask), more: removed.length === 0 ? [] : [key] }
 }
 
 /**
  * Returns whether the task was created by an update that is still in progress. The update needs
- * these tasks to know which slots it has replaced, and when.
+ * these tasks to track its progress.
  */
 function isMadeByUpdateUnderWay(task: Task, service: Service | undefined): boolean {
   return task.madeByUpdate && isUnderWay(service?.updateStatus)
 }
 
 /**
- * Returns whether an update created this task, the task failed, and the old task was left running
- * instead. Such a failed task must not be deleted, or the update would try to replace the old task
- * again.
+ * Returns whether this task is an update's failed attempt to replace an old task that is still
+ * running. The failed task is the update's record of that attempt. If it were deleted, the update
+ * would try to replace the old task again.
  */
 function isReasonToStay(task: Task, tasks: readonly Task[], service: Service | undefined): boolean {
   return (

@@ -148,7 +148,7 @@ class Story {
     return this.world.wantedOf('web')
   }
 
-  /** Returns the number of tasks that should run on each node. */
+  /** Counts, for each node, the tasks that are assigned to it and have not been told to stop. */
   spread(): Readonly<Record<string, number>> {
     const counts: Record<string, number> = {}
     for (const { nodeId } of this.wanted()) counts[nodeId] = (counts[nodeId] ?? 0) + 1

@@ -23,7 +23,10 @@ import { earlier } from './timers.ts'
 
 /** Tasks are moved to a node only after it has been ready for this long. */
 const STEADY_MS = 30_000
-/** After one of a service's tasks starts, no task of that service is moved for this long. */
+/**
+ * The minimum time between the start of a service's task and the next rebalancing move in that
+ * service.
+ */
 const PAUSE_MS = 5_000
 /**
  * The time limit for moving a task to another node. It includes pulling the image and starting the
@@ -123,9 +126,9 @@ function isSettled(view: View, service: Service, slots: readonly Slot[]): boolea
 }
 
 /**
- * Returns the earliest cluster time at which another of the service's tasks may be moved. There is
- * a short cooldown after each task start, and a long cooldown after a failed move. A move has
- * failed if its new task ended while the old task kept running.
+ * Returns the cluster time until which rebalancing of the service is paused. There is a short pause
+ * after each task start, and a long pause after a failed move. Moving a task to another node has
+ * failed if the replacement ended and the original task kept running.
  */
 function getQuietMs(slots: readonly Slot[]): number {
   let quietMs = 0
@@ -225,7 +228,10 @@ type Move = {
   readonly spread: Spread
 }
 
-/** Returns whether the task's move is complete or must be abandoned. */
+/**
+ * Returns true if the attempt to move this task to another node is over. That covers both a
+ * completed move and a move that must be abandoned.
+ */
 function isOver({ view, now }: Round, { service, slot, task, spread }: Move): boolean {
   if (!isRebalanced(service) || now >= task.moveUntilMs) return true
   const successors = slot.tasks.filter(

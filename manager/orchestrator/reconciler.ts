@@ -3,8 +3,8 @@
  * task ids) of the objects that recent store changes might affect. It then checks these objects one
  * by one, and can schedule a recheck for later.
  *
- * This file limits the number of keys and changes in each run of an orchestrator, to keep runs
- * short. Leftover keys wait for the next run, which has the same cluster time. These keys need not
+ * To keep each run short, this file limits how many objects a run checks and how many it changes.
+ * The remaining objects are checked in the next run, which is due immediately. Their keys need not
  * be persisted, because a new leader starts by checking everything.
  */
 import { type Change, changedId } from '../store/change.ts'
@@ -14,11 +14,14 @@ import { Timers } from './timers.ts'
 
 export type Look = {
   readonly changes: readonly Change[]
-  /** When the object must be rechecked even if nothing changes, as cluster time in milliseconds. */
+  /**
+   * The cluster time, in milliseconds, at which this check must be repeated even if nothing
+   * changes.
+   */
   readonly nextMs?: number | undefined
   /**
-   * The keys of other objects that must be checked next, because the returned changes affect them
-   * too.
+   * The keys of other objects that are affected by `changes`. The reconciler checks those objects
+   * next.
    */
   readonly more?: Iterable<string>
 }
@@ -35,8 +38,8 @@ export type Plan = {
    */
   readonly lookAt: (round: Round, key: string) => Look
   /**
-   * Returns the object that this key identifies, so that it can be reported and skipped if its
-   * check throws.
+   * Converts an object's key to its table and id. The reconciler uses these to report and skip an
+   * object whose check throws an error.
    */
   readonly subjectOf: (key: string) => Subject
   /**
@@ -76,9 +79,9 @@ export function newReconciler(plan: Plan): Reconcile {
       }
       const { changes, nextMs, more } = plan.lookAt(round, key)
       const ids = changes.map(changedId)
-      // If an earlier check in this run already changed one of these objects, discard these changes
-      // and retry in the next run. All checks in a run read the same state, so the second change
-      // would overwrite the first.
+      // All `lookAt` calls in one run read the same state of the store. If two calls changed the
+      // same object, the later change would overwrite the earlier one. In that case, discard the
+      // later call's result and repeat the call in the next run.
       if (ids.some((id) => changed.has(id))) {
         waiting.add(key)
         return []

@@ -24,8 +24,8 @@ const CONTEXT = {
 }
 
 /**
- * Simulates a service `web` on three nodes that uses the first version of the secret `key`. Failed
- * updates are rolled back.
+ * Simulates three nodes and a service named `web`. The service uses the first version of a secret
+ * named `key`. Failed updates are rolled back.
  */
 function begin() {
   const update = { parallelism: 1, monitorMs: 5_000, failureAction: 'rollback' } as const
@@ -102,8 +102,8 @@ test('an update that fails with the new data goes back to the former', () => {
   for (let step = 0; step < 6; step++) comeUp()
   expect(idsInUse()).toEqual(['k0', 'k0', 'k0'])
   expect(versions()).toEqual(['k0', newer])
-  // The update failed, so the service was rolled back to the old version of the secret. Sending the
-  // same data again triggers another update.
+  // The update failed, so the service was rolled back to the old secret data. Storing the new data
+  // a second time must retry the update.
   expect(replace('new')).toBe(newer)
   expect(world.getService('web').spec?.task?.container?.secrets).toMatchObject([{ id: newer }])
 })

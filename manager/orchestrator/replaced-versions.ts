@@ -13,15 +13,15 @@ import type { View } from '../store/view.ts'
 import { type Look, NOTHING, newReconciler } from './reconciler.ts'
 
 /**
- * An old version of a secret or config is kept while a task that has not started still needs it.
- * This is the interval for checking whether the version is still needed. Polling avoids a check on
- * every task change.
+ * How often to check if an old version of a secret or config can be removed. An old version is kept
+ * as long as an unstarted task needs it. Polling avoids a check on every task change.
  */
 const AGAIN_MS = 10 * SECOND_MS
 
 /**
  * Creates the reconciler that removes old versions of secrets and configs. It checks each old
- * version separately. The keys have the form `secret/ID` or `config/ID`.
+ * version separately, and identifies the version by a string of the form `secret/ID` or
+ * `config/ID`.
  */
 export function newReplacedReconciler(): Reconcile {
   return newReconciler({ listTouched, lookAt, subjectOf, keysPerRound: 10 })

@@ -52,9 +52,9 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   const ids = new Set(changed.ids.services)
   for (const taskId of changed.ids.tasks) {
     const task = view.tasks.get(taskId)
-    // A changed task matters only if its slot may now need a new task. Skip tasks that should still
-    // run. Also skip tasks with the desired state `remove`, because their slots were removed
-    // deliberately.
+    // Check the task's service only if the task's slot may now need a new task. That is not the
+    // case if the task is still meant to run. Nor is it the case for the desired state `remove`,
+    // which means that the slot was removed deliberately.
     if (task === undefined || isWanted(task.desiredState) || task.desiredState === 'remove')
       continue
     const key = slotKey(task)

@@ -1,6 +1,6 @@
 /**
- * Tests whether the restart policy allows a new task after one has ended. The decision must depend
- * only on the ended tasks, not on when it is made.
+ * Tests the restart policy, which decides if an ended task gets a successor. The decision must
+ * depend only on the history of the task's slot, and not on the time of the decision.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -26,8 +26,9 @@ const held = (createdClusterMs: number) =>
   made(createdClusterMs, { startAfterMs: createdClusterMs + 19_000 })
 
 /**
- * Returns a task from the given job run and spec version. Replacing one of the job's secrets bumps
- * only the spec version, because it does not rerun the job.
+ * Returns a job's task with the given run number and spec version. The two numbers can change
+ * independently: replacing one of the job's secrets raises the spec version, but does not start a
+ * new run.
  */
 const ofJob = (jobIteration: number, specVersion: number) =>
   made(90_000 + specVersion, { jobIteration, specVersion })

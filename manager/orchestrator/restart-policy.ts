@@ -2,10 +2,12 @@
  * The restart policy decides whether a task gets a successor when it ends. `restart-delay.ts`
  * computes the delay.
  *
- * The attempt limit applies only if the program itself exited. A task that was lost with its node,
- * host or container runtime is always replaced, and this does not count as an attempt. Attempts are
- * counted from the slot's old tasks, which the reaper keeps for this purpose. Every leader
- * therefore gets the same result at any time.
+ * A policy can limit the number of restart attempts. The limit applies only if the program itself
+ * exited. If the node or its container runtime failed, the task is replaced without using up an
+ * attempt.
+ *
+ * The number of attempts is derived from the slot's old tasks, which stay in the replicated store
+ * for this purpose. A new leader therefore arrives at the same number.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import { emptyRestartPolicy, type RestartPolicy } from '../../proto/gen/specs.ts'
@@ -31,9 +33,9 @@ export function shouldRestart(task: Task, slot: readonly Task[], now: number): b
 }
 
 /**
- * Returns the slot's task that completed successfully in the given run of a job. The task counts
- * even if it was replaced while its node was down. Returns undefined if there is no such task or
- * the service is not a job.
+ * Searches a slot for a task that completed successfully in the given run of a job. This includes a
+ * task that completed on an unreachable node after the managers had replaced it. Returns undefined
+ * if there is no such task or the service is not a job.
  */
 export function findDone(slot: readonly Task[], iteration: number): Task | undefined {
   return slot.findLast(
@@ -75,19 +77,22 @@ function endedByItself(task: Task): boolean {
 }
 
 /**
- * Returns whether the task ended because of its node. Either the host or the container runtime
- * failed, or the task was rejected after a change to the node. Returns false for a rejected job
- * task, because that rejection counts as one of the job's attempts.
+ * Returns whether the task ended because of its node. This is true in two cases:
+ * - The host or the container runtime failed.
+ * - The managers rejected the task because the node no longer suits it, for example after a label
+ *   change. This case excludes job tasks, whose rejection counts as one of the job's attempts.
  */
 export function endedThroughNode(task: Task): boolean {
   return isUnseen(task) || (wasEnforced(task) && !isJobTask(task))
 }
 
 /**
- * Counts the slot's restarts that have the same spec as this task and fall within the restart
- * policy's time window. The window extends backward from the time when this task ended. Time spent
- * in restart delays is not counted as part of the window. Otherwise a window shorter than the delay
- * would never contain a restart.
+ * Counts the restart attempts in the task's slot. Only attempts with the same spec as `task` and
+ * within the restart policy's time window are counted. The window ends at the time at which `task`
+ * ended.
+ *
+ * Time spent in restart delays does not use up the window. Otherwise a window shorter than the
+ * delay would never contain an attempt.
  */
 function countAttempts(task: Task, slot: readonly Task[], now: number): number {
   const windowMs = task.spec?.restart?.windowMs ?? 0
@@ -112,9 +117,9 @@ function countAttempts(task: Task, slot: readonly Task[], now: number): number {
 }
 
 /**
- * Returns whether two tasks count toward the same restart limit, which normally means that they
- * have the same spec version. Job tasks must belong to the same run of the job instead. A job's
- * spec can change during a run when a secret is replaced (docs/secrets.md).
+ * Returns whether two tasks count toward the same restart limit. A service's tasks do if they have
+ * the same spec version. A job's tasks do if they belong to the same execution of the job.
+ * Replacing a secret can change a job's spec version in mid-execution (docs/secrets.md).
  */
 function isOfSameSpec(task: Task, other: Task): boolean {
   return isJobTask(task)
@@ -124,11 +129,11 @@ function isOfSameSpec(task: Task, other: Task): boolean {
 
 /**
  * Returns whether the task counts as a restart attempt, meaning that it replaces a task whose
- * program exited on its own. Such a task always has `startAfterMs` set, even if there is no restart
- * delay.
+ * program exited on its own. Attempts are recognized by a nonzero `startAfterMs`, which is set even
+ * if there is no restart delay.
  *
- * If a task's node is lost during the restart delay, the replacement inherits `startAfterMs`. The
- * two tasks then count as a single attempt.
+ * If a node goes down during a task's restart delay, the task's replacement inherits
+ * `startAfterMs`. That replacement does not count as another attempt.
  */
 export function isAttempt(task: Task, slot: readonly Task[]): boolean {
   if (task.replaces === '' || task.madeByUpdate || task.startAfterMs === 0) return false

@@ -48,9 +48,10 @@ import {
 import { earlier } from './timers.ts'
 
 /**
- * The reason why a task cannot continue although it should run. `unseen` means that the task went
- * down with its daemon or host, which has since come back. `fenced` means that the agent stopped
- * the task after losing contact with the managers.
+ * The reason why a task must be replaced. Two values need an explanation:
+ * - `unseen`: the task died together with its daemon or host. Its end was noticed only after the
+ *   daemon came back.
+ * - `fenced`: the agent stopped the task after losing contact with the managers.
  */
 type Loss = 'ended' | 'unseen' | 'fenced' | 'lost' | 'drained'
 
@@ -76,8 +77,8 @@ export function newRestartReconciler(): Reconcile {
 }
 
 /**
- * Returns the keys of slots that contain a task that might need replacing or might now be able to
- * start.
+ * Returns the keys of the slots to check. A slot is checked if one of its tasks might need a
+ * replacement or might now be able to start.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
@@ -88,9 +89,9 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
   for (const id of changed.ids.nodes) for (const task of view.tasks.by('node', id)) touch(task)
-  // Recheck slots with a task that has been created but is not allowed to start yet. Two kinds of
-  // change can unblock such a task: a change to its service, or a change to a node that hosts
-  // another task of the same slot.
+  // A task that is waiting to start can be unblocked by a change to its service or to a node. For
+  // example, the node of the task's predecessor may have gone down, which ends the wait for the
+  // predecessor. So check the slots of waiting tasks again.
   const { nodes, services } = changed.ids
   if (nodes.size > 0 || services.size > 0)
     for (const task of [...view.tasks.by('desired', 'ready'), ...view.tasks.by('lost', 'lost')])
@@ -132,14 +133,14 @@ function lookAtSlot(round: Round, key: string): Look {
       nextMs = earlier(nextMs, getReplaceMs(round, slot, task))
     else {
       const replaced = replaceTask(round, slot, { task, loss })
-      // If nothing was replaced, the task's node is down but might still return. Check the slot
-      // again when the deadline for the node's return passes.
+      // No changes means that the task is being kept in case its node comes back up. Check the slot
+      // again when that wait expires.
       if (replaced.length === 0) nextMs = earlier(nextMs, getGiveUpMs(round.view, task))
       changes.push(...replaced)
     }
   }
-  // Return the changes found so far and skip the remaining steps. The slot is checked again after
-  // the changes have been applied.
+  // If a task was stopped or replaced, `tasks` is out of date, and the checks below must not use
+  // it. The slot is checked again after the changes have been applied.
   if (changes.length > 0) return { changes, nextMs }
   const missing = lookAtMissing(round, service, tasks)
   nextMs = earlier(nextMs, missing.nextMs)
@@ -150,13 +151,13 @@ function lookAtSlot(round: Round, key: string): Look {
 
 /**
  * Returns the cluster time at which to create the replacement for an ended task. Usually the
- * replacement is created at once, and then waits out the restart delay. There are two exceptions:
- * - The task failed while being prepared, before it was allowed to start. The failed task's own
+ * replacement is created at once, and then waits out the restart delay. Creation is postponed in
+ * two cases:
+ * - The task failed during preparation, before its own restart delay was over. The rest of that
  *   delay must pass first, or the failure would repeat in a tight loop.
- * - The enforcer rejected the task, or it is the second task in a row to fail because of its host
- *   or container runtime. The replacement must not count as a restart attempt, but every task with
- *   a start delay counts as one. So the delay passes first, and the replacement is then created
- *   without a start delay.
+ * - The node was at fault: it no longer suits the task, or it caused two failures in a row.
+ *   Creation then waits for the restart delay. The replacement cannot do the waiting itself,
+ *   because a nonzero `startAfterMs` would mark it as a restart attempt.
  */
 function getReplaceMs({ view, now }: Round, { tasks }: SlotView, task: Task): number {
   if (isHeld(task)) return task.startAfterMs
@@ -230,8 +231,8 @@ export function replaceTask(
       // so, its replacement waits for the rest of that delay.
       startAfterMs: isHeld(task) ? Math.max(delayedMs, task.startAfterMs) : delayedMs,
       restartsInRow: countInRowAfter(version, task, loss),
-      // If the old task was created by an update and has not run yet, its replacement also counts
-      // as part of the update.
+      // If an update's new task is replaced because of its node before it has ever run, the update
+      // must wait for the successor instead.
       madeByUpdate: isOfUpdate && loss !== 'ended' && task.runningClusterMs === 0,
     },
     round,
@@ -272,12 +273,12 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
 }
 
 /**
- * Returns whether the task is being moved to another node, in which case it is replaced regardless
- * of the restart policy. A task counts as being moved in any of these cases:
- * - Its node is drained.
- * - The service has a disruption budget, and `enforcer.ts` rejected the task because its node
- *   changed.
- * - Another task in the slot must leave its node.
+ * Returns whether the task is being moved to another node. Such a task is replaced regardless of
+ * the restart policy. A task counts as being moved in any of these cases:
+ * - The task's node is drained.
+ * - `enforcer.ts` rejected the task because the node no longer suits it, and the service has a
+ *   disruption budget.
+ * - Another task in the same slot is being moved to a different node.
  */
 function isOnTheMove({ view }: Round, { service, tasks }: SlotView, { task, loss }: Lost): boolean {
   if (loss === 'drained' && isMoved(service)) return true
@@ -286,8 +287,8 @@ function isOnTheMove({ view }: Round, { service, tasks }: SlotView, { task, loss
 }
 
 /**
- * Returns the consecutive restart count for a task's successor. Only restarts after the program
- * exited on its own are counted. The count resets to 0 when the spec changes.
+ * Returns the number of restarts in a row to record in a task's successor. The number grows only if
+ * the program exited on its own. It is reset to 0 when the spec changes.
  */
 function countInRowAfter(service: Service, task: Task, loss: Loss): number {
   if (task.specVersion !== service.specVersion) return 0
@@ -296,8 +297,10 @@ function countInRowAfter(service: Service, task: Task, loss: Loss): number {
 
 /**
  * Decides whether to start the slot's newest waiting task (desired state `ready`). The task starts
- * when its restart delay is over and no other task blocks the slot. If an up-to-date task in the
- * slot already has the desired state `running`, the waiting task is redundant and is shut down.
+ * once its restart delay is over and it no longer has to wait for an earlier task to stop.
+ *
+ * If the slot already has an up-to-date task with the desired state `running`, the waiting task is
+ * redundant and is shut down.
  */
 function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   const held = tasks.findLast((task) => isHeld(task) && !isTerminal(getState(task)))
@@ -308,9 +311,9 @@ function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   if (running.some((task) => !isDirty(task) && !isLeaving(round.view, service, task)))
     return { changes: endTasks([held], 'shutdown', round.now) }
   if (waitsForRoom(round.view, held)) return NOTHING
-  // A running old task does not block the new one if the two are allowed to run at the same time.
-  // This applies only once the new task has been prepared on its node. While the service waits for
-  // its dependencies, a task that must leave its node is replaced by one with the same old spec.
+  // A prepared new task can start next to a running old task if the two are allowed to overlap.
+  // Normally the new task must have the current spec. The exception is a move to another node while
+  // the service waits for its dependencies, because such a move keeps the old spec.
   const isLetBe = (task: Task): boolean =>
     running.includes(task) &&
     isPrepared(held) &&

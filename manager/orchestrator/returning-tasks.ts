@@ -29,9 +29,9 @@ import { endTasks, isMissing, updateTask } from './slots.ts'
 const RETURN_SETTLE_MS = 5 * SECOND_MS
 
 /**
- * Handles tasks that were replaced while their node was down. Each one is reinstated, stopped for
- * good, or left to wait for its node. If several tasks in the slot could be reinstated, the oldest
- * wins.
+ * Handles the tasks of one slot that were replaced while their nodes were down. If a task's node
+ * has returned, the task is reinstated or stopped for good. Otherwise the task keeps waiting until
+ * a deadline. If several tasks could be reinstated, the oldest wins.
  */
 export function lookAtMissing(round: Round, service: Service, tasks: readonly Task[]): Look {
   const changes: Change[] = []
@@ -76,9 +76,9 @@ function decideFate(
 }
 
 /**
- * Returns whether the task is outdated and an update is about to replace it. Returns false if the
- * update is paused, is waiting for other services, or has completed despite failures. Tasks with
- * the new spec might not be able to start then, so the outdated task is still needed.
+ * Returns whether the task is outdated and an update is about to replace it. An update is not
+ * expected to replace the task if the update is paused, is waiting for other services, or has
+ * completed despite failures.
  */
 export function isToBeUpdated(task: Task, service: Service, node: Node): boolean {
   const status = findCurrentStatus(service)
@@ -88,8 +88,8 @@ export function isToBeUpdated(task: Task, service: Service, node: Node): boolean
 }
 
 /**
- * Returns the changes that give a task its slot back after its node returns, and stop the tasks
- * that replaced it. An older missing task keeps waiting for its own node.
+ * Returns the changes that reinstate a task after its node has come back, and that stop the slot's
+ * other tasks. Older tasks that are still waiting for their own nodes to come back are left alone.
  */
 function giveBack({ now }: Round, task: Task, tasks: readonly Task[]): readonly Change[] {
   const earlier = tasks.slice(0, tasks.indexOf(task)).filter(isMissing)

@@ -20,9 +20,9 @@ describe.each([
     if (web.spec?.task === undefined) throw new Error('web has a spec')
     const specVersion = web.specVersion + 1
 
-    // A task can be outdated even after a rollback, for example if the restored spec's constraints
-    // exclude its node. For simplicity, this test makes the tasks outdated by changing the spec
-    // instead.
+    // In a real swarm, a task can need another update after a rollback, for example if the restored
+    // constraints exclude its node. This test gets the same effect more simply, by changing the
+    // spec.
     const spec = { ...web.spec, task: { ...web.spec.task, forceUpdate: 1 } }
     const updateStatus: UpdateStatus = {
       ...emptyUpdateStatus,
@@ -42,8 +42,8 @@ describe.each([
       for (let step = 0; step < 2; step++) story.comeUp()
       story.advance(5_000)
     }
-    // Makes one task outdated. In a real swarm, an outdated task can come from a node that was
-    // paused during the rollback.
+    // Gives one task the spec from before the rollback. In a real swarm, such a task can be left
+    // over on a node that was paused while the service was rolled back.
     const outdateTask = (): void => {
       const task = story.get(story.tasks('new')[0])
       const spec = story.world.getService('web').previousSpec?.task
@@ -295,8 +295,8 @@ describe.each([
       rollback: { parallelism: 1, delayMs: 10_000, order: 'start-first' },
     })
     story.update()
-    // The second update arrives before any of the first update's tasks has started, so it stops
-    // those tasks.
+    // The first update's tasks have not started yet. The second update discards them and creates
+    // its own.
     story.update()
     story.comeUp()
 
@@ -423,7 +423,8 @@ describe.each([
     for (const task of story.tasks('old')) story.report(task, 'starting')
     expect([story.tasks('old').length, story.running()]).toEqual([2, 0])
     story.update()
-    // Add a constraint that all nodes satisfy. A rollback then does not make the new tasks outdated.
+    // Add a constraint that all nodes satisfy. The rollback will then undo only this harmless
+    // change, and will not need to replace the new tasks.
     story.constrain(['node.id!=none'])
     story.advance(100)
 

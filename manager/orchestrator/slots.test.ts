@@ -1,5 +1,6 @@
 /**
- * Tests when another task may run in a slot, and whether a slot needs a new task.
+ * Tests two decisions about a slot: the time at which its next task is allowed to start, and
+ * whether it needs a new task.
  */
 import { expect, test } from 'vitest'
 import type { Task } from '../../proto/gen/objects.ts'

@@ -24,8 +24,8 @@ import { shouldRestart } from './restart-policy.ts'
  */
 export const STOP_WAIT_MS: number = MINUTE_MS
 /**
- * A new task waits for the old task in its slot to stop. If the old task has a long stop grace
- * period, the timeout is that period plus this margin.
+ * A new task waits for the old task in its slot to stop. The timeout is the old task's stop grace
+ * period plus this margin, but at least `STOP_WAIT_MS`.
  */
 const STOP_MARGIN_MS = 10 * SECOND_MS
 
@@ -45,7 +45,10 @@ export type Slot = {
   readonly tasks: readonly Task[]
 }
 
-/** Returns the service's non-empty slots, sorted by number or node. */
+/**
+ * Returns the service's slots that have at least one task. They are sorted by slot number, or by
+ * node id for a global service.
+ */
 export function listSlots(view: View, service: Service): readonly Slot[] {
   const slots = new Map<string, Task[]>()
   for (const task of view.tasks.by('service', service.id)) {
@@ -63,8 +66,8 @@ export function listSlotTasks(view: View, key: string): readonly Task[] {
 }
 
 /**
- * Returns the tasks that should run now or later. Tasks that were replaced because their node is
- * down are left out.
+ * Returns the tasks that are meant to run, including those still waiting to start. Leaves out tasks
+ * that were replaced because their node is down.
  */
 export function listWanted(tasks: readonly Task[]): readonly Task[] {
   return tasks.filter((task) => isWanted(task.desiredState) && !isMissing(task))
@@ -101,16 +104,19 @@ export function findFinished(tasks: readonly Task[], now: number): Task | undefi
 }
 
 /**
- * Returns the cluster time when the given tasks stop blocking their slot, so that another task may
- * start in it. Returns 0 if the slot is free now, and undefined if the time is not known yet.
+ * Returns the cluster time from which a new task is allowed to start in a slot. `tasks` are the
+ * slot's old tasks. Returns 0 if the new task can start now, and undefined if the time is not known
+ * yet.
  *
- * A task blocks its slot until it ends. If it was told to stop, the wait has a timeout. Special
- * rules apply if the task's node is unreachable:
- * - If the node is down or was removed, the task does not block the slot.
- * - If the node said that it will return, the task blocks the slot until the node is back or down.
- * - A fenced task (one that its agent stops on losing contact with the managers) blocks the slot
- *   until it is guaranteed to have stopped (`lost-tasks.ts`).
- * - A task that was already replaced because its node was down does not block the slot.
+ * For each old task, the first matching rule decides the wait:
+ * 1. It was already replaced because its node was down: no wait.
+ * 2. It is fenced, meaning that its agent stops it on losing contact with the managers: wait until
+ *    it is certain to have stopped (`lost-tasks.ts`).
+ * 3. It has ended: no wait.
+ * 4. It has not been told to stop: wait without a deadline.
+ * 5. Its node is down or was removed: no wait.
+ * 6. Its node has announced that it will return: wait until the node is back or down.
+ * 7. Otherwise, wait for it to stop, with a timeout.
  */
 export function getFreeMs(view: View, tasks: readonly Task[]): number | undefined {
   let freeMs = 0
@@ -133,8 +139,8 @@ export function getFreeMs(view: View, tasks: readonly Task[]): number | undefine
 }
 
 /**
- * Returns whether the task blocks its slot indefinitely. This is the case if the task has not ended
- * and is meant to run, either now or later.
+ * Returns whether the task is meant to run and has not ended. A new task in the same slot has to
+ * wait for such a task, without a timeout.
  */
 function isInWay(task: Task): boolean {
   return isWanted(task.desiredState) && !isDead(task)
@@ -155,7 +161,7 @@ export function isUnplaced(task: Task): boolean {
 
 /**
  * Returns the deadline for scheduling this replacement task, in cluster time. If the task has no
- * node by then, the managers stop waiting for it.
+ * node by then, it is considered unschedulable.
  */
 export function getHopelessMs(task: Task): number {
   return task.createdClusterMs + PLACE_WAIT_MS
@@ -172,8 +178,9 @@ export function listByMerit(tasks: readonly Task[]): readonly Task[] {
 }
 
 /**
- * Returns the desired state for a new task in the slot: `running` if it can start now, and `ready`
- * if the slot is blocked or the service is waiting for other services.
+ * Returns the desired state for a new task in the slot. This is `running` if the task can start
+ * now. It is `ready` (prepare, but do not start) if the task must wait for an earlier task to stop,
+ * or for other services.
  */
 export function desiredInSlot(
   { view, now }: Pick<Round, 'view' | 'now'>,

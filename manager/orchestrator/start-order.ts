@@ -1,9 +1,9 @@
 /**
  * The start-order reconciler checks the dependencies of services that are waiting for other
- * services. When a dependency reaches the requested state, it is removed from the service's wait
- * list. Once the list is empty, the service may start its tasks or begin its update. Tasks that
- * fail later are restarted without waiting again. The list is stored in the service, so a new
- * leader picks up where the old one left off.
+ * services. When a dependency is met, it is removed from the waiting service's list. Once the list
+ * is empty, the service is allowed to start its tasks or begin its update. If one of this service's
+ * tasks fails later, the task is restarted without another wait. The list is stored in the service,
+ * so a new leader picks up where the old one left off.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { ServiceDependency } from '../../proto/gen/specs.ts'
@@ -45,8 +45,8 @@ export function newStartOrderReconciler(): Reconcile {
 }
 
 /**
- * Returns the ids of the services to check in this run: those that changed, and those waiting for a
- * dependency that might have changed.
+ * Returns the ids of the services whose dependencies must be checked now. A service is included if
+ * it has changed. A waiting service is also included if one of its dependencies might have changed.
  */
 function listTouched({ view, changed }: Round, waiting: ReadonlySet<string>): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
@@ -62,16 +62,17 @@ export function listConcerned(
   waiting: ReadonlySet<string>,
 ): Iterable<string> {
   if (waiting.size === 0) return []
-  // If any service or node has changed, check every service that is waiting for a dependency,
-  // because the affected ones cannot be identified. Dependencies are listed by name, and a removed
-  // service's name is no longer known. A node change can affect any global service.
+  // After a change to any service or node, check all waiting services, because the affected ones
+  // are hard to identify. Dependencies refer to services by name, but a removed service's name is
+  // no longer known. And a node change can affect the readiness of any global service.
   const isVague = changed.ids.services.size + changed.ids.nodes.size > 0
   const changedIds = new Set([...changed.ids.tasks].map((id) => view.tasks.get(id)?.serviceId))
   const isAwaited = (id: string): boolean =>
     (view.services.get(id)?.waitsFor ?? []).some((name) =>
       changedIds.has(findByName(view, name)?.id),
     )
-  // If one waiting service is affected, check all of them, because they can depend on each other.
+  // If a task of any awaited service has changed, check all waiting services, because they can
+  // depend on each other.
   return isVague || [...waiting].some(isAwaited) ? waiting : []
 }
 
@@ -93,11 +94,12 @@ export function findByName(view: View, name: string): Service | undefined {
 }
 
 /**
- * Returns whether a dependency is met. Normally this means that the other service has reached the
- * required condition. A dependency also counts as met in these cases:
- * - It is optional, and the other service is stuck or was removed.
- * - The other service was removed, but had already met the condition and is no longer in
- *   `waitsFor`.
+ * Returns whether a dependency is met. A dependency names a target service and a condition that the
+ * target must reach. The dependency also counts as met in these cases:
+ * - The dependency is optional, and the target was removed or is stuck, for example because a task
+ *   has failed.
+ * - The target was removed after it had met the condition. `waitsFor` lists the targets that have
+ *   not met theirs yet.
  */
 function isMet(
   round: Round,

@@ -38,8 +38,8 @@ export class Timers {
   }
 
   /**
-   * Removes all timers. Called before a check of all objects, which sets each timer again if it is
-   * still needed.
+   * Removes all timers. The reconciler calls this before it rechecks everything in the store. That
+   * recheck sets the timers that are still needed.
    */
   clear(): void {
     this.#times.clear()
@@ -47,8 +47,8 @@ export class Timers {
   }
 
   /**
-   * Returns when the timers must be checked next, as cluster time in milliseconds. No timer expires
-   * earlier. Returns undefined if there are no timers.
+   * Returns the time at which the timers must be checked next, as cluster time in milliseconds. No
+   * timer expires earlier. Returns undefined if there are no timers.
    */
   nextMs(): number | undefined {
     return this.#times.size === 0 ? undefined : this.#soonestMs

@@ -1,8 +1,8 @@
 /**
- * Chooses the slots that a rolling update replaces next, and determines which new tasks the update
- * no longer needs. At most `parallelism` slots are replaced at once. The disruption budget and
- * earlier failures also limit how many running tasks may be stopped (`disruption.ts`,
- * `update-failures.ts`).
+ * Chooses the slots in which a rolling update replaces the task next. At most `parallelism` tasks
+ * are replaced at once. The disruption budget and earlier failures also limit how many running
+ * tasks the update is allowed to stop (`disruption.ts`, `update-failures.ts`). This file also finds
+ * new tasks that must be discarded because their slot cannot proceed.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -12,7 +12,10 @@ import { getMaxAttempts } from './restart-policy.ts'
 import { isOldServing, type Room } from './update-failures.ts'
 import { hasFailed, type SlotWork } from './update-slot.ts'
 
-/** How many new tasks an update tries in a slot while the slot's old task keeps running. */
+/**
+ * The maximum number of successive attempts to start a new task in a slot while the old task keeps
+ * running. After this many failures, the update keeps the old task.
+ */
 const TRIES_MAX = 3
 
 type Works = readonly SlotWork[]
@@ -26,10 +29,10 @@ type Limits = {
 }
 
 /**
- * Returns the slots whose replacement can start or continue now, in this order:
- * 1. Slots without a running task, because replacing them interrupts nothing.
- * 2. Slots whose new task is ready to start and whose old task can be stopped now.
- * 3. Slots that do not have a new task ready yet.
+ * Returns the slots in which the update can take its next step now, in this order:
+ * 1. Slots without a running task, because replacing their tasks interrupts nothing.
+ * 2. Slots whose new task is prepared, and whose old task can be stopped now.
+ * 3. Slots in which the update can begin to prepare a new task.
  */
 export function chooseSlots(works: Works, { config, now, budget, room }: Limits): Works {
   const workers = config.parallelism === 0 ? Infinity : config.parallelism
@@ -37,8 +40,8 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
   const due = works.filter((work) => work.kind === 'due' && !isGoing(work))
   const occupied = works.filter((work) => work.busyUntilMs > now && !due.includes(work))
   const beside = occupied.filter(isOldServing).length
-  // Slots without a running task are replaced first. For these slots, a replacement in progress
-  // counts against the parallelism limit only if its old task has already stopped.
+  // Update the slots without a running or starting task first. When choosing these slots, count
+  // only the replacements that have no old task up against the parallelism limit.
   const down = occupied.filter(({ isOldUp }) => !isOldUp).length
   const idle = take(
     due.filter(({ isServing, isOldUp }) => !isServing && !isOldUp),
@@ -72,16 +75,19 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
 }
 
 /**
- * Returns whether the slot has no running task and its replacement was interrupted by another spec
- * change. Such a slot is replaced again at once, regardless of the update's parallelism.
+ * Returns whether both of these are true:
+ * - The slot has no running task.
+ * - Another spec change interrupted the replacement of the slot's task.
+ *
+ * Such a slot gets a task with the latest spec at once, regardless of the update's parallelism.
  */
 function isGoing({ kind, busyUntilMs, isServing }: SlotWork): boolean {
   return kind === 'due' && busyUntilMs === Infinity && !isServing
 }
 
 /**
- * Returns the slots whose old task can be stopped now that the new task is prepared. Slots without
- * a running task come first.
+ * Chooses the slots in which to stop the old task now. The candidates are the slots whose new task
+ * is ready to start. Old tasks that are still starting are stopped before running ones.
  */
 function endForPrepared(
   prepared: Works,
@@ -96,11 +102,11 @@ function endForPrepared(
 }
 
 /**
- * Returns the slots whose new task is ready to start and whose old task can be stopped now.
+ * Returns the slots whose new task is prepared and whose old task can be stopped now.
  *
- * A start-first update normally starts the new task first. The update stops the old task first only
- * if no node has room for both, and only in one slot at a time. Before doing so, it waits for all
- * other replacements in progress, because they might free enough resources.
+ * A start-first update must stop an old task early if no node has room for both tasks. It does so
+ * in one slot at a time. It first waits for all other replacements in progress, because they might
+ * free enough resources.
  */
 function listPrepared(works: Works, { config, now }: Pick<Limits, 'config' | 'now'>): Works {
   const prepared = works.filter(({ kind }) => kind === 'prepared')
@@ -112,9 +118,9 @@ function listPrepared(works: Works, { config, now }: Pick<Limits, 'config' | 'no
 }
 
 /**
- * Returns the cluster time at which the update may treat the resources of stopped old tasks as
- * free. This is one second after the last old task ended or was told to stop. The delay gives
- * pending tasks time to claim those resources.
+ * Returns the earliest cluster time at which the update can stop another old task to free
+ * resources. The update waits for one second after any old task ends or is told to stop. That gives
+ * the scheduler time to reuse the resources that are already free.
  */
 export function getSettledMs(works: Works): number {
   const leftMs = works
@@ -126,10 +132,11 @@ export function getSettledMs(works: Works): number {
 }
 
 /**
- * Returns whether the update should take control of a new task that another control loop created.
- * This applies only while the slot's old task is still running. The new task then has to wait until
- * the update's parallelism limit lets it start. After `TRIES_MAX` failures in the slot, or once the
- * restart attempts are used up, the update gives up and keeps the old task.
+ * Returns whether the update should take over a waiting task that another control loop created, and
+ * use it as the slot's new task. This applies only while the slot's old task is still running.
+ *
+ * Returns false if the update's new tasks have failed too often in this slot. The update then keeps
+ * the old task.
  */
 function isToAdopt({ kind, keep, made, isOldUp, busyUntilMs }: SlotWork, now: number): boolean {
   const isHeld = keep?.desiredState === 'ready' && !keep.madeByUpdate
@@ -139,10 +146,10 @@ function isToAdopt({ kind, keep, made, isOldUp, busyUntilMs }: SlotWork, now: nu
 }
 
 /**
- * Returns the slot's new task if the update should discard it unstarted and keep the old task. This
- * happens in any of these cases:
- * - The slot is queued again behind the update's parallelism limit.
- * - Too many other slots are down.
+ * Returns the slot's new task if the update should discard it before it starts, and keep the old
+ * task. The update does so in any of these cases:
+ * - The parallelism limit does not let the slot proceed now.
+ * - Too many other slots have no running task.
  * - No node has room for the new task.
  */
 export function listUnused(

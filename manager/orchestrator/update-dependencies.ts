@@ -4,7 +4,7 @@
  *
  * After waiting for `STALL_MS`, the update is paused. It is not rolled back, because the dependency
  * may be a long migration that will still succeed. Unlike other paused updates, it resumes
- * automatically once the other services reach the requested state.
+ * automatically once all dependencies are met.
  */
 import type { Service, UpdateStatus } from '../../proto/gen/objects.ts'
 import { describeWait, isWaiting, listAwaited } from '../model/start-order.ts'
@@ -42,8 +42,8 @@ export function assessWait(round: Round, service: Service, status: UpdateStatus)
 }
 
 /**
- * Returns whether the update status is stale: it says that the update is waiting, but the service's
- * dependencies are now met. If so, the caller starts the update with a new status.
+ * Returns whether the update status is stale: it reports a wait for dependencies, but that wait is
+ * over. The caller then clears the status and starts a new update.
  */
 export function isWaitOver(service: Service): boolean {
   const message = service.updateStatus?.message ?? ''
@@ -69,8 +69,8 @@ function findFailure(round: Round, service: Service): string | undefined {
 
 function findOwnFailure(round: Round, service: Service, name: string): string | undefined {
   const status = findCurrentStatus(service)
-  // A paused update counts as a failure only if it has failed tasks. If it has none, a user might
-  // have paused the update by hand and could resume it later.
+  // A paused update counts as failed only if it has failed tasks. A pause without failed tasks does
+  // not count, because a user might have paused the update by hand and could resume it.
   if (isPaused(status) && (status?.failedTaskIds.length ?? 0) > 0)
     return `the update of service ${name} is paused`
   const isCurrent = newCurrentTest(round, service)

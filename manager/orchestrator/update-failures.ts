@@ -3,11 +3,11 @@
  * determines:
  * - which tasks count as failed
  * - whether their share exceeds `maxFailureRatio`
- * - how many more slots the update may stop after a failure
+ * - how many more running tasks the update is allowed to stop after a failure
  *
- * Docker Swarm checks the ratio only after a failure, when the failed slot is already down. tsswarm
- * looks ahead: if one more failure would exceed the ratio, it takes down no more slots. The
- * remaining old tasks therefore keep running.
+ * Docker Swarm checks the ratio only after a failure, when the old task is already gone. tsswarm
+ * looks ahead once the first task has failed. If one more failure would exceed the ratio, the
+ * update stops no further old tasks.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import type { Service, Task, UpdateStatus } from '../../proto/gen/objects.ts'
@@ -20,9 +20,8 @@ import { earlier } from './timers.ts'
 import type { SlotWork } from './update-slot.ts'
 
 /**
- * An update normally watches each new task for failures for the configured `monitor` time. If the
- * update's `delay` is at least that long, the task is watched for the delay plus this margin
- * instead.
+ * An update normally watches each new task for failures for the `monitor` period. If the update's
+ * `delay` is at least as long as `monitor`, the period is extended to `delay` plus this margin.
  */
 const MONITOR_MARGIN_MS = SECOND_MS
 
@@ -40,16 +39,17 @@ export type Update = {
 export type EarlyEnd = { readonly status: UpdateStatus; readonly taskId: string }
 
 /**
- * Returns the update status with newly failed tasks added. If there are enough failures to abort
- * the update, the result also has `end`, which identifies the last failed task.
+ * Returns the update status with any new failures added to `failedTaskIds`. If there are enough
+ * failures to abort the update, the result also has `end`, which describes the abort and names the
+ * last failed task.
  */
 export function countFailures(
   status: UpdateStatus,
   { config, works }: Update,
 ): { readonly status: UpdateStatus; readonly end: EarlyEnd | undefined } {
   const known = new Set(status.failedTaskIds)
-  // A rollback returns to an earlier spec, whose tasks may have failed in the past. Only failures
-  // since the start of this update or rollback count.
+  // Only tasks that failed since this update or rollback began count toward the failure ratio. This
+  // matters for a rollback, because tasks with the restored spec may have failed long ago.
   const isBefore = ({ createdClusterMs, endedClusterMs }: Task): boolean =>
     createdClusterMs < status.startedClusterMs && endedClusterMs <= status.startedClusterMs
   const isNew = (task: Task): boolean =>
@@ -68,37 +68,37 @@ export function countFailures(
 }
 
 /**
- * After failures, a stop-first update is allowed to stop only a limited number of running tasks.
- * This type holds that limit, and the earliest time when the limit could rise again.
+ * Describes how many more running tasks a stop-first update can stop, given the task failures so
+ * far.
  */
 export type Room = {
   /**
-   * How many more slots the update may take down. Infinity if no task has failed, or if failures do
-   * not limit the update.
+   * How many more running tasks the update can stop without exceeding `maxFailureRatio`. Infinity
+   * if no task has failed, if the update is start-first, or if the failure action is `continue`.
    */
   readonly left: number
   /**
-   * The earliest cluster time when a failed slot could recover, which would let the update stop
-   * more tasks. A slot recovers once its new task has run for the update's `monitor` period.
-   * Undefined if the time is not known.
+   * The earliest cluster time at which a failed slot could count as healthy again. The slot's
+   * restarted task must first run for the update's `monitor` period. Undefined if the time is not
+   * known.
    */
   readonly nextMs: number | undefined
-  /**
-   * Set if failures block the update permanently. This is the failed task to report as the cause.
-   */
+  /** The failed task that blocks the update permanently, or undefined if there is none. */
   readonly culprit: Task | undefined
 }
 
 const ALL_ROOM: Room = { left: Number.POSITIVE_INFINITY, nextMs: undefined, culprit: undefined }
 
 /**
- * After an update's first failure, limits how many more slots the update can take down. The
- * fraction of slots that are down must never exceed `maxFailureRatio`. A slot counts as down while
- * its task is being replaced. A failed slot counts as down until a new task has run there for the
- * `monitor` period.
+ * Computes how many more running tasks an update is allowed to stop. The limit applies only after
+ * the update's first failure. From then on, the update stops no task if the share of slots that are
+ * down would exceed `maxFailureRatio`. Two kinds of slot count as down:
+ * - a slot whose task is being replaced
+ * - a slot whose new task has failed, until a restarted task has run for the `monitor` period
  *
- * If the failed slots alone reach the limit, the update waits for them to recover. The update is
- * aborted if one of them fails again, or if none of them will be restarted.
+ * If slots of the second kind use up the whole limit, the update waits for them to recover. The
+ * update is aborted if a task fails again in one of these slots, or if none of their tasks will be
+ * restarted.
  */
 export function assessRoom(now: number, { service, status, config, works }: Update): Room {
   const isFree = config.order === 'start-first' || config.failureAction === 'continue'
@@ -107,8 +107,8 @@ export function assessRoom(now: number, { service, status, config, works }: Upda
   const monitorMs = getMonitorMs(config)
   const getUpMs = ({ keep, isServing }: SlotWork): number => {
     if (!isServing) return Number.POSITIVE_INFINITY
-    // If the slot's running task is the old one, the slot counts as healthy right away. If it is
-    // the new one, it must first run for the update's monitor time.
+    // A slot whose old task is running counts as healthy right away. A slot whose new task is
+    // running counts as healthy once that task has run for the update's `monitor` period.
     return keep !== undefined && getState(keep) === 'running'
       ? keep.runningClusterMs + monitorMs
       : 0
@@ -148,8 +148,8 @@ export function isOldServing({ isOldUp, isServing }: SlotWork): boolean {
  */
 function countTolerated(slots: number, ratio: number): number {
   let count = Math.floor(slots * ratio) + 1
-  // `count` starts as an overestimate, because the product may have a floating-point rounding
-  // error. Lower it until `count / slots` no longer exceeds `ratio`.
+  // `slots * ratio` may have a floating-point rounding error, so `count` deliberately starts too
+  // high. Lower it until `count / slots` no longer exceeds `ratio`.
   while (count > 0 && count / slots > ratio) count--
   return count
 }
@@ -163,8 +163,8 @@ function findCulprit(failed: readonly SlotWork[], service: Service): Task | unde
 
 /**
  * Looks for a slot where tasks with the current spec have failed more than once. Returns the last
- * failed task in that slot, or undefined if there is no such slot. If the update cannot proceed, it
- * is aborted with this task as the cause.
+ * failed task in that slot, or undefined if there is no such slot. Callers report this task as the
+ * cause when they abort a blocked update.
  */
 export function findLasting(works: readonly SlotWork[], service: Service): Task | undefined {
   for (const { slot } of works) {
@@ -182,11 +182,11 @@ export function findLasting(works: readonly SlotWork[], service: Service): Task 
 }
 
 /**
- * Returns whether one of the update's tasks counts as failed, meaning that it ended too early
- * without being told to stop.
+ * Returns whether one of the update's tasks counts as failed. A task has failed if it ended without
+ * being told to stop, either before it ran or within the update's `monitor` period.
  *
- * The restart reconciler tells every failed task to stop, which would hide the failure from this
- * check. The update reconciler therefore runs first.
+ * The restart reconciler sets the desired state of every failed task to `shutdown`, which would
+ * hide the failure from this check. The update reconciler therefore runs first.
  */
 function isFailure(task: Task, config: UpdateConfig): boolean {
   const state = getState(task)

@@ -1,6 +1,6 @@
 /**
  * Tests updates that coincide with other ordinary events, such as scaling, a crash, a drain or a
- * short outage. None of these events must stop a healthy task or make an update run forever.
+ * short outage. Such an event must never stop a healthy task or make an update run forever.
  */
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
@@ -177,7 +177,7 @@ test('a scale-down keeps a task that still serves on a drained node over one on 
   expect(world.getTask(serving.id).desiredState).toBe('running')
 })
 
-/** Lets every task with the current spec fail at its start, for 100 seconds. */
+/** Simulates 100 seconds in which every task with the current spec fails as soon as it starts. */
 function failNewTasks(story: UpdateStory): void {
   for (let step = 0; step < 10; step++) {
     const started = story.tasks('new').filter(({ desiredState }) => desiredState === 'running')
@@ -208,7 +208,10 @@ function scale(world: Orchestration, replicas: number): void {
   editSpec(world, { mode: { kind: 'replicated', replicated: { replicas } } })
 }
 
-/** Changes the service `web` through the API's handler, which also chooses the previous spec. */
+/**
+ * Changes the service `web` through the real API handler, which also decides which spec to keep for
+ * a rollback.
+ */
 function editSpec(world: Orchestration, part: Partial<ServiceSpec>): void {
   const { spec, meta } = world.getService('web')
   const request = {

@@ -51,28 +51,30 @@ import { findRetryEndMs } from './update-stall.ts'
 
 /**
  * The state of a slot in an update:
- * - `current`: the slot needs no replacement. Any old tasks alongside a running new one are
- *   stopped.
- * - `due`: the slot must be replaced and is waiting until the update's parallelism allows it.
+ * - `current`: the slot is up to date. Any remaining old tasks are stopped.
+ * - `due`: the slot's task must be replaced, as soon as the update's parallelism allows it.
  * - `waiting`: the old task keeps running until the new one is prepared (or running, with
  *   start-first).
- * - `prepared`: the new task could start at once, so the old one is stopped next. If the new task
- *   has no node and needs the old one's resources, it is assigned to the old one's node instead.
+ * - `prepared`: the new task is ready to start, or lacks only the resources that the old task
+ *   holds.
  * - `postponed`: the old task's node is temporarily unreachable, so the old task cannot be stopped.
- * - `left`: the new task cannot run, so the old task keeps running.
+ * - `left`: the new task cannot run, so the old task is left running.
  */
 type Kind = 'current' | 'due' | 'waiting' | 'prepared' | 'postponed' | 'left'
 
 /** A slot's tasks, grouped by their role in an update. */
 type SlotTasks = {
   readonly slot: Slot
-  /** The up-to-date task that should stay in the slot, if there is one. */
+  /**
+   * The task that matches the service's current spec, if there is one. If several tasks match, this
+   * is the one that the update keeps.
+   */
   readonly keep: Task | undefined
   /** Outdated tasks that have not been told to stop yet. */
   readonly old: readonly Task[]
   /**
-   * Tasks that have the current spec and were created by an update, either this one or an earlier
-   * one.
+   * Tasks that match the current spec and were created by an update. This includes tasks from an
+   * earlier update that still match, for example after a rollback.
    */
   readonly made: readonly Task[]
   /** Whether an old task is running or starting, and the new one is not running yet. */
@@ -100,8 +102,8 @@ export type SlotWork = SlotTasks & {
   /** Whether the slot has a running task. */
   readonly isServing: boolean
   /**
-   * The slot's new task, if the update has given up waiting for it to be scheduled or prepared. Set
-   * only while an old task is still running.
+   * A new task that counts as failed because scheduling or preparing it has timed out. Always
+   * undefined if the slot has no running old task.
    */
   readonly hopeless: Task | undefined
 }
@@ -117,8 +119,8 @@ export type SlotContext = {
 export function assessSlot(slot: Slot, context: SlotContext): SlotWork {
   const { service, round, isDirty } = context
   const { view, now } = round
-  // Tasks that must leave their node are ignored here, because `drain.ts` replaces them with
-  // up-to-date tasks.
+  // The update ignores tasks that are being moved to another node, for example by a drain.
+  // `drain.ts` already replaces them with up-to-date tasks.
   const wanted = listWanted(slot.tasks).filter((task) => !isLeaving(view, service, task))
   const [keep, ...extra] = listByMerit(wanted.filter((task) => !isDirty(task)))
   const tasks = describeTasks(slot, context, { keep, old: wanted.filter(isDirty) })
@@ -155,11 +157,11 @@ function describeTasks(
   return {
     ...{ slot, keep, old, isOldUp, isMakingRoom },
     made: slot.tasks.filter((task) => task.madeByUpdate && !isDirty(task)),
-    // Whether the old and the new task are allowed to run at the same time. If the new task does
-    // not exist yet, the check assumes that it will run on the old task's node.
+    // Whether the old and the new task are allowed to run at the same time. A new task that does
+    // not exist yet is assumed to run on the old task's node.
     //
-    // The answer must be the same before and after the new task is created. Otherwise the update
-    // would discard and recreate that task in an endless loop.
+    // The result must be the same before and after the new task is created. Otherwise the update
+    // would discard and recreate that task forever.
     mayOverlap: old.every((before) =>
       mayRunBeside(view, service, {
         before,
@@ -170,8 +172,8 @@ function describeTasks(
 }
 
 /**
- * Returns whether the slot's new task is running, so that the old tasks can be stopped. Returns
- * false if the new task has been lost with its node and an old task is still running.
+ * Returns true if the slot's new task is running, so that the old tasks can be stopped. Returns
+ * false if the new task's node is lost and an old task is still running.
  */
 function isReplaced({ keep, old }: SlotTasks, { view, now }: Round): boolean {
   if (keep === undefined || getState(keep) !== 'running') return false
@@ -205,7 +207,7 @@ function kindWithNext(tasks: SlotTasks, keep: Task, view: View): Kind {
   }
   // Keep the old task running in two cases:
   // - The update is start-first, and the new task is not running yet.
-  // - The new task has already ended, and the managers have not yet retried it or given up on it.
+  // - The new task has died. The managers still have to decide between retrying and giving up.
   if (isStartFirst(tasks) || isDead(keep)) return 'waiting'
   if (isAway) return 'postponed'
   if (!tasks.isOldUp) return 'due'
@@ -213,8 +215,8 @@ function kindWithNext(tasks: SlotTasks, keep: Task, view: View): Kind {
 }
 
 /**
- * Returns the update state of a slot that has no up-to-date task to keep. The slot either has only
- * outdated tasks, or has no task that should run.
+ * Returns the state (`Kind`) of a slot without a new task. Either all of the slot's live tasks are
+ * outdated, or it has no live tasks.
  */
 function kindWithoutNext({ slot, old }: SlotTasks, { round, service, isDirty }: SlotContext): Kind {
   if (old.length === 0) {
@@ -242,8 +244,8 @@ function isAnyUp(view: View, tasks: readonly Task[]): boolean {
 }
 
 /**
- * Returns whether the task completed, failed or was rejected. A task that `enforcer.ts` rejected
- * does not count, because the cause was a change to its node.
+ * Returns true if the task exited, even successfully, or was rejected. A rejection by the
+ * constraint enforcer does not count, because the cause is a change to the node.
  */
 export function hasFailed(task: Task): boolean {
   const state = getState(task)
@@ -252,20 +254,19 @@ export function hasFailed(task: Task): boolean {
 }
 
 /**
- * Returns whether any of the tasks is on a node in the state `disconnected`, which means that the
- * node is expected back. A task cannot be stopped until its node has reconnected.
+ * Returns whether any of the tasks is on a `disconnected` node, that is, an unreachable node that
+ * is expected back. Such a task cannot be stopped until the node has reconnected.
  */
 function isAnyAway(tasks: readonly Task[], view: View): boolean {
   return tasks.some((task) => view.nodes.get(task.nodeId)?.status?.state === 'disconnected')
 }
 
 /**
- * Returns the cluster time when the slot stops counting against the update's parallelism, which is
- * when the update's delay ends. The delay normally begins when the new task starts, with two
- * exceptions:
- * - If the new task ended without ever running, the delay begins at the time it ended.
- * - If the new task never ran because its host failed or lost contact, the delay begins when that
- *   task's replacement starts.
+ * Returns the cluster time until which the slot counts against the update's parallelism. Normally,
+ * this is the new task's start time plus the update's `delay`.
+ *
+ * If the new task ended without ever running, its end time is used instead. But if a host failure
+ * or lost contact was the cause, the update waits for the retry to start.
  *
  * With start-first, the slot also counts until the old task has ended. This limits how many slots
  * have two tasks at once.
@@ -292,12 +293,11 @@ function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
 }
 
 /**
- * Returns the cluster time when the update stops waiting for a new task that cannot be scheduled.
- * The task's slot then no longer counts against the parallelism. The update moves on to other
- * slots, which may free resources for the task.
+ * Returns the deadline for scheduling a new task, in cluster time. After the deadline, the update
+ * moves on to another slot, which may free resources for the task.
  *
- * Returns Infinity while an old task in the slot is stopping, or is about to be stopped to free
- * resources.
+ * There is no deadline (Infinity) while an old task in the same slot is stopping, or is about to be
+ * stopped to free resources.
  */
 function getUnplacedMs({ slot, isOldUp, isMakingRoom }: SlotTasks, task: Task, view: View): number {
   if (isMakingRoom) return Number.POSITIVE_INFINITY
@@ -311,9 +311,9 @@ function getUnplacedMs({ slot, isOldUp, isMakingRoom }: SlotTasks, task: Task, v
 }
 
 /**
- * Begins or continues replacing a slot's tasks. Creates a task with the current spec if the slot
- * has none. The old tasks are stopped once the new one is prepared. If no old task is running or
- * starting, they are stopped immediately.
+ * Begins or continues replacing a slot's tasks. Creates a new task unless one with the current spec
+ * exists. Sets the desired state of the old tasks to `shutdown` once the new task is prepared. If
+ * no old task is running or starting, nothing is interrupted, so this happens at once.
  */
 export function replaceInSlot(
   work: SlotWork,

@@ -1,9 +1,11 @@
 /**
- * Decides when an update has stalled. If some slots have no running task, the disruption budget and
- * the failure ratio can keep an update from stopping more tasks. Rather than wait forever for those
- * slots to recover, the update times out and names the task it was waiting for. The update also
- * times out if an old task does not stop and holds resources that the new task needs. All times are
- * computed from the store, so a new leader gets the same result.
+ * Decides when an update has stalled. The disruption budget and `maxFailureRatio` limit how many
+ * slots can be without a running task. At that limit, the update cannot stop more tasks and waits
+ * for those slots to recover. If they do not recover in time, the update fails and names a task
+ * that did not start.
+ *
+ * The update also times out if an old task does not stop and holds resources that the new task
+ * needs. All times are computed from the store, so a new leader gets the same result.
  */
 import { MINUTE_MS } from '../../lib/clock.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -18,8 +20,9 @@ import type { Update } from './update-failures.ts'
 import type { SlotWork } from './update-slot.ts'
 
 /**
- * How long a blocked update waits for slots to recover or for the service's dependencies, in
- * milliseconds. This matches the default progress deadline of a Kubernetes deployment.
+ * The timeout for a blocked update, in milliseconds. It limits the wait for other tasks to run
+ * again, and the wait for the service's dependencies to be met. The value matches the default
+ * progress deadline of a Kubernetes deployment.
  */
 export const STALL_MS: number = 10 * MINUTE_MS
 
@@ -30,7 +33,10 @@ export const STALL_MS: number = 10 * MINUTE_MS
 const RETRY_LIMIT_SINCE = 3
 
 export type Stall = {
-  /** The cluster time when the stalled update fails unless it makes progress. */
+  /**
+   * The deadline for the stalled update to make progress, in cluster time. After it, the update
+   * fails.
+   */
   readonly atMs: number
   /**
    * A message that names the task that is holding up the update, and says why that task is not
@@ -40,9 +46,9 @@ export type Stall = {
 }
 
 /**
- * Returns when and why a blocked update will fail if it stays blocked. An update is blocked when it
- * has more tasks to replace but cannot stop any of them. Returns undefined if the update is still
- * replacing a task or has none left to stop.
+ * Returns the deadline of a blocked update, and the reason to report if the deadline passes. An
+ * update is blocked if outdated tasks remain, but it is not allowed to stop any of them. Returns
+ * undefined if a replacement is in progress or no task is waiting to be replaced.
  *
  * The timeout is `PLACE_WAIT_MS` if the update is waiting only for unschedulable tasks, and
  * `STALL_MS` otherwise.
@@ -61,8 +67,8 @@ export function findStall(round: Round, { status, works }: Update): Stall | unde
     (lastMs, work) => Math.max(lastMs, getChangedMs(round, work)),
     status.startedClusterMs,
   )
-  // Use the short timeout only if all the tasks that hold up the update are unschedulable. A
-  // schedulable task might still start and unblock the update.
+  // Give up early only if all the blocking tasks are unschedulable. If even one is schedulable, it
+  // might still start and unblock the update.
   const isHopeless = unplaced !== undefined && waited.every(isUnplaced)
   return {
     atMs: sinceMs + (isHopeless ? PLACE_WAIT_MS : STALL_MS),
@@ -71,9 +77,9 @@ export function findStall(round: Round, { status, works }: Update): Stall | unde
 }
 
 /**
- * Returns when and why the update will fail if an old task never stops. An update waits for an old
- * task to stop if that task holds a host port or resources that the new task needs. Returns
- * undefined if the update is not waiting for such a task.
+ * Checks if the update is waiting for an old task to stop and release a host port or resources that
+ * the new task needs. If so, returns the deadline for that wait and the reason to report when the
+ * deadline passes. Otherwise returns undefined.
  */
 export function findStuckStop({ view }: Round, { status, works }: Update): Stall | undefined {
   const isStopping = (task: Task): boolean =>
@@ -93,9 +99,9 @@ export function findStuckStop({ view }: Round, { status, works }: Update): Stall
 }
 
 /**
- * Older versions of the agent retry forever if they fail to prepare a task. If this task is stuck
- * in such retries, returns the cluster time when the update gives up on it. Otherwise returns
- * undefined.
+ * Returns the deadline, in cluster time, for a task whose preparation keeps failing on an old
+ * agent. Old agents retry forever, so a rolling update needs its own deadline for giving up.
+ * Returns undefined for any other task.
  */
 export function findRetryEndMs(view: View, task: Task): number | undefined {
   if (getState(task) !== 'preparing' || task.status?.error === '') return undefined
@@ -104,9 +110,9 @@ export function findRetryEndMs(view: View, task: Task): number | undefined {
 }
 
 /**
- * Returns the cluster time of the slot's last real change: its creation, or a task in it starting
- * or ceasing to run. Tasks that never ran are ignored, because a failing slot may keep creating
- * such tasks forever.
+ * Returns the cluster time of the most recent progress in the slot: the slot was created, a task
+ * started, or a running task stopped. Tasks that never ran are ignored, because a failing slot may
+ * keep creating such tasks forever.
  */
 function getChangedMs({ view }: Round, { slot }: SlotWork): number {
   const times = slot.tasks

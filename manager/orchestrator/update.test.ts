@@ -352,8 +352,8 @@ describe.each([
       expect(story.status()).toMatchObject({ state: 'updating' })
       expect(story.status()?.failedTaskIds.length).toBe(expected)
     }
-    // Two of the four slots have failed, which is the maximum allowed. The second failed slot has
-    // no running task yet, so the update must not stop another old task.
+    // Two of the four slots have failed, which is the most that a `maxFailureRatio` of 0.5 allows.
+    // So the update must not stop another old task.
     expect(story.tasks('old').length).toBe(2)
     const [again] = story.tasks('new')
     story.report(again, 'failed')
@@ -389,7 +389,8 @@ describe.each([
     story.update()
     story.stopOld()
 
-    // Before the first failure, only the parallelism limits the update.
+    // The failure ratio has no effect before the first failure, so the update starts as many tasks
+    // as `parallelism` allows.
     const [first, second, ...others] = story.tasks('new')
     expect(others.length).toBe(4)
     story.report(first, 'failed')
@@ -423,8 +424,8 @@ describe.each([
     })
     story.update()
     const [, second] = story.tasks('new')
-    // From now on, the update is stop-first and replaces one slot at a time, so the second slot has
-    // to wait its turn.
+    // Reconfigure the update so that it does not retry the second slot right after the failure
+    // below.
     story.configure({ parallelism: 1, order: 'stop-first' })
     story.report(second, 'failed')
     expect([story.status()?.failedTaskIds.length, story.running()]).toEqual([1, 2])
@@ -593,8 +594,9 @@ describe.each([
 
     story.update({ order: 'stop-first', parallelism: 1 })
 
-    // Each slot now has two outdated tasks, and one of them must be stopped. Keeping both could tie
-    // up resources that another slot's new task needs.
+    // The paused update left two tasks in each of these slots, and the new spec makes both
+    // outdated. One of the two must be stopped, because it could tie up resources that a new task
+    // needs.
     expect(first.map((task) => story.get(task).desiredState)).toEqual(['shutdown', 'shutdown'])
     expect(second.map((task) => story.get(task).desiredState)).toEqual(['running', 'running'])
   })

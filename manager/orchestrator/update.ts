@@ -1,11 +1,11 @@
 /**
- * The update reconciler replaces outdated tasks, at most `parallelism` slots at a time. A slot
- * counts against this limit until `delay` after its new task starts. All state is stored in the
- * service's update status and tasks (`update-slot.ts`), so a new leader can resume an update.
+ * The update reconciler replaces outdated tasks, in at most `parallelism` slots at a time. A slot
+ * counts against this limit until its new task has started and `delay` has passed. The update
+ * status and the tasks hold all state (`update-slot.ts`), so a new leader can resume.
  *
- * The restart reconciler lets new tasks start and replaces failed ones. `update-failures.ts`
- * decides whether there are too many failures. `update-stall.ts` limits the wait for other slots,
- * and `update-dependencies.ts` limits the wait for other services.
+ * This file only creates the new tasks. `restart.ts` starts them and replaces failed ones.
+ * `update-failures.ts` decides whether there are too many failures. An update can be blocked by
+ * slots that are down (`update-stall.ts`) or by other services (`update-dependencies.ts`).
  *
  * A rollback is an update to the previous spec, using that spec's rollback config. A failed
  * rollback is not rolled back again. A paused update changes no tasks.
@@ -63,7 +63,10 @@ export const DEFAULT_UPDATE: UpdateConfig = {
   monitorMs: 5 * SECOND_MS,
 }
 
-/** The first cluster version that stores `UpdateStatus.followsRollback`. */
+/**
+ * The cluster version (the data format that all managers support) that introduced the field
+ * `UpdateStatus.followsRollback`.
+ */
 const FOLLOWS_ROLLBACK_SINCE = 3
 
 /**
@@ -91,9 +94,13 @@ export function newUpdateReconciler(): Reconcile {
 }
 
 /**
- * Returns the ids of the services to check, starting with the services that changed. A change to a
- * task or its node also triggers a check of the task's service. This happens only if the service is
- * being updated or the task is outdated.
+ * Returns the ids of the services whose updates may need attention. A service is included in any of
+ * these cases:
+ * - The service has changed.
+ * - The service is being updated, and one of its tasks has changed.
+ * - One of its outdated tasks has changed.
+ *
+ * A change to a task's node counts as a change to the task.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
@@ -145,9 +152,8 @@ function lookAtUpToDate(round: Round, update: Update, isGoing: boolean): Look {
 }
 
 /**
- * Handles an update that must first wait for other services. Running tasks are not replaced yet. An
- * outdated task that is itself still waiting to start is replaced now, so that its slot gets the
- * current spec.
+ * Handles an update that must wait for other services. Running tasks are left alone. If an outdated
+ * task is itself still waiting to start, it is replaced now with one that has the current spec.
  */
 function lookAtWaiting(round: Round, update: Update): Look {
   const { service, status, works } = update
@@ -159,8 +165,8 @@ function lookAtWaiting(round: Round, update: Update): Look {
       old.every((task) => isHeldBack(service, task)),
   )
   const changes = idle.flatMap((work) => replaceInSlot(work, { round, service }))
-  // Skip the dependency timeout if the service has never started. A first start is not an update,
-  // so the service is allowed to wait forever.
+  // The timeout for unmet dependencies applies only to updates. A service that has never started
+  // waits for its dependencies without a time limit.
   if (changes.length > 0 || service.startedSpecVersion === 0) return { changes }
   const wait = assessWait(round, service, status)
   if (wait.kind === 'failed') return endEarly(round, update, { status, cause: wait.cause })
@@ -169,8 +175,8 @@ function lookAtWaiting(round: Round, update: Update): Look {
 }
 
 /**
- * Returns whether the update is finished with this slot, because the slot needs no replacement or
- * cannot be replaced.
+ * Returns whether the update has nothing left to do in this slot. The slot's task is then either up
+ * to date or cannot be replaced.
  */
 function isUpToDate({ kind, old }: SlotWork): boolean {
   return kind === 'left' || (kind === 'current' && old.length === 0)
@@ -224,8 +230,10 @@ function assessSlots(round: Round, service: Service, config: UpdateConfig): read
 }
 
 /**
- * Replaces as many outdated tasks as the update's limits allow. The limits come from its
- * parallelism, the service's disruption budget, and the failures so far.
+ * Replaces as many outdated tasks as these limits allow:
+ * - the update's parallelism
+ * - the service's disruption budget, which limits how many tasks are down at once
+ * - the update's `maxFailureRatio`, which applies only after a task has failed
  */
 function lookAtWork(round: Round, update: Update, handovers: Handovers): Look {
   const { service, config, works } = update
@@ -286,7 +294,7 @@ function getNextMs(
 
 /**
  * Returns the update's status message. If an old task must stop first to free resources for its
- * replacement, a note about this is appended once.
+ * replacement, a note about this is appended, unless the message already ends with that note.
  */
 function describeProgress({ message }: UpdateStatus, works: readonly SlotWork[]): string {
   const isNew = !message.endsWith(MAKING_ROOM) && works.some(({ isMakingRoom }) => isMakingRoom)
@@ -297,8 +305,8 @@ const MAKING_ROOM =
   ': no node has room for both an old task and the next one, so the old one ends first'
 
 /**
- * Completes the update once all slots are replaced and the monitor time of the last new tasks has
- * passed.
+ * Completes the update once all tasks are replaced and the update's `monitor` period has passed.
+ * During that period, new tasks are still watched for failures.
  */
 function lookAtEnd(round: Round, update: Update): Look {
   const { service, config, works } = update
@@ -393,7 +401,8 @@ function findReason({ view }: Round, taskId: string): string {
  */
 function findObstacle({ view }: Round, { id, spec, previousSpec }: Service): string | undefined {
   if (previousSpec === undefined) return undefined
-  // Such a rollback would repair nothing, and would undo an unrelated change such as scaling.
+  // If the previous spec has the same task spec and endpoint, a rollback would repair nothing. It
+  // would only undo an unrelated change, such as scaling.
   if (isEqual(previousSpec.task, spec?.task) && isEqual(previousSpec.endpoint, spec?.endpoint))
     return 'has the same tasks'
   const missing = (['secret', 'config'] as const).flatMap((kind) =>

@@ -205,10 +205,9 @@ class Chaos {
     const count = 1 + this.#random.integer(3)
     const changes = Array.from({ length: count }, () => ({
       type: types[this.#random.integer(3)] ?? 'add-voter',
-      // Only nodes 4 and 5 are added and removed. Nodes 1 to 3 always stay voters, because removing
-      // a leader could deadlock the cluster (docs/raft.md). The removed leader might be the only
-      // node that knows about its removal. The others would then still need its vote, but it would
-      // refuse to vote for nodes with shorter logs.
+      // Add and remove only nodes 4 and 5, so that nodes 1 to 3 can always form a quorum by
+      // themselves. This avoids a known deadlock, in which an election needs the vote of a removed
+      // leader (docs/raft.md). That leader refuses to vote for nodes with shorter logs.
       nodeId: 4 + this.#random.integer(2),
     }))
     node.raw.proposeConfChange({ transition: 'auto', changes, context: NO_BYTES })

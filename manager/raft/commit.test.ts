@@ -1,7 +1,7 @@
 /**
- * Tests which entries a leader commits (paper sections 5.3 and 5.4.2). Random acknowledgements are
- * compared with a simple reference implementation. Figure 8 of the paper shows why a leader must
- * not commit an entry of an earlier term just because a majority has acknowledged it.
+ * Tests which entries a leader commits. One test sends random acknowledgements, and compares the
+ * resulting commit index with that of a simple reference implementation. Other tests show that a
+ * leader must not commit an entry of an earlier term just because a majority has acknowledged it.
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'

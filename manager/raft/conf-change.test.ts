@@ -174,9 +174,9 @@ describe('several changes', () => {
     expect(cluster.node(1).applied).toEqual([])
     cluster.isolate(2, 3)
     cluster.propose(1, 'y')
-    // Entry x is committed: nodes 2 and 3 had already acknowledged it, and now nodes 4 and 5 have
-    // acknowledged it too. Entry y is not committed, because nodes 2 and 3 have not acknowledged
-    // it.
+    // A commit needs a majority of both {1, 2, 3} and {1, 4, 5}. Entry x has both, now that nodes 4
+    // and 5 have acknowledged it. Entry y lacks the first majority, because nodes 2 and 3 are cut
+    // off.
     expect(cluster.node(1).applied).toEqual(['x'])
     cluster.isolate(3, 5)
     cluster.tick(2, 1)

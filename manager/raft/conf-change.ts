@@ -44,10 +44,10 @@ const LEAVE_JOINT_ENTRY: Entry = {
 }
 
 /**
- * Applies the membership change of a committed entry and returns the new configuration. A leader
- * then sends entries to new members, and commits any entries that the new quorum has already
- * acknowledged. Asserts that the change is possible, because changes are checked before they are
- * added to the log.
+ * Applies the membership change of a committed entry and returns the new configuration. The change
+ * must be valid, because changes are checked before they are added to the log. If this node is the
+ * leader, it also sends entries to new members, and commits any entries that the new quorum has
+ * already acknowledged.
  */
 export function applyConfChange(raft: Raft, change: ConfChangeV2): ConfState {
   const membership = makeChange(raft, change)

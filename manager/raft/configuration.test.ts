@@ -26,7 +26,8 @@ const change: fc.Arbitrary<ConfChangeSingle> = fc.record({
 })
 
 /**
- * Random changes to nodes 1 through 9. Node 100 is always a voter, so at least one voter remains.
+ * Random membership changes for nodes 1 through 9. Node 100 is always a voter, so at least one
+ * voter remains.
  */
 const setup = fc.record({
   before: fc.array(change, { maxLength: 8 }),
@@ -49,8 +50,8 @@ function withFirst(changes: readonly ConfChangeSingle[]): readonly ConfChangeSin
 }
 
 /**
- * Random changes to just five nodes, so that a test can try every subset of them. These changes can
- * remove all voters.
+ * Random membership changes. They involve only five nodes, so that a test can try every subset of
+ * the nodes. These changes can remove all voters.
  */
 const narrowChange: fc.Arbitrary<ConfChangeSingle> = fc.record({
   type: fc.constantFrom('add-voter', 'add-learner', 'remove-node', 'update-node'),

@@ -205,8 +205,8 @@ function remove(draft: Draft, id: number): void {
 }
 
 /**
- * Starts tracking a new member's replication progress at the end of the leader's log. An existing
- * member's progress is left unchanged.
+ * Starts tracking a member's replication progress, unless the member is already tracked.
+ * Replication to a new member begins with the leader's newest log entry.
  */
 function track(draft: Draft, id: number, isLearner: boolean, tracking: Tracking): void {
   if (draft.progress.has(id)) return

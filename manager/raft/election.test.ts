@@ -230,7 +230,10 @@ describe('votes', () => {
 })
 
 describe('answers that come late', () => {
-  /** Returns the response that a node sends to itself after a disk write. */
+  /**
+   * Returns the node's own vote or its own acknowledgement of new entries. The node receives this
+   * as a message from itself once the disk write has finished.
+   */
   function ownResponse(node: TestNode): Message {
     const ready = node.raw.ready()
     const [append] = (ready?.messages ?? []).filter(({ type }) => type === 'storage-append')

@@ -55,8 +55,8 @@ function requestVotes(raft: Raft, campaign: Campaign): void {
   const last = raft.log.last()
   for (const to of listVoters(raft.confState)) {
     if (to === raft.id) {
-      // The node votes for itself by sending a message, because its vote must not count until it is
-      // on disk.
+      // The node's own vote must not count until it is on disk. So the node sends the vote to
+      // itself as a message, which `send` holds back until the disk write has finished.
       send(raft, { type: responseTo(request), to, term })
       continue
     }

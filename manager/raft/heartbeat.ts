@@ -1,7 +1,8 @@
 /**
  * Sends and answers heartbeats, which tell followers that the leader is alive. A heartbeat carries
- * the commit index and identifies the pending linearizable reads, which the follower's response
- * confirms. `replication.ts` and `read-index.ts` handle the responses.
+ * the commit index and the number of the latest pending linearizable read. By echoing that number,
+ * a follower confirms that it still accepted this leader after the read arrived. `replication.ts`
+ * and `read-index.ts` handle the responses.
  */
 import type { Message } from './message.ts'
 import type { Progress } from './progress.ts'

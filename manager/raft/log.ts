@@ -160,10 +160,11 @@ export class Log {
   }
 
   /**
-   * `position` is the index and term of an entry in another node's log. Returns the last position,
-   * at or before that index, where the two logs could still match. The search goes backward and
-   * skips entries whose term is higher than `position.term`, because they cannot match. If it
-   * reaches an entry whose term is unknown, it returns that index with term 0.
+   * Searches this log backward for the last entry that could match another node's log. `position`
+   * is the index and term of an entry in the other log, and the search starts at that index.
+   * Entries with a term higher than `position.term` cannot match and are skipped. If the search
+   * reaches an index that this log does not have, for example after compaction, it returns that
+   * index with term 0.
    */
   findMatchHint(position: Position): Position {
     for (let index = position.index; index > 0; index--) {
@@ -229,10 +230,10 @@ export class Log {
   }
 
   /**
-   * Returns the next committed entries for the application to apply, subject to the size limit on
-   * unapplied entries. Returns none while a snapshot is pending, because it must be applied first.
-   * If `allowUnstable` is true, the result may include entries that are not on this node's disk
-   * yet.
+   * Returns the next committed entries for the application to apply. The total size of the entries
+   * that were handed out but are not applied yet is limited. Returns nothing while a snapshot is
+   * waiting to be applied. If `allowUnstable` is true, the result can include entries that are not
+   * on this node's disk yet.
    */
   nextCommittedEntries(allowUnstable: boolean): readonly Entry[] {
     if (!this.hasNextCommittedEntries(allowUnstable)) return []
@@ -263,9 +264,8 @@ export class Log {
     })
     this.#applying = index
     this.#applyingBytes += bytes
-    // Stop handing committed entries to the application while its backlog of unapplied entries is
-    // at the size limit. Also stop if some available entries were left out of this batch, because
-    // the first of them would have exceeded the limit.
+    // Stop handing committed entries to the application if its backlog has reached the size limit.
+    // Also stop if an entry was left out of this batch because it would have exceeded the limit.
     this.#applyingPaused =
       this.#applyingBytes >= this.#applyingBytesMax || index < this.#appliableIndex(allowUnstable)
   }
@@ -282,9 +282,9 @@ export class Log {
     })
     this.#applied = index
     this.#applying = Math.max(this.#applying, index)
-    // Reset the byte count of unapplied entries to 0 once the application has caught up.
-    // Subtracting `bytes` could leave a remainder, because entries that a snapshot superseded are
-    // never reported as applied.
+    // Once the application has caught up, reset the size of its backlog to 0. Subtraction alone
+    // might never reach 0, because entries that a snapshot superseded are never reported as
+    // applied.
     const isDone = this.#applied === this.#applying
     this.#applyingBytes = isDone ? 0 : Math.max(0, this.#applyingBytes - bytes)
     this.#applyingPaused = this.#applyingBytes >= this.#applyingBytesMax

@@ -155,10 +155,10 @@ export type Message = {
   /** The sender's term. It is 0 in local messages, proposals and read requests. */
   readonly term: number
   /**
-   * The term of a log entry. The entry depends on the message:
+   * The term of a log entry. The message type determines which entry is meant:
    * - append: the entry at `index`
    * - vote request: the candidate's last entry
-   * - rejection: the entry at `rejectHint`
+   * - rejection of an append: the entry at `rejectHint`
    */
   readonly logTerm: number
   /**
@@ -177,19 +177,26 @@ export type Message = {
   /** The vote to write to disk. It is only set in messages of type `storage-append`. */
   readonly vote: number
   /**
-   * The snapshot to transfer or to write. It is only set in messages of the types `snapshot`,
-   * `storage-append` and `storage-append-response`.
+   * A snapshot, set only in these message types:
+   * - `snapshot`: the snapshot that the leader sends to a follower
+   * - `storage-append`: the snapshot to write to disk
+   * - `storage-append-response`: the snapshot that has been written
    */
   readonly snapshot: Snapshot | undefined
   readonly reject: boolean
   /** In a rejected append: the highest index where the follower's log may match the leader's. */
   readonly rejectHint: number
   /**
-   * Heartbeats use this field to identify the pending linearizable reads, and the response echoes
-   * it to confirm them. Vote requests use it to mark an election as part of a leadership transfer.
+   * Extra data that depends on the message type:
+   * - heartbeat: the number of the latest pending linearizable read
+   * - heartbeat response: the same number, echoed
+   * - vote request: a marker if the election is part of a leadership transfer
    */
   readonly context: Uint8Array
-  /** Messages to deliver after the local storage thread has processed this message. */
+  /**
+   * A request to write or apply log entries carries its own responses in this field. The
+   * application must deliver the responses after it has carried out the request.
+   */
   readonly responses: readonly Message[]
 }
 

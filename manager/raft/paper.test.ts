@@ -251,8 +251,8 @@ describe('log replication (section 5.3)', () => {
     { logTerm: 0, index: 0, expected: { index: 1, reject: false } },
     { logTerm: 1, index: 1, expected: { index: 1, reject: false } },
     { logTerm: 2, index: 2, expected: { index: 2, reject: false } },
-    // The follower's entry at this index has a different term. The rejection names the last entry
-    // where the two logs may still agree.
+    // The follower's entry at `index` does not have the term `logTerm`, so the follower rejects the
+    // append. The response names the last entry where the two logs may still agree.
     { logTerm: 1, index: 2, expected: { index: 2, reject: true, rejectHint: 1, logTerm: 1 } },
     // The follower has no entry at this index, because its log is too short. The rejection names
     // the last entry where the two logs may still agree.

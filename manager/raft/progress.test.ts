@@ -59,13 +59,14 @@ describe('progress', () => {
   })
 
   test.each([
-    // In state `replicate`, a rejection is stale if the member has already acknowledged the
-    // rejected index. Otherwise the leader resumes after the last acknowledged entry (`match`).
+    // In state `replicate`, the leader ignores a rejected append if the member has already
+    // acknowledged that index. After any other rejection, the leader resends the entries after the
+    // last acknowledged one (`match`).
     { state: 'replicate', match: 5, next: 10, rejected: 5, hint: 5, isTaken: false, to: 10 },
     { state: 'replicate', match: 5, next: 10, rejected: 9, hint: 9, isTaken: true, to: 6 },
-    // In state `probe`, a rejection counts only if it answers the message in flight. The leader
-    // then resumes after `hint`, the last entry that may match. It never resends acknowledged
-    // entries (those up to `match`).
+    // In state `probe`, only a rejection of the append in flight counts. After such a rejection,
+    // the leader resumes after `hint`, the last entry that may match. Acknowledged entries (up to
+    // `match`) are never sent again.
     { state: 'probe', match: 0, next: 10, rejected: 5, hint: 0, isTaken: false, to: 10 },
     { state: 'probe', match: 0, next: 10, rejected: 9, hint: 9, isTaken: true, to: 9 },
     { state: 'probe', match: 0, next: 10, rejected: 9, hint: 2, isTaken: true, to: 3 },
@@ -135,7 +136,10 @@ describe('inflights', () => {
   })
 })
 
-/** Random events that can happen to a member, in any order. */
+/**
+ * Generates a random event that changes a member's replication progress, such as a sent append, an
+ * acknowledgement or a rejection.
+ */
 const event = fc.oneof(
   fc.record({ kind: fc.constant('probe') }),
   fc.record({ kind: fc.constant('replicate') }),

@@ -141,8 +141,8 @@ export function decrease(progress: Progress, rejected: number, hint: number): bo
     progress.next = Math.max(Math.min(rejected, hint + 1), progress.match + 1)
     progress.flowPaused = false
   }
-  // The peer probably ignored the commit index in the message it rejected. Lower `sentCommit` so
-  // that the leader resends it.
+  // The peer rejected the append, so it probably ignored the commit index in that message too.
+  // Lower `sentCommit`, so that the leader sends the commit index again.
   progress.sentCommit = Math.min(progress.sentCommit, progress.next - 1)
   return true
 }
@@ -180,8 +180,8 @@ function resetState(progress: Progress, state: Progress['state']): void {
 export class Inflights {
   readonly #window: Window
   /**
-   * The queue of append messages. Those before `#head` have been acknowledged and are removed in
-   * batches for speed.
+   * The append messages in flight, starting at position `#head`. Earlier elements have been
+   * acknowledged. They stay in the array for a while, because removing them in batches is faster.
    */
   #appends: { readonly index: number; readonly bytes: number }[] = []
   #head = 0

@@ -47,7 +47,10 @@ export function forwardProposal(raft: Raft, message: Message): ProposalOutcome {
   return 'ok'
 }
 
-/** On a candidate, drops the proposal, because there is no leader. */
+/**
+ * Drops a proposal that was made while this node is a candidate, because there is no leader to
+ * accept it.
+ */
 export function dropProposal(raft: Raft): ProposalOutcome {
   return drop(raft, { kind: 'no-leader' })
 }
@@ -75,8 +78,8 @@ function admitEntry(raft: Raft, entry: Entry, index: number): Entry {
 }
 
 /**
- * Returns whether this node is the leader and can accept a membership change now. If a leader
- * cannot, it appends an empty entry in place of the proposed change.
+ * Returns whether this node is the leader and can accept a membership change now. A change that is
+ * proposed to the leader at any other time is replaced with an empty entry.
  */
 export function canChangeMembers(raft: Raft): boolean {
   return raft.role === 'leader' && findRefusal(raft, false) === undefined

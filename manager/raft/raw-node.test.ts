@@ -1,6 +1,9 @@
 /**
- * Tests RawNode, the interface to the Raft core: the work that it returns, restarts, the size limit
- * on entries being applied, and asynchronous storage writes and their races.
+ * Tests RawNode, the interface to the Raft core. The tests cover:
+ * - the messages, entries and state that it hands to the application
+ * - restarting a node
+ * - the size limit on entries being applied
+ * - asynchronous storage writes and their races
  */
 import { describe, expect, test } from 'vitest'
 import {
@@ -172,8 +175,8 @@ describe('asynchronous storage writes', () => {
   }
 
   /**
-   * Performs the disk writes and other work that the node requests from its storage threads, and
-   * returns the request messages. The threads' responses are not delivered.
+   * Plays the role of the node's storage threads: carries out the node's pending requests to write
+   * and apply entries. Returns those requests, without telling the node that they are done.
    */
   function write(node: TestNode): readonly Message[] {
     const messages = node.raw.ready()?.messages ?? []
@@ -249,8 +252,8 @@ describe('asynchronous storage writes', () => {
     node.raw.step(message({ type: 'append', from: 2, term: 3, entries: fromA }))
     const third = node.raw.ready()?.messages ?? []
 
-    // Only the first write has reached the disk. The second write is still pending and will replace
-    // the first one.
+    // The node has requested three disk writes for log index 1, and only the first has finished.
+    // The second write will overwrite that entry on disk.
     node.storage.append(fromA)
     answer(node, first)
     expect(node.traced('stale-append-ignored')).toHaveLength(1)

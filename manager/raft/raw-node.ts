@@ -145,8 +145,8 @@ export class RawNode {
   }
 
   /**
-   * Returns whether a membership change can be made now. If one is proposed when it cannot, Raft
-   * appends an empty entry instead.
+   * Returns whether a membership change can be made now. While the result is false, a leader
+   * replaces any proposed change with an empty entry.
    */
   canChangeMembers(): boolean {
     return canChangeMembers(this.#raft)
@@ -165,8 +165,9 @@ export class RawNode {
   }
 
   /**
-   * Requests a linearizable read. The read may proceed once `ready` returns a ReadState with the
-   * same context. The request can be lost, so the caller must retry if necessary.
+   * Requests a linearizable read. `context` identifies the request. The read can proceed once
+   * `ready` returns a ReadState with this context. The request can be lost, so the caller must
+   * retry if necessary.
    */
   readIndex(context: Uint8Array): void {
     step(this.#raft, {
@@ -185,8 +186,9 @@ export class RawNode {
    * it only if the leader has probably failed. Pre-votes must be enabled, so that a false alarm is
    * harmless. The call has no effect in other roles, or with lease-based reads.
    *
-   * The option `electionTicks` shortens the election timeout to a random value from 1 to
-   * `electionTicks`. The normal timeout returns once there is an active leader or a new term.
+   * If `electionTicks` is given, the follower starts its own election after a random time of at
+   * most that many ticks. The normal timeout applies again once there is an active leader or a new
+   * term.
    */
   forgetLeader(options?: { readonly electionTicks: number }): void {
     const { leader } = this.#raft

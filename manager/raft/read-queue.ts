@@ -22,7 +22,10 @@ export class ReadQueue {
   #waiting: WaitingRead[] = []
   /** The sequence number of the last read that a quorum has confirmed. */
   #confirmed = 0
-  /** The sequence number of the last read that each node has confirmed, by node id. */
+  /**
+   * For each node id, the highest read number that the node has echoed in a heartbeat response.
+   * Reads are numbered in sequence, and each heartbeat carries the latest number.
+   */
   readonly #acknowledged = new Map<number, number>()
 
   add(read: WaitingRead): void {

@@ -4,9 +4,10 @@
  *
  * - Synchronously: the application writes, sends and applies everything in the Ready, and then
  *   calls `advance`.
- * - With `asyncStorageWrites`: the Ready contains messages for two local threads. One writes the
- *   log to disk, and the other applies committed entries. Each message carries the responses to
- *   deliver once its work is done. Many of these messages can be in progress at once.
+ * - With `asyncStorageWrites`: the Ready contains requests for two local threads. One thread writes
+ *   the log to disk, and the other applies committed entries. Each request includes prepared
+ *   messages for this node and its peers. The thread sends them once it has carried out the
+ *   request. Many requests can be in progress at once.
  */
 import {
   type Entry,
@@ -41,11 +42,14 @@ export type Ready = {
    * the same or a higher index.
    */
   readonly entries: readonly Entry[]
-  /** A snapshot that must be written to disk and applied before everything else in this object. */
+  /**
+   * A snapshot from the leader. The application must write it to disk and apply it before handling
+   * the other fields of this Ready.
+   */
   readonly snapshot: Snapshot | undefined
   /**
-   * Committed entries to apply. A quorum has them on disk. Any that this node has yet to write also
-   * appear in `entries`.
+   * Committed entries to apply. A quorum has them on disk. If this node has not written one of them
+   * yet, that entry is also in `entries`.
    */
   readonly committedEntries: readonly Entry[]
   /**
@@ -63,8 +67,8 @@ export type Ready = {
 
 /**
  * Tracks what the Raft core has already handed to the application, so that each Ready contains only
- * new values. Without `asyncStorageWrites`, it also holds the work that the application has not
- * finished yet.
+ * new values. Without `asyncStorageWrites`, a Handover also keeps the last Ready until the
+ * application calls `advance`.
  */
 export type Handover = {
   readonly asyncStorageWrites: boolean
@@ -171,9 +175,9 @@ function listStorageMessages(raft: Raft, ready: Ready): readonly Message[] {
 
 function newStorageAppend(raft: Raft, ready: Ready): Message {
   const responses = [...raft.messagesAfterAppend]
-  // Queue the storage response last, after the leader's acknowledgement to itself. The storage
-  // response makes Raft drop the written entries from memory, and the acknowledgement is faster to
-  // process while they are still there.
+  // Queue the confirmation of the disk write last, because it makes Raft drop the written entries
+  // from memory. The leader's acknowledgement to itself, which is queued earlier, is faster to
+  // process while the entries are still in memory.
   if (needsAppendResponse(raft, ready)) responses.push(newStorageAppendResponse(raft, ready))
   return {
     ...emptyMessage,
@@ -196,20 +200,15 @@ function needsAppendResponse(raft: Raft, ready: Ready): boolean {
 }
 
 /**
- * Creates the response that confirms a disk write. It states that this Ready's snapshot and the
- * whole log, up to its current end, are on disk.
+ * Creates the response that confirms a disk write. The response lets Raft drop the written snapshot
+ * and entries from memory.
  *
- * The response carries the current term and is ignored in later terms. This avoids an ABA problem.
- * For example, these three writes can be pending at once:
- * 1. Entries from leader A.
- * 2. Entries from leader B, which replace them.
- * 3. The entries from leader A again.
+ * Raft ignores a response from an earlier term, to avoid an ABA problem. Suppose that entries A are
+ * replaced by B and then by A again, each in a new term. The first write puts A on disk, but the
+ * second write will overwrite A. So A must stay in memory after the first write.
  *
- * After write 1, the disk appears to be up to date. The entries must still stay in memory, because
- * write 2 will overwrite them on disk.
- *
- * Each response covers the whole log rather than just its own write. Otherwise the entries of an
- * ignored response would stay in memory forever.
+ * Each response confirms the log up to its current end, not just one write. A later response
+ * therefore makes up for an ignored one.
  */
 function newStorageAppendResponse(raft: Raft, ready: Ready): Message {
   const last = raft.log.unstable.count > 0 ? raft.log.last() : { term: 0, index: 0 }
@@ -226,8 +225,8 @@ function newStorageAppendResponse(raft: Raft, ready: Ready): Message {
 }
 
 /**
- * Creates the response that confirms that entries have been applied. It has no term, because
- * committed entries remain valid in every term.
+ * Creates the message with which the local apply thread tells this node that the entries have been
+ * applied. The message has no term, because committed entries remain valid in every term.
  */
 function newStorageApplyResponse(raft: Raft, entries: readonly Entry[]): Message {
   return {

@@ -26,9 +26,9 @@ import { sendSnapshot } from './snapshot.ts'
 import { type Raft, send } from './state.ts'
 
 /**
- * On the leader, appends entries to the log in its own term, and acknowledges them to itself once
- * they are on disk. Returns false and appends nothing if the uncommitted entries would exceed their
- * size limit.
+ * Appends entries to the leader's log, and gives them the current term. The leader counts toward
+ * their quorum only once they are on its disk. Returns false and appends nothing if the uncommitted
+ * entries would exceed their size limit.
  */
 export function appendEntries(raft: Raft, entries: readonly Entry[]): boolean {
   const bytes = payloadsSize(entries)
@@ -214,9 +214,9 @@ export function handleSnapshotStatus(raft: Raft, message: Message, progress: Pro
     reason: message.reject ? 'snapshot-failed' : 'snapshot-finished',
     progress: viewProgress(progress),
   })
-  // Pause append messages to this member until it responds. After a successful transfer, the leader
-  // waits for the acknowledgement of the snapshot. After a failed one, it waits for the next
-  // heartbeat response.
+  // Pause append messages to this member until it responds. If the snapshot was delivered, the
+  // leader waits for the member to acknowledge it. If not, the leader waits for the next heartbeat
+  // response.
   progress.flowPaused = true
 }
 

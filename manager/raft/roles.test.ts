@@ -122,7 +122,10 @@ describe.each(['follower', 'candidate'] as const)('the election timeout of a %s'
     }
   }
 
-  /** Puts the node into the role under test in a later term, which restarts its election timer. */
+  /**
+   * Restarts the node's election timer by moving the node to a later term. The node ends up in the
+   * role that is being tested.
+   */
   function beginAs(node: TestNode): void {
     const { term } = node.raw.basicStatus()
     node.step({ type: 'append', from: 2, term: term + 1 })

@@ -1,8 +1,8 @@
 /**
  * Defines a Raft node's state and settings. The state is one plain object, changed only by the
- * functions in this folder. All outgoing messages pass through `send` in this file. It holds back
- * votes and acknowledgements until the node's state is on disk, and releases other messages at
- * once.
+ * functions in this folder. All outgoing messages pass through the function `send`, which is also
+ * defined here. `send` holds back votes and acknowledgements until the node's state is on disk, and
+ * releases other messages at once.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Random } from '../../lib/random.ts'
@@ -18,8 +18,8 @@ export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader'
 
 export type Config = {
   /**
-   * The id of this node, which is never reused. The highest numbers are reserved as the addresses
-   * of the local threads that write and apply the log.
+   * The id of this node, which is never reused. The two highest ids are reserved: messages sent to
+   * them go to the local threads that write and apply the log.
    */
   readonly id: number
   /**
@@ -139,8 +139,9 @@ export type Raft = {
   /** The members of the cluster after the last applied membership change. */
   confState: ConfState
   /**
-   * The replication progress of all members, including this node if it is one, sorted by node id.
-   * Only a leader keeps it up to date. Other nodes use only the ids and `isLearner`.
+   * Maps the id of each member to its replication progress, in order of id. This node is included
+   * if it is a member. Only a leader keeps the progress up to date. Other nodes use only the ids
+   * and `isLearner`.
    */
   progress: ReadonlyMap<number, Progress>
   /** Whether this node is a learner, which is a member without a vote. */
@@ -177,9 +178,9 @@ export type Raft = {
    */
   randomizedElectionTicks: number
   /**
-   * The upper bound of a shortened election timeout, in ticks, or 0 if the normal timeout applies.
-   * A follower or pre-candidate shortens its timeout when the leader has probably failed. The
-   * normal timeout returns once there is an active leader or a new term.
+   * The maximum election timeout while the leader is suspected to have failed, in ticks. 0 means
+   * that the normal, longer timeout applies. The value is reset to 0 once there is an active leader
+   * or a new term.
    */
   hastyElectionTicks: number
 

@@ -127,7 +127,10 @@ export class MemoryStorage implements Storage {
     return true
   }
 
-  /** Stores a newer snapshot of this node's own state. The log keeps its entries. */
+  /**
+   * Stores a snapshot that this node took of its own state, unless the stored snapshot is at least
+   * as recent. No log entries are removed.
+   */
   setSnapshot(snapshot: Snapshot): void {
     assert(snapshot.index <= this.lastIndex(), 'a snapshot of entries that are not in the log', {
       index: snapshot.index,

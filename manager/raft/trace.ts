@@ -49,7 +49,7 @@ type Vote = {
 }
 
 export type TraceEvent =
-  // Events about the node and its configuration.
+  // Events about the node's startup and about membership changes.
   | {
       readonly kind: 'started'
       readonly voters: readonly number[]

@@ -48,8 +48,8 @@ export class Unstable {
   }
 
   /**
-   * Returns the index of the first log entry after the snapshot in memory. Returns undefined if
-   * there is no such snapshot.
+   * If a snapshot is held in memory, returns the log index that follows it. Otherwise returns
+   * undefined.
    */
   firstIndex(): number | undefined {
     return this.#snapshot === undefined ? undefined : this.#snapshot.index + 1
@@ -105,7 +105,10 @@ export class Unstable {
     return this.#snapshotInProgress ? undefined : this.#snapshot
   }
 
-  /** Records that all entries in memory and the snapshot are now being written to disk. */
+  /**
+   * Records that everything held in memory (the entries and any snapshot) is now being written to
+   * disk.
+   */
   acceptInProgress(): void {
     this.#offsetInProgress = this.#offset + this.#entries.length
     this.#snapshotInProgress = this.#snapshot !== undefined

@@ -23,8 +23,8 @@ type Branch = {
    */
   taskCount: number
   /**
-   * The nodes in this branch (for example, one rack) that can take new tasks, best first. Filled
-   * only at the lowest level of the spread tree.
+   * The nodes in this branch (for example, one rack) that can take new tasks, in the scheduler's
+   * order of preference. Empty if the branch is divided further into sub-branches.
    */
   nodes: Heap<NodeInfo>
   /**
@@ -35,8 +35,8 @@ type Branch = {
 }
 
 /**
- * A branch of the spread tree while the tree is being built. It holds the nodes that share a label
- * value, such as a zone.
+ * A set of cluster nodes that share a label value, such as a zone. This type is used only during
+ * the construction of the tree that groups nodes by their labels.
  */
 type Growing = {
   readonly value: string
@@ -50,8 +50,7 @@ export class BranchRanking implements Ranking {
   readonly #root: Branch
   readonly #touched: NodeInfo[] = []
   /**
-   * The path of branches (for example, zone and rack) from the root of the tree to the node that
-   * `next` last returned.
+   * The location of the most recently chosen cluster node, for example its zone and then its rack.
    */
   #path: readonly Branch[] = []
 
@@ -61,9 +60,9 @@ export class BranchRanking implements Ranking {
    */
   constructor(candidates: Candidates, labels: readonly string[], all: readonly NodeInfo[]) {
     this.#candidates = candidates
-    // Spread preferences balance tasks across groups of nodes, such as zones. If there are
-    // preferences, the tree must include all nodes, so that each group's tasks are counted
-    // correctly. Otherwise the tree needs only the nodes that satisfy the affinities.
+    // Spread preferences balance tasks across groups of nodes, such as zones. A group's task count
+    // covers all of its nodes, even unsuitable ones. So filter the nodes by the task's affinities
+    // only if there are no spread preferences.
     const nodes = labels.length === 0 ? (candidates.affine ?? all) : all
     this.#root = this.#ripen(grow(candidates, labels, nodes), labels.length)
   }

@@ -1,13 +1,13 @@
 /**
- * Candidates decides which nodes are eligible to run a group of identical tasks, and ranks those
- * nodes. It starts from the pool, a cached, ordered list of the nodes that meet the tasks'
- * requirements (`pool.ts`). It adds the rules that depend on other tasks: replicas per node,
- * affinities and anti-affinities.
+ * The class `Candidates` decides which nodes are eligible to run a group of identical tasks, and
+ * ranks those nodes. It starts from a cached list of the nodes that meet the tasks' requirements
+ * (`pool.ts`). It then applies the replica limit per node, affinities and anti-affinities.
  *
- * `ranking.ts` and `branches.ts` use the resulting order, which follows these rules in turn:
+ * The ranking is used by `ranking.ts` and `branches.ts`. Its criteria are, in order:
  * 1. Nodes where the service's tasks have failed too often come last.
  * 2. With the `spread` strategy, nodes with fewer of the service's tasks come first.
- * 3. Ties are broken by pool order, and then by node id.
+ * 3. With `spread`, nodes with fewer tasks in total come first. With `binpack`, fuller nodes do.
+ * 4. The lower node id comes first.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import type { ServiceAffinity } from '../../proto/gen/specs.ts'
@@ -34,8 +34,8 @@ export type Surroundings = {
    */
   readonly isAnyShunning: () => boolean
   /**
-   * Returns the nodes where the named service must not run, because a task there has an
-   * anti-affinity to it.
+   * Returns the nodes that the service `name` must avoid. Each of them runs a task with an
+   * anti-affinity to that service.
    */
   readonly findShunning: (name: string) => readonly NodeInfo[]
 }
@@ -58,7 +58,8 @@ export class Candidates {
   readonly #avoided: ReadonlySet<NodeInfo>
   /**
    * Whether the service has an anti-affinity to itself, which allows at most one of its tasks per
-   * node. Tasks placed earlier in the current scheduler run count too.
+   * node. Unlike the precomputed set `#avoided`, this rule also covers nodes that get a task during
+   * the current scheduler run.
    */
   readonly #isAlone: boolean
   readonly #maxReplicas: number
@@ -134,9 +135,8 @@ export class Candidates {
   }
 
   /**
-   * Returns the nodes that must be ranked separately for this group of tasks. Services with the
-   * same requirements share one cached ranking of nodes, but that ranking can be wrong for some
-   * nodes. An example is a node that already runs tasks of the service.
+   * Services with the same requirements share one cached ranking of nodes. This method returns the
+   * nodes that this service must rank differently, for example because they already run its tasks.
    */
   listApart(): NodeInfo[] {
     const { counts } = this.service
@@ -152,11 +152,11 @@ export class Candidates {
   }
 
   /**
-   * Returns whether this node must be ranked separately for this service. Other nodes keep the
-   * cached order that services with the same requirements share. A node is ranked separately if:
-   * - it already runs tasks of the service, and the strategy is `spread`
-   * - the service's tasks have failed there too often
-   * - the tasks on the node rule it out, for example through an anti-affinity
+   * Returns whether this service must rank the node separately, instead of using the cached ranking
+   * that similar services share. This is true in any of these cases:
+   * - The node already runs tasks of the service, and the strategy is `spread`.
+   * - The service's tasks have failed on the node too often.
+   * - The replica limit, an affinity or an anti-affinity excludes the node.
    */
   isApart(info: NodeInfo): boolean {
     return (
@@ -196,9 +196,9 @@ export class Candidates {
 }
 
 /**
- * Returns the nodes that satisfy the task's affinities, meaning that they run a task of every
- * service in `near`. Returns undefined if all nodes qualify. That happens, for example, for the
- * first task of a service whose only affinity is to itself.
+ * Returns the nodes that run a task of every service in `near`, the list of affinities. Returns
+ * undefined if no affinity restricts the choice. A service's affinity to itself is ignored until
+ * the service has its first task.
  */
 function listAffine(
   near: readonly ServiceAffinity[],

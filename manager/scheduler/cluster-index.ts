@@ -30,8 +30,9 @@ import {
 } from './service-state.ts'
 
 /**
- * A new leader reads the store into the index in several steps. This type tracks the objects left
- * to read, and the ids of objects that changed in the meantime.
+ * The progress of copying nodes and tasks from the store into the scheduler's `ClusterIndex`. A new
+ * leader does this in several steps. The type holds the objects left to copy, and the ids of
+ * objects that changed in the meantime.
  */
 type Loading = {
   readonly nodes: Iterator<Node>
@@ -40,7 +41,7 @@ type Loading = {
   readonly changed: Set<string>
 }
 
-/** The node and the service that a task is counted under. */
+/** The node and the service that a task belongs to. */
 type At = { readonly info: NodeInfo; readonly service: ServiceState }
 
 export class ClusterIndex {
@@ -61,8 +62,8 @@ export class ClusterIndex {
   readonly #ahead: ReadAhead = new ReadAhead()
 
   /**
-   * Starts an index of the nodes and tasks in this view. The caller must call `load` until the
-   * index is complete.
+   * Creates an empty `ClusterIndex`, to be filled with the nodes and tasks from `view`, a view of
+   * the store. The caller must call `load` until it returns true.
    */
   constructor(view: View) {
     this.#loading = {
@@ -73,7 +74,10 @@ export class ClusterIndex {
     }
   }
 
-  /** Reads up to `count` objects into the index, and returns whether everything has been read. */
+  /**
+   * Copies up to `count` nodes and tasks from the store into this `ClusterIndex`. Returns true once
+   * all of them have been copied.
+   */
   load(count: number): boolean {
     const loading = this.#loading
     if (loading === undefined) return true
@@ -97,8 +101,9 @@ export class ClusterIndex {
   }
 
   /**
-   * Returns the groups of pending tasks that appeared since the last call. They are already marked
-   * as queued, so the caller must queue all of them.
+   * Returns the groups of pending tasks that appeared since the last call. The caller must add
+   * every one of them to its queue. Their `isQueued` flag is already set, so nothing else will
+   * queue them.
    */
   takeFresh(): readonly Group[] {
     const fresh = this.#fresh
@@ -127,8 +132,8 @@ export class ClusterIndex {
   }
 
   /**
-   * Removes a group once none of its tasks is waiting for a node. A group holds one service's
-   * pending tasks with the same spec version, and is recreated when another such task appears.
+   * Removes a group (one service's pending tasks with the same spec version) that has no task left
+   * to place. The group is created again when another such task appears.
    */
   drop(group: Group): void {
     const { service } = group
@@ -148,8 +153,8 @@ export class ClusterIndex {
   }
 
   /**
-   * Returns the nodes where the named service must not run, because a task there has an
-   * anti-affinity to it.
+   * Returns the nodes that the service `name` must avoid. Each of them runs a task with an
+   * anti-affinity to that service.
    */
   shunning(name: string): readonly NodeInfo[] {
     return listThere(this.#shunning.get(name))
@@ -270,8 +275,9 @@ const NOWHERE: readonly NodeInfo[] = []
 const NO_GROUPS: readonly Group[] = []
 
 /**
- * Returns whether the index's record of a task is still correct after the task changed. Only the
- * states need to be compared, because a task's spec and node never change.
+ * Returns whether the scheduler's record of a task is still correct after the task changed. The
+ * task's spec and assigned node never change, so only changes to its observed or desired state
+ * matter.
  */
 function isSame({ isWaiting, info, service }: Known, task: Task): boolean {
   if (isWaiting) return task.status?.state === 'pending' && isWanted(task.desiredState)

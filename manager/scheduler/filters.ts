@@ -28,8 +28,8 @@ export type Reason =
   | 'anti-affinity'
 
 /**
- * The reasons why a node cannot be used, in the order they are checked. The last three depend on
- * other tasks and are checked in `candidates.ts`.
+ * The reasons why a node cannot take a task, in the order in which the scheduler tests for them.
+ * The last three depend on where tasks already run, and `candidates.ts` tests for those.
  */
 export const REASONS: readonly Reason[] = [
   'not-ready',
@@ -83,8 +83,9 @@ export function newRequirement(
 }
 
 /**
- * Returns a key that is the same for all tasks with the same requirements. The key is cheaper to
- * build than the requirements themselves.
+ * Returns a cache key for a task's requirements, such as resources and constraints. Tasks with
+ * equal requirements get equal keys. Computing the key is cheaper than building a `Requirement`
+ * object.
  */
 export function requirementKey(task: Task, demands: readonly NetworkDemand[]): string {
   const reserved = task.spec?.resources?.reservations
@@ -103,9 +104,9 @@ export function requirementKey(task: Task, demands: readonly NetworkDemand[]): s
 }
 
 /**
- * Returns why the node does not meet the requirements, or undefined if it meets them. Some checks,
- * such as constraints, do not depend on the node's tasks. The caller caches their result and passes
- * it as `fixed`.
+ * Returns why the node does not meet a task's requirements, or undefined if it meets them. The
+ * caller runs the static checks, such as constraints, and passes their cached result as the
+ * parameter `fixed`.
  */
 export function findReason(
   wanted: Requirement,

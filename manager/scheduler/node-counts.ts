@@ -9,14 +9,14 @@ import { adjust, type NodeInfo } from './node-info.ts'
 
 export class NodeCounts {
   /**
-   * While only one node has a count, this field holds the node and `#count` holds its count. When a
-   * second node is added, all counts move to the map `#all`.
+   * The only node in this collection, as long as there is just one. `#count` holds its number of
+   * tasks. When a second node is added, both move to the map `#all`.
    */
   #node: NodeInfo | undefined
   #count = 0
   /**
-   * The count for each node. To save memory, this map is undefined until a second node has a count.
-   * Until then, `#node` and `#count` hold the only entry.
+   * The number of tasks on each node. To save memory, this map is undefined until a second node is
+   * added. Until then, `#node` and `#count` hold the only entry.
    */
   #all: Map<NodeInfo, number> | undefined
 

@@ -66,7 +66,8 @@ export type Charge = { readonly task: Task; readonly claimed: readonly GenericRe
 
 /**
  * Adds a task's resources and ports to its node's totals (`sign` 1) or subtracts them (`sign` -1).
- * The node's task count does not change.
+ * The caller updates the node's task count separately, because a stopping task holds resources but
+ * is no longer counted.
  */
 export function charge(info: NodeInfo, { task, claimed }: Charge, sign: 1 | -1): void {
   const reserved = task.spec?.resources?.reservations

@@ -1,7 +1,8 @@
 /**
- * Nodes holds the scheduler's list of all nodes, sorted by id, and a log of changes to their data
- * or resource usage. The scheduler caches lists of suitable nodes (`pool.ts`). Each cache remembers
- * how far it has read the change log, so that it can catch up lazily when it is next used.
+ * The class `Nodes` holds the scheduler's list of all nodes, sorted by id. It also logs each change
+ * to a node or to its resource usage. The log serves the pools (`pool.ts`), which are cached lists
+ * of suitable nodes. Each pool remembers how far it has read the log, and catches up when it is
+ * next used.
  */
 import type { Node } from '../../proto/gen/objects.ts'
 import { type NodeInfo, newNodeInfo } from './node-info.ts'
@@ -20,8 +21,9 @@ export class Nodes {
    */
   #generation = 0
   /**
-   * The log of node changes, oldest first. Each item is the changed node's position in the sorted
-   * list. Changes before version `#logStart` have been discarded.
+   * The log of changes to nodes, oldest first. Each item is the position of the changed node in
+   * `#ordered`. The log starts at change number `#logStart`, and earlier changes have been
+   * discarded.
    */
   #log: number[] = []
   #logStart = 0
@@ -31,8 +33,8 @@ export class Nodes {
   }
 
   /**
-   * A counter of all changes to nodes. A cache of suitable nodes stores this version when it is
-   * updated, so that it can later ask which nodes have changed since.
+   * A counter that grows with every change to a node. A cache can save the current value, and later
+   * pass it to `touchedSince` to learn which nodes have changed.
    */
   get version(): number {
     return this.#logStart + this.#log.length
@@ -77,15 +79,18 @@ export class Nodes {
   }
 
   /**
-   * Returns the list positions of the nodes that have changed since `version`, possibly with
-   * duplicates. The caller must first check with `remembers` that the change log reaches back that
-   * far.
+   * Returns the positions in `list()` of the nodes that have changed, possibly with duplicates.
+   * `version` is an earlier value of `this.version`, and only later changes are included. Call
+   * `remembers` first, because old changes are discarded.
    */
   *touchedSince(version: number): Generator<number, undefined> {
     for (let at = version - this.#logStart; at < this.#log.length; at++) yield this.#log[at] ?? 0
   }
 
-  /** Returns whether the log of node changes still reaches back to `version`. */
+  /**
+   * Returns whether all changes to nodes since `version` are still on record. `version` is an
+   * earlier value of the change counter `this.version`.
+   */
   remembers(version: number): boolean {
     return version >= this.#logStart
   }

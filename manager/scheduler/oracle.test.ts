@@ -97,8 +97,9 @@ class Naive {
   }
 
   /**
-   * Picks a node by applying the spread preferences in order. Each preference narrows the nodes to
-   * the label value with the fewest tasks of the service. The best remaining node wins.
+   * Picks a node by applying the spread preferences in order. Each preference groups the nodes by a
+   * label, and keeps the group with the fewest tasks of the service. Among the remaining nodes,
+   * `#rank` decides.
    */
   #pick(wanted: Task, usable: readonly Node[], labels: readonly string[]): Node {
     const [label, ...rest] = labels
@@ -294,7 +295,10 @@ class Play {
   readonly store: Store
   readonly #scheduler: Scheduler
   readonly #specs: readonly Spec[]
-  /** Whether the scheduler under test gets its own changes back as input for its next run. */
+  /**
+   * Whether the scheduler's own changes are included in the input of its next run. The scheduler
+   * must work either way.
+   */
   readonly #isToldOwn: boolean
   #now = 10 * MINUTE_MS
   #made = 0
@@ -414,8 +418,9 @@ class Play {
       }
       if (outcome.changes.length === 0 && outcome.nextMs === undefined) break
       all = false
-      // Depending on the test run, the scheduler's own changes are either included in its next
-      // input or left out. The scheduler must work correctly either way.
+      // Each scheduler run is told which objects have changed. Some test runs include the tasks
+      // that the scheduler itself updated, and others do not. The scheduler must work correctly
+      // either way.
       changes = this.#isToldOwn ? outcome.changes : []
     }
     const anew = new Scheduler()

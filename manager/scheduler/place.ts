@@ -1,8 +1,9 @@
 /**
  * Assigns nodes to one group of pending tasks with the same spec. Tasks of global services already
  * have a node, so they are either admitted there or given a reason why they must wait. Other tasks
- * get the best nodes, lowest slot first, until no node fits. Generic resources are also assigned
- * here. `scheduler.ts` chooses the next group and limits the work per run.
+ * are handled in order of slot number. Each gets the best node, until no suitable node is left.
+ * Generic resources are also assigned here. `scheduler.ts` chooses the next group and limits the
+ * work per run.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
@@ -24,8 +25,8 @@ const ASSIGNED = 'scheduler assigned task to node'
 const CONFIRMED = 'scheduler confirmed task can run on preassigned node'
 const PENDING = 'pending task scheduling'
 /**
- * Each scheduler run has a work budget, measured in placed tasks. Checking this many nodes costs
- * the same as placing one task.
+ * Each scheduler run has a work budget. Checking this many nodes uses as much of the budget as
+ * placing one task.
  */
 const NODES_PER_WORK = 64
 
@@ -45,15 +46,15 @@ export type Work = {
   readonly around: Surroundings
   readonly changes: Change[]
   /**
-   * The remaining work budget of this scheduler run, measured in placed tasks. Other work, such as
-   * checking many nodes, uses it up too.
+   * The remaining work budget of this scheduler run. Placing a task costs one unit, and so does
+   * checking `NODES_PER_WORK` nodes.
    */
   left: number
 }
 
 /**
- * Creates the state for one scheduler run. `left` limits the run's work, where placing one task
- * costs 1.
+ * Creates the state for one scheduler run. The parameter `left` is the run's work budget. Placing a
+ * task costs one unit of it.
  */
 export function newWork(round: Round, index: ClusterIndex, pools: Pools, left: number): Work {
   const around: Surroundings = {
@@ -158,8 +159,8 @@ function placeFree(group: Group, first: Task, work: Work): Rest {
 }
 
 /**
- * For each node, counts the old tasks that are still active there but will be replaced by the
- * pending tasks in `free`.
+ * Counts, for each node, the active tasks that are about to be replaced by the given group of
+ * pending tasks.
  */
 function countLeaving({ free }: Group, { round, index }: Work): ReadonlyMap<NodeInfo, number> {
   const counts = new Map<NodeInfo, number>()
@@ -175,8 +176,8 @@ function countLeaving({ free }: Group, { round, index }: Work): ReadonlyMap<Node
 }
 
 /**
- * Removes the first `count` tasks from `group.free`, the list of tasks waiting for a node. These
- * tasks now have a node or no longer need one.
+ * Removes the first `count` tasks from `group.free`, the list of tasks waiting for a node. Call it
+ * once those tasks have been placed or no longer need a node.
  */
 function dropTried(group: Group, count: number): void {
   group.free = count === group.free.length ? NONE : group.free.slice(count)

@@ -39,9 +39,9 @@ export class Pool {
    */
   readonly #reasons: Uint8Array
   /**
-   * For each node, the cached result of checks such as constraints, which do not depend on the
-   * tasks running there. The encoding is the same as in `#reasons`. A result is valid until the
-   * node is updated in the store.
+   * For each node, the cached result of the checks that depend only on the node itself, such as
+   * constraints. 0 means that the checks passed, and n stands for `REASONS[n - 1]`. A result is
+   * valid until the node is updated in the store.
    */
   readonly #fixed: Uint8Array
   readonly #judged: (Node | undefined)[]
@@ -51,8 +51,8 @@ export class Pool {
    */
   readonly #counts: Int32Array
   /**
-   * The value of `Nodes.version` when this pool was last updated. Later node changes have yet to be
-   * processed.
+   * The value of the change counter `Nodes.version` at the last refresh of this list of suitable
+   * nodes. Any later changes to nodes have not been processed yet.
    */
   #version: number
 
@@ -127,8 +127,8 @@ export class Pool {
   }
 
   /**
-   * Rechecks whether the node meets this pool's requirements, and records the result. Does not
-   * update the priority queue of nodes.
+   * Rechecks whether the node meets the task requirements in `this.requirement`, and records the
+   * result. Does not update the priority queue of nodes.
    */
   judge(info: NodeInfo): void {
     const { ordinal } = info
@@ -201,8 +201,8 @@ export class Pool {
 }
 
 /**
- * Decides when to rebuild the priority queue instead of repositioning each changed node.
- * Repositioning one node costs about as much as rebuilding a queue of this many nodes.
+ * If at least 1/CLIMB of the nodes have changed, the priority queue is rebuilt. A rebuild is then
+ * cheaper than repositioning each changed node.
  */
 const CLIMB = 8
 /**
@@ -231,8 +231,8 @@ function shareOf(used: number, total: number): number {
 }
 
 /**
- * An LRU cache of pools with a memory limit. Each pool is the result of checking all nodes against
- * one set of requirements.
+ * An LRU cache of pools. A pool lists the nodes that meet one set of task requirements. The cache's
+ * total memory use is limited.
  */
 export class Pools {
   readonly #nodes: Nodes
@@ -245,9 +245,9 @@ export class Pools {
    */
   #last: Pool | undefined
   /**
-   * The last task spec and its requirements key. The key is cached because it is expensive to
-   * build, and the next task often has the same spec. Only used for tasks with no networks and no
-   * published ports.
+   * The most recently seen task spec, and the key of its pool in `#pools`. The key is kept because
+   * it is expensive to build, and the next task often has the same spec. Used only for tasks
+   * without networks and published ports.
    */
   #bareKey: { readonly spec: Task['spec']; readonly key: string } | undefined
 
@@ -282,8 +282,8 @@ export class Pools {
           )
     const key = this.#keyOf(task, demands)
     const known = this.#last?.requirement.key === key ? this.#last : this.#pools.get(key)
-    // `list()` sorts the nodes if necessary, so call it before checking whether the cached pool is
-    // valid. Pools refer to nodes by position, and sorting can change the positions.
+    // Cached pools refer to nodes by position, and become invalid when the nodes are sorted again.
+    // `list()` performs any outstanding sort, so call it before checking that the pool is valid.
     this.#nodes.list()
     if (known !== undefined && known.generation === this.#nodes.generation) {
       known.refresh()

@@ -1,11 +1,11 @@
 /**
- * A Ranking chooses the node for each task in a group of identical tasks, and reorders the nodes
- * after each placement. Without spread preferences, it takes nodes from the pool, the cached
- * priority queue of all suitable nodes.
+ * A Ranking chooses the node for each task in a group of identical tasks. This file handles tasks
+ * without spread preferences or affinities, and `branches.ts` handles the others.
  *
- * Some nodes must rank lower for this group, for example because they already run tasks of the same
- * service. They are temporarily moved to a separate heap, which is used only when the pool is
- * empty.
+ * Nodes are taken from the pool, a cached priority queue of all suitable nodes. Some nodes must
+ * rank lower for this group, for example because they already run tasks of the same service. These
+ * nodes are taken out of the pool until the group is done. They are used only when no other node is
+ * left.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Candidates } from './candidates.ts'
@@ -15,12 +15,13 @@ import type { NodeInfo } from './node-info.ts'
 export interface Ranking {
   /** Returns the node for the next task, or undefined if no node can be used. */
   next(): NodeInfo | undefined
-  /** Updates the order after a task was assigned to the node that `next` returned. */
+  /**
+   * Updates the ranking of the nodes after a task was assigned to the node that `next` returned.
+   */
   placed(info: NodeInfo): void
   /**
-   * Must be called after the last task in a group of identical tasks has been placed. Restores the
-   * priority queue of nodes that all groups share. It puts back the nodes that were set aside for
-   * this group, and reorders those that received tasks.
+   * Must be called after the last task has been placed. Restores the scheduler's shared priority
+   * queue of nodes, which this object modifies while it places tasks.
    */
   close(): void
 }
@@ -28,19 +29,18 @@ export interface Ranking {
 export class PoolRanking implements Ranking {
   readonly #candidates: Candidates
   /**
-   * Nodes that rank lower for this group of tasks, for example because they already run tasks of
-   * the service. Until this ranking is closed, these nodes are kept out of the priority queue that
-   * all groups share.
+   * The nodes that are a last resort for this service, for example because they already run its
+   * tasks. These nodes are temporarily removed from the scheduler's shared priority queue.
    */
   readonly #apart: NodeInfo[]
   /**
-   * The usable nodes from `#apart`, best first. This heap is built only when the shared priority
-   * queue of nodes runs empty.
+   * The usable nodes among those that were set aside as a last resort, best first. This heap is
+   * built only when all preferred nodes are used up.
    */
   #heap: Heap<NodeInfo> | undefined
   /**
-   * The node that received the last task. It is re-ranked lazily, when the next node is requested,
-   * because there is often no next task.
+   * The node that most recently received a task. The node is re-ranked only when another task needs
+   * a node. This saves work, because there is often no further task.
    */
   #last: NodeInfo | undefined
 

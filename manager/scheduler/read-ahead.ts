@@ -6,8 +6,8 @@
 import type { Task } from '../../proto/gen/objects.ts'
 
 /**
- * The number of tasks to prefetch at once. The CPU can load this many in parallel, and they all fit
- * into its cache.
+ * The number of task objects to prefetch from main memory into the CPU cache at once. The CPU can
+ * overlap this many memory reads, and the objects all fit into its cache.
  */
 export const AHEAD = 32
 
@@ -18,8 +18,8 @@ export class ReadAhead {
   #sum = 0
 
   /**
-   * Loads the next `count` tasks into the processor's cache and returns them. Returns fewer tasks
-   * if the list ends.
+   * Takes up to `count` tasks from the iterator and returns them. Also prefetches them into the CPU
+   * cache, so that later accesses are faster.
    */
   take(tasks: Iterator<Task>, count: number): readonly Task[] {
     const taken: Task[] = []
@@ -32,7 +32,10 @@ export class ReadAhead {
     return taken
   }
 
-  /** Loads a task into the processor's cache by reading some of its fields. */
+  /**
+   * Prefetches a task into the CPU cache by reading some of its fields, so that later accesses are
+   * faster.
+   */
   touch(task: Task): void {
     const { id, serviceId, specVersion, status, jobIteration } = task
     const read = id.length + serviceId.length + specVersion + jobIteration

@@ -1,13 +1,13 @@
 /**
- * Scheduler assigns nodes to pending tasks (docs/scheduler.md). Tasks with the same spec are
+ * The scheduler assigns nodes to pending tasks (docs/scheduler.md). Tasks with the same spec are
  * handled as a group, and each run handles a limited number of tasks. Tasks of global services
- * already have a node, so the scheduler only checks whether they may run there. If no node fits,
- * the task stays pending and its status gives the reason. The scheduler retries when nodes or their
+ * already have a node, so the scheduler only checks that they can run there. If no node fits, the
+ * task stays pending and its status gives the reason. The scheduler retries when nodes or their
  * resource usage change.
  *
- * Between runs, the scheduler keeps an index of all nodes and tasks, which a new leader builds in
- * several steps. The scheduler records its own changes in the index at once, so they need not be
- * fed back to it (`Loop.knowsOwn`).
+ * Between runs, the scheduler keeps an index of all nodes and tasks. A new leader builds this index
+ * in several steps. Control loops are normally notified of every change. The scheduler is not
+ * notified of its own changes (`Loop.knowsOwn`), because it records them in the index at once.
  */
 import type { Outcome, Problem, Round } from '../store/round.ts'
 import { ClusterIndex } from './cluster-index.ts'

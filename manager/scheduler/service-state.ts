@@ -20,8 +20,9 @@ const FAILURE_WINDOW_MS: number = 5 * 60_000
 export type ServiceState = {
   readonly id: string
   /**
-   * The number of the service's tasks on each node, including removed nodes. Tasks that ended or
-   * were told to stop are not counted. Undefined if there are no tasks to count.
+   * A map from each node to the number of the service's tasks there. It can include removed nodes.
+   * Tasks that ended or were told to stop are not counted. The whole map is undefined if there are
+   * no tasks to count.
    */
   counts: NodeCounts | undefined
   /** The service's tasks that are waiting for a node, grouped by spec version. */
@@ -46,8 +47,8 @@ export type Known = {
   /** The node where the task holds resources, or undefined if it holds none. */
   info: NodeInfo | undefined
   /**
-   * The service whose statistics include this task, either in the per-node task counts or as a
-   * failure. Undefined if the task is not included in either.
+   * The scheduler's statistics for the task's service. Undefined if the task counts neither as
+   * active on a node nor as failed.
    */
   service: ServiceState | undefined
 }
@@ -60,8 +61,8 @@ export type Group = {
   readonly service: ServiceState
   readonly specVersion: number
   /**
-   * Tasks that have no node yet. May include tasks that are no longer waiting. The first
-   * `sortedCount` tasks are sorted by slot.
+   * The tasks that need a node. The list is cleaned up lazily, so it can contain tasks that no
+   * longer need one. The first `sortedCount` tasks are sorted by slot.
    */
   free: Known[]
   sortedCount: number
@@ -71,8 +72,8 @@ export type Group = {
    */
   fixed: Known[]
   /**
-   * The index of the first task in the `fixed` list that has not been checked yet. The next
-   * scheduler run resumes there.
+   * The position in `fixed` at which the next scheduler run resumes. The tasks before it have
+   * already been checked against their predetermined nodes.
    */
   fixedNext: number
   isQueued: boolean

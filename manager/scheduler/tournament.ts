@@ -13,12 +13,16 @@ export class Tournament {
    */
   readonly #first: number
   /**
-   * The complete binary tree as an array. The key of item n is in the leaf at `#first` + n. Each
-   * inner node i, from 1 to `#first` - 1, holds the minimum of keys[2i] and keys[2i + 1].
+   * A complete binary tree of sort keys, stored as an array. Position 1 is the root, and position i
+   * holds the minimum of positions 2i and 2i + 1. The leaves start at position `#first` and hold
+   * one key per item.
    */
   readonly #keys: Float64Array
 
-  /** Creates a tree for `size` items, numbered from 0. Initially, no item has a key. */
+  /**
+   * Creates a tournament tree for `size` items, numbered from 0. An item takes part only once it
+   * has been given a numeric sort key, so the tree starts out empty.
+   */
   constructor(size: number) {
     this.#first = 2 ** Math.ceil(Math.log2(Math.max(size, 1)))
     this.#keys = new Float64Array(2 * this.#first).fill(Number.POSITIVE_INFINITY)
@@ -49,8 +53,9 @@ export class Tournament {
   }
 
   /**
-   * Sets the key of item number `place` without updating the tree's inner nodes. After a batch of
-   * these calls, call `restore` to rebuild the inner nodes before querying the tree.
+   * Sets the sort key of an item, like `set`, but leaves the rest of the tournament tree out of
+   * date. `place` is the item's number. After a batch of these calls, call `restore` before
+   * querying the tree.
    */
   put(place: number, key: number): void {
     this.#keys[this.#first + place] = key

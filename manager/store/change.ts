@@ -92,8 +92,8 @@ export function fromStoreChange(stored: StoreChange): Change | Step {
 }
 
 /**
- * Converts a store event, which reports how an applied log entry changed one object, back into a
- * change.
+ * Converts a `StoreEvent`, which reports a write that has happened, into the `Change` that would
+ * perform the same write.
  */
 export function changeOf<K extends TableName>(event: StoreEvent<K>): Put<K> | Remove<K> {
   const { kind, table } = event

@@ -5,9 +5,9 @@
  * subtracted and its new hash is added.
  *
  * Hashing is expensive, and objects often change several times in a row. So a change only marks its
- * object as *stale*, and hashing waits until a digest is requested. Such a request is called a
- * *cut*. The stale objects are then hashed a few at a time, as they were at the cut. Meanwhile, the
- * store can keep changing.
+ * object as *stale*, and hashing waits until a digest is requested. The request, called a *cut*,
+ * comes with a frozen copy of the store. The stale objects are read from that copy and hashed a few
+ * at a time. Meanwhile, the store can keep changing.
  */
 import { defined } from '../../lib/assert.ts'
 import { sha256 } from '../../lib/crypto.ts'
@@ -21,12 +21,14 @@ const WORDS = DIGEST_BYTES / 4
 
 const SLOTS_MIN = 256
 
-/** The object contents to hash, or undefined if the object does not exist. */
+/**
+ * The contents of a stored object, as input for hashing. Undefined if the object does not exist.
+ */
 export type Body = StoreChange['object']
 
 /**
- * Returns the contents that an object had when the digest was requested. The object may have
- * changed since then.
+ * Looks up an object in order to hash it. The store's digest is computed some time after it is
+ * requested, so this function must return the contents from the time of the request.
  */
 export type FindBody = (table: TableName, id: string) => Body
 
@@ -36,8 +38,8 @@ type Stale = ReadonlyMap<TableName, Set<string>>
 /** A request for the digest of the store at a certain moment. */
 export interface Cut {
   /**
-   * The digest of the store at the time of the request. It is computed incrementally, and is
-   * undefined until it is complete.
+   * The hash of the store's state at the moment when this `Cut` was created. It is computed in
+   * steps, and is undefined until the last step is done.
    */
   readonly digest: Uint8Array | undefined
 }
@@ -46,7 +48,10 @@ class Pending implements Cut {
   digest: Uint8Array | undefined
   /** The objects that must be rehashed before this digest is complete. */
   readonly stale: Stale
-  /** Returns the contents of an object as they were when the digest was requested. */
+  /**
+   * Looks up an object in the state that this digest describes. The store itself may have changed
+   * since, because the hashing is spread over time.
+   */
   readonly find: FindBody
 
   constructor(stale: Stale, find: FindBody) {
@@ -57,12 +62,13 @@ class Pending implements Cut {
 
 export class Digest {
   /**
-   * The sum of all object hashes. A changed object contributes its old hash until it is rehashed.
+   * The sum of the hashes of all objects in the store. For a changed object, the sum contains the
+   * old hash until the next requested digest is computed.
    */
   readonly #words = new Uint32Array(WORDS)
   /**
-   * The hash of each object in the digest, packed into one array. `#slots` maps an object's id to
-   * its position in this array.
+   * The hashes of the store's objects, packed into one array. `#slots` maps an object's id to the
+   * position of its hash.
    */
   #hashes = new Uint32Array(SLOTS_MIN * WORDS)
   readonly #slots: ReadonlyMap<TableName, Map<string, number>> = newByTable(() => new Map())
@@ -75,7 +81,7 @@ export class Digest {
    * Objects that have changed since a digest was last requested. Their stored hashes are outdated.
    */
   #stale: Stale = newByTable(() => new Set())
-  /** Requested digests that are not complete yet, oldest first. */
+  /** The unfinished requests for a digest (hash) of the store, oldest first. */
   #cuts: readonly Pending[] = []
 
   /** Adds a new object to the digest and hashes it immediately. */
@@ -84,16 +90,17 @@ export class Digest {
   }
 
   /**
-   * Records that an object was created, changed or removed. The object is hashed when a digest is
-   * requested.
+   * Marks an object as created, changed or removed. The store's digest is not updated now, but only
+   * when it is next requested.
    */
   noteChange(table: TableName, id: string): void {
     this.#stale.get(table)?.add(id)
   }
 
   /**
-   * Requests a digest of the current state. The hashing happens later, so `find` must read from a
-   * frozen copy of this state. Do not call this while a log entry is only partly applied.
+   * Requests a digest of the current state. The objects are hashed later, and are looked up through
+   * the callback `find`. That callback must therefore read from a frozen copy of the current state.
+   * Do not call this method while a log entry is only partly applied.
    */
   cut(find: FindBody): Cut {
     const made = new Pending(this.#stale, find)
@@ -102,7 +109,10 @@ export class Digest {
     return made
   }
 
-  /** Hashes up to `count` changed objects, so that pending digests are computed incrementally. */
+  /**
+   * A digest (hash) of the store is computed in small steps. This method performs one step, which
+   * hashes at most `count` objects.
+   */
   settle(count: number): void {
     let left = count
     for (let cut = this.#cuts[0]; cut !== undefined; cut = this.#cuts[0]) {
@@ -114,8 +124,9 @@ export class Digest {
   }
 
   /**
-   * Returns the digest (hash) of the current state as 16 bytes. This call also completes all
-   * digests that were requested earlier. `find` must return the current version of an object.
+   * Computes the digest (hash) of the store synchronously, and returns it as 16 bytes. Any digests
+   * that are still being computed are finished first. The callback `find` must return an object's
+   * current contents.
    */
   bytes(find: FindBody): Uint8Array {
     const now = this.cut(find)
@@ -124,8 +135,8 @@ export class Digest {
   }
 
   /**
-   * Makes progress on a requested digest by rehashing up to `max` stale objects. Returns how many
-   * it hashed.
+   * Advances the computation of one digest by hashing up to `max` objects. Returns the number of
+   * objects hashed.
    */
   #settleSome({ stale, find }: Pending, max: number): number {
     let count = 0

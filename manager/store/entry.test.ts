@@ -46,8 +46,9 @@ test('an entry carries changes of every table there and back, without meta', () 
 
 test('a newer kind of change or object is refused with what to do', () => {
   // Hand-written protobuf bytes for two log entries from a future version of tsswarm. Each entry
-  // has one change (field 3). The first change has an unknown kind (field 1). The second has an
-  // unknown object type (field 15).
+  // contains one change, in the entry's field 3. In the first change, the kind (field 1) has an
+  // unknown value. The second change has an unknown field, number 15, which stands for a new object
+  // type.
   const newerKind = new Uint8Array([0x1a, 2, 0x08, 9])
   const newerObject = new Uint8Array([0x1a, 2, 0x7a, 0])
 

@@ -19,7 +19,7 @@ const KEYS = ['a', 'b', 'c']
 
 /**
  * Two implementations of the same index: `late` is updated lazily, and `prompt` eagerly. `edit` is
- * their copy-on-write token. Tree nodes created with that token may be changed in place.
+ * the copy-on-write token that the test passes with each change.
  */
 type Fork = { late: LateIndex; prompt: IndexTree; edit: ReturnType<typeof newEdit> }
 
@@ -76,8 +76,8 @@ function add(fork: Fork, link: Link): void {
 }
 
 /**
- * Returns the index changes that toggle the id `text` under `key`. If the id is already indexed
- * under `key`, it is removed. Otherwise it is added under `key` and removed from any other key.
+ * Returns the index changes that toggle the entry `key` → `text`. If the index has that entry, the
+ * changes remove it. Otherwise they add it, and remove `text` from any other key.
  */
 function toggle(tree: IndexTree, text: string, key: string): readonly Link[] {
   const content = contentOf(tree)

@@ -1,12 +1,12 @@
 /**
  * A secondary index of the store, which maps each key to the ids of the objects with that key. An
  * eager index is updated on every change. A lazy index (`LateIndex`) buffers changes in a list and
- * applies them on the next read. This is faster for indexes that change often and are rarely read,
- * such as tasks by node (see docs/store.md).
+ * applies them on the next read. Lazy updates are faster for indexes that change often and are
+ * rarely read, such as tasks by node (see docs/store.md).
  *
- * Indexes are copy-on-write, like the trees in `tree.ts`, so a change never affects earlier copies.
- * Copies of a lazy index can share the list of buffered changes. The list is therefore modified in
- * place only while it is not shared.
+ * The store keeps old versions of an index for its readers, so a change must never affect an old
+ * version (see `tree.ts`). Several versions of a lazy index can share one list of buffered changes.
+ * A shared list is never modified.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import {
@@ -52,29 +52,28 @@ export function withLinks(tree: IndexTree, links: readonly Link[], edit: Edit): 
 /** A lazy index, which buffers changes and applies them to its tree only when it is read. */
 export type LateIndex = {
   /**
-   * The copy-on-write token that created this version of the index. A writer with the same token
-   * may append to `links` in place, as long as this version has not been read. Any other write
-   * creates a new version.
+   * The index is copy-on-write, and this is the token of the write that created this version.
+   * Further writes with the same token modify this version in place, until the version is read.
    */
   readonly edit: Edit
   readonly links: Link[]
-  /**
-   * How many changes are waiting to be applied to the tree. This includes the changes buffered in
-   * older versions of the index (see `before`).
-   */
+  /** The total number of buffered changes that the next read of the index must apply. */
   count: number
   /**
-   * The previous version of the index, to which the changes in `links` must be applied. Undefined
-   * if `tree` is up to date.
+   * The version of the index to which the buffered changes must be applied. Undefined once a read
+   * has applied them.
    */
   before: LateIndex | undefined
-  /** The up-to-date tree, or undefined if the index has not been read since the last change. */
+  /**
+   * The contents of the index, with all buffered changes applied. This tree is built on the first
+   * read after a change, and is undefined until then.
+   */
   tree: IndexTree | undefined
 }
 
 /**
- * Once this many changes are buffered, they are applied to the tree without waiting for a read.
- * Applying them takes about 5 ms.
+ * Some indexes buffer their changes until the next read. If this many changes accumulate, they are
+ * applied without waiting for a read. Applying them takes about 5 ms.
  */
 const LINKS_MAX = 4_096
 
@@ -82,7 +81,10 @@ export function newLateIndex(): LateIndex {
   return { edit: newEdit(), links: [], count: 0, before: undefined, tree: newTree() }
 }
 
-/** Buffers a change to the index without updating its tree. */
+/**
+ * Adds a change to the buffer of a lazy index, and returns the updated index. The change is
+ * normally applied on the next read (`treeOf`).
+ */
 export function withLateLink(index: LateIndex, link: Link, edit: Edit): LateIndex {
   if (index.count >= LINKS_MAX) treeOf(index)
   if (index.edit !== edit || index.tree !== undefined) {
@@ -95,8 +97,8 @@ export function withLateLink(index: LateIndex, link: Link, edit: Edit): LateInde
 }
 
 /**
- * Applies all recorded changes to the index's tree and returns the tree. The result is cached for
- * the next reader.
+ * Returns the current contents of a lazy index as a tree. Any buffered changes are applied first,
+ * and the result is cached for later calls.
  */
 export function treeOf(index: LateIndex): IndexTree {
   if (index.tree !== undefined) return index.tree

@@ -25,16 +25,16 @@ type Version<K extends TableName> = {
 export class PendingTable<K extends TableName> {
   /** All objects of the table, including all pending changes, whether proposed or not. */
   readonly table: Table<K>
-  /** The store's own table, which contains applied changes only. */
+  /** The store's own table, which reflects only the applied log entries. */
   readonly #base: Table<K>
   /**
-   * The newest state of each object with proposed but unapplied changes, keyed by id. Each state
-   * links to the previous one through `older`.
+   * The changes that have been proposed to Raft but not applied yet, by object id. Each value is
+   * the object's newest state, and links to the previous state through `older`.
    */
   readonly #proposed: Map<string, Version<K>> = new Map()
   /**
-   * The newest state of each object with changes not yet proposed, keyed by id. Each state links to
-   * the previous one so that changes can be reverted.
+   * The changes that have not been proposed to Raft yet, by object id. Each value is the object's
+   * newest state, and links to the previous state so that the change can be reverted.
    */
   readonly #open: Map<string, Version<K>> = new Map()
 
@@ -87,13 +87,13 @@ export class PendingTable<K extends TableName> {
   }
 
   /**
-   * Drops the oldest proposed change of each given object. Call it once the store has applied those
-   * changes.
+   * Must be called once the store has applied a proposed change to each given object. An object can
+   * have several proposed changes pending, and this call removes the oldest from that queue.
    */
   commit(ids: readonly string[]): void {
     for (const id of ids) this.#shift(id)
-    // With no pending changes left, this table should be identical to the store's table. Copying
-    // that table is faster than updating the objects one by one.
+    // With no changes pending, this table can simply copy the store's table. That is faster than
+    // updating each committed object separately.
     if (this.#proposed.size === 0 && this.#open.size === 0) this.table.adopt(this.#base, ids)
     else for (const id of ids) this.#settle(id)
   }
@@ -110,8 +110,8 @@ export class PendingTable<K extends TableName> {
   }
 
   /**
-   * Sets an object in `table` to its newest state. This is the state after its last pending change,
-   * or the state in the store if no change is pending.
+   * Refreshes one object in `table`. Uses the object's newest pending version, or the store's
+   * version if no change is pending.
    */
   #settle(id: string): void {
     const open = this.#open.get(id)
@@ -124,8 +124,8 @@ export class PendingTable<K extends TableName> {
   }
 
   /**
-   * Returns the object with all proposed changes applied, but without the changes that have not
-   * been proposed to Raft yet.
+   * Returns the object as it will be once the store has applied everything proposed to Raft so far.
+   * Changes that the leader is still preparing are left out.
    */
   #beneath(id: string): Tables[K] | undefined {
     const proposed = this.#proposed.get(id)

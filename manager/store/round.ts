@@ -38,7 +38,8 @@ export type Changed = {
 export type Outcome = {
   readonly changes: readonly Change[]
   /**
-   * When this reconciler must run again even if nothing changes, in milliseconds of cluster time.
+   * The time at which this reconciler must run again even if nothing changes, as cluster time in
+   * milliseconds.
    */
   readonly nextMs: number | undefined
   /** Objects that were skipped because the reconciler threw an exception while processing them. */

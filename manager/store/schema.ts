@@ -49,8 +49,9 @@ export type Index<T> = {
   /** Returns the object's key in this index, or undefined if the object is not indexed. */
   readonly key: (object: T) => string | undefined
   /**
-   * An optional fast path for keys that are expensive to compute. Returns true only if both objects
-   * are known to have the same key.
+   * An optional check that avoids computing an expensive index key when an object is updated. It
+   * returns true only if the old and the new version of the object are certain to have the same
+   * key.
    */
   readonly isSame?: (before: T, after: T) => boolean
   /**
@@ -84,7 +85,7 @@ export const SCHEMA: Schema = {
     indexes: [
       index('name', (node) => nameOf(node.spec)),
       index('hostname', (node) => textOf(node.description?.hostname)),
-      // A small index of the nodes that are managers or are about to become managers.
+      // An index that contains only the nodes that are managers or are about to become managers.
       index('manager', (node) => (isManager(node) ? 'manager' : undefined)),
     ],
     empty: emptyNode,
@@ -114,8 +115,8 @@ export const SCHEMA: Schema = {
         isSame: (before, after) => before.spec === after.spec,
         isLate: true,
       },
-      // Indexes only tasks that were declared lost when their node went down. Such a task has been
-      // replaced, but can be reinstated if the node comes back.
+      // This index contains only tasks that were declared lost when their node went down. Such a
+      // task has been replaced, but can be reinstated if the node comes back.
       index('lost', (task) => (task.lostClusterMs > 0 ? 'lost' : undefined)),
     ],
     empty: emptyTask,
@@ -240,7 +241,7 @@ function versionIndexes<T extends Secret | Config>(): readonly Index<T>[] {
       const name = nameOf(spec)
       return name === undefined ? undefined : `${name}/${generation}`
     }),
-    // Indexes only the secret and config versions that replaced an older version.
+    // This index contains a secret or config only if it replaced an older version.
     index('newer', ({ generation }) => (generation > 0 ? 'newer' : undefined)),
   ]
 }

@@ -82,8 +82,9 @@ test('any changed byte of the objects is found', () => {
     damaged[i] = (damaged[i] ?? 0) ^ 1
     try {
       const store = restore(damaged, [1_000])
-      // Ignore damage to the log index or cluster time, because the digest does not cover those two
-      // fields. In production, the snapshot file's checksum protects them.
+      // Damage to the snapshot's log index or cluster time is allowed to go undetected here,
+      // because the digest covers only the objects. In production, the file's checksum protects
+      // those two fields.
       if (store.view().index === 3 && store.view().timeMs === 1_000) missed.push(i)
     } catch (error) {
       if (!(error instanceof Error)) throw error

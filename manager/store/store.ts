@@ -45,14 +45,15 @@ export type StoreState = {
 }
 
 /**
- * The result of comparing the digest in a log entry with this manager's own. `none` means that the
- * entry has no digest. `unknown` means that this manager has no digest for that index.
+ * The result of comparing two digests (hashes) of the store: the leader's, which a log entry
+ * carries, and this manager's. The value `none` means that the entry carries no digest. The value
+ * `unknown` means that this manager has no digest for the same log index.
  */
 export type CheckResult = 'none' | 'equal' | 'different' | 'unknown'
 
 /**
- * The result of applying a log entry: the changed objects, and whether the entry's state digest
- * matches this manager's.
+ * The result of applying a log entry. `events` lists the changed objects. An entry can carry a hash
+ * of the leader's store, and `check` says if this manager computed the same hash.
  */
 export type Applied = { readonly events: readonly StoreEvent[]; readonly check: CheckResult }
 
@@ -68,14 +69,14 @@ export class Store {
   /** The state digest (hash) currently being computed, and the log index it covers. */
   #counting: { readonly index: number; readonly cut: Cut } | undefined
   /**
-   * The cached view of the current state, or undefined if none has been requested since the last
-   * log entry.
+   * The cached read-only copy of the current state that `view()` returns. Undefined if `view()` has
+   * not been called since the last log entry.
    */
   #view: View | undefined
   #working: Working | undefined
   /**
-   * The `meta` (version and timestamps) of the last changed object. To save memory, it is reused
-   * for the next changed object if the values are the same.
+   * The most recently created `meta` value (version and timestamps). To save memory, consecutive
+   * changed objects with the same version and timestamps share this one value.
    */
   #meta: Meta = emptyMeta
   readonly #find: FindBody = (table, id) => bodyIn(this.#tables, table, id)
@@ -151,7 +152,10 @@ export class Store {
     return this.#digest.cut((table, id) => bodyIn(tables, table, id))
   }
 
-  /** Makes progress on the requested state digests by hashing up to `count` objects. */
+  /**
+   * Performs one step of computing the digests of the store that were requested with `cutDigest`. A
+   * step hashes at most `count` objects.
+   */
   hashSome(count: number): void {
     this.#digest.settle(count)
     this.#keepDigest()
@@ -170,16 +174,16 @@ export class Store {
    * has been discarded.
    */
   findDigest(index: number): Uint8Array | undefined {
-    // If this digest is still being computed, finish it now, because the caller asks for it only
-    // once.
+    // If the digest for this index is still being computed, finish it now. Returning undefined
+    // would lose the digest, because the caller does not ask again.
     if (this.#counting?.index === index) this.hashSome(Number.POSITIVE_INFINITY)
     return this.#digests.find((check) => check.index === index)?.digest
   }
 
   /**
    * Replaces the state with that of `other`, a store restored from a snapshot. `other` must not be
-   * used afterwards. Existing views are unaffected. Never call this on a leader, whose pending
-   * changes build on the current state.
+   * used afterwards. Earlier results of `view()` keep showing the old state. Never call this on a
+   * leader, because its uncommitted changes are based on the old state.
    */
   replaceBy(other: Store): void {
     assert(this.#working === undefined, 'a leader installs no snapshot')
@@ -220,8 +224,8 @@ export class Store {
     const { before, after } = this.#tables.tasks.replace(step.id, (there) =>
       withMeta(takeTaskStep(there, step), this.#metaAfter(there, wallMs)),
     )
-    // `step.id` has the same value as `before.id`, but is a separate string in memory. Use
-    // `before.id` so that the duplicate can be freed.
+    // Put the stored task's id into the event, rather than the id from the log entry. The two are
+    // equal but separate strings, and this lets the garbage collector free the duplicate.
     return { kind: 'update', table: 'tasks', id: before.id, before, after }
   }
 
@@ -246,8 +250,9 @@ export class Store {
   }
 
   /**
-   * Starts computing a digest of the current state. Does nothing if the previous digest is
-   * unfinished, which can happen after many changes.
+   * Starts computing a digest of the current state. Does nothing if the previous digest is still
+   * being computed. That can take a while after many changes, because every changed object must be
+   * hashed again.
    */
   #beginDigest(): void {
     this.#counting ??= { index: this.#index, cut: this.cutDigest() }

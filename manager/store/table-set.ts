@@ -1,7 +1,7 @@
 /**
- * A TableSet holds one table per kind of object, such as services and tasks. The store, each view
- * and the leader's working view (`working.ts`) have their own TableSet. This is the only file that
- * enumerates the tables to create or copy them.
+ * A TableSet holds one table per kind of object, such as services and tasks. The store has a
+ * TableSet, and so does each read-only copy of its state (a view) and the leader's working view
+ * (`working.ts`). Only this file has to list all tables when it creates or copies a set.
  */
 import { SCHEMA } from './schema.ts'
 import { Table } from './table.ts'
@@ -70,8 +70,8 @@ export function tablesOf(view: View): TableSet {
 function tableOf<K extends TableName>(view: TableViews, name: K): Table<K> {
   const table: unknown = view[name]
   if (table instanceof Table) return table
-  // This view belongs to an API client with restricted access, so it holds a filtering wrapper
-  // instead of a real Table. Copy the visible objects into a new Table.
+  // For an API client with restricted access, `view[name]` is a wrapper that hides some objects.
+  // The caller needs a real Table, so build one from the visible objects.
   const copy = new Table<K>(SCHEMA[name])
   for (const object of view[name].list()) copy.create(object)
   return copy

@@ -43,13 +43,13 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
    */
   #recent: Map<string, Tables[K]> | undefined
   /**
-   * The index trees, in schema order. Each maps keys to object ids. Lazily updated indexes are in
-   * `#late` instead.
+   * One tree for each of the schema's indexes, in the same order. Each tree maps keys to object
+   * ids. A lazy index has only an empty placeholder here, and keeps its data in `#late`.
    */
   readonly #trees: IndexTree[]
   /**
-   * The lazily updated indexes, each at its position in the schema's list of indexes. The element
-   * is undefined for an index that is not lazy.
+   * The table's lazy indexes, which apply changes only when they are read. The array is parallel to
+   * `schema.indexes`, with undefined in place of each non-lazy index.
    */
   readonly #late: (LateIndex | undefined)[]
   /**
@@ -58,9 +58,9 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
    */
   readonly #uniques: readonly number[]
   /**
-   * The copy-on-write token of this table. Tree nodes created with it belong to this table alone
-   * and may be changed in place. The token is replaced when a copy or an iterator is created,
-   * because the existing nodes are shared from then on.
+   * The table's copy-on-write token (see `tree.ts`). Tree nodes that were created with this token
+   * can be modified in place. The table gets a new token whenever it starts to share its tree nodes
+   * with a clone or an iterator.
    */
   #edit: Edit = newEdit()
 
@@ -123,8 +123,8 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   }
 
   /**
-   * Makes this table equal to `other`. Both tables must contain the same ids, and `ids` must list
-   * every object whose contents differ.
+   * Makes this table equal to `other`. The two tables must hold the same set of objects, and differ
+   * only in the contents of the objects listed in `ids`.
    */
   adopt(other: Table<K>, ids: readonly string[]): void {
     other.#share()
@@ -238,8 +238,8 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   }
 
   /**
-   * Yields the objects with these ids. They are read from `rows`, the tree of objects, which may be
-   * from an older version of this table.
+   * Yields the objects with the given ids. The objects are read from the tree `rows`. That tree can
+   * be older than the table's current contents, if the table changes during the iteration.
    */
   *#walk(rows: Node<Tables[K]>, ids: Ids): Generator<Tables[K], undefined> {
     for (const id of typeof ids === 'string' ? [ids] : walkTexts(ids)) {

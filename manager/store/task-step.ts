@@ -35,8 +35,8 @@ export function findTaskStep(before: Task, after: Task): Task | undefined {
 /**
  * Applies a delta-encoded update (`step`) to a task and returns the updated task.
  *
- * Do not handle a new field here until every supported tsswarm version can read it from a delta.
- * Until then, a change to that field must write the whole task to the log.
+ * Do not add a task field to the delta format until every supported tsswarm version can read that
+ * field from a delta. An older manager would ignore the field.
  */
 export function takeTaskStep(before: Task, step: Task): Task {
   return {

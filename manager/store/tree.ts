@@ -23,24 +23,26 @@ export type Key = { readonly rank: number; readonly text: string }
 export type Edit = { readonly name: 'edit' }
 
 /**
- * A tree node.
+ * A tree node. Key i consists of the number `ranks[i]` and the string `texts[i]`.
  *
- * Invariants: the keys (stored in `ranks` and `texts`) are in ascending order. A map leaf has one
- * value per key, and a set leaf has none. A branch has one child per key. Child i holds the keys
- * from key i (inclusive) to key i + 1 (exclusive). A branch's first key equals its key in the
- * parent, except along the left edge of the tree, where it is never read. Only a root can be empty,
- * and no branch has just one child.
+ * Invariants:
+ * - The keys are in ascending order.
+ * - A leaf has one value per key if the tree is a map, and no values if it is a set.
+ * - A branch has one child per key. Child i holds the keys from key i (inclusive) to key i + 1
+ *   (exclusive).
+ * - A branch's first key equals the key under which its parent lists the branch. The leftmost
+ *   branches are exempt, because their first key is never read.
+ * - Only a root can be empty, and no branch has just one child.
  */
 export type Node<V> = {
   /**
-   * The copy-on-write token that owns this node's arrays `values` and `children`. A change with the
-   * same token may modify them in place. Any other change must copy them first.
+   * Identifies the writer that owns this tree node's arrays `values` and `children` (see `Edit`).
+   * The owner modifies them in place. Any other writer must copy them first.
    */
   readonly edit: Edit
   /**
-   * The copy-on-write token that owns this node's arrays `ranks` and `texts`. Copies of the node
-   * can share these arrays. A writer with any other token must therefore copy the arrays before
-   * modifying them.
+   * The copy-on-write token for this tree node's keys (`ranks` and `texts`). A change with any
+   * other token must first copy those two arrays, because other tree nodes might share them.
    */
   keysEdit: Edit
   ranks: number[]
@@ -53,8 +55,8 @@ export type Node<V> = {
 /** The maximum number of keys in a node. */
 const WIDTH = 32
 /**
- * Before a key is removed from a subtree, a child node with this many keys or fewer is merged with
- * a sibling. This keeps nodes from becoming too small.
+ * The number of keys at or below which a tree node counts as too small. When a removal is about to
+ * descend into such a node, it first merges the node with a sibling.
  */
 const SMALL = WIDTH / 4
 /**
@@ -65,12 +67,12 @@ const RANK_CHARACTERS = 10
 const CLASSES = 39
 
 /**
- * Returns a key that sorts like `text` but compares faster. The first ten characters are packed
+ * Returns a key that sorts like `text` but compares faster. Up to ten leading characters are packed
  * into a number, the rank. The texts are compared only if the ranks are equal, which is rare for
  * ids.
  *
- * Only digits and lower-case letters have unique codes in the rank. Packing stops after any other
- * character, because its shared code could otherwise put keys in the wrong order.
+ * Packing stops after the first character that is not a digit or a lowercase letter. Such
+ * characters share codes, so packing further could put keys in the wrong order.
  */
 export function orderedKey(text: string): Key {
   let rank = 0
@@ -84,18 +86,17 @@ export function orderedKey(text: string): Key {
 }
 
 /**
- * For fast comparisons, the first characters of a key are packed into a number, using a small code
- * for each character. Ids consist of digits and lowercase letters, so each of those has its own
- * code. All characters between `9` and `a` share the code BETWEEN, and all characters after `z`
- * share ABOVE.
+ * For fast comparisons, each leading character of a key is mapped to a small code. Digits and
+ * lowercase letters have unique codes. The ASCII characters between `9` and `a` share the code
+ * BETWEEN, and those after `z` share the code ABOVE.
  */
 const BETWEEN = 11
 const ABOVE = 38
 
 /**
- * Maps a character to a small code, so that several characters can be packed into one number for
- * fast key comparisons. The code is 0 for the end of the string and for ASCII characters before
- * `0`.
+ * Maps a character to a small number, so that several characters can be packed into one number for
+ * fast key comparisons. Characters that sort before the digits map to zero, which is also the
+ * padding value for short keys.
  */
 function classOf(code: number): number {
   if (code < 0x30) return 0
@@ -105,8 +106,8 @@ function classOf(code: number): number {
 }
 
 /**
- * Returns a key for trees whose order does not matter. Keys are compared by a hash of the string
- * first, so comparisons stay fast even if many strings share a prefix.
+ * Returns a key that sorts by a hash of `text`. Use it if the order of the keys does not matter.
+ * Comparisons stay fast even if many texts share a prefix.
  */
 export function hashedKey(text: string): Key {
   let hash = 0x811c9dc5
@@ -152,7 +153,10 @@ export function replaceValue<V>(root: Node<V>, key: Key, value: V, edit: Edit): 
   return at.root
 }
 
-/** The position of a value in the tree. The value can be read and replaced there. */
+/**
+ * A cursor that points to one value in the tree. The caller can read or overwrite the value as
+ * `leaf.values[position]`.
+ */
 export type LeafPosition<V> = {
   readonly root: Node<V>
   readonly leaf: { readonly values: V[] }
@@ -199,7 +203,7 @@ export function* walkValues<V>(root: Node<V>): Generator<V, undefined> {
   for (const leaf of walkLeaves(root)) yield* leaf.values
 }
 
-/** Returns the text of each key, in ascending order of the keys. */
+/** Yields all keys as strings, in the tree's sort order. */
 export function* walkTexts(root: Node<unknown>): Generator<string, undefined> {
   for (const leaf of walkLeaves(root)) yield* leaf.texts
 }
@@ -231,8 +235,8 @@ function ownedWithRoom<V>(root: Node<V>, key: Key, edit: Edit): Node<V> {
 }
 
 /**
- * Returns the leaf where `key` should be inserted. On the way down, splits full nodes and copies
- * nodes shared with older versions of the tree.
+ * Returns the leaf where `key` should be inserted. On the way down, each full tree node is split. A
+ * tree node is also copied if an older version of the tree shares it.
  */
 function leafWithRoom<V>(top: Node<V>, key: Key): Node<V> {
   let node = top
@@ -294,22 +298,22 @@ function childAt<V>(children: readonly Node<V>[], position: number): Node<V> {
 }
 
 /**
- * Returns a version of the node that is safe to modify. This is the node itself if it was created
- * with the copy-on-write token `edit`, and a copy otherwise. A copy shares its key arrays with the
- * original, so call `ownKeys` before changing the keys.
+ * Returns a tree node that is safe to modify: the given node if it was created with the
+ * copy-on-write token `edit`, or else a copy. A copy still shares its keys with the original, so
+ * call `ownKeys` before changing the keys.
  */
 function owned<V>(node: Node<V>, edit: Edit): Node<V> {
   if (node.edit === edit) return node
   const { keysEdit, ranks, texts, children } = node
-  // Only map leaves have values. In all other nodes the array is always empty, so the copy can
-  // share it.
+  // The `values` array is used only in the leaves of a map. Everywhere else it stays empty, so the
+  // new tree node can share it with the original.
   const values = node.values.length === texts.length ? node.values.slice() : node.values
   return { edit, keysEdit, ranks, texts, values, children: children?.slice() }
 }
 
 /**
- * Inserts a key into a tree node, in place. The node must not be shared with an older version of
- * the tree. Its key arrays may still be shared, in which case they are copied first.
+ * Inserts a key into a tree node, in place. The caller must ensure that no older version of the
+ * tree uses this node.
  */
 function insertOwnKey<V>(node: Node<V>, position: number, { rank, text }: Key): void {
   if (node.keysEdit === node.edit) {
@@ -317,16 +321,16 @@ function insertOwnKey<V>(node: Node<V>, position: number, { rank, text }: Key): 
     insertAt(node.texts, position, text)
     return
   }
-  // The key arrays are shared, so they must be copied. `toSpliced` copies and inserts in one step.
-  // Doing this in two steps would allocate twice and leave unused capacity.
+  // An older version of the tree shares the key arrays, so insert the key into copies. `toSpliced`
+  // copies and inserts in one step. Two steps would allocate twice and leave unused capacity.
   node.keysEdit = node.edit
   node.ranks = node.ranks.toSpliced(position, 0, rank)
   node.texts = node.texts.toSpliced(position, 0, text)
 }
 
 /**
- * Makes the node's keys safe to modify, by copying the key arrays if an older version of the tree
- * shares them. The node itself must already be unshared (see `owned`).
+ * Makes a tree node's keys safe to modify, by copying them if an older version of the tree shares
+ * them. The caller must ensure that the node itself is not shared.
  */
 function ownKeys<V>(node: Node<V>): void {
   if (node.keysEdit === node.edit) return
@@ -352,9 +356,9 @@ function ownedChild<V>(parent: Node<V>, children: Node<V>[], position: number): 
 function splitChild<V>(parent: Node<V>, position: number, key: Key): void {
   const children = childrenOf(parent)
   const child = childAt(children, position)
-  // If the new key sorts after all existing keys, split near the end instead of in the middle. Keys
-  // from a snapshot arrive in ascending order, so the left node would never get another key and
-  // would stay half empty.
+  // If the new key sorts after all existing keys, split the full tree node near its end. Keys from
+  // a snapshot arrive in ascending order, so the left part never gets another key. A split in the
+  // middle would leave that part half empty.
   const ascends = position === children.length - 1 && isBelow(child, WIDTH - 1, key)
   splitAt(parent, position, ascends ? WIDTH - 2 : WIDTH / 2)
 }

@@ -21,23 +21,24 @@ export type Delivery =
       readonly index: number
       readonly timeMs: number
       /**
-       * The leader's wall-clock time from the log entry, in milliseconds. It is for display only.
+       * The time at which the leader created the log entry, in milliseconds on its wall clock. It
+       * is for display only.
        */
       readonly wallMs: number
       readonly events: readonly StoreEvent[]
     }
   /**
    * Signals that the subscriber missed changes, because its queue overflowed or the store's state
-   * was replaced. The subscriber must reread the whole state from a view, which includes all
-   * changes up to log index `index`.
+   * was replaced. The subscriber must reread the whole state from the store. The store already
+   * contains all changes up to log index `index`.
    */
   | { readonly kind: 'reset'; readonly index: number }
 
 export type SubscribeOptions = {
   /**
-   * The maximum number of object changes that the queue can hold. A single large log entry can
-   * exceed it. On overflow, the queued entries are replaced with a `reset`, which tells the
-   * subscriber to reread the whole state.
+   * The maximum number of object changes that the queue can hold. Even a single large log entry can
+   * overflow the queue. On overflow, the queued entries are replaced with a `reset`, which tells
+   * the subscriber to reread the whole state.
    */
   readonly eventsMax: number
 }

@@ -1,6 +1,7 @@
 /**
- * Compares the working view with a simple model that copies all objects. The test applies, reverts
- * and proposes changes in random order, and commits the proposals later.
+ * Tests the working view, which shows the store plus the leader's uncommitted changes. The test
+ * makes, reverts and proposes changes in random order, and commits the proposals later. It compares
+ * the results with a simple reference model that keeps full copies of the state.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -60,8 +61,8 @@ test('a working view is the applied state with what is pending, whatever commits
     proposals.push(working.takeChanges())
     for (const changes of proposals) applyTo(store, changes)
 
-    // The store has now applied all changes that were prepared in the working view. So both must
-    // contain the same objects with the same versions.
+    // The store has now applied all of the leader's pending changes. The leader's view and the
+    // store must therefore contain the same objects with the same versions.
     expect(modelOf(working.view)).toEqual(modelOf(store.view()))
   })
   fc.assert(property, { numRuns: 150 })
@@ -210,7 +211,7 @@ test('an update is out of sequence unless its version is the committed one and n
 })
 
 /**
- * Returns the model's objects without their `meta` field, for comparison. The field is left out
+ * Returns the objects in `model` without their `meta` field, for comparison. The field is left out
  * because the store sets it only when a change is committed.
  */
 function plain(model: Model): unknown {

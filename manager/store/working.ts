@@ -1,12 +1,12 @@
 /**
- * The class `Working` is the view in which the leader prepares changes. It shows the latest applied
- * state with the leader's unapplied changes on top. The leader runs request handlers and
- * reconcilers on this view and proposes their changes without waiting for the commit. Other code
- * decides when to propose and how to reply to clients.
+ * The class `Working` is the view of the store in which the leader prepares changes. It shows the
+ * store's objects as they will be once the leader's pending changes have been applied. The leader
+ * runs request handlers and reconcilers on this view and proposes their changes without waiting for
+ * the commit. Other code decides when to propose and how to reply to clients.
  *
- * A changed object has `meta.version` 0 until the store applies the change (docs/store.md). The
- * view then shows the store's object instead. If the manager loses leadership, the view is closed
- * and its pending changes are discarded.
+ * An object with a pending change has `meta.version` 0. It gets its real version when the store
+ * applies the change (docs/store.md). If the manager loses leadership, the view is closed and the
+ * pending changes are discarded.
  */
 import { assert } from '../../lib/assert.ts'
 import { type Change, changedId, type Put } from './change.ts'
@@ -23,8 +23,8 @@ export type Head = { readonly index: number; readonly timeMs: number }
 
 export class Working {
   /**
-   * A view that shows each change immediately. Its log index and cluster time are those of the last
-   * applied log entry.
+   * A view of the store's objects that includes the leader's uncommitted changes. These changes do
+   * not advance the view's log index and cluster time, which come from the last applied log entry.
    */
   readonly view: View
   readonly #head: { index: number; timeMs: number }
@@ -35,13 +35,13 @@ export class Working {
    * reverted.
    */
   #open: { readonly table: TableName; readonly id: string }[] = []
-  /** The total number of changes that `takeChanges` has handed out for proposing to Raft. */
+  /** The number of changes that `takeChanges` has collected since this object was created. */
   #takenCount = 0
   #isDropped = false
 
   /**
-   * Only the store calls this constructor. `base` contains the store's own tables, which change
-   * with each applied log entry.
+   * Creates a working view on top of `base`, the tables with the store's applied state. The store
+   * keeps updating `base` with each log entry. Only the store calls this constructor.
    */
   constructor(base: TableSet, head: Head, onDrop: () => void) {
     const pending = newPendingSet(base)
@@ -109,7 +109,7 @@ export class Working {
 
   /**
    * Returns all changes since the last call, so that they can be proposed. Multiple changes to one
-   * object are merged. The changes stay visible in the view.
+   * object are merged. The changes stay visible in `this.view`.
    */
   takeChanges(): readonly Change[] {
     this.#assertUsable()

@@ -99,8 +99,8 @@ function newMember(raftId = 7): Member {
 }
 
 /**
- * Tries to open the damaged log. Returns `same` if it still has its original contents (`whole`),
- * and `refused` if opening fails.
+ * Tries to open the damaged log. Returns `same` if the contents equal those of the undamaged log,
+ * which are passed as `whole`. Returns `refused` if opening fails.
  */
 function verdict(member: Member, whole: Found): string {
   try {

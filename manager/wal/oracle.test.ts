@@ -294,9 +294,9 @@ class OracleRun {
   }
 
   /**
-   * Runs `act`, which writes `state` to the log. Also adds `state` to the states that the log is
-   * allowed to have after a crash. If the disk is full, nothing is written, so `state` is not
-   * added.
+   * Runs `act`, which writes `state` to the log. The test keeps a list of the log contents that are
+   * acceptable after a crash, and `state` is added to this list. If the disk is full, nothing is
+   * written and the list stays unchanged.
    */
   #attempt(state: State, isDeferred: boolean, act: () => void): void {
     const before = this.#model.candidates
@@ -307,9 +307,9 @@ class OracleRun {
       if (isDiskError(error, 'enospc')) this.#model.candidates = before
       throw error
     }
-    // Before each write, the log syncs all earlier data. After a crash, the log can then be in only
-    // two states: the one before this write or the one after it. If the log defers the write, it
-    // does not sync, so older states remain possible.
+    // Each write first syncs all earlier data. A crash can therefore leave the log only in the
+    // state before or after this write. A deferred write syncs nothing, so a crash could still
+    // revert the log to an older state.
     if (!isDeferred) this.#model.candidates = this.#model.candidates.slice(-2)
   }
 }

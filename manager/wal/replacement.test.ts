@@ -36,8 +36,8 @@ class World {
   }
 
   /**
-   * Returns whether the directory holds the old log or its replacement, using the same check as a
-   * node at startup.
+   * Returns `old` if the directory holds the old log, and `new` if it holds the replacement. Uses
+   * the same check as a node at startup.
    */
   found(): 'old' | 'new' {
     const raftId = findReplacement(this.disk, DIRECTORY, { keys: KEYS, raftId: OLD.raftId })
@@ -110,8 +110,8 @@ test('nothing of the old log is left once the new one has made a snapshot of its
   wal.setKeys(KEYS)
   wal.compact(11)
 
-  // Only the new log's first segment records which log it replaced. Compaction has removed that
-  // segment, so `findReplacement` must find nothing.
+  // The test replaced one log with another. Only the new log's first segment file records that
+  // replacement. Compaction has deleted that file, so `findReplacement` must find nothing.
   expect(findReplacement(made.disk, DIRECTORY, { keys: KEYS, raftId: 7 })).toBeUndefined()
   expect(made.open(NEW).snapshot?.index).toBe(11)
 })
@@ -135,8 +135,8 @@ test.each(['none', 'some', 'all', 'kill'] as const)(
         else made.disk.crash(keep)
         const found = made.found()
         seen.add(found)
-        // A second restart must load the same log as the first one. If both load the old log, a new
-        // attempt to replace it must succeed.
+        // The crash interrupted the replacement of the log. Two restarts in a row must load the
+        // same log. If they load the old log, repeating the replacement must succeed.
         expect(made.found()).toBe(found)
         if (found === 'old') made.replace()
         expect(made.found()).toBe('new')

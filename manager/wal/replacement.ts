@@ -1,11 +1,11 @@
 /**
- * Replaces a Raft member's log with a new member's log in the same directory. `--force-new-cluster`
+ * Replaces this node's Raft log with a new log that belongs to a new Raft id. `--force-new-cluster`
  * uses this to recover a cluster that has lost quorum. The caller derives the new log's initial
  * state from the old log, and changes the node's Raft id (see docs/log.md).
  *
- * The new snapshot is written first, then the new log's first segment file, which identifies the
- * replaced log. Renaming that file to its final name switches logs atomically: from then on, all
- * older segments are ignored.
+ * The new snapshot is written first. Then the new log's first segment file is written to the same
+ * directory, with the old Raft id in its metadata. Renaming that file to its final name switches
+ * logs atomically: from then on, all older segments are ignored.
  */
 import { type Disk, isDiskError } from '../../lib/disk.ts'
 import type { SnapshotMeta } from '../../proto/gen/wal.ts'
@@ -19,8 +19,8 @@ import { removeLeftovers, Wal, type WalOptions } from './wal.ts'
 export type ReplacementState = {
   readonly hardState: HardState
   /**
-   * The snapshot that starts the new member's log. Its index must be higher than any entry index in
-   * the old log.
+   * The snapshot that the new log starts from. Its index must be higher than any entry index in the
+   * log that is being replaced.
    */
   readonly snapshot: SnapshotMeta
   readonly chunks: Iterable<Uint8Array>
@@ -54,8 +54,8 @@ export function replaceLog(
 }
 
 /**
- * Checks whether the log of Raft member `options.raftId` was replaced by a log with a new Raft id.
- * Returns the new id, or undefined if the log was not replaced.
+ * `--force-new-cluster` replaces a node's log and gives the node a new Raft id. Returns that new id
+ * if the log of member `options.raftId` was replaced. Otherwise returns undefined.
  */
 export function findReplacement(
   disk: Disk,

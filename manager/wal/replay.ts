@@ -42,11 +42,14 @@ export type Replayed = {
   /** All entries after the snapshot. */
   readonly entries: readonly Entry[]
   /**
-   * All segments in the log directory, oldest first. If this log replaced another member's log, the
-   * old segments are listed too, but their contents are ignored.
+   * All segment files in the log directory, oldest first. This includes leftover segments of a log
+   * that `--force-new-cluster` replaced, although their contents are ignored.
    */
   readonly segments: readonly SegmentSummary[]
-  /** The newest segment and the end of its records. Undefined if there are no segments. */
+  /**
+   * The log's newest segment file, and the position at which its valid records end. Undefined if
+   * the log has no segments.
+   */
   readonly last: { readonly head: SegmentHead; readonly end: SegmentEnd } | undefined
 }
 
@@ -89,7 +92,10 @@ export function listHeads(disk: Disk, directory: string, keys: DataKeys): readon
   return listSegments(disk, directory).map((path) => readSegmentHead(disk, path, keys))
 }
 
-/** Returns whether this is the first segment of a log that replaced another member's log. */
+/**
+ * Returns true if this segment starts a new log. `--force-new-cluster` writes such a segment to
+ * replace the node's previous log.
+ */
 export function isReplacement({ metadata }: SegmentHead): boolean {
   return metadata.replacesRaftId !== 0
 }
@@ -105,9 +111,9 @@ class ReplayState {
   #entries: Entry[] = []
 
   /**
-   * Starts replaying a segment. A segment's first record names the snapshot that was current when
-   * the segment was created. If the preceding segments ended with a different snapshot, the log is
-   * damaged and this method throws. The oldest segment has no predecessor, so it is not checked.
+   * Starts replaying a segment, which is one file of the log. Each segment names the snapshot that
+   * was current at its creation. Throws if the earlier segments ended with a different snapshot,
+   * because the log is then damaged.
    */
   enter(head: SegmentHead, isOldest: boolean): void {
     const { hardState, snapshot } = head.metadata

@@ -98,7 +98,7 @@ export class FileCipher {
 }
 
 export type FileStart = {
-  /** The first sector of the file, which contains the id of the data key and the salt. */
+  /** The first sector of the file. It contains the salt and the data key's id. */
   readonly header: Uint8Array
   readonly cipher: FileCipher
 }

@@ -1,11 +1,11 @@
 /**
- * A segment is one file of the log. Its first record names the log's owner and holds the starting
+ * A segment is one file of the log. Its first record holds the Raft member's id and the starting
  * state. Batches of changes follow, which `replay.ts` turns into the current state.
  *
  * A torn (interrupted) write was never acknowledged, so it is dropped. Invalid bytes count as a
  * torn write if all of these hold, and as damage otherwise:
  * - They follow the last valid record of the newest segment.
- * - They include an all-zero sector.
+ * - They include an all-zero sector. New segments are zero-filled, so unwritten sectors are zero.
  * - No record comes after them.
  *
  * An older segment is read only up to the sequence number at which the next segment starts.
@@ -45,7 +45,8 @@ const NUMBER_DIGITS = 16
 export const HEAD_BYTES_MAX = 4096
 
 /**
- * Identifies the Raft member that owns a log. A Raft id is never reused for another data directory.
+ * Identifies the Raft member that a log belongs to. No two logs share an identity, because a Raft
+ * id is never reused for another data directory.
  */
 export type WalIdentity = { readonly clusterId: string; readonly raftId: number }
 
@@ -73,8 +74,8 @@ export type SegmentHead = {
 export type SegmentEnd = {
   readonly offset: number
   /**
-   * The byte offset at which the last valid batch starts. If the file has no batches, this equals
-   * the `offset` field.
+   * The byte offset at which the segment's last valid batch of changes starts. If the segment has
+   * no batches, this is the offset at which the first batch would start.
    */
   readonly lastAt: number
   /** The sequence number that the next record will get. */
@@ -127,9 +128,9 @@ export function checkIdentity(file: string, found: WalIdentity, expected: WalIde
 /**
  * Calls `visit` for each batch in a segment, in order. Throws if the segment is damaged.
  *
- * `nextFirstSequence` is the sequence number at which the next segment starts. If this segment ends
- * before that number, batches are missing. Pass undefined for the newest segment, whose last record
- * may be torn.
+ * `nextFirstSequence` is the sequence number at which the next segment starts. It is used to detect
+ * records missing from the end of this segment. Set `nextFirstSequence` to undefined for the newest
+ * segment, whose last record might be torn.
  */
 export function readBatches(
   disk: Disk,

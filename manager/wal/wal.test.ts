@@ -377,8 +377,8 @@ test('no nonce is used twice under one key, over restarts, full disks and failed
     if (hex.startsWith(Buffer.from('tsswm').toString('hex'))) salts.set(path, hex.slice(32, 96))
     const frame = parseFrame(bytes, 0)
     if (frame.kind !== 'record') return
-    // The encryption salt is in the segment file's first sector. If the test did not intercept the
-    // write of that sector, read the salt from disk.
+    // Get the file's encryption salt from an intercepted write if possible, or else from the file
+    // on disk.
     const salt = salts.get(path) || saltOf(path)
     const nonce = `${salt}/${frame.sequence}`
     expect(sealed.get(nonce) ?? hex).toBe(hex)

@@ -35,11 +35,17 @@ const OLD_SNAPSHOTS_MIN = 1
  * a few milliseconds on a slow disk.
  */
 const SLICE_BYTES = 1024 * 1024
-/** The file name of the next segment while it is being filled with zeros. */
+/**
+ * The temporary file name of the next segment. The segment has this name while it is preallocated
+ * by filling it with zeros.
+ */
 const SPARE_NAME = 'spare.tmp'
 
 export type WalOptions = {
-  /** The owner of the log. If the files belong to another cluster or member, they are refused. */
+  /**
+   * The cluster and the Raft member that the log belongs to. Opening the log fails if its files
+   * name another cluster or member.
+   */
   readonly identity: WalIdentity
   readonly keys: DataKeys
   /** The source of the random salts used to derive each file's encryption key. */
@@ -47,9 +53,9 @@ export type WalOptions = {
   /** The size of a segment file. A segment is larger only if a single batch needs more space. */
   readonly segmentBytes?: number
   /**
-   * The path of the mark file, which identifies the last durable log record (`mark.ts`). Without
-   * this file, the log cannot detect that its directory was replaced with an older copy. The file
-   * must be in an existing directory outside the log directory.
+   * The path of the optional mark file, which identifies the last durable log record (`mark.ts`).
+   * If the log ends before that record, data was lost, for example by restoring an older copy of
+   * the log directory. The path must be in an existing directory outside the log directory.
    */
   readonly mark?: string
 }
@@ -74,8 +80,8 @@ export type WalBatch = {
   /** The entries to append. They replace all existing entries with the same or a higher index. */
   readonly entries?: readonly Entry[]
   /**
-   * A finished snapshot file that takes effect with this batch. The snapshot is applied before
-   * `entries`.
+   * A snapshot that becomes the log's current snapshot. The snapshot's file must already be
+   * complete. The snapshot is applied before `entries`.
    */
   readonly snapshot?: SnapshotMeta | undefined
   /**
@@ -131,8 +137,8 @@ export class Wal {
   /** Whether writing the current commit index has been deferred to the next batch. */
   #isCommitDeferred = false
   /**
-   * If this log replaces another member's log, this is that member's Raft id. Otherwise it is 0.
-   * The id is written to the next new segment file and then reset to 0.
+   * The node's previous Raft id while `--force-new-cluster` replaces the log, and 0 otherwise. The
+   * id is written to the next new segment file, and the field is then reset to 0.
    */
   #replacesRaftId: number
   readonly #mark: MarkWriter | undefined
@@ -168,8 +174,8 @@ export class Wal {
     // Every daemon start creates a segment. Overwrite the last segment if it has no batches, so
     // that a restart loop cannot fill the disk with empty segments.
     const isReplaced = last !== undefined && last.end.nextSequence === last.head.firstSequence + 1
-    // After `force-new-cluster`, the new log's first segment holds the Raft id of the old log's
-    // owner. If that segment is about to be overwritten, copy the id to the new segment.
+    // If the new segment overwrites an empty one, it must inherit that segment's `replacesRaftId`.
+    // After `force-new-cluster`, this field tells replay to ignore all earlier segments.
     const inherited = isReplaced ? last.head.metadata.replacesRaftId : 0
     this.#replacesRaftId = replacesRaftId ?? inherited
     this.#segments = replayed.segments.slice(0, isReplaced ? -1 : undefined)
@@ -187,9 +193,9 @@ export class Wal {
     disk.write(path, lastAt, disk.read(path, lastAt, offset - lastAt))
     disk.sync(path)
     this.#writer = this.#beginSegment(0)
-    // Remove a torn write from the end of the old segment only after the new segment exists. The
-    // new segment's first sequence number shows where the old one ends, and so proves that the
-    // removed bytes were never acknowledged.
+    // Cut any torn write off the old segment. The new segment must exist first, because it records
+    // where the old one ends. A later replay can then verify that no acknowledged record was cut
+    // off.
     disk.truncate(path, offset)
   }
 
@@ -209,8 +215,8 @@ export class Wal {
 
   /**
    * Writes a batch atomically, after syncing any earlier batch. The new batch is durable only after
-   * `sync`. If only the commit index changed, it is written with the next batch instead, because
-   * losing it is harmless.
+   * `sync`. A batch that changes only the commit index is not written, because losing that index is
+   * harmless. The index is saved with the next batch.
    *
    * On a full disk, throws `resource-exhausted` and changes nothing, so the caller can retry. Any
    * other error stops the log permanently.
@@ -371,8 +377,8 @@ export class Wal {
   }
 
   /**
-   * Zero-fills the next slice of the new segment file. Returns false if the file has already
-   * reached `sizeBytes`.
+   * Preallocates another part of the next segment file by appending zeros. Returns false if the
+   * file has already reached `sizeBytes`.
    */
   #fillSpare(sizeBytes: number): boolean {
     const at = this.#spareBytes ?? 0
@@ -542,8 +548,8 @@ function removeIfPresent(disk: Disk, directory: string, name: string): void {
 }
 
 /**
- * Throws if the directory contains a snapshot. Call it when there are no log segments: a snapshot
- * then shows that the directory is damaged, not new.
+ * Throws if the directory contains a snapshot. Call this function only if the directory has no log
+ * segments. A snapshot without segments means that the directory is damaged, not new.
  */
 function refuseOrphans(disk: Disk, directory: string): void {
   const name = listSnapshots(disk, directory)[0]

@@ -239,8 +239,9 @@ export class AgentShell implements LoopPart {
     } catch (error) {
       this.#options.log.warn({ error }, 'networks could not be set up')
     }
-    // Report the networks as configured even after an error. Before managers stop a task, they wait
-    // for this report from every node. Without it, stopping tasks would be delayed.
+    // Report success even after an error. Before a task is stopped, the managers wait until every
+    // node has applied the network update that takes the task out of load balancing. A missing
+    // report would delay the stop.
     this.#agent.step({ kind: 'networks-held', mark })
     this.#options.loop.wake()
   }
@@ -299,8 +300,8 @@ export class AgentShell implements LoopPart {
         this.#agent.step({ kind: 'connected', session })
         this.#options.loop.wake()
       },
-      // A failed connection needs no handling here, because reading from its stream fails with the
-      // same error.
+      // Ignore a connection error here. The same error makes `#receive` below fail, and is handled
+      // there.
       () => undefined,
     )
     this.#receive(session, stream).then(

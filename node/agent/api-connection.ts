@@ -1,6 +1,6 @@
 /**
- * Lets a manager's clients reach this node's API. A stream from the manager is proxied to the local
- * API socket, and its bytes are forwarded unchanged.
+ * Proxies a connection from a manager to this node's local API socket, so that API clients of the
+ * manager can reach this node. The bytes are forwarded unchanged.
  */
 import { once } from 'node:events'
 import { createConnection } from 'node:net'

@@ -94,8 +94,8 @@ export class ContainerStreams {
     try {
       await this.#answer(stream)
       stream.end()
-      // Wait for the manager to close the stream, so that the manager can read all remaining output
-      // first.
+      // Wait for the manager to close the stream. Closing it from this side could discard output
+      // that the manager has not read yet.
       if (!stream.signal.aborted)
         await new Promise((resolve) => stream.signal.addEventListener('abort', resolve))
     } finally {
@@ -233,8 +233,8 @@ export class ContainerStreams {
     if (signal.aborted) onOver()
     else signal.addEventListener('abort', onOver, { once: true })
     const send = async (body: FromContainer['body']): Promise<void> => {
-      // Ignore a failed send to a client that has disconnected, because this function must still
-      // wait for the container's process to exit.
+      // Sending fails if the client has disconnected. Ignore the error, because throwing would skip
+      // the wait for the container's process to exit.
       if (!signal.aborted) await stream.send({ body }).catch(() => undefined)
     }
     const take = ({ kind, data }: OutputPiece): Promise<void> =>
@@ -306,8 +306,8 @@ async function obey(orders: Orders, session: Session, detach: () => void): Promi
       else if (body?.kind === 'detach') detach()
     }
   } catch {
-    // Ignore the error. The client connection is gone, and the caller terminates the process in the
-    // container.
+    // The client has disconnected, so there is nobody to report the error to. `#beAt` notices the
+    // disconnect and terminates the process in the container.
   }
 }
 

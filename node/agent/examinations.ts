@@ -112,9 +112,9 @@ function tryToConnect(addr: string): Promise<Connection> {
 }
 
 /**
- * Opens this node's endpoint in the temporary network of `tsswarm doctor`, and probes other nodes
- * on request. The endpoint stays open until the stream ends, because other nodes may still be
- * probing it.
+ * `tsswarm doctor` tests connectivity on a temporary overlay network. This function attaches the
+ * node to that network, and probes other nodes on request. The node stays attached until the
+ * requester ends its stream, because other nodes might still be probing this one.
  */
 async function beProbed(
   diagnosis: Diagnosis,

@@ -15,7 +15,10 @@ import { DRIVER_FILE } from '../log-shipping/driver-file.ts'
 import { NodeLogShipping } from '../log-shipping/log-shipping.ts'
 import type { AuditSettings } from './audit-settings.ts'
 
-/** The audit log's name on a remote log server. It takes the place of the container name. */
+/**
+ * The audit log is shipped to a remote log server as if it were a container's log. This is the
+ * container name that the server sees.
+ */
 const NAME = 'audit'
 /**
  * An audit file is rotated when its size or age reaches this fraction of the limit for the whole

@@ -74,7 +74,9 @@ export type BuildParts = {
   readonly plan: Plan
 }
 
-/** The result of a Dockerfile instruction before it is stored as an image. */
+/**
+ * Describes the image that a Dockerfile instruction produces. The image has not been stored yet.
+ */
 type Outcome = {
   /** The instruction's description in the image history. It is also part of the build cache key. */
   readonly createdBy: string
@@ -172,7 +174,8 @@ export class Build {
     const stage = newStage(name, image, document)
     const texts = textsAt(document, 'config', 'OnBuild')
     const triggers = texts.map((text) => parseTrigger(text, escapeChar))
-    // With buildx, unused stages were skipped. Only now is it known which of them the triggers use.
+    // With buildx, build stages that seemed unused were skipped. But the base image's ONBUILD
+    // triggers, which were only just read, can refer to such stages. Run those stages now.
     const used = listUsedStages(this.#parts.plan, { ...planned, instructions: triggers }, find)
     for (const other of used) {
       if (this.#stages.has(other.position)) continue
@@ -250,7 +253,8 @@ export class Build {
     stage.config = applied.config
     if (name === 'STOPSIGNAL') parseSignal(textAt(stage.config, 'StopSignal'))
     if (name === 'CMD') stage.hasCommand = true
-    // A new ENTRYPOINT removes the CMD of the base image, which was written for the old ENTRYPOINT.
+    // A new ENTRYPOINT removes the inherited CMD, because that CMD was written for the base image's
+    // ENTRYPOINT.
     if (name === 'ENTRYPOINT' && !stage.hasCommand) stage.config = { ...stage.config, Cmd: null }
     if (name !== 'WORKDIR') return this.#setting(note(applied.note))
     const path = textAt(stage.config, 'WorkingDir')

@@ -54,7 +54,7 @@ export type PlannedCopy = {
 
 const FLAGS = ['chown', 'chmod', 'link']
 const ROOT = { uid: 0, gid: 0 }
-/** Matches the texts that cannot be the name of a file in a folder. */
+/** Matches strings that are not valid as a file's base name. */
 const NO_NAME = /^\.{0,2}$|[/\0]/
 
 export async function planCopy(parts: CopyParts): Promise<PlannedCopy> {
@@ -109,8 +109,8 @@ function readFlags({ name, flags }: Instruction, expansion: Expansion): Map<stri
   const values = new Map<string, string>()
   for (const { name: flag, value = '' } of flags) {
     if (!known.includes(flag)) throw refusal(`${name} --${flag} is not supported yet`)
-    // Ignore `--link`. The flag asks for a layer that is independent of earlier ones, and this
-    // builder always creates such layers.
+    // Ignore the `--link` flag of COPY and ADD. The flag asks for a layer that is independent of
+    // earlier layers. This builder always creates such layers.
     if (flag !== 'link') values.set(flag, expandWord(value, expansion))
   }
   return values
@@ -155,7 +155,8 @@ async function download(
     if (name === '' && isFolderPath(place.target))
       throw refusal(`ADD failed: cannot determine filename from url: ${address}`)
     const source = await newSource(place.folder, name === '' ? 'download' : name, chunks, 0o600)
-    // As in Docker, the file gets the time that the server reports, or else the start of 1970.
+    // As in Docker, the downloaded file's modification time comes from the Last-Modified header.
+    // Without that header, it is the start of 1970.
     const modified = new Date(Date.parse(headers['last-modified'] ?? '') || 0)
     await utimes(source.path, modified, modified)
     return source

@@ -64,8 +64,8 @@ const ROOT: Owner = { uid: 0, gid: 0 }
 const EXECUTABLE = 0o111
 
 /**
- * Returns the files and folders in `root` that match a path or pattern. `isAdded` is true for ADD,
- * which unpacks archives.
+ * Returns the files and folders in `root` that match a path or pattern. Pass `isAdded` for a
+ * Dockerfile ADD instruction. Archives in the result are then marked for unpacking.
  */
 export async function findSources(
   root: string,
@@ -183,8 +183,8 @@ async function copyOne(
   if ((await lstat(to).catch(() => undefined))?.isDirectory() === true)
     throw new SwarmError('invalid-argument', `cannot replace the folder ${basename(to)} by a file`)
   await rm(to, { force: true })
-  // Copy executables from another image with `tar`, because a plain copy would lose their file
-  // capabilities.
+  // Use `tar` to copy an executable that comes from another image. A plain copy would lose the
+  // executable's file capabilities.
   if (isOfImage === true && (ownMode & EXECUTABLE) !== 0) {
     const part = await mkdtemp(join(dirname(to), '.copy-'))
     try {
@@ -243,8 +243,8 @@ tar --extract --file="$3" --directory="$2" --same-owner --same-permissions --num
 }
 
 /**
- * Unpacks an archive into a folder in the image. Returns false if the file is compressed but is not
- * an archive.
+ * Unpacks the file `source` into a folder in the image. Returns false if `tar` cannot read the
+ * file, for example because it is a compressed file that holds no archive.
  */
 async function addArchive(
   root: string,

@@ -61,8 +61,8 @@ export function planStages(
 }
 
 /**
- * Removes the build stages that the final stage does not depend on. `find` returns the value of an
- * ARG declared before the first FROM.
+ * Removes the build stages that the final stage does not depend on. The callback `find` returns the
+ * value of a global ARG, because a FROM line can use an ARG to name a stage.
  */
 export function withoutUnusedStages(plan: Plan, find: (name: string) => string | undefined): Plan {
   const { globals, escapeChar } = plan
@@ -74,8 +74,8 @@ export function withoutUnusedStages(plan: Plan, find: (name: string) => string |
     if (!isUsed && !needsAll && stages.length > 0) continue
     stages.unshift(stage)
     const origins = stage.instructions.flatMap(listOrigins)
-    // If `--from` contains a variable, it could name any earlier stage, so keep them all. The
-    // variable's value is not known until this stage runs.
+    // If a `--from` flag in the Dockerfile contains a variable, its value is not known until this
+    // stage runs. The flag could name any earlier stage, so none of them can be dropped as unused.
     needsAll ||= origins.some((origin) => origin.includes('$'))
     for (const name of [expandWord(stage.base, { find, escapeChar }), ...origins])
       if (name !== '') used.add(name.toLowerCase())

@@ -27,9 +27,9 @@ export type RunMount = {
   /** Environment variables for the command, as `NAME=value`. */
   readonly env?: readonly string[]
   /**
-   * Prepares the mount and passes it to `run`, in Docker's `HostConfig.Mounts` format. The mounted
-   * files exist until `run` resolves. For a secret that is not exposed as a file, `run` receives
-   * undefined.
+   * Prepares this `RUN --mount` and passes it to `run`, in Docker's `HostConfig.Mounts` format. The
+   * mounted files exist until `run` resolves. If this is a secret mount that provides no file,
+   * `run` receives undefined.
    */
   readonly use: <T>(run: (mount: JsonObject | undefined) => Promise<T>) => Promise<T>
 }

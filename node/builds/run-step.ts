@@ -33,8 +33,9 @@ export type RunReport = {
 }
 
 /**
- * Runs the command of a RUN step, and returns the container's ID and exit status. The container is
- * kept, unless `signal` is aborted while it runs.
+ * Runs the command of a RUN step in a container, and returns the container's ID and exit status.
+ * The container is kept, so that the caller can commit its files. It is removed only if `signal` is
+ * aborted while the command runs.
  */
 export async function runStep(
   { standalone, inspection }: RunTools,

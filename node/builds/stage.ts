@@ -1,6 +1,6 @@
 /**
- * The state of a build stage: its current image and settings. Each instruction changes the settings
- * or the files, and its result becomes the current image.
+ * The state of a build stage: the current image and its config, such as ENV and CMD. Each
+ * Dockerfile instruction changes the config or the files, and so produces the next image.
  */
 import type { BuildImage } from '../../agent/runtime/image-building.ts'
 import { splitPair, withEnv } from '../../lib/dockerfile/settings.ts'

@@ -32,9 +32,9 @@ export class ConfigNetworks implements LocalNetworks {
   #networks: readonly ConfigNetwork[]
 
   /**
-   * Why the file of config-only networks cannot be read. Undefined if the file is intact. While
-   * this field is set, the stored networks are unavailable. New networks are refused too, because
-   * saving them would overwrite the damaged file.
+   * The error from reading the file that stores this node's config-only networks. Undefined if the
+   * file is intact. While this field is set, the stored networks are unavailable. New networks are
+   * refused too, because saving them would overwrite the damaged file.
    */
   readonly damage: Damage | undefined
 

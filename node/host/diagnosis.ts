@@ -148,9 +148,9 @@ function partOf(
 }
 
 /**
- * Describes the temporary network that `tsswarm doctor` uses to test connectivity. The result has
- * the same format as the networks that managers send. The network is marked internal, so no traffic
- * leaves it.
+ * Returns a description of the temporary network that `tsswarm doctor` uses to test connectivity.
+ * The description has the same format as those that managers send. The network is marked internal,
+ * so no traffic leaves it.
  */
 function tableOf({ vni, port, mtu, members, subnet }: OpenProbe): NetworkTable {
   const spec = { ...emptyNetworkSpec, internal: true }

@@ -1,9 +1,10 @@
 /**
  * Manages the WireGuard interfaces that carry this host's encrypted networks (docs/encryption.md).
- * `agent/network/encryption.ts` computes which interfaces are needed. This class creates and
- * removes them through the keeper, the daemon's helper process, and updates them step by step
- * during a key rotation. Private keys are created here, passed to the kernel, and stored nowhere
- * else.
+ * It creates and removes them through the keeper, the daemon's helper process, and updates them
+ * step by step during a key rotation. Private keys are created here, passed to the kernel, and
+ * stored nowhere else.
+ *
+ * `agent/network/encryption.ts` computes which interfaces are needed.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -75,7 +76,7 @@ export class Encryption {
   #isThere = true
   #keys: readonly PathKey[] = []
   #onKeys: () => void = () => undefined
-  /** When this node stopped using each of its idle WireGuard interfaces. */
+  /** For each idle WireGuard interface, the time at which this node stopped using it. */
   readonly #idleMs: Map<string, number> = new Map()
   #timer: NodeJS.Timeout | undefined
 
@@ -84,8 +85,8 @@ export class Encryption {
   }
 
   /**
-   * Returns the public keys that other nodes need to send encrypted packets to this node, and a
-   * warning if encryption is slow on this node.
+   * Returns this node's public keys, which other nodes use to encrypt packets for this node. Also
+   * returns a warning if encryption is slow on this node.
    */
   describe(): PathsDescription {
     const isSlow = this.#keys.some(({ generation }) =>
@@ -176,8 +177,8 @@ export class Encryption {
     await this.#apply(formatPathLinkRemoval(hash, name))
     const made = await keeper.run(['ip', 'link', 'add', name, 'type', 'wireguard'])
     if (made.exitCode !== 0) {
-      // Run `wireguard-go` directly first, to check that it is installed. If it is missing, the
-      // resulting error names the program. The error from the `setsid` call below would not.
+      // Check first that `wireguard-go` is installed. If it were missing, `setsid` would fail with
+      // an error that does not name the missing program.
       await this.#run(['wireguard-go', '--version'])
       await this.#run(['setsid', 'wireguard-go', name])
     }

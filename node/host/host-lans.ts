@@ -1,8 +1,8 @@
 /**
  * Connects this node's tasks directly to physical LANs through macvlan. Settings such as the subnet
  * come from config-only networks that the operator creates on this node. If such a network is
- * missing, the error tells the operator how to create it. New tasks get their addresses in
- * sequence.
+ * missing, the error tells the operator how to create it. The IP addresses of a subnet are assigned
+ * to tasks in ascending order.
  */
 import { hasParent, type LanLink, newLanLink } from '../../agent/network/lan.ts'
 import { SwarmError } from '../../lib/errors.ts'

@@ -29,7 +29,7 @@ export class HostNames {
     this.#options = options
   }
 
-  /** Updates the resolver with the names in the swarm's networks. */
+  /** Updates the DNS resolver's records for the services and tasks in the swarm's networks. */
   async tell(told: ToldNetworks): Promise<void> {
     this.#told = told
     await this.settle()

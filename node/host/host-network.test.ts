@@ -1,6 +1,6 @@
 /**
- * Tests task interfaces and ports against a simulated kernel: adoption after a restart, failure
- * handling, and removal.
+ * Tests the network interfaces and published ports of tasks against a simulated kernel. The tests
+ * cover how a restarted daemon takes them over, how failures are handled, and how they are removed.
  */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -274,9 +274,9 @@ class SlowKernel extends SimKernel {
     const { links, hostTable } = await super.read()
     await this.whileReading()
     const later = await super.read()
-    // Simulate a race in which an interface is created during the read. The result lists the
-    // interface's namespace but not the interface itself. The namespace then looks like a leftover
-    // from a crash.
+    // Simulate a race in which a task's interface is created while the kernel's state is being
+    // read. The returned state lists the task's namespace but not the interface. The namespace then
+    // looks like a leftover from a crash.
     const halves = later.links.filter((link) => !links.some(({ taskId }) => taskId === link.taskId))
     const remains = halves.map(({ taskId }) => ({
       ...({ kind: 'remove-link', link: '', namespace: `ts-abc1234-${taskId}` } as const),

@@ -4,9 +4,9 @@
  * `agent/network` computes the desired state, and `known-kernel.ts` applies the changes in batches.
  * `mend()` restores anything that other programs removed.
  *
- * After a daemon restart, the interfaces are read back from the kernel, and the published ports
- * from the keeper (the daemon's helper process). The interfaces and ports of exited tasks stay
- * until `retain()` is called with the tasks that are still running.
+ * A restarted daemon reads the interfaces back from the kernel. It gets the published ports from
+ * the keeper (the daemon's helper process). Some of these can belong to tasks that have exited.
+ * `retain()` is given the running tasks, and removes the interfaces and ports of all others.
  */
 import { formatMark } from '../../agent/network/commands.ts'
 import {
@@ -49,8 +49,8 @@ export type HostNetworkOptions = {
   readonly kernel: Kernel
   readonly hash: string
   /**
-   * The node's state directory. `stored-network.ts` saves two things there: the address pool for
-   * tasks, and the interfaces that must not forward packets.
+   * The node's state directory. Network settings that must survive a daemon restart, such as the
+   * address pool for tasks, are saved there (`stored-network.ts`).
    */
   readonly stateDirectory: string
   /** The published ports that the daemon's helper process (the keeper) holds open for each task. */
@@ -63,7 +63,7 @@ export type HostNetworkOptions = {
   readonly findConfig: (name: string) => ConfigNetwork | undefined
 }
 
-/** A task's network namespace, and its IP address on the link to the host. */
+/** A task's network namespace, and the IP address at which the host reaches the task. */
 export type Attached = {
   readonly address: string
   readonly namespace: string
@@ -82,8 +82,8 @@ export const VXLAN_PORT = 4_789
  */
 const CHANGED_PLACE = 10
 /**
- * `tsswarm doctor` attaches a temporary test endpoint to a network as if it were a task. This is
- * that endpoint's task id, which no real task has.
+ * The task id of the temporary test endpoint of `tsswarm doctor`. The endpoint is attached to a
+ * network in the same way as a task. No real task has this id.
  */
 const PROBE = 'doctor'
 const NOT_TASKS: readonly string[] = [SANDBOX, PROBE]
@@ -108,8 +108,8 @@ type Told = {
 }
 
 /**
- * Reads the kernel's network state, and sets up the task gateway and the host's firewall rules.
- * Existing task interfaces are left alone.
+ * Reads the kernel's network state, and sets up the host's firewall rules and the gateway address
+ * that tasks use. Tasks that survived a daemon restart keep their interfaces.
  */
 export async function openHostNetwork(options: HostNetworkOptions): Promise<HostNetwork> {
   const view = await options.kernel.read()
@@ -203,8 +203,9 @@ export class HostNetwork {
   }
 
   /**
-   * Changes the networks of a running standalone container, keeping its link to the host. Returns
-   * undefined if the container has no interfaces.
+   * Changes the networks of a running standalone container. The interface between the container and
+   * the host stays in place. Returns the container's namespace and addresses, or undefined if the
+   * container has no interfaces.
    */
   async change(
     taskId: string,
@@ -377,8 +378,8 @@ export class HostNetwork {
   }
 
   /**
-   * The subnets that the host can reach without its default route, including the address pool for
-   * tasks. The value comes from the routes that `look()` last read from the kernel.
+   * The subnets that the host can reach without its default route. The address pool for tasks is
+   * one of them. The value comes from the routes that `look()` last read from the kernel.
    */
   get siteRoutes(): readonly string[] {
     return listSiteRoutes([...this.#kernel.view.routes, this.#stored.pool])
@@ -447,7 +448,7 @@ export class HostNetwork {
   }
 
   /**
-   * Restores everything that other programs removed from the kernel. Each call checks the
+   * Restores network settings that other programs removed from the kernel. Each call checks the
    * namespaces of only some tasks, so a complete check takes several calls.
    */
   async mend(): Promise<void> {
@@ -481,8 +482,8 @@ export class HostNetwork {
   }
 
   /**
-   * Applies all pending network changes to the kernel, and returns those that failed. Conntrack
-   * entries of removed tasks are left for `flushRemovedBackends`.
+   * Applies all pending network changes to the kernel, and returns those that failed. This does not
+   * flush the conntrack entries of removed tasks. Call `flushRemovedBackends` for that.
    */
   settle(): Promise<readonly FailedChange[]> {
     return this.#rounds.request()
@@ -587,8 +588,8 @@ export class HostNetwork {
     place: number,
   ): SegmentLink {
     if (network?.spec?.driver !== 'macvlan') return { ...on, place }
-    // A macvlan network without `configFrom` is local to this node. Its settings are in its own
-    // spec, not in a config-only network. The container's address has already been assigned.
+    // A macvlan network normally takes its settings from a config-only network (`configFrom`).
+    // Without one, the network is local to this node and holds its own settings.
     if (network.spec.configFrom === '') {
       const gateway = network.ipam[0]?.gateway ?? ''
       return { ...on, place, lan: { ...parseMacvlanOptions(network.spec.options), gateway } }
@@ -624,8 +625,8 @@ function withOptions(
 }
 
 /**
- * Throws the error of the first failed change in the given network namespaces, if any. An empty
- * name means the host's namespace. If `namespaces` is omitted, all namespaces are checked.
+ * Takes a list of failed network changes, and throws the error of the first one. If `namespaces` is
+ * given, only changes in those network namespaces count. An empty name means the host's namespace.
  */
 function throwFirst(failed: readonly FailedChange[], namespaces?: readonly string[]): void {
   const first = failed.find(

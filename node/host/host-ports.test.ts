@@ -1,6 +1,7 @@
 /**
- * Tests which host addresses published ports listen on, and which ports are refused. The kernel is
- * simulated, and a fake keeper just records requests.
+ * Tests published ports: the host addresses on which they listen, and the cases in which they are
+ * refused. The kernel is simulated. The daemon's helper process (the keeper) is replaced by a fake
+ * that only records requests.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -182,7 +183,7 @@ test('a range gets its first free port', async () => {
   taken.set(21, '')
   await open('t1', [from(23, ['192.0.2.7'])])
 
-  // Another program has 21, the node needs 22, and a task has 23.
+  // Another program uses port 21, the node needs port 22 itself, and a task uses port 23.
   const wanted = [from(21), from(21), from(24)]
   expect(await open('t2', wanted, [30, 30, 0])).toEqual([25, 26, 24])
   expect(await open('t2', wanted, [30, 30, 0])).toEqual([25, 26, 24])

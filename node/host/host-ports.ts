@@ -1,9 +1,10 @@
 /**
- * Opens published ports on this host. The keeper (the daemon's helper process) reserves each port,
- * and firewall rules forward its traffic. If either step fails, the other is undone.
+ * Opens published ports on this host, in two steps. First the keeper (the daemon's helper process)
+ * reserves the port. Then firewall rules are added to forward the port's traffic. If a new port
+ * cannot be opened, whatever was already set up is removed again.
  *
- * A port is refused if the node itself needs it or the host does not support its protocol. A port
- * published on a network interface listens on that interface's current addresses.
+ * A port is refused if the node itself needs it, or if the host does not support the protocol. If
+ * the user names a network interface, the port listens on that interface's current addresses.
  * `ingress-ports.ts` decides which of the swarm's ingress ports are open on this node.
  */
 import { isDeepStrictEqual } from 'node:util'
@@ -26,8 +27,8 @@ export type HostPortsOptions = {
   readonly keeper: Pick<KeeperClient, 'openPorts' | 'closePorts' | 'run'>
   readonly network: HostNetwork
   /**
-   * Maps ports that cannot be published, such as `22/tcp`, to the program that needs them, such as
-   * `ssh`.
+   * The ports that cannot be published. Each key is a port, such as `22/tcp`. Its value is the
+   * program that needs the port, such as `ssh`.
    */
   readonly refusedPorts: ReadonlyMap<string, string>
   readonly log: Log
@@ -35,7 +36,7 @@ export type HostPortsOptions = {
 
 export class HostPorts {
   readonly #options: HostPortsOptions
-  /** Serialises the operations for the same task or the same ingress port. */
+  /** Ensures that ports are opened and closed one call at a time for each task or ingress port. */
   readonly #lock = new KeyedLock()
   /**
    * The ids of tasks whose ports could not be opened on a new host address. Tracked so that each
@@ -50,8 +51,10 @@ export class HostPorts {
   /**
    * Opens ports and forwards them to their tasks. `id` identifies a task or an ingress port. The
    * new ports replace any that were opened earlier for that `id`. Returns the ports with their
-   * assigned numbers. If a port has an entry other than 0 in `lastPorts`, it gets the first free
-   * number from its `publishedPort` to that entry.
+   * assigned numbers.
+   *
+   * A nonzero `lastPorts[i]` turns `ports[i]` into a port range, from its `publishedPort` to
+   * `lastPorts[i]`. The first free port in that range is opened.
    */
   open(
     id: string,
@@ -102,8 +105,8 @@ export class HostPorts {
   }
 
   /**
-   * Opens the ports and chooses a number for each range. Only an attempt to open a port shows
-   * whether another program uses it, so a failed attempt is repeated with the next number.
+   * Opens the given published ports on the host. For a port range, tries one port after another
+   * until it finds one that no other program uses.
    */
   async #openFree(
     id: string,
@@ -124,7 +127,10 @@ export class HostPorts {
     }
   }
 
-  /** Gives each range its lowest number that is neither in `busy` nor published on this host. */
+  /**
+   * Replaces each port range with its lowest port that is neither in `busy` nor already published
+   * on this host.
+   */
   #choose(
     id: string,
     ports: readonly PublishedPort[],
@@ -137,7 +143,8 @@ export class HostPorts {
     return ports.map((port, at) => {
       const last = lastPorts[at] ?? 0
       if (last === 0) return port
-      // An interrupted start may have opened the port already. The keeper cannot change its number.
+      // An interrupted attempt to start the task might have opened this port already. Reuse that
+      // port number, because the number of an open port cannot be changed.
       const held = published.get(id)?.[at]
       if (held !== undefined) return { ...port, publishedPort: held.publishedPort }
       for (let publishedPort = port.publishedPort; publishedPort <= last; publishedPort++) {
@@ -191,8 +198,9 @@ export class HostPorts {
 }
 
 /**
- * Converts a task's published ports, as reported by the keeper (the daemon's helper process), to
- * the format used in `agent/network`. Each port gets the task's list of backend addresses.
+ * Converts published ports, as reported by the keeper (the daemon's helper process), to the format
+ * used in `agent/network`. All the ports share `backends`, the IP addresses that their traffic is
+ * forwarded to.
  */
 export function toPublished({ backends, ports }: TaskPorts): readonly PublishedPort[] {
   return ports.map((port) => ({ ...port, backends }))
@@ -210,7 +218,10 @@ function isInUse(error: unknown, port: PublishedPort): boolean {
   )
 }
 
-/** Returns whether two ports need the same number on the same address. */
+/**
+ * Returns true if two published ports conflict: they have the same number and protocol, and share a
+ * host address.
+ */
 function collides(left: PublishedPort, right: PublishedPort): boolean {
   if (left.publishedPort !== right.publishedPort || left.protocol !== right.protocol) return false
   if (left.openOn === undefined || right.openOn === undefined) return true

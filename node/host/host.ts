@@ -58,8 +58,8 @@ export type KeeperHostOptions = {
   /** The first of the UDP ports that encrypted networks may use. Default: 51820. */
   readonly wireguardPort?: number
   /**
-   * Maps ports that cannot be published, such as `22/tcp`, to the program that needs them, such as
-   * `ssh`.
+   * The ports that cannot be published. Each key is a port, such as `22/tcp`. Its value is the
+   * program that needs the port, such as `ssh`.
    */
   readonly refusedPorts: ReadonlyMap<string, string>
   readonly log: Log
@@ -136,8 +136,8 @@ export class KeeperHost implements Host {
   #onChange: () => void = () => undefined
   #mendCount = 0
   /**
-   * The configuration of the swarm's networks that was last applied to the kernel. It marks tasks
-   * on unreachable nodes as not accepting connections.
+   * The configuration of the swarm's networks that was last applied to the kernel. In this copy,
+   * tasks on unreachable nodes are marked as not accepting connections.
    */
   #tables: readonly NetworkTable[] = []
 
@@ -278,7 +278,10 @@ export class KeeperHost implements Host {
     })
   }
 
-  /** Reuses the previous daemon's encryption keys, so that other nodes do not need new ones. */
+  /**
+   * Reuses the previous daemon's WireGuard keys, so that other nodes can keep using this node's
+   * current public keys.
+   */
   adoptPaths(): Promise<void> {
     return this.#encryption.adopt()
   }
@@ -374,7 +377,7 @@ export class KeeperHost implements Host {
     return this.#keeper.run(argv, options)
   }
 
-  /** Removes the network links and ports of all tasks that are not in the list. */
+  /** Removes the network interfaces and published ports of all tasks except those in `taskIds`. */
   async retain(taskIds: ReadonlySet<string>): Promise<void> {
     await this.#network.retain(taskIds)
     for (const { taskId } of await this.#keeper.listPorts()) {
@@ -413,8 +416,8 @@ export class KeeperHost implements Host {
     }
     const known = this.#network.findOpenOn(port)
     if (known?.length !== 0) return { ...port, openOn: known }
-    // The port's address is not among the cached host addresses. Refresh the cache in case it was
-    // added recently.
+    // The cached list of host addresses has no address for this port to listen on. The host might
+    // have gained the address recently, so refresh the list.
     await this.#network.look()
     const openOn = this.#network.findOpenOn(port)
     if (openOn?.length !== 0) return { ...port, openOn }

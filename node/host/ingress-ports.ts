@@ -1,11 +1,12 @@
 /**
  * Opens the swarm's ingress ports, which are published on every node. The keeper (the daemon's
- * helper process) reserves and forwards each port. Traffic goes to a load-balancing namespace or
- * directly to local tasks (`agent/network/ingress.ts`).
+ * helper process) reserves and forwards each port. Traffic normally goes to a load-balancing
+ * namespace. If tasks must see the client's address, it goes directly to local tasks instead
+ * (`agent/network/ingress.ts`).
  *
  * A port stays closed on this node if another program is using it, or if its bind address is not on
- * this host. The failure is logged once, and every call to `settle` retries. The name of the
- * conflicting program is reported to the managers.
+ * this host. The failure is logged once, and every call to `settle` tries to open the port again.
+ * The name of the conflicting program is reported to the managers.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { isIngressPortId } from '../../agent/network/ingress.ts'
@@ -50,8 +51,8 @@ export class IngressPorts {
   }
 
   /**
-   * Opens all ingress ports and closes those that are no longer published. Does nothing until a
-   * manager has sent the networks.
+   * Opens the ingress ports that services publish, and closes any other ingress ports. Does nothing
+   * until this node has received its network configuration from a manager.
    */
   settle(): Promise<void> {
     return this.#lock.run('', () => this.#settle())

@@ -115,9 +115,9 @@ export class KeeperClient {
   }
 
   /**
-   * Opens the output pipes of all tasks started by a previous daemon and holds them open. The pipes
-   * are read by the keeper, a helper process. If the keeper crashes, holding them open preserves
-   * their unread contents.
+   * Opens the output pipes of the tasks that survived a daemon restart. The daemon only holds the
+   * pipes open, and the keeper (a helper process) reads them. If the keeper crashes, the daemon's
+   * open descriptors preserve the unread output.
    */
   adoptLogs(pipeDirectory: string): void {
     this.#pipes.holdAll(pipeDirectory)

@@ -161,7 +161,10 @@ export class KeeperConnection {
     }
   }
 
-  /** Uses this socket for all requests to the keeper. Resolves when the connection closes. */
+  /**
+   * Makes `socket` the daemon's connection to its helper process, the keeper. Resolves when the
+   * connection closes.
+   */
   #use(socket: Socket): Promise<void> {
     const reader = new FrameReader()
     const helloId = this.#nextId++

@@ -65,8 +65,8 @@ type Link = {
   readonly openAddresses: readonly string[]
 }
 /**
- * Runs programs on the host through the keeper, a helper process. Some implementations limit how
- * many programs run at the same time.
+ * Runs programs on the host through the keeper, a helper process. A Runner might limit how many
+ * programs run at the same time.
  */
 type Runner = Pick<KeeperClient, 'run'>
 type Route = { readonly destination: string; readonly link: string }
@@ -275,9 +275,10 @@ async function readSegment(
 }
 
 /**
- * Parses the neighbor table into a map from IP address to MAC address. In an overlay network, two
- * interfaces each hold a copy of every entry. If the copies differ, the MAC address is returned as
- * an empty string. This causes the entry to be replaced or removed later.
+ * Parses an overlay network's neighbor table into a map from IP address to MAC address. The VXLAN
+ * device and the bridge each hold a copy of every entry. If the copies differ, the MAC address is
+ * returned as an empty string. That never matches the desired state, so the entry is later replaced
+ * or removed.
  */
 function readNeighbours(stdout: string): ReadonlyMap<string, string> {
   const entries = parseList(stdout).filter((fields) => fields.has('dst') && fields.has('lladdr'))
@@ -294,8 +295,9 @@ function readNeighbours(stdout: string): ReadonlyMap<string, string> {
 }
 
 /**
- * Parses a command's JSON list into a map. `key` and `value` name the two fields to take from each
- * entry. The map is empty if the queried VXLAN interface does not exist.
+ * Parses the JSON output of `bridge fdb show` into a map. `key` and `value` name the two fields to
+ * take from each entry. The map is empty if the VXLAN interface that the command asked about does
+ * not exist.
  */
 function readPairs(
   stdout: string,

@@ -48,8 +48,8 @@ async function claimGateway(keeper: KeeperClient, address: string): Promise<bool
 }
 
 /**
- * Groups adjacent changes of the same kind. The changes in a group are independent of each other,
- * so they can be made in parallel.
+ * Splits a list of network changes into runs of the same kind, keeping their order. The caller can
+ * apply the changes of one run in parallel.
  */
 function groupByKind(changes: readonly NetworkChange[]): readonly (readonly NetworkChange[])[] {
   const groups: NetworkChange[][] = []
@@ -136,8 +136,8 @@ async function applyEach<T extends NetworkChange>(
 }
 
 /**
- * Returns the failed changes. If they failed because their interface could not be created, `cause`
- * is that error, and it replaces each change's own error.
+ * Returns the failed network changes. If `cause` is given, it replaces each change's own error.
+ * Callers use `cause` to report the root cause: a failure to create the interfaces.
  */
 function withCause(
   failed: readonly FailedChange[],

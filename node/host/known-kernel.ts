@@ -20,8 +20,8 @@ import { namespaceName } from '../../agent/network/names.ts'
 import type { NetworkPlan, SegmentLink, TaskLink } from '../../agent/network/plan.ts'
 
 /**
- * The number of reads of the kernel's state needed to cover the firewall tables of all tasks. Each
- * read checks only a fraction of the tables.
+ * Each read of the kernel's state checks the firewall tables of only some tasks. After this many
+ * reads, every task's table has been checked.
  */
 const READINGS_PER_TABLE = 6
 /**
@@ -34,8 +34,8 @@ type Reading = {
   readonly view: KernelView
   readonly taskTables: ReadonlyMap<string, string>
   /**
-   * The network changes that were in progress during this read of the kernel's state, or were made
-   * after it. Their effects may be missing from `view` and `taskTables`.
+   * The network changes that were not finished when the daemon began to read the kernel's state.
+   * Their effects might be missing from that state.
    */
   readonly missed: readonly NetworkChange[]
 }
@@ -57,7 +57,7 @@ export class KnownKernel {
   /** The latest state that was read from the kernel. It is never modified, only replaced. */
   #view: KernelView
   #known: KnownNetwork
-  /** Pending removals of half-configured interfaces and namespaces left behind by a crash. */
+  /** The pending removals of interfaces and namespaces that a crash left half configured. */
   #remains: readonly NetworkChange[]
   /**
    * Whether the cached network state (`#known`) may be wrong. If so, the kernel is read again
@@ -65,19 +65,19 @@ export class KnownKernel {
    */
   #isInDoubt = false
   /**
-   * The kernel state that `check()` read most recently. The next call to `begin()` merges it into
-   * the cache.
+   * The kernel state that `check()` read most recently. Before the next network changes, `begin()`
+   * merges it into the cached network state (`#known`).
    */
   #reading: Reading | undefined
   #readings = 0
   /** The network changes currently in progress. */
   #underWay: readonly NetworkChange[] = []
   /**
-   * For each read of the kernel's state that is in progress, the network changes that overlapped
-   * with the read. These changes might be missing from the read's result.
+   * Holds one list for each unfinished read of the kernel's state. The list collects the network
+   * changes made during that read, because the read's result might not include them.
    */
   readonly #missed: Set<NetworkChange[]> = new Set()
-  /** Changes that flush conntrack entries and have not been applied yet. */
+  /** The conntrack flushes that are waiting to be run. */
   readonly #flushes: NetworkChange[] = []
   #flushing: Promise<unknown> = Promise.resolve()
 
@@ -128,11 +128,9 @@ export class KnownKernel {
   }
 
   /**
-   * Updates the cached kernel state. Must be called before each batch of network changes.
-   *
-   * If `check` has read the kernel since the last batch, the result is merged into the cache. If
-   * the cache might be wrong, the kernel is read again. This extra read is skipped if `check` has
-   * read the kernel while no changes were in progress.
+   * Refreshes the cached network state with the results of the latest drift check. If the cache
+   * might still be wrong, for example after a failed change, reads the state from the kernel again.
+   * Must be called before each batch of network changes.
    */
   async begin(): Promise<void> {
     const reading = this.#reading
@@ -143,9 +141,10 @@ export class KnownKernel {
   }
 
   /**
-   * Applies the network plan to the kernel, and returns the changes that failed. `live` is the set
-   * of running tasks. If `live` is undefined, the interfaces and namespaces of exited tasks are not
-   * removed. The conntrack entries of exited tasks stay until `flushRemovedBackends` is called.
+   * Brings the kernel's networking to the desired state `plan`, and returns the changes that
+   * failed. `live` is the set of running tasks, if known. The leftover interfaces and namespaces of
+   * exited tasks are removed only if `live` is given. Their conntrack entries stay until
+   * `flushRemovedBackends` is called.
    */
   async carryOut(
     plan: NetworkPlan,
@@ -164,9 +163,9 @@ export class KnownKernel {
   }
 
   /**
-   * Flushes the conntrack entries of removed tasks, so that their UDP clients fail over to running
-   * tasks. This takes as long as all other changes combined, so callers do it last and do not wait
-   * for it.
+   * Flushes the conntrack entries that point to removed tasks, so that UDP clients fail over to
+   * running tasks. Flushing takes as long as the rest of a network update, so callers do it last
+   * and do not wait for it.
    */
   flushRemovedBackends(): void {
     const flushes = this.#flushes.splice(0)
@@ -251,9 +250,9 @@ export class KnownKernel {
   }
 
   /**
-   * Whether a half-configured interface or namespace left by a crash can be removed now. A task's
-   * namespace can be removed only if the task has exited, or if the namespace is about to be
-   * recreated.
+   * Returns true if an interface or namespace that a crash left half configured can be removed now.
+   * Only a task's namespace has to wait: it stays until the task has exited or the namespace is
+   * about to be recreated.
    */
   #isDue(part: NetworkChange, plan: NetworkPlan, live: ReadonlySet<string> | undefined): boolean {
     if (part.kind !== 'remove-link' || part.namespace === '') return true
@@ -280,9 +279,10 @@ function withNetworksOf(view: KernelView, link: Omit<TaskLink, 'networks'>): Tas
 }
 
 /**
- * The kernel deletes a macvlan interface when its parent interface disappears. This function
- * removes such deleted interfaces from a task's cached state, so that they get recreated. An
- * interface whose parent is still missing stays in the cache, because recreating it would fail.
+ * The kernel deletes a macvlan interface when its parent interface disappears. This function drops
+ * such interfaces from a task's cached state, because the daemon recreates whatever the cache
+ * lacks. An interface is dropped only once its parent is back, because recreating it earlier would
+ * fail.
  */
 function withoutLost(view: KernelView, link: TaskLink): TaskLink {
   const lost = view.lostLans.get(link.taskId) ?? []
@@ -297,9 +297,9 @@ function withoutLost(view: KernelView, link: TaskLink): TaskLink {
 }
 
 /**
- * Rebuilds a task's list of networks after the interface between the task and the host has been
- * removed. The macvlan networks were listed in that interface's alias, so they are now taken from
- * the daemon's cache. The other networks are read from the kernel.
+ * Rebuilds a task's list of networks after the task's interface to the host has been removed. That
+ * interface held the kernel's only list of the task's macvlan networks, so those networks come from
+ * the daemon's cache.
  */
 function withBareNetworks(view: KernelView, link: TaskLink): TaskLink {
   const { networks } = withNetworksOf(view, link)

@@ -1,6 +1,6 @@
 /**
- * Tests how firewall rules are parsed from the output of `nft --json`, including rules of iptables,
- * and which traffic they drop.
+ * Tests how firewall rules are parsed from the output of `nft --json`, including rules that
+ * iptables created. Also tests which traffic the rules drop.
  */
 import { expect, test } from 'vitest'
 import { findBarriers } from '../../agent/network/barriers.ts'

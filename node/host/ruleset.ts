@@ -14,7 +14,10 @@ const KEYS: ReadonlyMap<string, string> = new Map([
   ...['iifname', 'oifname', 'l4proto', 'state'].map((key) => [key, key] as const),
 ])
 
-/** Returns the firewall's chains, skipping tables where `isOwn` returns true. */
+/**
+ * Parses the firewall's chains from the output of `nft --json`. Chains in this node's own tables
+ * are left out. `isOwn` recognizes those tables by name.
+ */
 export function readChains(text: string, isOwn: (table: string) => boolean): readonly Chain[] {
   const list: Json = JSON.parse(text)
   const items = listAt(list, 'nftables')
@@ -99,9 +102,9 @@ function readMatches(statement: Json): readonly Match[] {
 }
 
 /**
- * Converts the left side of an nftables comparison to a list of conditions. For example, `tcp
- * dport` yields two conditions: one on the protocol and one on the port. The caller fills in the
- * last condition's values from the right side of the comparison.
+ * Converts the left side of an nftables match, such as `tcp dport` in `tcp dport 80`, to a list of
+ * conditions. This example yields two conditions: one on the protocol and one on the port. The
+ * caller adds the right side (`80`) to the last condition.
  */
 function readKey(left: Json): readonly Match[] {
   const key = KEYS.get(textAt(left, 'meta', 'key') || textAt(left, 'ct', 'key'))

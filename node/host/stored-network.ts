@@ -17,11 +17,11 @@ export type StoredNetwork = { readonly pool: string; readonly closedLinks: Close
 type StoreOptions = { readonly kernel: Kernel; readonly stateDirectory: string }
 
 /**
- * Returns this node's existing network settings, including the address pool for task interfaces.
- * The pool is derived from the existing task interfaces, or loaded from disk if there are none.
+ * Returns this node's existing network settings, including the address pool for tasks. If tasks
+ * have interfaces, the pool is derived from their addresses. Otherwise it is loaded from disk.
  *
- * Returns undefined if no pool is stored, or if another network took the pool's addresses after a
- * reboot.
+ * Returns undefined if neither source has a pool. Also returns undefined if, after a reboot, the
+ * stored pool overlaps one of the host's routes.
  */
 export function findStored(options: StoreOptions, view: KernelView): StoredNetwork | undefined {
   const remembered = readStored(options)
@@ -29,8 +29,9 @@ export function findStored(options: StoreOptions, view: KernelView): StoredNetwo
   const pool = link === undefined ? remembered?.pool : poolOf(link.address)
   if (pool === undefined) return undefined
   const known = remembered?.closedLinks ?? NONE_CLOSED
-  // If the gateway address is missing, the host was rebooted. A reboot also resets the kernel's IP
-  // forwarding settings, so read them again instead of using the stored ones.
+  // If the host no longer has the tasks' gateway address, the host was rebooted. A reboot also
+  // resets the kernel's IP forwarding settings, so read those settings again instead of using the
+  // stored ones.
   const isNew = !view.addresses.includes(gatewayOf(pool))
   if (isNew && link === undefined && !isFree(pool, view.routes)) return undefined
   const place = { pool, closedLinks: isNew ? findClosedLinks(view) : known }
@@ -42,9 +43,9 @@ export function findStored(options: StoreOptions, view: KernelView): StoredNetwo
  * Chooses a free address pool for tasks, assigns the pool's gateway address on the host, and saves
  * the pool to disk.
  *
- * Two nodes on one machine must not share a pool, because the first to leave the swarm would remove
- * the gateway of both. Assigning the address acts as a lock: it fails if another node has just
- * chosen the same pool.
+ * Two nodes on one machine must not share a pool, because a node removes the gateway address when
+ * it leaves the swarm. The kernel refuses to assign the same address twice. So if two nodes choose
+ * the same pool at once, one of them fails and picks another pool.
  */
 export async function createStored(
   options: StoreOptions,

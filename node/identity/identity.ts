@@ -35,9 +35,9 @@ export type NodeRecord = {
    */
   readonly epoch: number
   /**
-   * Normally 0. If `force-new-cluster` on another manager has replaced this manager's Raft group,
-   * this is the new group's epoch (generation number). This manager must then stop using its Raft
-   * log.
+   * The epoch (generation number) of the Raft group that replaced this manager's group, or 0 if
+   * there is none. Running `force-new-cluster` on another manager creates such a group. This
+   * manager must then stop using its Raft log.
    */
   readonly shutOutBy: number
   readonly listenAddr: string
@@ -49,9 +49,8 @@ export type NodeRecord = {
    */
   readonly advertiseLink: string
   /**
-   * `init` and `join` can override the daemon's `advertise-addr` setting with an explicit address.
-   * This field holds the value that the setting had at that time. If the setting later changes, the
-   * override ends. Undefined in records written by version 0.1.0.
+   * The value that the daemon's `advertise-addr` setting had when `init` or `join` overrode it. The
+   * override ends if the user changes the setting. Undefined in records written by version 0.1.0.
    */
   readonly overriddenSetting?: string
   /**

@@ -20,10 +20,10 @@ import { newStateSeal } from '../io/state-seal.ts'
 export type SecretName = 'node.pem' | 'raft.key' | 'agent.key'
 
 /**
- * The secret whose file shows which form of the secrets is valid. A crash while encrypting or
- * decrypting can leave both forms on disk. If this secret's plaintext file exists, the plaintext
- * files are valid. Otherwise the encrypted file is valid. This secret's file is therefore written
- * last when decrypting, and removed first when encrypting.
+ * The secret whose plaintext file also serves as a marker. A crash while encrypting or decrypting
+ * the secrets can leave both forms on disk. The plaintext form is valid if the marker exists, and
+ * the encrypted form otherwise. So the marker is written last when decrypting, and removed first
+ * when encrypting.
  */
 const FIRST: SecretName = 'node.pem'
 const NAMES: readonly SecretName[] = [FIRST, 'raft.key', 'agent.key']

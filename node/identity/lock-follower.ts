@@ -30,9 +30,9 @@ export class LockFollower {
   }
 
   /**
-   * Starts applying the cluster's autolock setting to this node, unless that has already started.
-   * It first waits for the manager to catch up, because the setting stored on disk may be stale.
-   * Throws if there is no leader, and the caller must then retry later.
+   * Starts applying the cluster's autolock setting to this node. Repeated calls do nothing. The
+   * setting on disk might be stale, so this method first waits for the local manager to catch up
+   * with the leader. Throws if there is no leader. The caller must then retry later.
    */
   async begin(role: ManagerRole): Promise<void> {
     if (role === this.#followed) return

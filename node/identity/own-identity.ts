@@ -67,8 +67,9 @@ export class OwnIdentity {
   }
 
   /**
-   * Like `record`, for a change that the daemon detects again at every start. If the disk is full,
-   * the change applies only in memory, so that the daemon can still start.
+   * Changes the node's record and saves it to disk. If the disk is full, the change applies only in
+   * memory, so that the daemon can still start. Use this only for changes that the daemon would
+   * detect again after a restart, such as a new IP address.
    */
   recordIfRoom(change: Partial<NodeRecord>): void {
     const identity = this.#present

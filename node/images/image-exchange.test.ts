@@ -1,6 +1,7 @@
 /**
- * Tests image transfers between nodes over real TLS on loopback, covering the data, waiting for a
- * download, limits and refusals. The sending node uses a fake image store and a fake manager.
+ * Tests image transfers between nodes over real TLS on loopback. The tests cover the transferred
+ * bytes, a sender that is still downloading the image, limits, and refusals. The sending node uses
+ * a fake image store and a fake manager.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { afterEach, expect, test } from 'vitest'
@@ -110,8 +111,9 @@ async function withReader<T>(
   )
   await listener.listen()
   const reader = new ImageReader({
-    // Always trust the swarm's root, because it signed the fake manager's certificate. The node's
-    // own certificate may come from a different root.
+    // Make the reading node trust the swarm's root certificate, which signed the fake manager's
+    // certificate. This is needed because some tests give the node an identity from a different
+    // root.
     identity: () => ({ ...identity, rootPem: root.certificatePem }),
     listManagers: () => [`${HOST}:${MANAGER_PORT}`],
     log: silentLog,
@@ -256,8 +258,8 @@ test('the port stays free after a node has left its swarm', async () => {
   await exchange.open()
   await expect(requirePorts([{ host: HOST, port: PORT }])).rejects.toThrow('in use')
 
-  // Simulate a race: the node calls `open` periodically, so a call can overlap with `close` when
-  // the node leaves the swarm.
+  // Simulate a race. A node periodically tries to open the port on which it serves images. Such an
+  // attempt can overlap with closing the port when the node leaves the swarm.
   await Promise.all([exchange.close(), exchange.open()])
 
   await requirePorts([{ host: HOST, port: PORT }])
@@ -277,8 +279,8 @@ test('a node serves a limited number of others at a time', async () => {
       }
     }
     const chunks = slow()
-    // Consume the generator's empty first chunk to start it. This mimics a real image, whose file
-    // is already open at this point.
+    // Start the generator by consuming its empty first chunk. Closing a generator that never
+    // started would not run its `finally` block.
     await chunks.next()
     yield { kind: 'found', digest: request.digest, mediaType: '', chunks }
   })

@@ -55,22 +55,25 @@ export class ImageExchange {
     sharing.connect(new ImageReader({ identity, listManagers, log }))
   }
 
-  /** Whether this node's dedicated image port is open. Managers do not need one. */
+  /**
+   * Whether this node is listening on the port on which workers serve images to other nodes.
+   * Managers serve images on their cluster port instead.
+   */
   get isOpen(): boolean {
     return this.#port.isOpen
   }
 
   /**
    * Opens the port on which a worker serves images to other nodes. Does nothing if the port is
-   * already open, or if this node is a manager and needs the port number for its cluster port.
+   * already open. Also does nothing on a manager, whose cluster port has the same port number.
    */
   open(): Promise<void> {
     return this.#port.open()
   }
 
   /**
-   * Closes the port on which this worker serves images, so that the node can use the same port as a
-   * manager. The port stays closed until `reclaimPort` is called.
+   * Closes the port on which this worker serves images. A node that becomes a manager needs that
+   * port number for its cluster port. The port stays closed until `reclaimPort` is called.
    */
   yieldPort(): Promise<void> {
     return this.#port.yield()
@@ -86,8 +89,7 @@ export class ImageExchange {
 
   async close(): Promise<void> {
     this.#options.sharing.connect(undefined)
-    // Use the port's `yield()` method, which closes the port and also prevents a later `open()`
-    // from reopening it.
+    // `yield()` closes the port and keeps it closed, even if `open()` is called later.
     await this.#port.yield()
   }
 }

@@ -1,7 +1,7 @@
 /**
- * ImagePort is the port on which a worker serves images to other nodes. Its number is the same as a
- * manager's cluster port. A manager serves images on its cluster port, so ImagePort is closed while
- * the node is a manager.
+ * ImagePort is the listener through which a worker serves images to other nodes. A manager serves
+ * images through its cluster listener instead. Both listeners use the same port number, so
+ * ImagePort is closed while the node is a manager.
  *
  * If another program is using the port, the worker still runs, and other nodes get their images
  * elsewhere.
@@ -30,8 +30,8 @@ export class ImagePort {
   #listener: Listener | undefined
   #retryAtMs = 0
   /**
-   * Whether this port must stay closed because the node is a manager. A manager serves images on
-   * its cluster port instead. While this is true, `open` does nothing.
+   * Whether the port for serving images to other nodes must stay closed. A manager keeps this port
+   * closed, because it serves images on its cluster port instead.
    */
   #isYielded = false
 
@@ -43,7 +43,10 @@ export class ImagePort {
     return this.#listener !== undefined
   }
 
-  /** Opens the port. Does nothing if it is open or if an attempt has failed recently. */
+  /**
+   * Starts listening for image requests from other nodes. Does nothing if the listener is already
+   * open, or if an attempt has failed recently.
+   */
   async open(): Promise<void> {
     const isOpen = this.#isYielded || this.#listener !== undefined
     if (isOpen || performance.now() < this.#retryAtMs) return
@@ -66,8 +69,8 @@ export class ImagePort {
   }
 
   /**
-   * Closes the port, so that this node can use the same port number as a manager. The port stays
-   * closed until `reclaim` is called.
+   * Stops listening, because a node that becomes a manager needs this port number for its cluster
+   * port. The listener stays closed until `reclaim` is called.
    */
   async yield(): Promise<void> {
     this.#isYielded = true

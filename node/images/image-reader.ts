@@ -31,7 +31,7 @@ export type ImageReaderOptions = {
 type Timeouts = {
   /** How long to wait for the peer's first message. */
   readonly answerMs: number
-  /** How long to wait between messages from the node that is sending the image. */
+  /** The timeout for each further message from the node that is sending the image. */
   readonly silenceMs: number
   /**
    * The peer may still be downloading the image itself. This node waits for it, but gives up if the
@@ -71,8 +71,8 @@ export class ImageReader implements ImagePeers {
 
   async find(image: string, signal: AbortSignal): Promise<readonly ImagePeer[]> {
     const { identity, listManagers, log } = this.#options
-    // Use one timeout for all managers together. If none answers in time, the image is pulled from
-    // its registry.
+    // Ask the managers which nodes can provide the image. One timeout covers all managers together.
+    // If none answers in time, the image is pulled from its registry.
     const limited = AbortSignal.any([signal, AbortSignal.timeout(FIND_MS)])
     try {
       const { peers } = await askManagers(listManagers(), identity(), (channel) =>

@@ -4,15 +4,17 @@
  *
  * A new connection passes through three stages: silent (no ClientHello yet), waiting for a
  * handshake slot (a *turn*), and handshaking. When a stage is full, the oldest connection from the
- * address with the most connections is closed. The cluster's nodes request a manager's server name
- * (SNI), and half of the slots are reserved for such connections.
+ * busiest client address is closed.
+ *
+ * Half of the handshake slots are reserved for the cluster's nodes, which are recognized by the
+ * server name (SNI) that they send.
  */
 
 /** A connection that sends nothing is closed after this time. */
 const SILENT_MS = 5_000
 /**
- * How long a connection may wait to start its TLS handshake, in milliseconds. Agents use the same
- * timeout (`agent/session.ts`).
+ * How long the server keeps a connection in the queue for a TLS handshake, in milliseconds. An
+ * agent gives up on a new session after the same time (`agent/session.ts`).
  */
 const WAITING_MS = 30_000
 const HANDSHAKE_MS = 5_000
@@ -20,13 +22,13 @@ const HANDSHAKE_MS = 5_000
 const SILENT_MAX = 1_024
 const WAITING_MAX = 4_096
 /**
- * The maximum number of unfinished TLS handshakes. It is higher than the number of handshake slots
- * (`TURNS_MAX`), because a slow handshake loses its slot but keeps running.
+ * The maximum number of unfinished TLS handshakes. Slow handshakes keep running but stop counting
+ * toward the concurrency limit `TURNS_MAX`, so this number is higher.
  */
 const HANDSHAKES_MAX = 512
 /**
- * The number of slots (turns) for concurrent TLS handshakes. If more handshakes ran at once, each
- * would take too long.
+ * The concurrency limit for TLS handshakes. If more handshakes ran at once, each would take too
+ * long.
  */
 const TURNS_MAX = 128
 const UNNAMED_TURNS_MAX: number = TURNS_MAX / 2
@@ -36,11 +38,12 @@ export type Arrival<T> = {
   /** The IP address of the client. */
   readonly from: string
   stage: 'silent' | 'waiting' | 'handshake'
-  /** When the connection entered its current `stage`, in monotonic milliseconds. */
+  /** The time at which the connection entered its current `stage`, in monotonic milliseconds. */
   sinceMs: number
   /**
-   * Whether the ClientHello carries a manager's server name (SNI), as connections from the
-   * cluster's nodes do. Half of the concurrent handshakes are reserved for such connections.
+   * Whether the ClientHello has one of the server names (SNI) that the cluster's nodes use to
+   * address this manager. Half of the capacity for concurrent handshakes is reserved for such
+   * connections.
    */
   isNamed: boolean
 }
@@ -53,15 +56,15 @@ export class Arrivals<T> {
     handshake: new Crowd<Arrival<T>>(),
   }
   /**
-   * The connections that hold a handshake slot (a turn). A handshake that takes too long loses its
-   * slot and leaves this list, but may continue.
+   * The connections that count toward the concurrency limit for TLS handshakes. A connection with a
+   * slow handshake is removed from this list, but its handshake continues.
    */
   readonly #turns: Crowd<Arrival<T>> = new Crowd()
   #unnamedTurns = 0
 
   /**
-   * `turnMs` is how long a connection may hold a handshake slot (a turn), in milliseconds. After
-   * that, the slot goes to the next connection, but the slow handshake may still finish.
+   * Only a limited number of TLS handshakes run at once. After `turnMs` milliseconds, a slow
+   * handshake stops counting toward that limit, but keeps running.
    */
   constructor(turnMs: number) {
     this.#turnMs = turnMs
@@ -73,8 +76,8 @@ export class Arrivals<T> {
   }
 
   /**
-   * Registers a new connection. The `given` field of the result lists the connections that were
-   * evicted to make room. The caller must close them.
+   * Registers a new connection. If too many connections have sent nothing yet, some are evicted.
+   * The result lists the evicted connections in `given`, and the caller must close them.
    */
   add(connection: T, from: string, nowMs: number): { arrival: Arrival<T>; given: Arrival<T>[] } {
     const arrival: Arrival<T> = {
@@ -85,8 +88,8 @@ export class Arrivals<T> {
   }
 
   /**
-   * Records that the ClientHello has arrived, and queues the connection for its handshake. Returns
-   * the connections that were evicted from the full queue and must be closed.
+   * Records that the ClientHello has arrived, and queues the connection for the rest of its
+   * handshake. If the queue overflows, returns the evicted connections. The caller must close them.
    */
   greeted(arrival: Arrival<T>, isNamed: boolean, nowMs: number): Arrival<T>[] {
     if (arrival.stage !== 'silent') return []
@@ -96,11 +99,11 @@ export class Arrivals<T> {
   }
 
   /**
-   * Returns the connection that may start its handshake now, or undefined if too many handshakes
-   * are running. It picks by these criteria, in order:
-   * - The connection requests a manager's server name (SNI).
-   * - Its client address has the fewest running handshakes.
-   * - It is the newest, so its client is the most likely to still be waiting.
+   * Returns the next connection to start its handshake, or undefined if too many handshakes are
+   * running. Waiting connections are preferred in this order:
+   * - Those with a server name (SNI) that the cluster's nodes use.
+   * - Those whose client address has the fewest running handshakes.
+   * - The newest, because its client is the most likely to still be waiting.
    */
   next(nowMs: number): { arrival: Arrival<T>; given: Arrival<T>[] } | undefined {
     if (this.#turns.size >= TURNS_MAX) return undefined
@@ -123,11 +126,11 @@ export class Arrivals<T> {
   }
 
   /**
-   * Frees the slots (turns) held by slow TLS handshakes, so that other connections can proceed.
-   * Also returns the connections that have timed out, which the caller must close. A connection
+   * Stops counting slow TLS handshakes toward the concurrency limit, so that other connections can
+   * proceed. Returns the connections that have timed out, which the caller must close. A connection
    * times out if it:
    * - sends nothing,
-   * - waits too long for a slot, or
+   * - waits too long in the handshake queue, or
    * - does not finish its handshake in time.
    */
   expire(nowMs: number): Arrival<T>[] {
@@ -209,7 +212,7 @@ class Crowd<A extends { readonly from: string; readonly sinceMs: number }> {
     return older
   }
 
-  /** Returns the oldest connection from the address with the most connections. */
+  /** Finds the client address that has the most connections, and returns its oldest connection. */
   oldestOfLargest(): A | undefined {
     let largest: readonly [string, number] = ['', 0]
     for (const entry of this.#counts) if (entry[1] > largest[1]) largest = entry

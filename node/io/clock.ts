@@ -9,9 +9,9 @@ import { performance } from 'node:perf_hooks'
 import type { Clock } from '../../lib/clock.ts'
 
 /**
- * The largest allowed difference between the high-resolution wall clock and the host's clock. A
- * larger difference means that the host's clock was changed, so the high-resolution clock is
- * resynchronized.
+ * The high-resolution wall clock is the monotonic clock plus an offset. If it differs from
+ * `Date.now()` by more than this many milliseconds, the host's clock was changed. The offset is
+ * then recalculated.
  */
 const JUMP_MS = 5
 

@@ -39,8 +39,8 @@ function findClaims(socket: TLSSocket): CertificateClaims | undefined {
   try {
     return readClaims(socket.getPeerX509Certificate()?.raw ?? '')
   } catch {
-    // This is not a node certificate. The cluster's CA may also sign certificates for other
-    // purposes.
+    // The peer's certificate does not identify a node. That can happen because the cluster's CA
+    // might also sign certificates for other purposes.
     return undefined
   }
 }

@@ -1,11 +1,11 @@
 /**
- * Creates or validates the cluster's next root certificate before it signs any node certificates.
+ * Creates or checks the cluster's next root certificate, before that root is put to use.
  *
- * Even a valid root can make nodes reject each other's connections, which cannot be repaired over
- * the network. For example, it may restrict names, usages or path lengths. It may also have the
- * same name as the current root, which confuses OpenSSL. To catch such roots, this file runs
- * in-memory TLS handshakes. They cover every combination of roots and certificates that occurs
- * during a root rotation.
+ * Even a well-formed root can make nodes reject each other's connections. For example, the root
+ * might restrict names, usages or path lengths. It might also have the same name as the current
+ * root, which confuses OpenSSL. Nodes that cannot connect cannot be repaired over the network. To
+ * catch such roots, this file runs in-memory TLS handshakes. They cover every combination of roots
+ * and certificates that occurs during a root rotation.
  */
 import { duplexPair } from 'node:stream'
 import { connect, createServer } from 'node:tls'
@@ -24,16 +24,16 @@ type Side = { readonly cert: string; readonly ca: string }
 type Rotation = {
   readonly present: KeyAndCertificate
   /**
-   * The user-supplied root certificate. If undefined, a new one is created. If it comes without a
-   * private key, an external CA does the signing.
+   * The root certificate that the user supplied. If the user gave no private key for it, an
+   * external CA does the signing. If this field is undefined, a new root is created.
    */
   readonly given: KeyAndCertificate | undefined
   readonly nowMs: number
 }
 
 /**
- * Returns the new root certificate for a CA rotation. Throws if nodes could not connect to each
- * other with that root, either during this rotation or during a later one.
+ * Returns the new root certificate for a CA rotation. Throws if that root would prevent nodes from
+ * connecting to each other, during or after the rotation.
  */
 export async function planNextRoot(
   signer: Signer,

@@ -43,8 +43,8 @@ class End {
   /** Whether this manager accepts other managers that are not in its list of members. */
   isAdmitting = true
   /**
-   * The epochs passed to `onShutOut`. The transport calls it on learning that this manager's Raft
-   * group was replaced by one with a higher epoch (generation number).
+   * The epochs (generation numbers) that the transport has reported through `onShutOut`. A report
+   * means that a Raft group with that epoch has replaced this manager's group.
    */
   readonly epochs: number[] = []
   readonly transport: RaftTransport
@@ -338,11 +338,12 @@ test('a member of a replaced group learns that, and its messages are ignored', a
   const old = await newEnd(1)
   const survivor = await new End(20, await identityOf('n2'), { epoch: 2 }).listen()
   survivor.transport.setMembers([survivor.member()])
-  // The survivor is the manager that formed the new Raft group. Make it refuse non-members, as a
-  // real leader would, because a leader knows all members of its group.
+  // `survivor` is the manager that ran `force-new-cluster`, and leads the new Raft group. A real
+  // leader refuses managers that are not members, so make `survivor` do the same.
   survivor.isAdmitting = false
 
-  // The old Raft group contains the same node at the same address, but with its former Raft id.
+  // The other manager, `old`, still lists `survivor` as a member: at the right address, but under
+  // its former Raft id.
   old.transport.setMembers([old.member(), { ...survivor.member(), raftId: 2, nodeId: 'n2' }])
   await until(() => old.epochs.length > 0)
   old.transport.send([message(1, 2), message(1, 20)])

@@ -33,8 +33,8 @@ const PING_MS = 500
 const SILENCE_MS = 2_000
 const HELLO_BYTES_MAX = 1_024
 /**
- * How long a TLS handshake may hold up queued connections. After that, the next handshake starts
- * anyway. The limit is short, because there are few managers and the latency between them is low.
+ * Only a limited number of TLS handshakes run at once. After this time, a slow handshake no longer
+ * counts toward that limit. The time is short, because the latency between managers is low.
  */
 const TURN_MS = 250
 /** The TLS server name (SNI) that managers request. Every manager's certificate contains it. */
@@ -126,8 +126,9 @@ export class RaftTransport {
   /** The Raft ids of members removed since this process started. Raft ids are never reused. */
   #removed = new Set<number>()
   /**
-   * The deny list of removed or demoted nodes, which maps node ids to cutoff times in milliseconds.
-   * A listed node is refused if its certificate expires before the cutoff.
+   * The deny list of former managers. It maps each node id to the expiry time of the node's last
+   * known certificate, in milliseconds. A newer certificate is accepted, because the node might
+   * have been promoted again.
    */
   #barred = new Map<string, number>()
   /** Incoming connections from other managers, oldest first. */
@@ -188,9 +189,9 @@ export class RaftTransport {
   }
 
   /**
-   * Updates the deny list of former managers, which maps node ids to cutoff times. A listed node is
-   * refused if its certificate expires before the cutoff. Passing a cutoff of 0 removes the node
-   * from the list.
+   * Updates the deny list of former managers. Each node id comes with the expiry time of the node's
+   * last known certificate. A newer certificate is accepted, because the node might have been
+   * promoted again. A time of 0 removes the node from the list.
    */
   bar(untilMs: Iterable<readonly [nodeId: string, untilMs: number]>): void {
     for (const [nodeId, until] of untilMs)
@@ -201,8 +202,8 @@ export class RaftTransport {
   }
 
   /**
-   * Records that a node has moved to `host`, and connects to the node at its new address. The new
-   * address overrides the one in the Raft configuration until the configuration changes.
+   * Records that a node's address has changed to `host`, and connects to the new address. The new
+   * address is used until the node's address in the Raft configuration changes.
    */
   found(nodeId: string, host: string): void {
     for (const peer of this.#peers.values()) {
@@ -389,8 +390,8 @@ export class RaftTransport {
   }
 
   /**
-   * Decides whether to accept a manager whose Raft id is not a known member. Returns the reason for
-   * refusing it, or undefined to accept it.
+   * Decides whether to accept messages from a manager that might not be a member of the Raft group.
+   * Returns the reason for refusing them, or undefined to accept them.
    */
   #unknownRefusal(raftId: number): string | undefined {
     if (this.#nodeOf.has(raftId) || this.#config.admits(raftId)) return undefined
@@ -442,11 +443,11 @@ export class RaftTransport {
     socket.setNoDelay(true)
     socket.setTimeout(SILENCE_MS * 5, () => socket.destroy())
     socket.on('error', () => socket.destroy())
-    // Close the connection when the peer's certificate expires, so that the peer reconnects with a
-    // renewed one.
+    // Set a timer that closes the connection when the peer's certificate expires, so that the peer
+    // reconnects with a renewed one.
     //
-    // Set no timer if the expiration time has already passed. TLS has just accepted the
-    // certificate, so this host's clock must be wrong, and reconnecting would not help.
+    // The certificate might already look expired here, although TLS has just accepted it. That is a
+    // clock problem, which reconnecting would not fix. So leave such a connection open.
     const leftMs = claims.notAfterMs - Date.now()
     const expiry =
       leftMs > 0 ? setTimeout(() => socket.destroy(), Math.min(leftMs, 2 ** 31 - 1)) : undefined
@@ -487,8 +488,8 @@ export class RaftTransport {
     if (kind !== KIND.snapshot) this.#callers.set(from, socket)
     if (kind === KIND.ping) socket.write(frameOf(KIND.pong, NO_BODY))
     if (kind !== KIND.message && kind !== KIND.snapshot) return
-    // Check the sender again for every message. A sender that is not a Raft member is accepted only
-    // while this manager does not know the leader.
+    // While this manager knows no leader, it accepts unknown senders, because one of them might be
+    // the leader. A leader can be found at any time, so check the sender again for every message.
     if (this.#unknownRefusal(from) === undefined) this.#deliver(socket, from, body)
     else socket.destroy()
   }

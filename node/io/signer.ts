@@ -94,8 +94,8 @@ async function readRoot(
 }
 
 /**
- * Whether the certificate's authority key identifier matches its subject key identifier, or either
- * is missing. OpenSSL requires this of a root certificate.
+ * Returns false if the certificate has an authority key identifier and a subject key identifier,
+ * and the two differ. OpenSSL rejects such a root certificate.
  */
 function isOwnIssuer(root: x509.X509Certificate): boolean {
   const named = root.getExtension(x509.AuthorityKeyIdentifierExtension)?.keyId
@@ -104,9 +104,9 @@ function isOwnIssuer(root: x509.X509Certificate): boolean {
 }
 
 /**
- * Re-signs a root certificate without its authority key identifier. OpenSSL rejects a root whose
- * authority key identifier differs from its subject key identifier. `openssl req -x509 -addext
- * subjectKeyIdentifier=…` produces such certificates.
+ * Removes the authority key identifier from a root certificate, and signs the certificate again.
+ * OpenSSL rejects a root whose authority key identifier differs from its subject key identifier.
+ * `openssl req -x509 -addext subjectKeyIdentifier=…` produces such certificates.
  */
 async function signAnew({ certificatePem, keyPem }: KeyAndCertificate): Promise<KeyAndCertificate> {
   if (keyPem === '')

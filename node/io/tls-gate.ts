@@ -35,8 +35,8 @@ export type TlsGateOptions = {
    */
   readonly names: readonly string[] | undefined
   /**
-   * How long a TLS handshake may delay the next queued connection, in milliseconds. After this time
-   * the next handshake starts, and the slow one may still finish (see `arrivals.ts`).
+   * Only a limited number of TLS handshakes run at once. After this many milliseconds, a slow
+   * handshake stops counting toward that limit, but keeps running (see `arrivals.ts`).
    */
   readonly turnMs: number
   readonly log: Log
@@ -93,8 +93,8 @@ export class TlsGate {
         resolve()
       })
     })
-    // Accepting a connection can fail when the process has too many open files. Existing
-    // connections are not affected.
+    // Accepting a connection can fail when the process has too many open files. Only log the error,
+    // because existing connections are not affected.
     listener.on('error', (error) => {
       this.#options.log.warn({ error: error.message }, 'connection not accepted')
     })

@@ -32,8 +32,9 @@ export class ApiRelay {
   #target = ''
 
   /**
-   * `path` is the socket that containers mount to reach the daemon's API. The path of the daemon's
-   * own socket is saved in a file next to it, so that forwarding can resume after a keeper restart.
+   * `path` is the relay socket, which containers mount to reach the daemon's API. A file next to
+   * the relay socket stores the path of the daemon's own socket. That lets the relay resume after
+   * this process restarts.
    */
   constructor(path: string, log: Log) {
     this.#path = path
@@ -41,8 +42,8 @@ export class ApiRelay {
   }
 
   /**
-   * Reopens the socket after a keeper restart. This creates a new socket file, so containers that
-   * mounted the old one must be restarted before they can connect again.
+   * Reopens the API relay socket after this process has restarted. This creates a new socket file,
+   * so containers that mounted the old one must be restarted before they can connect again.
    */
   async reopen(): Promise<void> {
     if (existsSync(this.#targetFile)) await this.open(readFileSync(this.#targetFile, 'utf8'))

@@ -7,7 +7,9 @@ import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 
 const MOUNT = '/sys/fs/cgroup'
-/** The cgroup v1 hierarchies that the system uses to account for or kill a group of processes. */
+/**
+ * The cgroup v1 hierarchies through which a group of processes can be tracked or killed together.
+ */
 const HIERARCHIES = ['memory', 'pids', 'freezer', 'systemd']
 
 export function hasSystemd(): boolean {

@@ -1,6 +1,7 @@
 /**
- * Tests how the keeper runs commands: their results, the order of commands with the same key, and
- * the limits.
+ * Tests how the daemon's helper process (the keeper) runs host commands. The tests cover results,
+ * timeouts, and the limits on concurrency and output size. They also check that commands with the
+ * same `key` option run in order.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -48,8 +48,8 @@ export class Containerd {
   constructor(paths: HostPaths, log: Log) {
     this.#paths = paths
     this.#log = log
-    // Resume containerd in case it is suspended. The keeper briefly suspends it to rotate its log,
-    // and the previous keeper may have crashed before resuming it.
+    // Resume containerd in case it is suspended. Log rotation briefly suspends containerd, and an
+    // earlier instance of this program might have crashed during a rotation.
     const identity = this.#readIdentity()
     if (identity !== undefined) resume(identity)
     this.#logTimer = setInterval(() => this.#rotateLog(), LOG_LOOK_MS)
@@ -61,8 +61,8 @@ export class Containerd {
   }
 
   /**
-   * Starts containerd if it is not running, and resolves once it responds on its socket. Otherwise
-   * throws SwarmError `unavailable` with the reason.
+   * Starts containerd if it is not running. Resolves once containerd responds on its socket. If
+   * containerd fails to start, throws SwarmError `unavailable` with the reason.
    */
   ensure(): Promise<void> {
     if (this.#watch !== undefined) return Promise.resolve()
@@ -116,9 +116,9 @@ export class Containerd {
   }
 
   /**
-   * Detects containerd crashes by watching for a connection to close. A close does not prove a
-   * crash, because containerd also closes idle connections. So containerd is restarted only if
-   * reconnecting fails.
+   * Keeps an idle connection to containerd open, to notice crashes. When the connection closes,
+   * tries to reconnect, because containerd also closes idle connections on its own. If reconnecting
+   * fails, restarts containerd.
    */
   #watchOver(socket: Socket): void {
     this.#watch = socket

@@ -1,8 +1,8 @@
 /**
- * A userland proxy that forwards UDP datagrams from a published port to a task. It handles only the
- * datagrams that the kernel's NAT rules do not redirect: those to 127.0.0.1, to ::1 and over IPv6.
- * It opens one socket to the task per client, so that replies reach the right client. Idle clients
- * expire after the same timeout as in the kernel's connection tracking.
+ * A userland proxy that forwards UDP datagrams from a published port to a task. It handles only
+ * what the kernel's NAT rules do not redirect: IPv6 traffic and traffic to 127.0.0.1. It opens one
+ * socket to the task per client, so that replies reach the right client. Idle clients expire after
+ * the same timeout as in the kernel's connection tracking.
  */
 import { createSocket, type Socket } from 'node:dgram'
 

@@ -35,16 +35,17 @@ export class HeldPort {
   }
 
   /**
-   * The settings of the published port. If the user gave no port number, they contain the number
-   * that the kernel chose.
+   * The settings of the published port. If the user gave no port number, the settings contain the
+   * number that the kernel chose.
    */
   get port(): HostPort {
     return this.#port
   }
 
   /**
-   * Listens on the addresses in `port`, and forwards new connections to `backends`. An existing
-   * connection is closed only if the address that it came in on is no longer listed.
+   * Listens on the host addresses that `port.openOn` lists, and forwards new connections to
+   * `backends`. Each call replaces the previous settings. An existing connection is closed only if
+   * its host address is missing from the new `port.openOn`.
    *
    * Throws a SwarmError if an address is unavailable. The port then keeps its previous addresses.
    */
@@ -117,14 +118,15 @@ export class HeldPort {
   }
 
   /**
-   * Opens the upstream connection for a client, to one of the tasks behind the published port.
-   * Returns undefined if there is no task, or if this client must not be proxied.
+   * Proxies a client by connecting to one of the tasks behind the published port. Returns undefined
+   * if there is no task. Also returns undefined if the task must see the address of a remote
+   * client, which proxying would hide.
    */
   #passOn(socket: Socket): Socket | undefined {
     const { preserveSource, targetPort } = this.#port
-    // With `preserveSource`, the task must see the client's address, which the proxy would hide. So
-    // refuse clients on other hosts. Clients on this host are still proxied, and are recognized
-    // because their source address equals the destination address.
+    // With `preserveSource`, the task must see the client's address, which this proxy would hide.
+    // So proxy only clients on this host, which are recognized by equal source and destination
+    // addresses. Remote IPv4 clients are unaffected, because they bypass the proxy.
     if (preserveSource && socket.remoteAddress !== socket.localAddress) return undefined
     const host = this.#backends[this.#count++ % this.#backends.length]
     if (host === undefined) return undefined
@@ -239,8 +241,8 @@ function bindUdp(port: HostPort, address: string): Promise<UdpSocket> {
 }
 
 /**
- * Ignores an error on a single connection or datagram, such as running out of file descriptors. The
- * published port stays open.
+ * Ignores an error that occurs while accepting a connection or handling a datagram. For example,
+ * the process might be out of file descriptors. The published port stays open.
  */
 function ignore(): void {}
 

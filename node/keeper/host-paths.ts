@@ -12,21 +12,25 @@ import { dirname, join } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
 
 /**
- * The kernel's limit for the path of a unix socket, without the terminating zero byte. containerd
- * needs extra room, because it also listens on its socket path plus `.ttrpc`.
+ * The kernel's limit on the length of a unix socket path, without the terminating zero byte. The
+ * longest path that must fit is containerd's socket path with `.ttrpc` appended.
  */
 const SOCKET_PATH_BYTES_MAX = 107
 const LONGEST_SOCKET_NAME = 'containerd.sock.ttrpc'
 const HASH_LENGTH = 7
 
 export type HostPaths = {
-  /** A seven-character alphanumeric hash of the state directory's real path. */
+  /**
+   * A seven-character alphanumeric hash of the state directory's path, with symlinks resolved.
+   * Resource names contain the hash, so that several daemons can share a machine.
+   */
   readonly hash: string
   /** The state directory's path, with symlinks resolved. */
   readonly stateDirectory: string
   /**
-   * The folder for sockets, pipes, locks and the state that a restarted keeper needs. If it is
-   * under /run, it does not survive a reboot.
+   * The folder for sockets, pipes and locks. The daemon's helper process (the keeper) also saves
+   * its state there, to recover after a restart. If the folder is under /run, it does not survive a
+   * reboot.
    */
   readonly runDirectory: string
   readonly keeperSocket: string

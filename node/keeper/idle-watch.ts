@@ -1,13 +1,12 @@
 /**
  * IdleWatch decides when the keeper (the daemon's helper process) can shut down. The keeper never
- * exits while a task's container or process is running. When none is running, the keeper exits in
- * two cases:
- * - The state directory was deleted.
- * - No daemon has been connected for a minute, and the keeper holds nothing that a restarted daemon
- *   would need.
+ * exits while a task's container or process is running. It cannot see the containers of an external
+ * containerd, so they count as running while their output pipes exist.
  *
- * A restarted daemon would need unread exit codes, published ports, and the output pipes of
- * containers that run in an external containerd.
+ * When nothing is running, the keeper exits in two cases:
+ * - The state directory was deleted.
+ * - No daemon has been connected for a minute, no exit code is waiting to be read, and the keeper
+ *   has no published port open.
  */
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -84,8 +83,8 @@ export class IdleWatch {
 }
 
 /**
- * Returns the bundle directories of containerd's containers. The bundle of an exited container
- * remains until a daemon has read its exit code.
+ * Returns the OCI bundle directories, of which containerd keeps one per container. An exited
+ * container's directory remains until the tsswarm daemon has read the exit code.
  */
 function listBundles({ runDirectory }: HostPaths): readonly string[] {
   const root = join(runDirectory, 'containerd', 'io.containerd.runtime.v2.task')

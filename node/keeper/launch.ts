@@ -1,12 +1,12 @@
 /**
- * Starts the keeper in its own session, so that it outlives the daemon. A supervisor restarts the
- * keeper after a crash. The supervisor is a shell script, to save memory. It stops if the keeper
- * exits normally (status 0), or if another keeper has locked the state directory (status 75). The
- * kernel releases that lock when its owner dies.
+ * Starts the keeper, the daemon's helper process. It runs in its own Unix session, so that it
+ * outlives the daemon. A supervisor, written in shell to save memory, restarts the keeper after a
+ * crash. The supervisor stops if the keeper exits normally (status 0), or if another keeper has
+ * locked the state directory (status 75). The kernel releases that lock when its owner dies.
  *
  * Forking blocks the daemon while the kernel copies its page tables. The daemon therefore starts
- * the keeper early, while its own memory use is still low. It starts another keeper only if both
- * the keeper and the supervisor have died.
+ * the keeper early, while the daemon's memory use is still low. The daemon starts another keeper
+ * only if both the keeper and the supervisor have died.
  */
 import { spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
@@ -14,22 +14,23 @@ import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { HostPaths } from './host-paths.ts'
 
-/** The keeper's exit status if another keeper has locked the state directory. */
+/**
+ * The exit status of the keeper (the daemon's helper process) if another keeper has locked the
+ * state directory.
+ */
 export const LOCKED_STATUS = 75
 
 /**
- * The shell script that supervises the keeper. It restarts a crash-looping keeper at most once a
- * second.
+ * The shell script that supervises the keeper, the helper process that collects container output.
+ * The script restarts a crash-looping keeper at most once a second.
  *
  * `flock -F` locks the state directory and then execs the keeper, so the keeper holds the lock. Its
- * child processes do not inherit the lock. If flock is unavailable, the first keeper to open the
- * socket wins.
+ * child processes do not inherit the lock. If flock is unavailable, a keeper exits when another one
+ * is already listening on the socket.
  *
- * When run as root, the keeper's main thread gets real-time priority, but its other threads and
- * child processes do not. The priority protects container output. Reading a container's pipe can
- * wake the container, which could then preempt the keeper before the output is saved. A keeper
- * crash at that point would lose the output. A nice value is not enough, because it has no effect
- * across sessions or cgroups (`docs/keeper.md`).
+ * A keeper crash loses any output that has been read but not yet saved. To save output without
+ * being preempted, the keeper's main thread gets real-time priority when run as root. A nice value
+ * is not enough, because it has no effect across Unix sessions or cgroups (`docs/keeper.md`).
  */
 export const SUPERVISOR: string = `
 ulimit -n "$(ulimit -Hn)" 2>/dev/null
@@ -56,8 +57,8 @@ done
 `
 
 /**
- * Flags that reduce the keeper's memory use: a small heap, so that garbage is collected early, and
- * one V8 helper thread instead of four.
+ * Node.js flags that reduce the memory use of the keeper (the daemon's helper process). The heap is
+ * small, so that garbage is collected early. V8 gets one helper thread instead of four.
  */
 const NODE_FLAGS = ['--max-semi-space-size=1', '--max-old-space-size=96', '--v8-pool-size=1']
 

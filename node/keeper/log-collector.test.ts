@@ -57,8 +57,8 @@ const readPieces = (taskId: string): readonly LogPiece[] =>
 const logged = (taskId: string): string => textOf(readPieces(taskId))
 
 /**
- * Opens the pipe like containerd's shim, for reading and writing. Returns functions to write to it
- * and to close it.
+ * Opens the pipe for reading and writing, as containerd's shim does. Returns functions to write to
+ * the pipe and to close it.
  */
 function writer(path: string): { write(text: string): void; close(): void } {
   const file = openSync(path, 'r+')

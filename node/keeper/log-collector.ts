@@ -46,11 +46,12 @@ import { type CommandResult, readLogLimits } from './protocol.ts'
 
 /**
  * The pause between reads of a container's output pipe. Small writes accumulate during the pause,
- * so the pipe is read 50 times a second instead of 10,000. For a busy container the pause is
- * shortened, because a full pipe would block the container.
+ * so the pipe is read 50 times a second rather than once per write. For a busy container the pause
+ * is shortened, because a full pipe would block the container.
  *
- * A pause always lasts at least as long as the previous read took, which limits log collection to
- * half a CPU. The limit matters because this process runs at real-time priority (`launch.ts`).
+ * Even a shortened pause lasts at least as long as the previous read took. This limits log
+ * collection to half a CPU, which matters because this process runs at real-time priority
+ * (`launch.ts`).
  */
 const REST_MS = 20
 const BUSY_REST_MS = 1
@@ -69,8 +70,8 @@ const REFILL_MS = 0.2
 const COMMAND_TIMEOUT_MS = 10_000
 /**
  * A Perl script that grows a pipe's buffer from 64 KiB to 1 MiB, which Node.js cannot do itself.
- * The size lasts as long as the pipe is open. 1031 is F_SETPIPE_SZ. Without Perl, the pipe keeps
- * its default size.
+ * The script calls `fcntl` with F_SETPIPE_SZ (1031). The pipe keeps the larger buffer as long as it
+ * is open. Without Perl, the pipe keeps its default size.
  */
 const WIDEN = 'open F, "+<", shift and fcntl F, 1031, 1 << 20'
 const STREAMS = ['stdout', 'stderr'] as const
@@ -106,9 +107,9 @@ type TaskLog = {
   /** Whether the last write to the log file failed. Consecutive failures are logged only once. */
   isFailing: boolean
   /**
-   * True if the task's log file could not be opened. `file` then points to `/dev/null`, but
-   * `fileIndex` and `offset` still mark the end of the log on disk. Every write then starts by
-   * trying to open a new log file.
+   * True if the task's log file could not be opened, so that `/dev/null` stands in for it. The
+   * stored file number and offset still describe the log on disk. Each write first tries to open a
+   * new log file.
    */
   isClosed: boolean
 }
@@ -134,13 +135,17 @@ export class LogCollector {
   readonly #options: LogCollectorOptions
   readonly #tasks: Map<string, TaskLog> = new Map()
   readonly #journal: LogJournal
-  /** The pipes that are paused between reads. Each is read again after its `leftMs`. */
+  /**
+   * The container output pipes that are pausing between two reads, so that small writes can
+   * accumulate. Each pipe's `leftMs` field is the rest of its pause.
+   */
   #resting: { readonly task: TaskLog; readonly pipe: Pipe }[] = []
   #hasEnded = false
 
   /**
-   * Takes over the container output pipes of the previous keeper. If that keeper was killed between
-   * reading output and writing it to the log file, this output is recovered first.
+   * Resumes reading the containers' output pipes after this process has restarted. The previous
+   * process might have died between reading output and writing it to the log file. That output is
+   * first recovered from the journal file (`log-journal.ts`).
    */
   constructor(options: LogCollectorOptions) {
     this.#options = options
@@ -153,8 +158,9 @@ export class LogCollector {
     this.#warmUp()
     for (const taskId of readdirSync(options.pipeDirectory)) {
       const isWhole = STREAMS.every((stream) => existsSync(this.#fifo(taskId, stream)))
-      // Skip a task with an incomplete set of pipes. The previous keeper crashed while creating
-      // them, so the daemon got no reply and will retry.
+      // If a task's stdout or stderr pipe is missing, an earlier instance of this program crashed
+      // while creating the pipes. Skip the task: the daemon got no reply, and will request the
+      // pipes again.
       if (isWhole) this.#adopt(taskId)
     }
   }
@@ -219,9 +225,9 @@ export class LogCollector {
   }
 
   /**
-   * Runs the code that saves container output once with dummy data, so that V8 compiles it in
-   * advance. Otherwise V8 would compile it between reading the first output and saving it. A crash
-   * during that delay would lose the output.
+   * Saves dummy container output, so that V8 compiles the code for saving in advance. Otherwise V8
+   * would compile it between reading the first real output and saving it. A crash during that delay
+   * would lose the output.
    */
   #warmUp(): void {
     const file = openSync('/dev/null', constants.O_RDWR)
@@ -268,9 +274,9 @@ export class LogCollector {
   }
 
   /**
-   * Opens a task's pipes and log file. If an earlier call failed to open the log file, the caller
-   * passes a descriptor for /dev/null as `nowhere`. That descriptor then takes the place of the log
-   * file.
+   * Opens a task's pipes and log file. If the log file cannot be opened, the caller retries with
+   * the parameter `nowhere` set to a descriptor for /dev/null. That descriptor replaces the log
+   * file, so that the pipes are still drained.
    */
   #open(taskId: string, nowhere?: number): void {
     const directory = join(this.#options.logDirectory, taskId)
@@ -322,11 +328,10 @@ export class LogCollector {
   }
 
   /**
-   * Pauses reading from a container's output pipe.
+   * Schedules the next read of a container's output pipe, after a short pause.
    *
-   * After the pause, the file descriptor is read directly, not through `net.Socket`. The reason is
-   * that output is lost if this process crashes after reading it but before writing it to the
-   * journal. Reading through the socket would make that window four times as long. The socket is
+   * That read uses the file descriptor directly, because `net.Socket` takes four times as long to
+   * get the output saved. Speed matters because a crash loses any unsaved output. The socket is
    * used only to detect new output on an idle pipe.
    */
   #rest(task: TaskLog, pipe: Pipe, sizeBytes: number): void {
@@ -418,8 +423,9 @@ export class LogCollector {
       this.#journal.put(sizeBytes)
       if (task.isClosed) this.#rotate(task)
       task.offset += writeAll(task.file, task.offset, this.#journal.record(place, sizeBytes))
-      // Rotate a full log file now, instead of waiting for the next write. By the next write, new
-      // output would be held only in memory, so a crash during the rotation would lose that output.
+      // If the log file is full, rotate it now, while all output is safely stored. At the next
+      // write, new output would be waiting in memory, and a crash during the rotation would lose
+      // it.
       if (task.offset + RECORD_BYTES_MAX > task.limits.fileBytes) this.#rotate(task)
       task.isFailing = false
     } catch (error) {
@@ -470,8 +476,8 @@ function writeAll(file: number, offset: number, bytes: Uint8Array): number {
 }
 
 /**
- * Starts the pause before the next read. The pause shrinks after a large read and grows after a
- * small one.
+ * Sets how long to wait until a container's output pipe is read again. The wait shrinks after a
+ * large read and grows after a small one.
  */
 function beginRest(pipe: Pipe, sizeBytes: number): void {
   if (sizeBytes > LATE_BYTES) pipe.restMs = BUSY_REST_MS
@@ -488,7 +494,8 @@ function listLogFiles(directory: string): readonly number[] {
   const indexes = readdirSync(directory)
     .map(parseLogFileName)
     .filter((index) => index !== undefined)
-  // Remove duplicates. While a log file is being compressed, both forms exist with the same number.
+  // Remove duplicates. While a log file is being compressed, the original and the compressed copy
+  // have the same number in their names.
   return [...new Set(indexes)].sort((a, b) => a - b)
 }
 

@@ -20,8 +20,8 @@ import {
 } from '../../agent/runtime/log-file.ts'
 
 /**
- * The size of a journal block's header. The header's last bytes are left free, so that `record()`
- * can write a log record's header directly in front of the block's data.
+ * The size of the header that precedes the container output in the journal. The header ends with
+ * spare bytes, in which `record()` builds a log record's header. This avoids copying the output.
  */
 const HEAD_BYTES = 128
 const ID_OFFSET = 34
@@ -45,7 +45,7 @@ const NANOSECONDS_PER_MS = 1_000_000
 export type JournaledPiece = { readonly place: LogPlace; readonly data: Buffer }
 
 export class LogJournal {
-  /** The buffer that pipe data must be read into. */
+  /** The buffer into which the caller must read a container's output. */
   readonly buffer: Buffer
   readonly #file: number
   readonly #whole: Buffer
@@ -53,12 +53,12 @@ export class LogJournal {
   #number: number
 
   /**
-   * Opens the journal. The first `put` overwrites the previous keeper's entry, so call
-   * `readJournal` first.
+   * Opens the journal file, which holds only the latest chunk of container output. The first `put`
+   * overwrites the chunk that was saved before a restart, so call `readJournal` first.
    */
   constructor(path: string, options: { readonly bufferBytes: number; readonly wallMs: number }) {
-    // Open the journal without truncating it. The previous process's entry is then still there if
-    // this process also crashes before its first `put`.
+    // Do not truncate the file. It might hold container output that was saved just before a crash.
+    // That output must survive if this process crashes too before it saves new output.
     this.#file = openSync(path, constants.O_RDWR | constants.O_CREAT, 0o600)
     this.#number = options.wallMs
     this.#whole = Buffer.allocUnsafeSlow(HEAD_BYTES + options.bufferBytes + NUMBER_BYTES)
@@ -67,9 +67,9 @@ export class LogJournal {
   }
 
   /**
-   * Records where in the log file a container's next output will go. Call `begin`, read the
-   * container's pipe, and then call `put` immediately. A crash between the read and `put` loses the
-   * output.
+   * Notes where the next container output belongs in the log file, so that crash recovery can write
+   * it there. The caller must then read the container's pipe and call `put` immediately. A crash
+   * between the read and `put` loses the output.
    */
   begin(place: LogPlace): void {
     this.#number += 1
@@ -96,7 +96,7 @@ export class LogJournal {
 
   /**
    * Returns the buffered container output as a log file record. The record shares memory with the
-   * buffer, so it is valid only until the next `begin`.
+   * buffer, so it is valid only until `begin()` is called for the next chunk of output.
    */
   record(place: LogPlace, sizeBytes: number): Uint8Array {
     frameLogPiece(this.#view, HEAD_BYTES, sizeBytes, stampOf(place))
@@ -112,8 +112,8 @@ export class LogJournal {
 }
 
 /**
- * Returns the stream and timestamp of a chunk of output, in log file format. The timestamp is split
- * into whole milliseconds and the remaining nanoseconds.
+ * Returns the stream name (stdout or stderr) and the timestamp of a chunk of output, in log file
+ * format. The timestamp is split into whole milliseconds and the nanoseconds beyond them.
  */
 export function stampOf({ stream, timestampMs }: LogPlace): Omit<LogPiece, 'text'> {
   const wholeMs = Math.floor(timestampMs)
@@ -122,8 +122,8 @@ export function stampOf({ stream, timestampMs }: LogPlace): Omit<LogPiece, 'text
 }
 
 /**
- * Returns the last chunk of container output that the previous keeper process wrote to the journal.
- * Returns undefined if the journal is missing or the chunk is incomplete.
+ * Returns the last chunk of container output that was saved to the recovery file at `path` before
+ * this process restarted. Returns undefined if the file is missing or the chunk is incomplete.
  */
 export function readJournal(path: string): JournaledPiece | undefined {
   if (!existsSync(path)) return undefined

@@ -38,8 +38,8 @@ const { values } = parseArgs({
   options: {
     'state-dir': { type: 'string' },
     'run-dir': { type: 'string' },
-    // Whether the supervisor script in `launch.ts` started this keeper. If so, the keeper also
-    // moves the script's process into the keeper's cgroup.
+    // Whether the supervisor script in `launch.ts` started this process. If so, the script is moved
+    // out of the daemon's cgroup together with this process.
     supervised: { type: 'boolean', default: false },
   },
 })
@@ -161,9 +161,9 @@ async function keep(paths: HostPaths): Promise<void> {
     log.info({ why }, 'the keeper is no longer needed and ends')
     server.close()
     await containerd.stop()
-    // systemd would restart the keeper after exit status 0, but not after `LOCKED_STATUS`. So use
-    // that status under systemd, even though no lock is involved. The daemon's unit starts a new
-    // keeper when one is needed.
+    // This exit is deliberate, but systemd would restart the process after exit status 0.
+    // `LOCKED_STATUS` prevents that restart, so use it when systemd runs this process, even though
+    // no lock is involved.
     await end(why === 'abandoned', values.supervised ? 0 : LOCKED_STATUS)
   }
 
@@ -191,8 +191,8 @@ async function keep(paths: HostPaths): Promise<void> {
 }
 
 /**
- * Exits if another keeper is already listening on the socket. On systems without `flock`, only this
- * check prevents a second keeper.
+ * Exits if another keeper (the daemon's helper process) is already listening on the keeper socket.
+ * On systems without `flock`, only this check prevents a second keeper.
  */
 async function endWhereAnotherLives(paths: HostPaths): Promise<void> {
   const socket = await tryConnect(paths.keeperSocket)

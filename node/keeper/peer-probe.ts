@@ -54,9 +54,8 @@ export class PeerProbe {
     for (const address of addresses)
       if (!this.#sockets.has(address)) this.#sockets.set(address, this.#open(address))
     this.#reachability.setPeers(peers, performance.now())
-    // Adding or removing peers can change the set of unreachable nodes. Record the new set now, so
-    // that this change does not trigger `onChange`. No notification is needed, because the caller
-    // of `setPeers` reads the set afterward.
+    // Adding or removing nodes can change the set of unreachable nodes. The caller reads that set
+    // afterward, so it needs no notification. Mark the new set as already reported.
     this.#known = this.#reachability.unreachable
     this.#wait()
   }
@@ -81,8 +80,9 @@ export class PeerProbe {
     const { dueMs } = this.#reachability
     if (dueMs === undefined) return
     const waitMs = Math.max(TICK_MS, dueMs - performance.now())
-    // If this process was suspended, probe replies may be waiting unread. `setImmediate` lets
-    // Node.js read them first, so that those nodes are not declared unreachable.
+    // If this process was suspended, probe replies from other nodes might be waiting unread.
+    // `setImmediate` lets Node.js read the replies first, so that their senders are not declared
+    // unreachable.
     this.#timer = setTimeout(() => setImmediate(() => this.#probe()), waitMs).unref()
   }
 
@@ -96,8 +96,8 @@ export class PeerProbe {
     try {
       this.#sockets.get(address)?.send(PROBE, (error) => this.#noteError(address, error))
     } catch {
-      // `send` throws if the socket never connected because there was no route to the node. Replace
-      // it with a new socket.
+      // `send` throws if the socket failed to connect, which happens when there is no route to the
+      // node. Open a new socket, so that the next probe can try again.
       this.#sockets.get(address)?.close()
       this.#sockets.set(address, this.#open(address))
     }

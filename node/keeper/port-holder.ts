@@ -17,8 +17,8 @@ export class PortHolder {
   readonly #log: Log
   readonly #tasks: Map<string, readonly HeldPort[]> = new Map()
   /**
-   * The promise of each task's last queued port operation. New operations are chained onto it, so
-   * that they run one at a time per task.
+   * For each task, a promise for the latest request to open or close its ports. New requests are
+   * chained onto the promise, so that they run one at a time per task.
    */
   readonly #turns: Map<string, Promise<unknown>> = new Map()
 
@@ -88,9 +88,10 @@ export class PortHolder {
     try {
       await this.#inTurn(request.taskId, () => this.#open(request))
     } catch (error) {
-      // Another program may have bound the published port while the keeper (this process) was down.
-      // Most connections still reach the task through the kernel's NAT rules. But connections from
-      // this host need the keeper's proxy, so they fail until the port is free again.
+      // Binding the published port has failed, probably because another program took the port while
+      // this process was down. Most connections still reach the task through the kernel's NAT
+      // rules. But connections from this host need this process as a proxy, so they fail until a
+      // retry succeeds.
       this.#log.warn({ task: request.taskId, error }, 'published port could not be held')
       setTimeout(() => {
         if (this.#names().includes(name)) void this.#reopen(name)

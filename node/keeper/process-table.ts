@@ -32,8 +32,8 @@ import { identityOf, isAlive, type ProcessIdentity } from './process-identity.ts
 import type { StartProcessRequest } from './protocol.ts'
 
 /**
- * How often the keeper polls the processes inherited from a previous keeper to see if they have
- * exited.
+ * How often to check for the exit of task processes that were started before this process
+ * restarted.
  */
 const LOOK_MS = 250
 const KILLED_CODE = 137
@@ -65,15 +65,15 @@ export class ProcessTable {
   readonly #onExit: (status: ProcessStatus) => void
   readonly #running: Map<string, ProcessRecord> = new Map()
   /**
-   * The tasks whose processes an earlier keeper started. They are not children of this keeper, so
-   * it gets no exit notification and has to poll them.
+   * The ids of tasks that were started before this process restarted. Their processes are not
+   * children of this process. So there is no exit notification, and they have to be polled.
    */
   readonly #adopted: Set<string> = new Set()
   #timer: NodeJS.Timeout | undefined
 
   /**
-   * Adopts the processes of a previous keeper and resumes watching them. `onExit` is called once
-   * for each process that exits.
+   * Resumes watching the task processes that were started before this process restarted. `onExit`
+   * is called once for each task process that exits.
    */
   constructor(directory: string, onExit: (status: ProcessStatus) => void) {
     this.#directory = directory

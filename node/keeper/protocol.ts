@@ -53,15 +53,20 @@ export type KeeperRequest =
   | { readonly kind: 'close-ports'; readonly taskId: string }
   | { readonly kind: 'list-ports' }
   /**
-   * Lets containers that mount the Docker socket use the daemon's API. The keeper forwards their
-   * connections to the socket `target`.
+   * Lets containers that mount the Docker socket use the daemon's API. The keeper (the daemon's
+   * helper process) accepts their connections and relays them. `target` is the path of the daemon's
+   * API socket.
    */
   | { readonly kind: 'relay-api'; readonly target: string }
-  /** Opens the DNS resolver for tasks on this address of the node. */
+  /**
+   * Starts the DNS resolver that tasks use. The resolver listens on `address`, which must belong to
+   * this node.
+   */
   | { readonly kind: 'open-resolver'; readonly address: string }
   /**
-   * Sets the DNS resolver's name table (a NameTable as JSON). It is sent as a string, because
-   * parsing it would block the keeper's main thread.
+   * Sets the DNS resolver's name table (a NameTable as JSON). It is sent as a string, so that the
+   * resolver's thread can parse it. Parsing it as part of this request would block the keeper's
+   * main thread.
    */
   | { readonly kind: 'set-names'; readonly names: string }
   | StartProcessRequest
@@ -91,8 +96,8 @@ export type OpenPortsRequest = TaskPorts & { readonly kind: 'open-ports' }
 export type TaskPorts = {
   readonly taskId: string
   /**
-   * Connections to the published ports are forwarded to these IP addresses. If the ports belong to
-   * a single task, the list holds the address at which the host reaches that task.
+   * The IP addresses to which incoming connections are forwarded. Each address belongs to a local
+   * task or to the node's load balancer.
    */
   readonly backends: readonly string[]
   readonly ports: readonly HostPort[]
@@ -166,8 +171,8 @@ export class FrameReader {
   }
 
   /**
-   * Returns one contiguous buffer with at least the first `length` received bytes. To avoid
-   * repeated copying, the chunks of a long frame are concatenated only once it is complete.
+   * Returns one contiguous buffer that holds at least the first `length` received bytes. Received
+   * chunks are concatenated only when the first chunk is too short, to avoid repeated copying.
    */
   #join(length: number): Buffer {
     const [first] = this.#pieces
@@ -302,8 +307,8 @@ export function decodeError(fields: Fields): SwarmError {
 }
 
 /**
- * Returns the task id. Only letters, digits, `_` and `-` are allowed, because the id is used in
- * file paths.
+ * Reads the `taskId` field of a message. Throws unless the id consists of letters, digits, `_` and
+ * `-`, because it is used in file paths.
  */
 function taskId(fields: Fields): string {
   const id = fields.text('taskId')

@@ -10,7 +10,8 @@ import { createSocket } from 'node:dgram'
 
 /**
  * The destination UDP port for test packets. The packets go to an empty network namespace on each
- * node, so this port is always closed there.
+ * node, where nothing listens on this port. The remote kernel therefore answers with ICMP "port
+ * unreachable".
  */
 const PORT = 9
 const HEADERS_BYTES = 28

@@ -46,7 +46,8 @@ test('a process that writes continuously loses no line', async () => {
     await vi.waitFor(() => expect(rotateLog({ path, bytesMax: 1_000, writer })).toBe(true))
     text += readFileSync(`${path}.1`, 'utf8')
   }
-  // The last rotation left the file empty, so new lines prove that the writer process was resumed.
+  // `rotateLog` suspends the child process while it empties the log file. New lines in the file
+  // prove that `rotateLog` also resumed the child.
   await vi.waitFor(() => expect(statSync(path).size).toBeGreaterThan(0), { interval: 1 })
   child.kill('SIGKILL')
 

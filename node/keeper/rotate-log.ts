@@ -21,8 +21,8 @@ import {
 import { isAlive, type ProcessIdentity } from './process-identity.ts'
 
 /**
- * The maximum number of checks for whether the process that writes the log has stopped. Polling is
- * needed because SIGSTOP does not stop all of its threads immediately.
+ * SIGSTOP takes a moment to suspend all threads of the process that writes the log. This is the
+ * maximum number of times to poll until they are suspended.
  */
 const CHECKS_MAX = 200
 const CHECK_MS = 0.1
@@ -80,13 +80,13 @@ function isStopped(pid: number): boolean {
   try {
     return readdirSync(`/proc/${pid}/task`).every((thread) => {
       const stat = readFileSync(`/proc/${pid}/task/${thread}/stat`, 'utf8')
-      // In /proc's `stat` file, a thread's state follows its name in parentheses. The name may
-      // itself contain `)`, so the search starts at the end.
+      // In /proc's `stat` file, a thread's state follows its name in parentheses. The name can
+      // itself contain `)`, so look for the last `)` in the file.
       return 'TtZX'.includes(stat.charAt(stat.lastIndexOf(')') + 2))
     })
   } catch {
-    // A thread or the whole process exited while its state was being read from /proc. The caller
-    // will poll again.
+    // Reading /proc fails if the inspected process or one of its threads has just exited. The
+    // caller will poll again.
     return false
   }
 }

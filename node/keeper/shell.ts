@@ -76,8 +76,8 @@ export class Shell {
   }
 
   /**
-   * Whether the shell has died, or was killed together with a command. The caller must then start a
-   * new one.
+   * True once this shell process is gone: it died on its own, or it was killed together with a
+   * command. The caller must then start a new shell.
    */
   get isGone(): boolean {
     return this.#isGone

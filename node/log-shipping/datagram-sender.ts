@@ -1,7 +1,7 @@
 /**
- * Sends log lines over UDP, which has no acknowledgements. If the server's host is up but nothing
- * is listening on the port, the host refuses the datagrams. That counts as an error, so the lines
- * are resent later.
+ * Sends log lines over UDP, which has no acknowledgements. But if the server's host is up and
+ * nothing is listening on the port, the host answers with ICMP "port unreachable". That counts as
+ * an error, so the lines are resent later.
  */
 import { createSocket, type Socket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'

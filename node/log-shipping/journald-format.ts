@@ -14,9 +14,9 @@ import {
 } from './shipped-line.ts'
 
 /**
- * Returns a function that formats one container's log lines and gives each line a sequence number.
- * The numbering starts over when the daemon restarts. `epoch` must therefore be unique to each run
- * of the daemon, so that lines with the same number can be told apart.
+ * Returns a function that formats one container's log lines. Each line carries a sequence number
+ * and `epoch`. The numbering starts over when the daemon restarts. `epoch` must therefore be unique
+ * to each run of the daemon, so that lines with the same number can be told apart.
  */
 export function newJournaldFormat(source: ShippedSource, epoch: string): LineFormat {
   const { containerId, containerName, imageName, tag, attributes } = source

@@ -7,7 +7,7 @@
 export type Batch = {
   readonly packets: readonly Uint8Array[]
   /**
-   * The acknowledgements that the server must return for these lines. The list is empty if the
+   * The ids that the log server must send back to acknowledge these lines. The list is empty if the
    * protocol has no acknowledgements.
    */
   readonly acks: readonly string[]

@@ -6,10 +6,11 @@
 
 /**
  * Describes how a MessagePack type's header encodes the size of a value:
- * - Up to `shortMax`, the header is the single byte `short + size`.
- * - Above that, it is one of the three `codes`, followed by the size in 8, 16 or 32 bits.
+ * - If the size is at most `shortMax`, the header is the single byte `short + size`.
+ * - Otherwise the header is a type byte followed by the size in 8, 16 or 32 bits.
  *
- * The first code is undefined if the type has no 8-bit form.
+ * `codes` holds the type bytes for these three widths. The first is undefined if the type has no
+ * 8-bit form.
  */
 type Kind = {
   readonly short: number

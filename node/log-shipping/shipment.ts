@@ -159,8 +159,8 @@ export class Shipment {
   }
 
   /**
-   * Whether the log files may contain new output. Most containers are quiet most of the time, so
-   * this check uses only one or two system calls.
+   * Whether the log files might contain new output. The check is kept to one or two system calls,
+   * because it usually finds nothing.
    */
   #hasNews(): boolean {
     const { index, offset } = this.#files.position
@@ -171,9 +171,9 @@ export class Shipment {
   }
 
   /**
-   * Counts the lines in log files that were removed before they could be read, and records them as
-   * dropped. The count is an estimate: the lost bytes divided by the average line length. The
-   * average comes from `pieces`, the data that follows the lost files.
+   * Log files can be removed before they are read. This method estimates how many lines such files
+   * held, and records them as dropped. The estimate is the lost bytes divided by the average line
+   * length in `pieces`, the next output that could be read.
    */
   #noteGap(files: number, { pieces }: ReadPieces): void {
     let [bytes, lines] = [0, 0]

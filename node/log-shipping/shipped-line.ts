@@ -33,8 +33,8 @@ export type Packets = {
    */
   readonly packets: readonly Uint8Array[]
   /**
-   * The acknowledgement that the server must return for this line. The string is empty if the
-   * server returns none.
+   * The id that the log server must send back to acknowledge this log line. Empty if
+   * acknowledgements are not in use.
    */
   readonly ack: string
 }

@@ -7,9 +7,9 @@ import { join } from 'node:path'
 
 export type ShippedState = {
   /**
-   * `index`, `offset` and `lines` record how far the log has been shipped. `offset` is the start of
-   * a line in log file number `index`. All lines before that offset have been sent or dropped, and
-   * so have the next `lines` lines.
+   * `index`, `offset` and `lines` record how far the log has been shipped. To resume, read log file
+   * number `index` from `offset`, and skip `lines` lines. Those lines were sent or dropped after
+   * the offset was last advanced.
    */
   readonly index: number
   readonly offset: number

@@ -39,14 +39,14 @@ export class ShippingNews {
   }
 
   /**
-   * Called when a task has no more log lines to ship. From then on, the task no longer causes a
-   * warning that its log server is unreachable.
+   * Called when log shipping for a task has ended for good. The task then no longer counts toward
+   * the node's warning about an unreachable log server.
    */
   forget(taskId: string): void {
     const known = this.#tasks.get(taskId)
     if (known === undefined) return
-    // If any of the task's log lines were dropped, keep its entry, so that the warning about them
-    // stays visible for a while.
+    // Forget the task only if none of its log lines were dropped. Otherwise the warning about the
+    // dropped lines must stay visible for a while.
     if (known.dropped === 0) this.#tasks.delete(taskId)
     else this.#tasks.set(taskId, { ...known, error: '' })
   }

@@ -5,7 +5,10 @@
  */
 
 export type Timed = {
-  /** The item's wall-clock time in milliseconds. `timestampNs` holds the remaining nanoseconds. */
+  /**
+   * A wall-clock time in whole milliseconds. `timestampNs` adds the fraction of a millisecond, in
+   * nanoseconds.
+   */
   readonly timestampMs: number
   readonly timestampNs: number
 }

@@ -13,8 +13,8 @@ type Position = Partial<Record<LogLine['stream'], Timed>>
 export class LogPositions {
   readonly #tasks = new Map<string, Position>()
   /**
-   * The timestamps of the last lines that the client had received when a log stream broke, by task
-   * id. The logs are requested again, so these timestamps identify duplicate lines.
+   * For each task id, the timestamps of the last lines that the client received before a log stream
+   * broke. When the log is requested again, lines up to these timestamps are dropped as duplicates.
    */
   readonly #known = new Map<string, Position>()
 
@@ -32,16 +32,16 @@ export class LogPositions {
     const last = this.#known.get(taskId)?.[line.stream]
     if (last === undefined || line.timestampMs > last.timestampMs) return false
     if (line.timestampMs < last.timestampMs || line.timestampNs < last.timestampNs) return true
-    // A line with the same timestamp as the last received line is normally a duplicate. The
-    // exception is a line without a trailing newline. The agent sends such a line later than the
-    // others, so the client might not have it yet.
+    // If this line has the same timestamp as the last received line, treat it as a duplicate only
+    // if it ends with a newline. The agent delays unfinished lines, so the client might not have
+    // received such a line.
     const isWhole = line.text.length === 0 || line.text.at(-1) === NEWLINE
     return line.timestampNs === last.timestampNs && isWhole
   }
 
   /**
-   * Returns where to resume the task's log, as a wall-clock time in milliseconds. Returns undefined
-   * if the client has not received any of its lines.
+   * Returns the wall-clock time from which to resume the task's log, in milliseconds. Returns
+   * undefined if the client has not received any lines of that log.
    */
   resume(taskId: string): number | undefined {
     const position = this.#tasks.get(taskId)

@@ -38,8 +38,9 @@ type Part =
   | { readonly kind: 'end'; readonly taskId: string; readonly error: string }
 
 /**
- * The timestamp of the marker that ends a task's log. Logs are merged oldest item first, so a
- * marker with timestamp zero is sent immediately and does not hold up other tasks' logs.
+ * The timestamp of the marker that ends a task's log. Logs are merged by always taking the oldest
+ * of the tasks' next items. With timestamp zero, the marker is sent right after its task's last
+ * line.
  */
 const NO_TIME: Timed = { timestampMs: 0, timestampNs: 0 }
 

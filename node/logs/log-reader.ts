@@ -32,14 +32,16 @@ export class LogReader {
     this.#common = follow ? new Queue() : undefined
   }
 
-  /** Creates the queue for an agent's stream. `ask` is the id of the request to that agent. */
+  /**
+   * Creates the queue for the log lines that one agent sends. `ask` is the id of the manager's
+   * request for those lines.
+   */
   open(ask: string): void {
     this.#queues.set(ask, this.#common ?? new Queue())
   }
 
   /**
-   * Adds a line to the queue of the agent's stream. Resolves when the queue has room for another
-   * line.
+   * Queues a log line that an agent has sent. Resolves when the queue has room for another line.
    */
   async push(ask: string, event: LineEvent): Promise<void> {
     await this.#queues.get(ask)?.push(event)
@@ -50,7 +52,10 @@ export class LogReader {
     else this.#queues.delete(ask)
   }
 
-  /** Ends the streams of all agents. The reader then gets `warning` as its last event. */
+  /**
+   * Stops accepting log lines from all agents. The text in `warning` is sent to the client as the
+   * last event.
+   */
   end(warning: string): void {
     this.#warning = warning
     this.#common?.end()
@@ -58,8 +63,8 @@ export class LogReader {
   }
 
   /**
-   * Unblocks the agents' streams that are waiting on full queues. Must be called when the client
-   * disconnects.
+   * Releases all `push` calls that are waiting for the client to read more log lines. Must be
+   * called when the client disconnects.
    */
   cancel(): void {
     this.#common?.cancel()

@@ -40,9 +40,9 @@ export type ToThread =
   | { readonly kind: 'inputs'; readonly inputs: readonly ConsensusInput[] }
   | { readonly kind: 'identity'; readonly identity: TransportIdentity }
   /**
-   * Blocks Raft connections from former managers. Each entry holds a node id and a cutoff time in
-   * milliseconds. The node is refused if its certificate expires before the cutoff. A cutoff of 0
-   * lifts the block.
+   * Blocks Raft connections from former managers. Each pair is a node id and the expiry time of the
+   * node's last known certificate, in milliseconds. A newer certificate is accepted, because the
+   * node might have been promoted again. A time of 0 lifts the block.
    */
   | { readonly kind: 'bar'; readonly nodes: readonly (readonly [string, number])[] }
   | { readonly kind: 'keys'; readonly keys: DataKeys }

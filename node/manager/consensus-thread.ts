@@ -175,8 +175,8 @@ function useNewKeys(): void {
  */
 function endProcess(reason: string): never {
   try {
-    // Writes directly to the file descriptor. In a worker thread, `process.stderr` goes through the
-    // main thread, which is blocked.
+    // Write the message directly to the file descriptor. In a worker thread, `process.stderr` goes
+    // through the main thread, and the daemon is being killed because that thread hangs.
     writeSync(
       STDERR,
       `${JSON.stringify({ level: 'error', msg: 'the daemon is exiting after a fatal error', reason })}\n`,
@@ -208,8 +208,8 @@ function transmit(messages: readonly Message[]): void {
 }
 
 /**
- * Sends events to the main thread, immediately if a user may be waiting for them. A follower
- * briefly buffers committed log entries and sends them as a batch.
+ * Sends events to the main thread. On the leader they are sent immediately, because clients are
+ * waiting for them. On a follower, committed log entries are briefly buffered and sent as a batch.
  */
 function tellMain(events: readonly MainEvent[]): void {
   const isLeader = consensus.status().role === 'leader'

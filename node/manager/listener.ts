@@ -27,14 +27,14 @@ const STRANGER_MS = 5_000
 const STRANGER_CALL_MS = 1_000
 const STRANGER_BYTES_MAX = 64 * 1024
 /**
- * Only a few TLS handshakes run at a time, and other connections wait in a queue. If a handshake
- * takes longer than this, the next one starts anyway. This matters when thousands of agents on slow
- * hosts connect at once.
+ * Only a limited number of TLS handshakes run at once. After this time, a slow handshake no longer
+ * counts toward that limit. Otherwise thousands of agents on slow hosts could hold up the queue
+ * when they connect at once.
  */
 const TURN_MS = 1_000
 /**
- * The TLS server name (SNI) that joining nodes and other managers send. Agents send the manager's
- * node id instead.
+ * The TLS server name (SNI) that all managers share. Other managers send it, and so do nodes that
+ * are joining the swarm. Agents send the manager's node id instead.
  */
 const SERVER_NAME = 'swarm-manager'
 /**
@@ -172,10 +172,9 @@ export class Listener {
     const { nodeId } = member.claims
     const ofNode = this.#membersOf.get(nodeId) ?? new Map<TLSSocket, Member>()
     this.#membersOf.set(nodeId, ofNode.set(socket, member))
-    // Close the connection when the node's certificate expires.
-    //
-    // Set no timer if the expiration time has already passed. TLS has just accepted the
-    // certificate, so this host's clock must be wrong, and reconnecting would not help.
+    // Close the connection when the node's certificate expires, unless the certificate already
+    // looks expired now. In that case a clock must be wrong, because TLS has just accepted the
+    // certificate. Reconnecting would not help.
     const leftMs = certificate.validToDate.getTime() - Date.now()
     const timer =
       leftMs > 0 ? setTimeout(() => socket.destroy(), Math.min(leftMs, 2 ** 31 - 1)) : undefined
@@ -202,8 +201,9 @@ export class Listener {
   }
 
   /**
-   * Accepts a connection from a client that is not a cluster member. The connection is closed after
-   * a few seconds, or sooner if the client sends too much data.
+   * Accepts a connection from a client that is not a cluster member, so that the client can ask to
+   * join or receive an error message. The connection is closed after a few seconds, or sooner if
+   * the client sends too much data.
    */
   #acceptBriefly(socket: TLSSocket, inject: (socket: TLSSocket) => void): void {
     const stranger: Stranger = {
@@ -230,8 +230,8 @@ export class Listener {
 
   /**
    * Makes room for a new unauthenticated client. At the connection limit, this method disconnects
-   * the oldest unauthenticated client. But a client that has only just connected is never
-   * disconnected. In that case there is no room, and the method returns false.
+   * the oldest unauthenticated client. If even the oldest one has only just connected, nobody is
+   * disconnected, and the method returns false.
    */
   #makeRoomFor({ addr, sinceMs }: Stranger): boolean {
     const all = [...this.#strangers]

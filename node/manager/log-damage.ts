@@ -1,7 +1,7 @@
 /**
  * Adds the full file path to errors about a damaged Raft log, because the log reader knows only
- * relative paths. These errors are identified by their fields, since an error loses its class when
- * it crosses threads.
+ * relative paths. These errors come from another thread, so `instanceof` does not work on them.
+ * They are identified by their fields instead.
  */
 import { join } from 'node:path'
 import type { SwarmError } from '../../lib/errors.ts'

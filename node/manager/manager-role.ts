@@ -74,8 +74,9 @@ export class ManagerRole {
   readonly #host: RpcHost
   #port: ConsensusPort | undefined
   /**
-   * The deny list of former managers, which maps node ids to cutoff times in milliseconds. Raft
-   * connections from a listed node are refused if its certificate expires before the cutoff.
+   * The deny list for Raft connections from former managers. It maps each node id to the expiry
+   * time of the node's last known certificate, in milliseconds. A newer certificate is accepted,
+   * because the node might have been promoted again.
    */
   #barred = new Map<string, number>()
   #isClosed = false
@@ -154,8 +155,8 @@ export class ManagerRole {
     shell.attach(port)
     shell.watch((changes, view) => {
       this.logs.applied(changes, view)
-      // The cluster object holds the list of removed nodes. If it may have changed, recheck the
-      // connections of all nodes.
+      // The cluster object holds the list of removed nodes. If that object might have changed,
+      // check for every connected node that it is still allowed to connect.
       if (changes === undefined || changes.some(({ table }) => table === 'clusters')) {
         this.#listener.recheck()
         const [cluster] = view.clusters.list()
@@ -209,8 +210,8 @@ export class ManagerRole {
   }
 
   /**
-   * Renews this node's certificate through a direct call to the manager in this process. A request
-   * over the network could fail, because the managers might reject the old certificate.
+   * Renews this node's certificate through a direct call to the manager in this process. The call
+   * needs no TLS handshake, so it works even if the old certificate has expired.
    */
   renewOwn(csrPem: string): Promise<CertificateReply> {
     return renewCertificateOf(this.#host, csrPem, { nodeId: this.#options.nodeId, role: 'manager' })

@@ -1,6 +1,7 @@
 /**
- * Tests how a manager connects to a container on another node: only the requested node may call
- * back, and the request fails if it never does.
+ * Tests how a manager reaches a container on another node. The manager asks that node's agent to
+ * open a stream back to the manager. Streams from other nodes are refused, and the request fails if
+ * the agent never connects.
  */
 import { expect, test } from 'vitest'
 import type { FromContainer, ToContainer } from '../../proto/gen/container-streams.ts'

@@ -21,8 +21,8 @@ import { FOLLOWED_NODES_MAX } from '../usage/usage-collector.ts'
 const COMING_MS = 10_000
 const RETRY_MS = 200
 /**
- * The maximum number of open streams to agents: 1,000 for users, plus the streams that carry
- * resource usage reports.
+ * The maximum number of open streams between this manager and agents. It allows 1,000 streams for
+ * user requests, plus one for each node that reports its resource usage.
  */
 const STREAMS_MAX = 1_000 + FOLLOWED_NODES_MAX
 
@@ -38,8 +38,8 @@ type Waiting = { readonly nodeId: string; readonly come: (stream: ContainerStrea
 export class StreamBroker {
   readonly #options: StreamBrokerOptions
   /**
-   * Stream requests that are waiting for the agent to connect, keyed by the id that the agent must
-   * present.
+   * The streams that this manager has asked agents to open, and that are not open yet. The key is
+   * the stream id, which the agent must present when it connects.
    */
   readonly #waiting = new Map<string, Waiting>()
   readonly #open = new Set<ContainerStream>()
@@ -93,7 +93,7 @@ export class StreamBroker {
     const id = body?.kind === 'hello' ? body.hello.streamId : ''
     const waiting = this.#waiting.get(id)
     // An unknown stream id and another node's stream id cause the same error, so that a node cannot
-    // probe for the ids of other nodes.
+    // discover the stream ids of other nodes.
     if (waiting === undefined || waiting.nodeId !== nodeId)
       throw new SwarmError('not-found', 'this stream is unknown')
     this.#waiting.delete(id)

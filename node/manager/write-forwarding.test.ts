@@ -31,7 +31,7 @@ type Stream = ReturnType<Client<typeof service>['forward']>
 type World = {
   readonly stream: Stream
   readonly call: ForwardCall
-  /** Each request's outcome, in order of arrival. */
+  /** The request ids and their outcomes, in the order in which the outcomes arrived. */
   readonly outcomes: [number, Outcome][]
   readonly bugs: unknown[]
   readonly stopServer: () => void

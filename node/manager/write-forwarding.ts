@@ -21,8 +21,8 @@ import { StreamSender } from '../stream-sender.ts'
 /** If a request is not answered within this time, its outcome counts as unknown. */
 const DEADLINE_MS = 10_000
 /**
- * The maximum number of in-flight requests per gRPC call. At this limit, the leader stops reading
- * requests until it has answered one.
+ * The maximum number of unanswered requests on one gRPC stream to the leader. At this limit, the
+ * leader stops reading requests until it has answered one.
  */
 const UNANSWERED_MAX = 1_024
 
@@ -86,7 +86,10 @@ export class ForwardCall {
     }
   }
 
-  /** Ends the call as soon as all requests are answered. No more requests may be sent. */
+  /**
+   * Ends the gRPC stream to the leader as soon as all requests on it are answered. The caller must
+   * not send any more requests.
+   */
   end(): void {
     this.#isOpen = false
     this.#options.stream.end()

@@ -1,8 +1,8 @@
 /**
  * AddressExchange keeps managers in contact when their addresses change. A manager with a new
- * address announces it to the others. A manager that finds no leader also tries the addresses in
- * the daemon's settings, in case all the other managers have moved. `relocation.ts` detects when
- * this node's own address changes.
+ * address announces it to the others. If all managers change their addresses at once, the operator
+ * can list the new ones with `--manager-addr`. A manager that finds no leader also tries that list.
+ * `relocation.ts` detects when this node's own address changes.
  */
 import type { Log } from '../../lib/log.ts'
 import { parseAddress } from '../address.ts'

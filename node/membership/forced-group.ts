@@ -73,8 +73,8 @@ export function forceNewGroup(
 }
 
 /**
- * Detects a `force-new-cluster` that crashed after replacing the Raft log. Returns the new log's
- * Raft id, or undefined if there was no such crash.
+ * Detects a `force-new-cluster` that crashed after replacing the Raft log. Returns the new Raft id
+ * that the command gave this manager, or undefined if there was no such crash.
  */
 export function findForcedGroup(old: OldMember): number | undefined {
   const { stateDirectory, keys, raftId } = old

@@ -123,9 +123,9 @@ export class GroupMember {
   }
 
   /**
-   * Asks the managers whether this node is a Raft member. The request also tells them this node's
-   * current address. Returns this node's Raft id as recorded by the leader, and the Raft group's
-   * epoch (generation number).
+   * Asks the managers for this node's Raft id as recorded by the leader. The request also tells
+   * them this node's current address. Returns the id and the Raft group's epoch (generation
+   * number). The id is undefined if this node is not a Raft member.
    */
   async ask(identity: Identity): Promise<{ raftId: number | undefined; epoch: number }> {
     const { raftId, advertiseAddr } = identity.record

@@ -73,14 +73,14 @@ export async function requestCertificate(options: {
 
 /**
  * Requests a new certificate that carries this node's desired role. A manager with a wrong clock
- * may issue an unusable certificate, so the managers are tried in turn. The first certificate that
- * is valid and not yet due for renewal is accepted.
+ * might issue an unusable certificate, so the managers are tried in turn. The result is the first
+ * of these that exists:
+ * - The first certificate that is valid and not yet due for renewal.
+ * - The valid certificate that expires last. It must have a different role or a later expiry than
+ *   the current certificate (`held`).
+ * - If this node is a manager, a certificate that it signs itself.
  *
- * If there is none, the fallback is the valid certificate that expires last. The fallback must have
- * a different role or a later expiry than the current certificate (`held`). Otherwise this function
- * throws.
- *
- * If this node is a manager and cannot reach any other manager, it signs its own certificate.
+ * Throws if none of them exists.
  */
 export async function renewCertificate(options: {
   readonly managers: readonly string[]
@@ -88,7 +88,7 @@ export async function renewCertificate(options: {
   readonly held: CertificateClaims
   readonly signer: Signer
   readonly wallMs: () => number
-  /** Asks the local manager to sign the certificate. Undefined if this node is a worker. */
+  /** A callback that has the local manager sign the certificate. Workers omit this callback. */
   readonly renewOwn?: ((csrPem: string) => Promise<CertificateReply>) | undefined
 }): Promise<Certified> {
   const { managers, identity, held, signer, wallMs, renewOwn } = options
@@ -116,8 +116,8 @@ export async function renewCertificate(options: {
 }
 
 /**
- * Throws if a certificate does not match the node's private key. An external CA may have mixed up
- * its requests.
+ * Throws if a certificate does not match the node's private key. This can happen if an external CA
+ * returns the certificate for someone else's request.
  */
 function refuseForeignKey(keyPem: string, certificatePem: string): void {
   if (!isKeyOf(keyPem, certificatePem))
@@ -213,8 +213,8 @@ export function askManagers<T>(
 }
 
 /**
- * Always returns false, so the caller tries the next manager after any refusal. A refusal can be
- * wrong: the manager might have stale data, or might not know yet that it was removed.
+ * Treats no error from a manager as final, so the caller always tries the next manager. Any one
+ * manager can be wrong: it might have stale data, or might not know yet that it was removed.
  */
 function neverFinal(): boolean {
   return false

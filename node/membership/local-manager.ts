@@ -212,7 +212,8 @@ export class LocalManager {
   /** Deletes the Raft log after this node has left the Raft group. */
   forgetMember(): void {
     const { vault, identity, member } = this.#options
-    // Autolock applies only to managers. The node is now a worker, so its keys are decrypted.
+    // Decrypt the node's keys on disk. The node is now a worker, and autolock encrypts only the
+    // keys of managers.
     vault.setLock(undefined)
     // The Raft id is cleared before the Raft log is removed, so that a crash between the two steps
     // cannot leave an id without its log.

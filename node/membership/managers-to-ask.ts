@@ -2,10 +2,11 @@
  * Decides the order in which a node tries managers when it requests a certificate or Raft
  * membership. Each address is tried once:
  * 1. the agent's current manager, because it is known to be up
- * 2. the members in the node's own Raft log, which may be outdated
+ * 2. the members in the node's own Raft log, although that list might be outdated
  * 3. the addresses saved on disk
- * 4. the node itself, because it may have been removed from the Raft group without knowing it
+ * 4. the node itself
  *
+ * The node comes last, because it might have been removed from the Raft group without knowing it.
  * `node.ts` and the simulator use this file.
  */
 export type ManagersKnown = {

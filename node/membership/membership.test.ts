@@ -1,6 +1,6 @@
 /**
- * A manager that has no leader asks another manager whether it is still a Raft member. These tests
- * cover the three possible outcomes:
+ * A manager that has no leader checks its own Raft membership by asking another manager. These
+ * tests cover the three possible outcomes for the asking manager:
  * - It is still a member.
  * - It was removed.
  * - `force-new-cluster` has created a new group without it.

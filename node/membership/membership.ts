@@ -12,8 +12,8 @@
 
 export type MembershipVerdict =
   /**
-   * This manager keeps running. The other manager's answer does not show that this manager was
-   * removed from the Raft group.
+   * The membership check found no evidence that this manager was removed from the Raft group, so
+   * the manager keeps running.
    */
   | 'stays'
   /** The manager was removed from its Raft group, and must rejoin with an empty log. */
@@ -26,8 +26,8 @@ export type MembershipVerdict =
 
 /**
  * Uses another manager's answer to decide whether this manager is still a Raft member.
- * `answer.raftId` is this node's Raft id in the responder's group, or undefined if this node is not
- * in that group.
+ * `answer.raftId` is the Raft id under which the other manager lists this manager, or undefined if
+ * this manager is not listed.
  */
 export function judgeMembership(
   own: { readonly raftId: number; readonly epoch: number },

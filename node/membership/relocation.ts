@@ -1,12 +1,13 @@
 /**
- * Detects changes to this node's address, for example after a new DHCP lease or a move to another
- * network. The daemon checks at startup and while it runs, and notifies the managers
- * (`role-changes.ts`). The node uses the first of these addresses that applies:
- * 1. The daemon's `--advertise-addr` setting, unless it is overridden. An address passed to `init`
- *    or `join` overrides the setting. The override ends when the user changes the setting.
+ * Detects changes to this node's address, for example after a new DHCP lease. The daemon checks at
+ * startup and while it runs, and notifies the managers (`role-changes.ts`). The node saves its
+ * address on disk, and uses the first of these addresses that applies:
+ * 1. The daemon's `--advertise-addr` setting.
  * 2. The saved address, if a network interface still has it.
  * 3. The new address of the interface that used to have the saved address.
  * 4. The saved address, even though no interface has it. This covers a node behind NAT.
+ *
+ * If the user passed an address to `init` or `join`, rule 1 is skipped until the setting changes.
  */
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
@@ -32,15 +33,16 @@ export function findRelocation(
 }
 
 /**
- * An address passed to `init` or `join` overrides the daemon's `--advertise-addr` setting. Returns
- * `setting` if the setting is still overridden, and an empty string otherwise.
+ * An address passed to `init` or `join` overrides the daemon's `--advertise-addr` flag until the
+ * user changes the flag. `setting` is the flag's current value. Returns `setting` if the override
+ * is still in effect, and an empty string otherwise.
  */
 function findOverridden(record: NodeRecord, setting: string, interfaces: Interfaces): string {
   if (record.overriddenSetting !== undefined)
     return record.overriddenSetting === setting ? setting : ''
-  // tsswarm 0.1.0 did not record whether `init` or `join` overrode the setting. Assume that it was
-  // overridden if the saved address differs from the setting and still exists on a network
-  // interface.
+  // tsswarm 0.1.0 saved the node's address, but did not record overrides. If that address still
+  // exists on this host and differs from `--advertise-addr`, it probably came from `init` or
+  // `join`. Treat it as an override.
   const isPresent = linkOf(parseAddress(record.advertiseAddr, 0).host, interfaces) !== undefined
   const isOther = findAdvertised(record, setting, interfaces) !== record.advertiseAddr
   return isPresent && isOther ? setting : ''

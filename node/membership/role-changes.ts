@@ -1,7 +1,10 @@
 /**
  * RoleChanges promotes or demotes this node while the daemon runs. It also renews the node's
- * certificate, detects address changes, and checks whether a leaderless manager was removed from
- * the Raft group. It performs one step at a time. `role-follower.ts` chooses the next step.
+ * certificate and detects address changes. If this node is a manager without a leader, RoleChanges
+ * asks the other managers whether the node is still a Raft member.
+ *
+ * A role change consists of steps, such as renewing the certificate or starting the manager. They
+ * run one at a time, and `role-follower.ts` chooses the next one.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'

@@ -69,8 +69,8 @@ export class RoleFollower {
    */
   #wanted: Wanted | undefined
   /**
-   * The managers' instructions (`#wanted`) at the time the current certificate renewal began.
-   * Undefined if no renewal is in progress.
+   * The value that `#wanted` (the desired role and any request to renew) had when the current
+   * certificate renewal began. Undefined if no renewal is in progress.
    */
   #renewing: Wanted | undefined
   /**
@@ -84,22 +84,22 @@ export class RoleFollower {
    */
   #isShutOut = false
   /**
-   * Whether this manager is allowed to delete its obsolete Raft log. The log becomes obsolete when
-   * another manager runs `force-new-cluster`. Demoting the node sets this flag, and promoting the
-   * node again does not clear the flag.
+   * Whether this manager is allowed to delete its Raft log after another manager has run
+   * `force-new-cluster`. The log is obsolete then, but it is kept until an operator gives it up by
+   * demoting this node. A later promotion does not clear the flag.
    */
   #isLogGivenUp = false
   /**
-   * When this manager lost its leader, or when it last asked whether it is still a Raft member,
-   * whichever is later. The delay before it asks again counts from this wall-clock time. Undefined
-   * while there is a leader.
+   * The wall-clock time at which this manager lost its leader. After a delay, the manager asks the
+   * others whether it is still a Raft member. Each such question resets this time. Undefined while
+   * there is a leader.
    */
   #aloneSinceMs: number | undefined
   /** When the certificate is due for routine renewal, in wall-clock time. */
   #renewAtMs = Number.POSITIVE_INFINITY
   /**
-   * The wall-clock time at which this node first learned that it must renew its certificate without
-   * changing its role.
+   * The wall-clock time at which this node first learned that the managers want it to renew its
+   * certificate. Not set for a renewal that is part of a role change.
    */
   #toRenewSinceMs: number | undefined
   /**
@@ -107,7 +107,7 @@ export class RoleFollower {
    * time.
    */
   #fraction = 0
-  /** When a role change or certificate renewal last failed, in wall-clock time. */
+  /** The wall-clock time at which a role change or certificate renewal last failed. */
   #failedMs = Number.NEGATIVE_INFINITY
   #renewedMs = Number.NEGATIVE_INFINITY
 
@@ -148,8 +148,8 @@ export class RoleFollower {
       return 'renew'
     }
     // `isShutOut` means that `force-new-cluster` created a new Raft group without this manager, so
-    // the manager must not start. Its log may hold the only copy of some data, and is kept until an
-    // operator intervenes (docs/disasters.md).
+    // the manager must not start. The node still keeps its old Raft log until an operator
+    // intervenes, because that log may hold the only copy of some data (docs/disasters.md).
     if (claims.role === 'worker' || isManager || isShutOut) return undefined
     return raftId === 0 || !hasLog ? 'join-and-start' : 'start'
   }
@@ -178,9 +178,9 @@ export class RoleFollower {
   }
 
   /**
-   * Called when another manager refuses to say whether this node is still a Raft member. Only
-   * managers may ask that question, so `permission-denied` means that this node was demoted. The
-   * node then requests a worker certificate.
+   * Handles a failed check of this node's Raft membership. Only managers are allowed to request
+   * that check, so `permission-denied` means that this node was demoted. The node then requests a
+   * worker certificate.
    */
   refused(code: Code): void {
     if (code === 'permission-denied') this.#wanted ??= { role: 'worker', renewCertificate: true }

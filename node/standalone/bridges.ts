@@ -48,11 +48,11 @@ export class Bridges {
   }
 
   /**
-   * Creates a node-local network. The caller must ensure that the name is unused.
+   * Creates a node-local network whose subnet overlaps no existing network. The caller must ensure
+   * that the name is unused.
    *
-   * The new subnet must not overlap any existing network. If a network's file is damaged, its
-   * subnet is unknown, so the addresses of its containers are avoided instead. For that purpose,
-   * `containers` lists all containers on this node.
+   * `containers` lists all containers on this node. If a network's saved file is damaged, the
+   * addresses of its containers stand in for its unknown subnet.
    */
   create(spec: NetworkSpec, containers: readonly StandaloneContainer[]): Network {
     const { runtime, files } = this.#options

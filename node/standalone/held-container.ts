@@ -34,7 +34,10 @@ export class HeldContainer {
     return statusOf(this.container)
   }
 
-  /** Wakes everyone waiting in `until` after the container has changed. */
+  /**
+   * Reports that the container has changed. Every pending `until` call then checks its condition
+   * again.
+   */
   changed(): void {
     const wakers = [...this.#wakers]
     this.#wakers.clear()
@@ -42,9 +45,9 @@ export class HeldContainer {
   }
 
   /**
-   * Waits for the container to reach a given state. Calls `find` immediately and after each change,
-   * and resolves with the first value that it returns. If `signal` is aborted, rejects with the
-   * signal's reason.
+   * Waits until the callback `find` returns a value other than undefined, and resolves with that
+   * value. `find` is called immediately and after each change to the container. If `signal` is
+   * aborted, rejects with the signal's reason.
    */
   async until<T>(find: () => T | undefined, signal?: AbortSignal): Promise<T> {
     for (;;) {

@@ -21,9 +21,9 @@ import {
 export type WantedConnection = WantedEndpoint & { readonly settings?: InterfaceSettings }
 
 /**
- * Returns a copy of the container that has these settings on a network. Undefined removes the
- * settings. A container keeps its settings on the default network, because it always keeps its link
- * to the host.
+ * Returns a copy of the container, with `settings` applied to its interface on the given network.
+ * If `settings` is undefined, the interface's settings are removed. The exception is the default
+ * network: its settings are never removed, because a container always keeps that interface.
  */
 export function withSettings(
   container: StandaloneContainer,
@@ -46,7 +46,10 @@ export function withSettings(
   return { ...container, options: { ...options, interfaces } }
 }
 
-/** Throws a SwarmError if an interface on this network cannot have the settings. */
+/**
+ * Throws a SwarmError if the MAC address or a link-local address in `settings` is not allowed on
+ * this network.
+ */
 export function checkSettings({ spec }: Network, settings: InterfaceSettings | undefined): void {
   if (settings === undefined || spec?.driver === 'macvlan') return
   if (settings.macAddress === SEGMENT_MAC)
@@ -63,9 +66,10 @@ export function checkSettings({ spec }: Network, settings: InterfaceSettings | u
 }
 
 /**
- * Allocates a container's addresses like `newBridgeAddresses`. A free IPv4 address is skipped if
- * another container has chosen the MAC address that would be derived from it. This happens when a
- * client copies the settings of an old container to a new one.
+ * Allocates a container's IP addresses on a bridge network. By default, a container's MAC address
+ * is derived from its IPv4 address. A free IPv4 address is therefore skipped if another container
+ * has explicitly chosen the matching MAC address. Clients make such a choice when they copy an old
+ * container's settings, including its MAC address, to a new container.
  */
 export function newAddresses(
   network: Network,
@@ -105,7 +109,10 @@ export function refuseUsedMac(
   }
 }
 
-/** A new container without settings already has the links that it will start with. */
+/**
+ * Whether the container's MAC addresses are already taken. A container gets its network interfaces
+ * at creation. Custom settings, such as a chosen MAC address, are applied only at startup.
+ */
 function hasFinalLinks(container: StandaloneContainer): boolean {
   const status = statusOf(container)
   return isAlive(status) || (status.state === 'created' && !container.options?.interfaces.size)

@@ -16,8 +16,9 @@ import {
 const SHORT_ID_LENGTH = 12
 
 /**
- * Adds the names and addresses of linked containers to this container's task. `containers` lists
- * all containers on this node.
+ * Returns the task (the description that the runtime starts) for a container with `--link` options.
+ * The names and addresses of the linked containers are added as /etc/hosts entries and environment
+ * variables. `containers` lists all containers on this node.
  */
 export function withLinks(
   container: StandaloneContainer,
@@ -37,8 +38,8 @@ export function withLinks(
 }
 
 /**
- * Like `withLinks`, but for a container that is already running: linked containers that have exited
- * are skipped.
+ * Returns the task of a running container, with the names and addresses of its `--link` targets
+ * added. Unlike `withLinks`, this function skips targets that have exited instead of throwing.
  */
 export function withLiveLinks(
   container: StandaloneContainer,

@@ -1,6 +1,7 @@
 /**
- * Builds the record of a new `docker run` container: its id, the task for the runtime, and a
- * generated name for each anonymous volume.
+ * Builds the record of a new `docker run` container: its id, a generated name for each anonymous
+ * volume, and a `Task` object. The runtime uses that type to describe every container, even one
+ * that belongs to no service.
  */
 import type { Random } from '../../lib/random.ts'
 import type { WantedStandalone } from '../../manager/api/backend.ts'

@@ -1,4 +1,7 @@
-/** Loads this node's `docker run` containers from disk. They require the containerd runtime. */
+/**
+ * Loads this node's `docker run` containers from disk. Only the containerd runtime supports such
+ * containers, so nothing is loaded with any other runtime.
+ */
 import type { Runtime } from '../../agent/runtime/runtime.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Config } from '../config.ts'

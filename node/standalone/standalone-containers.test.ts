@@ -438,8 +438,8 @@ test('no other container or network gets the addresses of a container whose file
   expect(other.task?.networks[0]?.networkId).toBe(networkId)
   expect(other.task?.networks[0]).not.toEqual(task?.networks[0])
 
-  // A new network must not reuse the old network's subnet, even though the old network's file is
-  // damaged.
+  // Now the file that stores the old network's subnet is lost as well. A new network must still
+  // avoid that subnet, because the running container has an address in it.
   const last = newTestStandalone(runtime, files)
   await last.open()
   expect(last.createNetwork(emptyNetworkSpec).ipam[0]?.subnet).not.toBe(ipam[0]?.subnet)

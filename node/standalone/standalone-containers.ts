@@ -146,8 +146,9 @@ export class NodeStandalone implements StandaloneContainers {
     }
     isLoaded = true
     for (const exit of early) void this.#ended(exit)
-    // Removes containers in the runtime that have no record file. A container with a damaged file
-    // keeps running, because the file may be restored.
+    // The daemon saves a record of each container in a file. Remove any container that the runtime
+    // has but that has no such file. If the file exists but is damaged, leave the container
+    // running, because the file may be restored.
     for (const id of found.keys())
       if (isStandaloneId(id) && !this.#held.has(id) && !damaged.has(id)) {
         log.info({ container: id }, 'incomplete container removed')
@@ -163,9 +164,9 @@ export class NodeStandalone implements StandaloneContainers {
       this.#planned.set(id, container)
       this.#options.places.hold(container)
     }
-    // Set up networking if the node has any `docker run` containers or local networks. Even
-    // containers that use only swarm networks need this step, because it also passes their name
-    // servers to the DNS resolver.
+    // Set up networking if the node has any `docker run` containers or local networks. This step
+    // also tells the DNS resolver which name servers each container uses. It is therefore needed
+    // even on a node without local networks.
     const all = this.#listPlanned()
     if (this.listNetworks().length + all.length > 0)
       await this.#options.bridges.tell(all).catch((error: unknown) => {
@@ -181,8 +182,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Returns the running containers as tasks, so that the daemon can stop them when the host shuts
-   * down.
+   * Returns the task of each running container. The daemon uses this list to stop the containers
+   * when the host shuts down.
    */
   listRunning(): readonly Task[] {
     return [...this.#held.values()].flatMap(({ container, status }) =>
@@ -204,7 +205,8 @@ export class NodeStandalone implements StandaloneContainers {
 
   /**
    * Disconnects the containers from swarm networks after this node has left the swarm. The
-   * containers keep running, and rejoin those networks the next time they start.
+   * containers keep running. Those networks remain in their configuration, so the containers try to
+   * connect to them again at their next start.
    */
   async leaveSwarm(): Promise<void> {
     for (const held of [...this.#held.values()]) {
@@ -295,8 +297,8 @@ export class NodeStandalone implements StandaloneContainers {
       this.#setStatus(held, { ...held.status, stopped: true })
     }
     await this.#options.runtime.inspection.signal(id, number)
-    // Resume a paused container so that it can act on the signal. This may fail because SIGKILL has
-    // already ended its processes, which is harmless.
+    // Resume a paused container so that it can act on the signal. If the signal was SIGKILL, the
+    // container's processes may already be gone. Resuming then fails, and the error can be ignored.
     if (isEnd && held.status.state === 'paused') await this.resume(id).catch(() => undefined)
     this.#tell(held, 'kill', { signal: String(number) })
     if (number === SIGKILL) await untilEnded(held)
@@ -364,7 +366,8 @@ export class NodeStandalone implements StandaloneContainers {
       if (removed.length > 0) return this.#removeLinks(held, removed, hostConfig)
       const options = { ...given, links }
       const before = held.container.options?.resources?.blockLimits
-      // runc applies the limits for single devices only when a container starts.
+      // runc cannot change the per-device I/O limits of a running container. It applies them only
+      // at startup.
       if (isAlive(held.status) && !isEqual(before, options.resources?.blockLimits))
         throw conflict(
           'the block device limits of a running container cannot change: stop it first',
@@ -388,8 +391,8 @@ export class NodeStandalone implements StandaloneContainers {
       await this.#cancelRestart(held)
       if (isAlive(held.status)) await this.#end(held, { signal: SIGKILL, graceMs: 0 })
       await this.#lock.run(id, async () => {
-        // Check the container's state again, because the container might have finished starting
-        // since the removal was requested.
+        // Only a forced removal can remove a running container. Check again, because the container
+        // might have started since the first check.
         if (!isForced) refuseRemoval(held)
         await this.#remove(held, hasVolumes)
       })
@@ -536,9 +539,10 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Frees the static IP addresses that container `id` requests, if stopped containers still hold
-   * them. As in Docker, a stopped container has no claim to its address. This method locks each of
-   * those stopped containers, so the caller must not hold any container's lock.
+   * Makes the static IP addresses that container `id` requests available, by taking them away from
+   * stopped containers. As in Docker, a stopped container does not reserve its last address. This
+   * method locks each of those stopped containers, so the caller must not hold any container's
+   * lock.
    */
   async #reclaim(id: string, endpoints: readonly WantedEndpoint[]): Promise<void> {
     for (const endpoint of endpoints.filter(({ ofSwarm }) => !ofSwarm))
@@ -691,8 +695,9 @@ export class NodeStandalone implements StandaloneContainers {
   async #startAll(): Promise<void> {
     const all = [...this.#held.values()]
     const due = all.filter(({ container }) => mustStartWithDaemon(container))
-    // The containers start one at a time, so first mark all of them as restarting. A user can then
-    // stop or remove a container that is still waiting for its turn.
+    // `due` lists the containers that must start with the daemon. They start one at a time, which
+    // can take a while. Mark them all as `restarting` first, so that a user can stop or remove a
+    // container that is still waiting for its turn.
     for (const held of due)
       this.#setStatus(held, { ...held.status, state: 'restarting', stopped: false })
     for (const { id } of inStartOrder(due.map(({ container }) => container))) {
@@ -747,8 +752,8 @@ export class NodeStandalone implements StandaloneContainers {
       this.#tell(held, 'start')
     } catch (cause) {
       const failure = newStartFailure(cause, held.container, this.list())
-      // Record the failed start, unless a user caused the failure. That happens if the user stops
-      // or removes the container while it is waiting for an address.
+      // Record the failed start, unless a user interrupted it. A user can stop or remove a
+      // container that is still waiting for the managers to assign its address on a swarm network.
       if (!held.isEnding) this.#setStatus(held, afterFailure(held.status, failure))
       await this.#unlink(held)
       if (held.isEnding) return
@@ -937,8 +942,9 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Returns all containers, including those in `#planned`. If a container is being created or
-   * connected to a network, the result shows its planned name and addresses.
+   * Returns all containers, including changes that are still in progress (`#planned`). A container
+   * that is being created or connected to a network appears with the name and addresses that it is
+   * about to get.
    */
   #listPlanned(): readonly StandaloneContainer[] {
     const current = this.list().map((container) => [container.id, container] as const)
@@ -979,8 +985,9 @@ function withPrefix(prefix: string, check: () => void): void {
 }
 
 /**
- * Builds a placeholder for a container whose record file is damaged. Only its id and addresses are
- * known. The format of a network's id shows whether it is a swarm network or a local one.
+ * Builds a placeholder for a container whose record file is damaged. Only the container's id, the
+ * ids of its networks and its addresses are known. Swarm networks are told apart from local ones by
+ * the format of their ids.
  */
 function newUnreadable(id: string, networks: readonly NetworkAddress[]): StandaloneContainer {
   const endpoints = networks.map(({ networkId }) => {

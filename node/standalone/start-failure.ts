@@ -15,7 +15,8 @@ const FORBIDDEN = /permission denied|is a directory/i
  */
 const TAKEN = /^port (\d+)\/(\w+) is in use on this node(.*)/
 /**
- * Docker's exit code for a failed container start, unless the program is missing or not executable.
+ * Docker's default exit code for a container that failed to start. Docker uses 127 instead if the
+ * container's command is missing, and 126 if the command is not executable.
  */
 const EXIT_CODE = 128
 

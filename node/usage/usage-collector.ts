@@ -16,7 +16,10 @@ import type { Node } from '../../proto/gen/objects.ts'
  * connection.
  */
 export const FOLLOWED_NODES_MAX = 1_000
-/** The collector opens at most this many streams at once, because each needs a TLS handshake. */
+/**
+ * The maximum number of streams that the collector is in the process of opening, because each one
+ * needs a TLS handshake. Streams that are already open do not count.
+ */
 export const OPENING_MAX = 8
 /**
  * Nodes report their resource usage only if their software supports at least this cluster version
@@ -92,8 +95,8 @@ export class UsageCollector {
     const all = [...this.#followers]
     const opening = all.filter(([, { state }]) => state === 'opening').length
     const due = all.filter(([, { state, dueMs }]) => state === 'waiting' && dueMs <= this.#nowMs)
-    // Connect first to the nodes that have waited longest, so that repeated attempts to reach
-    // unresponsive nodes cannot starve the others.
+    // Start with the connection attempts that are most overdue, so that repeated attempts to reach
+    // unresponsive nodes cannot starve the other nodes.
     due.sort(([, left], [, right]) => left.dueMs - right.dueMs)
     for (const [id, follower] of due.slice(0, Math.max(0, OPENING_MAX - opening)))
       void this.#follow(id, follower)

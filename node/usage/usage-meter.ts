@@ -14,7 +14,10 @@ import { systemClock } from '../io/clock.ts'
 
 /** How often a node reports its resource usage to each manager. */
 export const REPORT_MS = 10_000
-/** How long a usage measurement is cached, so that all managers get the same one. */
+/**
+ * How long a usage measurement is cached. Every manager asks this node for its usage, and the cache
+ * lets a single measurement serve all of them.
+ */
 const REUSE_MS = REPORT_MS - 1_000
 /**
  * The time between the first two readings of the CPU counters. CPU usage is computed from the

@@ -18,7 +18,8 @@ const COMMAND_MS = 120_000
 const FOLDER = join(import.meta.dirname, 'transcripts')
 
 /**
- * A root certificate and its key, for command lines that use `$HOME/root.pem` and `$HOME/key.pem`.
+ * A root certificate and its key. They are written to `$HOME/root.pem` and `$HOME/key.pem`, where
+ * the docker commands under test can read them.
  */
 const ROOT = await newSigner().createRoot(Date.now())
 

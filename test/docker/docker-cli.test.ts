@@ -77,10 +77,8 @@ describe.runIf(isInstalled)('docker', { timeout: 60_000 }, () => {
       return plan.out.trim().split('\n')
     }
     try {
-      // Each `both()` call deploys the stack with docker, gets tsswarm's plan, and then deploys
-      // with tsswarm. Docker does not send the dependencies between services, so the first plan
-      // must add them. The second plan must be empty, which shows that deploying with docker did
-      // not remove them.
+      // Docker does not send the dependencies between services, so tsswarm's first deployment has
+      // to add them. Deploying with docker again must not remove them.
       expect(await both()).toEqual([
         '~ service shop_api',
         '    Dependencies: nothing -> {"Service":"shop_db","Condition":"started"}',

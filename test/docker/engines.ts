@@ -55,7 +55,10 @@ export class Engines {
   readonly #folder = mkdtempSync('/var/tmp/tsswarm-record-')
   readonly #process: ChildProcess
 
-  /** Starts both Docker Engines and loads the image that the recorded command lines use. */
+  /**
+   * Starts the two Docker Engines, `alpha` and `beta`, and loads the image that the test commands
+   * use.
+   */
   static async open(): Promise<Engines> {
     const engines = new Engines()
     await engines.#prepare()

@@ -66,9 +66,9 @@ async function record(
 }
 
 /**
- * Returns one command of a transcript (a recorded docker CLI session) with its new output filled
- * in. The newest CLI version's output is always stored. An older version's output is stored only if
- * it differs.
+ * Returns a copy of `step`, one command of a transcript (a recorded docker CLI session), with the
+ * outputs that were just recorded. The copy always contains the output of the newest CLI version.
+ * It contains an older version's output only if the two differ.
  */
 function withOutputs(
   step: Step,

@@ -96,8 +96,8 @@ export async function replay(
     for (const { command } of steps) outputs.push(newOutput(await run(command), VERSION))
     return { outputs, faults }
   } catch (error) {
-    // A command has failed to finish, for example by timing out. An invalid API reply may be the
-    // cause, so if there were any, report those instead.
+    // A command has failed to finish, for example by timing out. If the API sent invalid replies,
+    // they may be the cause, so report them instead of this error.
     if (faults.length === 0) throw error
     return { outputs: [], faults }
   } finally {

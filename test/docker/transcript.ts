@@ -18,7 +18,10 @@ export type Step = {
   readonly remarks: readonly string[]
   readonly command: string
   readonly output: Output
-  /** The outputs that differ from the newest docker CLI's, keyed by CLI version. */
+  /**
+   * The command's output with older docker CLI versions, keyed by version. A version is listed only
+   * if its output differs from the output of the newest version.
+   */
   readonly others: ReadonlyMap<string, Output>
 }
 
@@ -82,15 +85,19 @@ export function formatSteps(steps: readonly Step[]): string {
 }
 
 /**
- * An allowed difference between the outputs of Docker Engine and tsswarm. The `engine` field has
- * one of three forms:
- * - `TEXT`: where the Engine prints TEXT within a line, tsswarm prints the `tsswarm` field instead.
- * - `…TEXT`: the `tsswarm` field replaces everything from the start of the line through TEXT.
- * - `$ docker …`: the `tsswarm` field is the complete output of this command.
+ * An allowed difference between the outputs of Docker Engine and tsswarm. `engine` selects a part
+ * of the Engine's output, and `tsswarm` is the text expected in its place. `engine` has one of
+ * three forms:
+ * - `TEXT` selects that text within a line.
+ * - `…TEXT` selects everything from the start of a line through that text.
+ * - `$ docker …` selects the complete output of that command.
  */
 export type Difference = { readonly engine: string; readonly tsswarm: readonly string[] }
 
-/** Returns the output that tsswarm must produce for a client of this version. */
+/**
+ * Returns the output that a recorded command must produce when the given docker CLI version runs it
+ * against tsswarm.
+ */
 export function expectedOf(
   step: Step,
   version: string,

@@ -48,8 +48,8 @@ export const differences: readonly Difference[] = listDifferences(
 )
 
 /**
- * Lists the runs to replay. Each run pairs a transcript (a recorded docker CLI session) with an
- * installed CLI version. A version is used only if the transcript was recorded with it.
+ * Lists the runs to replay. A transcript is a docker CLI session that was recorded with one or more
+ * CLI versions. It gets one run for each of those versions that is installed.
  */
 export function listRuns(): readonly (NamedTranscript & { readonly client: Client })[] {
   const clients = findClients()

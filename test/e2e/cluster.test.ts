@@ -217,7 +217,7 @@ test('tasks of a host without power are replaced, and do not run twice when it r
   await cluster.start(worker)
   await cluster.untilReady(first, 4)
 
-  // A down node's tasks are normally replaced after 13 s. The limit is higher because concurrent
+  // A down node's tasks are normally replaced after 13 s. The test allows 20 s, because concurrent
   // tests may slow down this machine.
   expect(replacedMs).toBeLessThan(20_000)
   const kept = before.filter((task) => task.nodeId !== id)

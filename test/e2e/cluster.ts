@@ -353,8 +353,10 @@ export type ClusterOptions = Size & {
 }
 
 /**
- * Starts a cluster. Each test file passes a unique `number`, so that files can run concurrently.
- * `strangers` is the number of hosts that run a daemon but do not join the cluster. They come last
+ * Starts a cluster. `number` determines the cluster's directory and IP addresses. Each test file
+ * uses a different value, so that files can run concurrently.
+ *
+ * `strangers` says how many hosts run a daemon without joining the cluster. These hosts come last
  * in the host list.
  */
 export async function openCluster(

@@ -967,8 +967,8 @@ test('devices are added by path and by CDI name with their edits', async () => {
   const tryOut = (path: string, device: Partial<Device>): Promise<string> =>
     outputOf(
       `echo $ACME $(cat /acme/name); (: < ${path}) && echo read; (: > ${path}) && echo write`,
-      // The test uses the kernel log as its device, and reading that requires CAP_SYSLOG. Grant the
-      // capability, so that only the device's cgroup rule can deny access.
+      // The test passes the device /dev/kmsg to the container, and reading that device requires
+      // CAP_SYSLOG. Grant the capability, so that only the device's cgroup rule can deny access.
       { capabilityAdd: ['SYSLOG'], devices: [{ ...emptyDevice, ...device }] },
     )
 
@@ -1183,8 +1183,8 @@ test('an archive that is added to the folder later is imported', async () => {
 
 test('containers are listed although their records do not fit into one message', async () => {
   const client = newContainerdClient(world.host.facts.containerdAddress)
-  // Create 20 containers with oversized metadata, as much in total as about 2,000 ordinary
-  // containers have. A listing of them then exceeds the gRPC message size limit.
+  // Create 20 containers with 1 MiB of metadata each, so that the container list exceeds the gRPC
+  // message size limit. About 2,000 ordinary containers would have the same effect.
   const ids = Array.from({ length: 20 }, (_, at) => `large${String(at).padStart(20, '0')}`)
   const spec = { ...emptyAny, typeUrl: 'test', value: new Uint8Array(2 ** 20) }
   const runtimeName = { name: 'io.containerd.runc.v2', options: undefined }

@@ -101,9 +101,8 @@ test('full-size packets pass, unless a link has a smaller MTU or VXLAN is blocke
   expect(ip('netns')).not.toContain(`ts-${hash}-`)
 
   ip('-n', bridge, 'link', 'set', name, 'mtu', '1400')
-  // The largest packet is 1,354 bytes: the link's MTU (1,400), minus the overlay header (50), plus
-  // the 4 extra bytes that a bridge allows for a VLAN tag. Only one direction is checked, because
-  // the lower MTU does not affect the other.
+  // The largest packet is 1,400 (the link's MTU) + 4 (a bridge's allowance for a VLAN tag) - 50
+  // (the overlay header) = 1,354 bytes.
   expect((await probe())[0]).toBe(1_354)
   ip('-n', bridge, 'link', 'set', name, 'mtu', '1500')
 

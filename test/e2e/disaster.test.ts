@@ -132,9 +132,8 @@ test('force-new-cluster is refused while there is a quorum', async () => {
 test('a manager with an old copy of its directory refuses to start and names the remedy', async () => {
   const leader = await cluster.leader(survivor)
   const old = cluster.hosts.find((host) => host !== leader) ?? cluster.host(1)
-  // Copy `log.mark` along with the Raft log, so that the two still match after the restore. That
-  // file identifies the log's newest record. If only the log were restored, the mismatch would
-  // immediately tell the manager that its log is outdated.
+  // Back up `log.mark` along with the Raft log. That file identifies the log's newest record, so
+  // restoring the log alone would be too easy for the manager to detect.
   const copied = ['raft', 'identity/log.mark']
   const copy = join(cluster.folder, 'copy')
   const copyAll = (from: string, to: string): void => {

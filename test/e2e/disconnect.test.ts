@@ -2,9 +2,10 @@
  * Tests hosts that lose their connection to the managers, with real daemons and processes
  * (docs/disconnect.md). The tests ask the kernel which processes are actually running. They cover
  * two kinds of tasks:
- * - Tasks that must never run twice. Their agent stops them after a timeout, before their
- *   replacements start.
- * - Tasks that keep running, and get their slot back when the host reconnects.
+ * - Tasks that must never run at the same time as their replacements. Their agent stops them after
+ *   a timeout, before the replacements start.
+ * - Tasks that keep running while the managers replace them. These tasks are reinstated when the
+ *   host reconnects.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
@@ -14,9 +15,9 @@ const WAIT_MS = 120_000
 const SECOND = 1_000_000_000
 const STOP_AFTER_MS = 10_000
 /**
- * How long after a host is disconnected the managers replace a task that must never run twice. They
- * mark the node as down after 10 s. They then wait another 25.667 s, by which time the agent is
- * guaranteed to have stopped the old task.
+ * How long the managers wait before they replace a disconnected host's task, if the task must never
+ * run twice. They mark the node as down after 10 s. The rest of the wait guarantees that the agent
+ * has stopped the task.
  */
 const FENCE_MS = 25_667 + 10_000
 

@@ -1,8 +1,8 @@
 /**
- * Tests a host that also runs Docker Engine. Docker sets the FORWARD chain's default policy to
- * DROP, and recreates its own chains when it restarts. Both programs' containers must stay
- * reachable, and removing tsswarm must leave Docker's rules unchanged. The node also uses the
- * Engine's images and volumes.
+ * Tests tsswarm on a host that also runs Docker Engine. Docker sets the FORWARD chain's default
+ * policy to DROP, and recreates its own chains when it restarts. The containers of both tsswarm and
+ * Docker must stay reachable, and removing tsswarm must leave Docker's rules unchanged. The tests
+ * also check that tsswarm can use Docker's images and volumes.
  */
 import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process'
 import { closeSync, mkdirSync, openSync, rmSync, writeFileSync } from 'node:fs'

@@ -67,9 +67,8 @@ test('a daemon that starts on a full disk reports it, keeps its containers, and 
 
 test('a host that boots with a full disk runs its tasks when there is space again', async () => {
   const before = await cluster.untilRunning(host, 'web', 2)
-  // The simulated power cut unmounts the state directory's file system, which would discard its
-  // contents. To preserve them, bind-mount the file system elsewhere first, and mount it back
-  // afterward.
+  // The state directory is a tmpfs, and the simulated power cut unmounts it. That would discard the
+  // files, so keep the tmpfs alive with a second mount, and mount it back afterward.
   const kept = join(cluster.state.place.folder, 'disk')
   execFileSync('mount', ['--mkdir', '--bind', '--make-private', host.stateDirectory, kept])
   cluster.cutPower(host)

@@ -283,8 +283,8 @@ describe('a cluster', () => {
   })
 
   test.each([
-    // In each case, `MaxFailureRatio` lets a quarter of the replicas fail before the update rolls
-    // back.
+    // In all three test cases below, `MaxFailureRatio` lets a quarter of the replicas fail before
+    // the update rolls back.
     ['start-first', { replicas: 4, Parallelism: 1 }],
     ['stop-first', { replicas: 4, Parallelism: 1 }],
     ['stop-first', { replicas: 8, Parallelism: 2 }],

@@ -12,7 +12,10 @@ import { TestAuthority } from '../client-certificate.ts'
 import { type Cluster, openCluster, placesOf, Writer } from './cluster.ts'
 import { firstLine, inNamespace } from './namespaces.ts'
 
-/** A manager's ports, in order: the API, joins and agents, Raft, and metrics. */
+/**
+ * A manager's four ports: 2376 for the API, 2377 for agents and joining nodes, 7946 for Raft, and
+ * 9090 for metrics.
+ */
 const PORTS = [2_376, 2_377, 7_946, 9_090]
 const CONNECTIONS = 1_000
 const WAIT_MS = 30_000

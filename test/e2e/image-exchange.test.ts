@@ -39,8 +39,8 @@ const registries: ChildProcess[] = []
 beforeAll(async () => {
   cluster = await openCluster(48, {
     ...{ hosts: 3, managers: 1 },
-    // The test's registries have no TLS, so they must be allowed as insecure. They run on the first
-    // host, whose address is in this range.
+    // The test's registries have no TLS. This flag allows such registries within an address range.
+    // The range includes the first host, where the registries run.
     flags: ['--insecure-registry', '198.18.0.0/15'],
   })
   first = cluster.host(1)

@@ -83,8 +83,8 @@ test('a pull continues after a restart of its registry at 60 %', async () => {
   expect(restarted).toBeDefined()
   expect(said).toBe(`${hash('sha256', Buffer.concat(noise))}  -`)
   // Check that the download resumed after the registry crashed, instead of starting over. Resuming
-  // repeats only the data that was in transit. Starting over would transfer 1.6 times the image's
-  // size.
+  // repeats only the data that was in transit. The crash came at 60%, so starting over would
+  // transfer 1.6 times the image's size.
   expect(sentBytes / sizeBytes).toBeLessThan(1.35)
 })
 
@@ -152,7 +152,7 @@ function taskOf(serviceId: string, image: string): Task {
 }
 
 /**
- * Simulates updating a service through `images`, by preparing one task for each image in turn. Each
+ * Simulates a series of service updates, by preparing one task for each of `images` in turn. Each
  * task's container is removed before the next task is prepared. Returns the last task.
  */
 async function update(serviceId: string, ...images: readonly string[]): Promise<Task> {

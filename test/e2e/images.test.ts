@@ -38,7 +38,10 @@ let registry: ChildProcess
 /** The `host:port` of the registry that requires TLS and a password. */
 let locked: string
 const registries: ChildProcess[] = []
-/** The topmost folder that the test had to create for the registry's certificate. */
+/**
+ * The topmost directory that the test setup created for the registry's certificate. It is deleted
+ * after the tests.
+ */
 let madeFolder: string | undefined
 
 beforeAll(async () => {
@@ -227,8 +230,9 @@ test('a service on all nodes uses a private registry with its certificate and lo
   const stored = JSON.stringify(await cluster.call(leader, 'GET', '/services/private'))
   expect(stored).toContain(`${locked}/app:1@${image.manifest.digest}`)
   // The registry credentials must not appear on any disk in base64, the form in which clients send
-  // them. Base64 encodes three bytes at a time. The first 39 bytes (a multiple of three) therefore
-  // encode to an exact prefix of what the client sent.
+  // them. The test knows only how the credentials' JSON begins, so it searches for the encoding of
+  // the first 39 bytes. Base64 encodes groups of three bytes, so the later bytes do not affect that
+  // encoding.
   const secret = Buffer.from(`{"username":"${name}","password":"${password}"`).subarray(0, 39)
   const kept = cluster.hosts.map((host) => host.stateDirectory)
   const search = ['-rlF', secret.toString('base64url'), ...kept]

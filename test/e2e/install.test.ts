@@ -94,8 +94,8 @@ ls /usr/local/bin /opt
 }, 180_000)
 
 test('the installer installs tini if the host has no init program for containers', () => {
-  // The script hides this machine's container init binaries, and replaces apt-get with a stub that
-  // records the requested package.
+  // The shell code below hides programs such as `docker-init` from the installer. It also replaces
+  // apt-get with a stub that records the requested package.
   const output = run(`
 for program in /usr/bin/docker-init /usr/bin/tini-static /usr/bin/catatonit \\
   /usr/libexec/docker/docker-init /usr/libexec/podman/catatonit; do

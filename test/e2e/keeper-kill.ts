@@ -1,7 +1,8 @@
 /**
- * Kills a keeper, the helper process that stores container output, at a moment when no output can
- * be lost. The keeper needs a few microseconds to store a chunk after reading it. A kill during
- * that time would lose the chunk (docs/keeper.md).
+ * Kills a keeper, the helper process that stores container output, without losing any output. The
+ * keeper needs a few microseconds to store a chunk after reading it. A kill during that time would
+ * lose the chunk (docs/keeper.md). This module therefore pauses the keeper first, and kills it only
+ * if its current system call shows that it holds no unstored chunk.
  *
  * `npm run bench -- keeper` measures how often a kill at a random moment loses output.
  */
@@ -22,8 +23,8 @@ export async function pause(pid: number): Promise<void> {
 }
 
 /**
- * Sends SIGKILL to the keeper, the process that stores container output. To avoid losing output, it
- * waits until the keeper is idle or has just finished a write.
+ * Sends SIGKILL to the keeper, the process that stores container output. To avoid losing output,
+ * the signal is sent only when the keeper is idle or has just finished a write.
  */
 export async function killBetweenPieces(pid: number): Promise<void> {
   const killed = async (): Promise<boolean> => {

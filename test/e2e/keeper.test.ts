@@ -61,14 +61,16 @@ const INTERNET_ADDRESS = '198.51.100.1'
  */
 const KILLS = 4
 /**
- * The time limit for the keeper (the process that stores container output) to come back after a
- * kill. The same limit applies to a task's write that blocks meanwhile. Both usually take under a
- * second, but a busy machine is slower.
+ * The time limit for the keeper (the process that stores container output) to restart after it is
+ * killed. Meanwhile, a task may block while printing output, and the same limit applies to that
+ * wait. Both usually take under a second, but a busy machine is slower.
  */
 const OUTAGE_MAX_MS = 2_000
 
 let folder = ''
-/** A directory of stub programs that the keeper runs instead of the system's. */
+/**
+ * A directory of stubs that replace system programs for the keeper, the helper process under test.
+ */
 let programs = ''
 let paths: HostPaths
 let keeper: KeeperClient
@@ -284,9 +286,8 @@ test('tasks reach the outside but not each other, and published ports keep the c
   const published = port?.publishedPort ?? 0
   expect(published).toBeGreaterThan(0)
   expect(await call(INTERNET, HOST_ADDRESS, published)).toBe(INTERNET_ADDRESS)
-  // For some calls from the host or its tasks, the server sees the gateway's address as the source.
-  // Either the keeper proxies the connection, or source NAT is applied so that replies return
-  // through the host.
+  // Some of these connections appear to come from the gateway address, because the host either
+  // proxies them or applies source NAT. The NAT makes the replies return through the host.
   const gateway = address.replace(/\d+$/, '1')
   expect(await call(HOST, '127.0.0.1', published)).toBe(gateway)
   expect(await call(HOST, '::1', published)).toBe(gateway)

@@ -70,8 +70,9 @@ export async function serve(namespace: string, port: number, name = ''): Promise
 }
 
 /**
- * Starts a UDP server that replies with the client's source address. The namespace's routing table
- * determines the reply's source address.
+ * Starts a UDP server in the given network namespace. Each reply contains the client's address as
+ * the server saw it. The server listens on all addresses, so the routing table decides which
+ * address the reply comes from.
  */
 export async function serveUdp(namespace: string, port: number): Promise<void> {
   const script = `const s = require('dgram').createSocket('udp4')

@@ -39,7 +39,8 @@ const EDITS: readonly Edit[] = [
     from: '      Hostname: description?.hostname,\n',
     to: '      Hostname: description?.hostname,\n      Motd: description?.motd,\n',
   },
-  // Add a field to configs. Managers write it only after all of them are upgraded.
+  // Add a field to configs, to test a feature that depends on the cluster version. The field is
+  // written only after all managers are upgraded.
   {
     path: 'proto/objects.proto',
     from: 'message Config {\n',

@@ -36,7 +36,9 @@ class Callers {
     this.#done = this.#call(port, addresses)
   }
 
-  /** Stops the calls and returns the errors of all calls that failed. */
+  /**
+   * Stops sending requests to the published port. Returns the errors of all requests that failed.
+   */
   async stop(): Promise<readonly string[]> {
     this.#isOver = true
     await this.#done

@@ -38,7 +38,10 @@ export type OverlayHosts = {
   }
   /** Adds a network with the subnet 10.9.0.0/24. */
   readonly addNetwork: (id: string, spec?: Partial<NetworkSpec>) => void
-  /** Sends tasks, ports and name servers to all hosts, as a manager would. */
+  /**
+   * Sends the current network state (task addresses, published ports and name servers) to all
+   * hosts, as a manager would.
+   */
   readonly tell: () => Promise<void>
   /**
    * Adds tasks to a network and returns their namespaces. Each task is specified by its host number

@@ -50,17 +50,16 @@ function listLiving(): ReadonlySet<string> {
 }
 
 /**
- * The result of sampling a service's tasks one or more times.
- * - `down`: the number of slots without a running task
- * - `extra`: the number of tasks that exceed one task per slot
+ * The result of sampling a service's tasks.
+ * - `down`: the most slots without a running task in any sample
+ * - `extra`: the most surplus tasks in any sample, where one task per slot is normal
  * - `looks`: the number of samples
  */
 type Count = { readonly down: number; readonly extra: number; readonly looks: number }
 
 /**
- * Counts the slots that have no running task, and the extra tasks in slots that have several. Both
- * arguments hold one slot number per task. `serving` covers running tasks, and `present` also
- * covers tasks that are starting or stopping.
+ * Counts empty slots and surplus tasks. `serving` lists the slot of each running task. `present`
+ * also lists the slots of tasks that are starting or stopping.
  */
 function countSlots(serving: readonly number[], present: readonly number[]): Count {
   return {
@@ -79,8 +78,8 @@ function mostOf(counts: readonly Count[]): Count {
 }
 
 /**
- * Samples a service until `stop` is called, by inspecting the test machine's processes and by
- * querying each manager in turn.
+ * Repeatedly counts the tasks in each slot of a service, until `stop` is called. It uses two
+ * sources: the test machine's process list, and each manager in turn.
  */
 class Watch {
   readonly #service: string
@@ -96,8 +95,9 @@ class Watch {
   }
 
   /**
-   * Stops sampling and returns the highest counts seen in any sample. `runs` has the counts
-   * according to the machine's process list. `said` has the counts according to the managers.
+   * Stops sampling. Returns the highest numbers of empty slots and of extra tasks in any sample.
+   * `runs` has these numbers according to the machine's process list, and `said` has them according
+   * to the managers.
    */
   async stop(): Promise<{ readonly runs: Count; readonly said: Count }> {
     this.#isOver = true
@@ -137,8 +137,8 @@ class Watch {
       if (state === 'running' && isWanted) serving.push(slot)
       if (state === 'running' || (isWanted && !ENDED.has(state))) present.push(slot)
     }
-    // An empty task list is not counted, because a manager that has just started may not have
-    // received the service yet.
+    // Discard the sample if the task list is empty, because a manager that has just started may not
+    // have received the service yet.
     if (tasks.length > 0) this.#said.push(countSlots(serving, present))
   }
 }
@@ -215,8 +215,8 @@ test.each([
   expect(runs.extra, `of ${runs.looks} looks`).toBeLessThanOrEqual(most.extra)
   expect(said.down, `of ${said.looks} answers`).toBeLessThanOrEqual(most.down)
   expect(said.extra, `of ${said.looks} answers`).toBeLessThanOrEqual(most.extra)
-  // At least one sample must show three slots being replaced at once. Otherwise, the samples were
-  // too far apart to have caught a violation.
+  // The test must have seen the update reach its parallelism limit. This shows that the test polls
+  // the tasks often enough to catch an update that exceeds the limit.
   expect(Order === 'stop-first' ? runs.down : runs.extra).toBe(PARALLELISM)
   await cluster.insist(cluster.host(1), 'DELETE', `/services/${name}`)
 })

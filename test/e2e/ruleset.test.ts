@@ -1,7 +1,7 @@
 /**
- * Tests that the real `nft`, `ip` and `bridge` tools accept the firewall rules and commands that a
- * node generates from random states, even invalid states. Also checks that the simulator's kernel
- * refuses everything that `nft` refuses.
+ * Tests the firewall rules and commands that a node generates from random network configurations,
+ * including invalid ones. The real `nft`, `ip` and `bridge` tools must accept them. Also checks
+ * that the simulator's kernel refuses everything that `nft` refuses.
  */
 import { spawn } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'

@@ -1,7 +1,7 @@
 /**
  * Tests options of `docker run` that need a real kernel: port ranges, the owner of a tmpfs,
- * namespaces, limits for disks and chosen addresses. `standalone.test.ts` tests the life of
- * standalone containers.
+ * namespaces, user-specified network addresses, and disk limits. `standalone.test.ts` tests the
+ * life cycle of standalone containers.
  */
 import { execFile } from 'node:child_process'
 import { mkdtempSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs'
@@ -150,10 +150,12 @@ test('chosen addresses work on each kind of network, also after a new daemon rep
       `exec ${network}-server cat /sys/class/net/eth0/address`,
     )
     if (network === 'bridge') return
-    // Without a route for 169.254.0.0/16, the client's request would leave the network.
+    // The client container needs a route for the link-local range 169.254.0.0/16. Otherwise, its
+    // request to the server's link-local address would go to the default gateway.
     await docker(`exec ${network}-client grep 0000FEA9 /proc/net/route`)
     asks.push(`${get} http://169.254.77.1/hostname`)
-    // Compose creates a replacement like this while the old container is running.
+    // Creating a second container with the running server's MAC address must succeed. Compose does
+    // this when it replaces a container.
     await docker(`rm ${await docker(`create --network ${network} ${serve}`)}`)
   }
   await Promise.all(['bridge', 'app', 'lan'].map(startPair))

@@ -46,8 +46,8 @@ while True:
 }
 
 /**
- * Calls an SCTP server and returns the source address that the server saw. Resends lost packets,
- * and returns `no answer` if the called address does not reply in time.
+ * Connects to an SCTP server and returns the source address that the server saw. The client retries
+ * if a packet is lost. Returns `no answer` if no reply comes from `host` in time.
  */
 export async function callSctp(
   namespace: string,

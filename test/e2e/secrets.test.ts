@@ -87,8 +87,8 @@ describe('a core of the command line', () => {
     const script = 'ulimit -c unlimited; exec "$0" secret create key -'
     const child = spawn('sh', ['-c', script, TSSWARM], { cwd: CORES, env: environment() })
     const ended = new Promise((resolve) => child.on('exit', (_code, signal) => resolve(signal)))
-    // Pad the secret until the input is larger than the pipe buffer. The write can then complete
-    // only after the program has read the secret.
+    // Append enough newlines to overfill the pipe buffer. The write then completes only after
+    // tsswarm has read the secret.
     await new Promise((resolve) => child.stdin.write(value + '\n'.repeat(1 << 20), resolve))
     const own = `/proc/${child.pid}/coredump_filter`
     if (filter === undefined) expect(readFileSync(own, 'utf8')).toBe('00000000\n')
@@ -97,7 +97,8 @@ describe('a core of the command line', () => {
     child.kill('SIGABRT')
 
     expect(await ended).toBe('SIGABRT')
-    // Some machines pipe core dumps to a program, which leaves no file to search.
+    // Some machines pipe core dumps to a program instead of writing a file. On such a machine, skip
+    // the search for the secret in the dump.
     if (/^[|/]/.test(readFileSync('/proc/sys/kernel/core_pattern', 'utf8'))) return
     const cores = readdirSync(CORES).map((name) => join(CORES, name))
     expect(cores).toHaveLength(1)
@@ -155,7 +156,10 @@ test('docker secret, docker config and docker events work at a daemon', async ()
   )
 })
 
-/** Creates a service that uses one secret or config, and places its task on the `user` host. */
+/**
+ * Creates a service that mounts the secret or config named `data`. The service's task is pinned to
+ * the cluster's second host (`user`).
+ */
 async function createUser(name: string, data: string, kind = 'secret'): Promise<void> {
   const object = asJson(await cluster.call(manager, 'GET', `/${kind}s/${data}`))
   const spec = serviceSpec({ name, constraints: [`node.hostname==${user.name}`] })

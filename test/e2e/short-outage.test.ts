@@ -21,7 +21,8 @@ beforeAll(async () => {
   const first = cluster.host(1)
   const web = serviceSpec({ name: 'web', replicas: REPLICAS })
   const template = asJson(web['TaskTemplate'])
-  // Drop the command, because the image's default program serves the requests.
+  // Remove `Command` from the container spec, so that the image runs its default program, a web
+  // server.
   const { Command: _command, ...container } = asJson(template['ContainerSpec'])
   const ports = [{ Protocol: 'tcp', TargetPort: 80, PublishedPort: PORT, PublishMode: 'ingress' }]
   await cluster.call(first, 'POST', '/services/create', {

@@ -1,7 +1,7 @@
 /**
- * Tests a node that suddenly stops responding. Calls through the other nodes are allowed to fail
- * only briefly. Those nodes must therefore detect the failure themselves, long before the managers
- * mark the node as down.
+ * Tests a node that suddenly stops responding. Requests to a service's published port on the other
+ * nodes are allowed to fail only briefly. Those nodes must therefore notice the silent node
+ * themselves, long before the managers mark it as down.
  */
 import { get } from 'node:http'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -15,8 +15,9 @@ const PORT = 8_086
  */
 const PATIENCE_MS = 4_000
 /**
- * How long new calls may keep failing after the node stops responding. This is far less than the
- * ten seconds that the managers need to detect the failure.
+ * How long new requests to the service's published port are allowed to fail after a node stops
+ * responding. This is far less than the ten seconds that the managers need to mark the node as
+ * down.
  */
 const HARM_MS = 2_000
 /** How long the other nodes may take to resume sending traffic to a node that comes back. */

@@ -99,8 +99,8 @@ async function stack(
 const containing = (text: string): unknown => expect.stringContaining(text)
 
 /**
- * Requests a page from the host's network, as a local program would. Returns an empty string if no
- * server answers.
+ * Fetches a URL by running curl in the host's network namespace, as a local program would. Returns
+ * an empty string if no server answers.
  */
 async function fetchOn(host: Host, address: string): Promise<string> {
   const args = [

@@ -8,7 +8,8 @@ import { join } from 'node:path'
 
 /**
  * Defines two shell functions: `boot` starts systemd in the cgroup `$CGROUP`, and `inside` runs a
- * command in systemd's namespaces. The caller must have its own /etc and /run.
+ * command in systemd's namespaces. `boot` modifies /etc and /run, so the calling script must run in
+ * a mount namespace with private versions of both.
  */
 export const SYSTEMD_HOST = `
 inside() { nsenter --target $systemd --mount --pid --uts --wd=/ -- "$@"; }

@@ -17,9 +17,9 @@ import { type Cluster, openCluster } from './cluster.ts'
 
 const OPTIONS = {
   ...{ hosts: 1, managers: 1 },
-  // Turn off image exchange between nodes, because it makes tsswarm pin images from `docker load`
-  // to their digests. Docker Engine does not pin such images, so the output would differ from the
-  // recording.
+  // Turn off image exchange between nodes. With that feature, tsswarm pins a service's image to a
+  // digest even if the image came from `docker load`. Docker Engine does not, so tsswarm's output
+  // would differ from the Engine's recorded output.
   flags: ['--image-exchange', 'off'],
   prepare: async ({ stateDirectory }: Host): Promise<void> =>
     writeFileSync(join(stateDirectory, '..', 'images', 'web.tar'), newImageArchive()),

@@ -73,8 +73,9 @@ test('new fields pass through the older version', async () => {
     await change(leader, newer)
     leader = await cluster.leader(third)
   }
-  // The leader now runs the older version. It must store the description of a node whose agent runs
-  // the newer version.
+  // The leader now runs the older version. Restart an agent of the newer version, so that it
+  // reports its node's details again. The leader must store them, including the `motd` field that
+  // it does not know.
   await cluster.end(first, 'SIGKILL')
   await cluster.start(first)
   await cluster.untilManagers(first, 3)

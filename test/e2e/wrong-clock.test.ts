@@ -75,9 +75,8 @@ test('a single manager renews its own certificate after it has expired', async (
     new X509Certificate(
       readFileSync(join(manager.stateDirectory, 'identity', 'node.pem')),
     ).validToDate.getTime()
-  // Set the manager's clock back by 12 hours. A new certificate that is valid for one hour has then
-  // already expired in real time. A root rotation can still begin: it first tests the new root with
-  // trial certificates, and those are valid for a day.
+  // Make the manager issue itself an expired certificate: set its clock back by 12 hours, and
+  // rotate the root CA with a certificate lifetime of one hour.
   setWallClock(manager, -12 * HOUR_MS)
   const readClock = async (): Promise<number> =>
     Date.parse(String(asJson(await cluster.call(manager, 'GET', '/info'))['SystemTime']))

@@ -20,7 +20,7 @@ export type AilmentRates = {
 export const NO_AILMENTS: AilmentRates = { stillborn: 0, sickPerMinute: 0, falseAlarm: 0 }
 
 type Condition = {
-  /** When the container stops working, in simulated milliseconds. */
+  /** The time at which the container stops working, in simulated milliseconds. */
   sickFromMs: number
   /** Whether any daemon has seen the container pass a health check. */
   isProven: boolean
@@ -29,8 +29,9 @@ type Condition = {
   /** Whether the last health check result that the daemon received was a failure. */
   isFailing: boolean
   /**
-   * Whether the daemon has died since it received health check results for this container. If so,
-   * it may have forgotten the last successful check.
+   * Whether the daemon has crashed after this container's last successful health check. The daemon
+   * may have forgotten that success, so it is allowed to declare the container unhealthy after
+   * fewer failures than usual.
    */
   isInDoubt: boolean
 }
@@ -130,8 +131,8 @@ export class Ailments {
 const BROKEN_OF = 8
 
 /**
- * Whether the task's image is broken, so that its program exits immediately. This depends on the
- * number in the image name.
+ * Whether the task's image is broken, so that its program exits immediately. Simulated images have
+ * numeric tags, and every multiple of `BROKEN_OF` marks a broken image.
  */
 export function isBroken(task: Task): boolean {
   const [, number = ''] = task.spec?.container?.image.split(':') ?? []

@@ -30,8 +30,8 @@ type Damage = {
    */
   readonly lastIndex: number
   /**
-   * Whether the log was replaced by an older copy. Such a log looks intact, but lacks acknowledged
-   * entries.
+   * Whether the simulator replaced the manager's Raft log with an older copy. Such a log looks
+   * intact, but lacks acknowledged entries.
    */
   readonly isForgetful: boolean
 }
@@ -45,8 +45,8 @@ export class Atlas {
    */
   readonly #left: Map<SimNode, Damage> = new Map()
   /**
-   * Nodes that refused to start with a damaged log and are waiting for the operator. Some may no
-   * longer be members.
+   * Nodes that found their Raft log damaged, refused to start, and now wait for the operator. Some
+   * may have been removed from the Raft group in the meantime.
    */
   readonly #refused: Set<SimNode> = new Set()
 
@@ -55,8 +55,8 @@ export class Atlas {
   }
 
   /**
-   * Whether the simulator may damage the log of this manager now. The cluster must be able to
-   * recover without this log, and no other log may be damaged.
+   * Whether the simulator is allowed to damage this manager's Raft log now. The cluster must be
+   * able to recover without this log, and all earlier damage must have been repaired.
    */
   isSpare(node: SimNode): boolean {
     if (this.#damage !== undefined) {
@@ -88,7 +88,10 @@ export class Atlas {
     return stored?.spec?.role === 'manager'
   }
 
-  /** Whether the log was damaged and may still lack acknowledged entries. */
+  /**
+   * Whether the simulator damaged this manager's Raft log, and the log has not been repaired yet.
+   * Such a log may lack entries that the manager acknowledged to the leader.
+   */
   isDamaged(node: SimNode): boolean {
     return this.#damage?.node === node && !this.#isRepaired(this.#damage)
   }
@@ -97,14 +100,15 @@ export class Atlas {
   damaged(node: SimNode, isForgetful: boolean): void {
     const { lastIndex } = this.#world.checkers.durable(node)
     this.#damage = { node, raftId: node.raftId, lastIndex, isForgetful }
-    // If the log was replaced by an older copy, the checkers must allow the node to forget its
-    // votes and acknowledgements.
+    // If the simulator replaced the manager's Raft log with an older copy, the manager has lost
+    // votes and entries that it had acknowledged. Tell the invariant checkers, so that they do not
+    // report the loss as a bug.
     if (isForgetful) this.#world.checkers.replaced(node)
   }
 
   /**
-   * Returns whether the node's exit error was caused by its damaged log. If so, also schedules a
-   * repair.
+   * Called when a node's daemon exits with `error`. Returns true if damage that the simulator did
+   * to the node's Raft log explains the error. In that case, also schedules a repair.
    */
   takes(node: SimNode, error: unknown): boolean {
     const damage = this.#damage?.node === node ? this.#damage : this.#left.get(node)

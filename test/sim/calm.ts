@@ -52,8 +52,8 @@ export function until(world: World, isDone: () => boolean, limitMs = 60_000): nu
     if (world.violations.length > 0) throw new Error(world.violations.join('\n'))
     if (world.schedule.nowMs - beganMs > limitMs)
       throw new Error('timed out while waiting for a state of the cluster')
-    // Check the condition after every simulated event, because some states last only while a
-    // message is in flight between two threads.
+    // Advance by only one simulated event before calling `isDone` again. A larger step could miss a
+    // short-lived state, such as one that lasts only while a message passes between two threads.
     world.schedule.step(beganMs + limitMs + 1)
   }
   return world.schedule.nowMs - beganMs

@@ -15,8 +15,8 @@ export type SimCertificate = CertificateClaims & {
 }
 
 /**
- * Returns the simulated root certificate with this number. No root's text is a prefix of another
- * root's text.
+ * Returns the simulated root certificate with this number. Its `certificatePem` is a placeholder
+ * such as `<root 1>`. The closing bracket keeps root 1 from being a prefix of root 10.
  */
 export function newRoot(number: number): Pick<RootCa, 'certificatePem' | 'keyPem' | 'digest'> {
   const digest = String(number).padStart(50, 'r')

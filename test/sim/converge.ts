@@ -3,8 +3,9 @@
  * end. Otherwise, it reports the first remaining problem as a violation. docs/simulator.md explains
  * the rule codes, such as L4.
  *
- * The check compares the hosts with the committed state, and adds a host if tasks are waiting for
- * resources. Finally, it checks the history of client requests.
+ * The containers on the hosts must match the committed state. If tasks are waiting for resources,
+ * the simulator adds a host and expects them to start. Finally, the history of client requests must
+ * be linearizable.
  *
  * In some runs, only a subset of the nodes recovers. The other nodes must be marked as down, and
  * nothing else is checked for them.
@@ -34,7 +35,7 @@ const QUIET_STEP_MS = 2_000
  */
 export function converge(world: World, workload: Workload): void {
   settle(world, workload, HEALED_MS)
-  // If tasks are waiting for resources, add a host. They must then start (rule L4).
+  // If tasks are waiting for resources, add a host and check that the tasks start (rule L4).
   const isShort = listWaiting(world.checkers.reference.view()).length > 0
   if (isShort && world.violations.length === 0 && addHost(world))
     settle(world, workload, CAPACITY_MS)
@@ -54,8 +55,8 @@ function settle(world: World, workload: Workload, limitMs: number): void {
   const strangers = new StrangerWatch(world)
   let missing: string | undefined = 'L6: not checked yet'
   while (world.violations.length === 0 && world.schedule.nowMs < untilMs) {
-    // A request from the fault phase, such as a drain, might still be committed late. So reset all
-    // nodes to active on each pass.
+    // Reset the availability of all nodes to `active` in every iteration of this loop. Once is not
+    // enough, because an earlier drain request might be committed late.
     workload.settle()
     strangers.look()
     world.run(world.schedule.nowMs + QUIET_STEP_MS)
@@ -145,8 +146,8 @@ function findWrongContainer(world: World, view: View, host: SimNode): string | u
 }
 
 /**
- * Checks that each running task has a container (rule L2). Skips nodes that stay broken after the
- * fault phase, and nodes that have no host.
+ * Checks that each running task has a container (rule L2). Skips tasks on hosts that the simulator
+ * has removed or leaves permanently broken.
  */
 function findLostTask(world: World, view: View): string | undefined {
   const isThere = (nodeId: string): boolean => isHealed(world, nodeId) && world.nodes.has(nodeId)
@@ -161,7 +162,10 @@ function findLostTask(world: World, view: View): string | undefined {
   return lost
 }
 
-/** Checks that the host has no unsent reports and no unprocessed log entries (rule L9). */
+/**
+ * Checks that the host's agent has no unsent task status reports, and that its manager has applied
+ * all committed Raft log entries (rule L9 in docs/simulator.md).
+ */
 function findBacklog(host: SimNode): string | undefined {
   const { reportsWaiting = 0 } = host.agent?.status() ?? {}
   if (reportsWaiting > 0) return `L9: ${reportsWaiting} reports wait at ${host.id}`

@@ -10,8 +10,9 @@ import type { SimNode } from './sim-node.ts'
 import type { World } from './world.ts'
 
 /**
- * Returns the ids of the nodes that recover permanently when the faults end (the core), or
- * undefined if no valid choice exists right now.
+ * Randomly chooses the nodes that will recover when fault injection ends, and returns their ids.
+ * They must include a quorum of managers with undamaged logs. Returns undefined if no such quorum
+ * exists, or if a membership change is pending.
  */
 export function chooseCore(world: World, random: SeededRandom): ReadonlySet<string> | undefined {
   const voters = findVoters(world)

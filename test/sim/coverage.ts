@@ -6,7 +6,10 @@
 import { FAULT_CLASSES, type FaultClass } from './faults/fault.ts'
 import type { RunOutcome } from './simulator.ts'
 
-/** Important events other than faults that a range of seeds must hit. */
+/**
+ * Important events that the simulator must cover, in addition to the faults. Each event must occur
+ * in at least one run of a range of seeds.
+ */
 export const LANDMARKS = [
   'elections',
   'torn tails',

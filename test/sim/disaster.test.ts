@@ -61,8 +61,8 @@ function followerOf(world: World): SimNode {
 }
 
 /**
- * Creates a config through the given manager. Returns a function that reports the result, or
- * undefined while the request is pending.
+ * Creates a config through the given manager. Returns a function for polling the result. That
+ * function returns undefined while the request is pending.
  */
 function writeConfig(world: World, at: SimNode, name: string): () => string | undefined {
   let came: string | undefined
@@ -228,9 +228,9 @@ test.for(SEEDS)(
     until(world, () => world.findLeader() === survivor)
     watchOverRest(world, 1, gone)
 
-    // The node is demoted twice, and each time the test promotes it again before it notices. The
-    // first demotion happened above, before the quorum was lost. The simulated operator performs
-    // the second demotion.
+    // Promote the demoted node while it is still partitioned. After the network heals, the
+    // simulated operator demotes the node again. Partition it in time to miss that demotion too,
+    // and promote it once more.
     setRole(world, id, { role: 'manager' })
     until(world, () => stored()?.spec?.role === 'manager')
     world.network.heal()

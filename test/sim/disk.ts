@@ -22,7 +22,7 @@ export type DiskFault = {
   readonly kind: Extract<DiskErrorKind, 'enospc' | 'eio'>
   /** Restricts the fault to paths that contain this text. */
   readonly path?: string
-  /** How many matching calls succeed before one fails. The default is 0. */
+  /** How many calls with this `operation` and `path` succeed before one fails. The default is 0. */
   readonly skip?: number
 }
 
@@ -38,8 +38,8 @@ export type SimDiskOptions = {
 export type CrashKeep = 'none' | 'some' | 'all'
 
 /**
- * Thrown when the process dies during a disk operation. All later operations fail until `crash` is
- * called.
+ * Thrown when the simulated process dies during a disk operation. The disk then rejects all
+ * operations until the test calls `crash` or `kill`, which prepare the disk for the next process.
  */
 export class SimulatedCrash extends Error {
   override readonly name = 'SimulatedCrash'
@@ -53,7 +53,10 @@ class Inode {
   syncedSizeBytes = 0
   /** The old contents of each sector written since the last sync. A crash may restore them. */
   readonly dirty = new Map<number, Uint8Array>()
-  /** The old contents of each sector whose sync failed. A crash always restores them. */
+  /**
+   * The old contents of each sector whose sync failed. The new data never reached the disk, so the
+   * sector reverts to these contents in a simulated crash.
+   */
   readonly lost = new Map<number, Uint8Array>()
 
   constructor(bytes: Uint8Array | undefined) {
@@ -99,7 +102,10 @@ export class SimDisk implements Disk {
     this.capacityBytes = options.capacityBytes ?? Number.POSITIVE_INFINITY
   }
 
-  /** Whether the process died during an operation and has not been restarted. */
+  /**
+   * Whether the simulated process that uses this disk died during a disk operation and has not been
+   * restarted.
+   */
   get isDead(): boolean {
     return this.#isDead
   }
@@ -216,7 +222,10 @@ export class SimDisk implements Disk {
     })
   }
 
-  /** Makes one call fail after `skip` calls have succeeded. */
+  /**
+   * Makes one disk operation of the kind `fault.operation` fail. The first `fault.skip` such
+   * operations still succeed.
+   */
   inject(fault: DiskFault): void {
     this.#faults.push({ skip: 0, ...fault })
   }
@@ -229,7 +238,10 @@ export class SimDisk implements Disk {
     this.#rates = rates
   }
 
-  /** Fills the disk until `heal` is called or `capacityBytes` is raised. */
+  /**
+   * Makes the disk report that it is full. It stays full until `heal` is called or `capacityBytes`
+   * is raised.
+   */
   fill(): void {
     let used = 0
     for (const inode of new Set(this.#names.values())) used += inode.sizeBytes
@@ -256,8 +268,8 @@ export class SimDisk implements Disk {
    * anything was lost.
    */
   crash(keep: CrashKeep): boolean {
-    // Changes to different file names may reach the disk in any order, but changes to the same name
-    // stay in order.
+    // Directory changes (creating, renaming and removing files) can reach the disk in any order.
+    // Only changes that involve the same path stay in order.
     const lostNames = new Set<string>()
     for (const { names } of this.#changes) {
       const follows = [...names.keys()].some((path) => lostNames.has(path))

@@ -37,8 +37,8 @@ function runEverywhere(world: World): void {
 }
 
 /**
- * Runs the simulation for `ms` milliseconds or until `isSo` returns false. Returns the simulated
- * time when `isSo` became false, or undefined if it never did.
+ * Runs the simulation while the predicate `isSo` holds, for at most `ms` milliseconds. Returns the
+ * simulated time at which the predicate became false, or undefined if it stayed true.
  */
 function runWhile(world: World, ms: number, isSo: () => boolean): number | undefined {
   const endMs = world.schedule.nowMs + ms

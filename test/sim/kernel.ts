@@ -67,9 +67,9 @@ export class SimKernel implements Kernel {
   readonly #tables: Map<string, SimTable> = new Map()
   readonly #gateways: Set<string> = new Set()
   /**
-   * The host interfaces that can be the parent of a macvlan link, by name. An interface that was
-   * created just for macvlan networks maps to its interface group number. All others map to
-   * undefined.
+   * Maps the name of each host interface that can be a macvlan parent to its Linux interface group
+   * (`ip link set group`). Only VLAN interfaces that were created for macvlan networks have a
+   * group. The value is undefined for all others.
    */
   readonly #parents: Map<string, number | undefined> = new Map([['uplink', undefined]])
   #isForwarding = false

@@ -9,8 +9,9 @@ import type { Schedule } from './schedule.ts'
 /** The retransmission interval for lost messages. */
 const RESEND_MS = 200
 /**
- * A stream breaks if it delivers nothing for this long. By then, both of its ends have already
- * given up on it.
+ * How long a simulated TCP stream retransmits a lost message before it drops all of its messages
+ * for good. The timeouts of the sender and the receiver are shorter, so neither is still waiting by
+ * then.
  */
 const GIVEN_UP_MS = 15_000
 
@@ -20,13 +21,13 @@ type Message = { readonly way: Way; readonly deliver: () => void }
 
 type Lane = {
   /**
-   * When the stream's newest message will arrive if nothing is lost, in simulated time. The next
-   * message must arrive later.
+   * The simulated time at which the stream's newest message will arrive if nothing is lost. The
+   * next message must arrive later.
    */
   lastMs: number
   /**
-   * The messages that are waiting for retransmission: the first lost message, then all later ones.
-   * `sinceMs` is when the first one was lost.
+   * The first lost message, followed by every message that has queued up behind it. `sinceMs` is
+   * the time at which the first message was lost.
    */
   waiting: Message[]
   sinceMs: number

@@ -47,7 +47,10 @@ export class Life {
     return this.#isBusy
   }
 
-  /** Called when the node's process exits. Later responses are ignored. */
+  /**
+   * Called when the node's process exits. From then on, this object ignores the managers' responses
+   * to its earlier requests.
+   */
   end(): void {
     this.#isOver = true
   }
@@ -71,8 +74,8 @@ export class Life {
   }
 
   /**
-   * Starts the next step of a pending role, Raft membership or certificate change. Does nothing
-   * while an earlier step is in progress. Call it about once a second.
+   * Starts the next step of any pending change to the node's role, Raft membership or certificate.
+   * Does nothing while an earlier step is in progress. Call it about once a second.
    */
   look(): void {
     const { claims } = this.#node

@@ -169,8 +169,8 @@ test("a manager's agent also finds managers that only its own log names", () => 
   breakAgain()
   world.join('m4', 'manager')
   until(world, () => node.manager?.status().members.length === 4)
-  // Cut the node off from every manager that its agent learned about through a session. Only the
-  // new manager, m4, stays reachable.
+  // Cut this manager off from all managers except the new one, m4. The local agent was never told
+  // about m4, so it has to get the address from the local Raft log.
   for (const other of others) {
     world.network.cut(node.id, other.id)
     world.network.cut(other.id, node.id)

@@ -90,8 +90,8 @@ export class SimNetwork {
   }
 
   /**
-   * Reopens a clogged link. Its queued messages are delivered immediately and in order if
-   * `isDelivered` is true, and dropped otherwise.
+   * Ends the blockage that `clog` put on a link. The queued messages are delivered immediately and
+   * in order if `isDelivered` is true, and dropped otherwise.
    */
   unclog(from: string, to: string, isDelivered: boolean): void {
     const way = `${from}>${to}`
@@ -163,5 +163,5 @@ export class SimNetwork {
 }
 
 function ignore(): void {
-  // Ignore the result, because a sender never learns whether its datagram arrived.
+  // Do nothing, because a sender never learns whether its datagram arrived.
 }

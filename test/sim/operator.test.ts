@@ -1,6 +1,7 @@
 /**
- * Tests the simulated operator. It must never delete a manager's log that the quorum depends on,
- * and it must join new hosts through a manager that can serve them.
+ * Tests the simulation of a human cluster operator. The operator must never delete a Raft log that
+ * the quorum needs. It must also join new hosts only through a manager that is ready to accept
+ * them.
  */
 import { expect, test } from 'vitest'
 import { calmCluster, leaderOf, until } from './calm.ts'

@@ -18,16 +18,19 @@ const NODES_MAX = 9
 const LOOK_MS = 500
 
 /**
- * Whether the cluster is healthy enough to lose the log of one manager. This requires that:
+ * Whether the cluster would survive the loss of one manager's Raft log. This requires that:
  * - No log is damaged.
- * - No role change is in progress, and no host is leaving.
- * - Every manager except `missed` is up and follows the leader.
+ * - No change of Raft membership or node role is in progress.
+ * - Every manager is up and follows the leader.
+ *
+ * `missed` names a manager that is allowed to be down, because the caller already counts it as
+ * lost.
  */
 export function isWhole(world: World, missed?: SimNode): boolean {
   const leader = world.findLeader()
   const voters = findVoters(world) ?? []
-  // After a loss of quorum, do not risk any log until the lost managers are back. The surviving
-  // manager may hold the only copy of the newest state.
+  // After a loss of quorum, return false until the failed managers are back. The surviving
+  // manager's log might be the only copy of the newest state.
   if (voters.length < 3 || world.lost.size > 0) return false
   return voters.every(
     (node) =>
@@ -38,8 +41,8 @@ export function isWhole(world: World, missed?: SimNode): boolean {
 }
 
 /**
- * Whether this manager can serve joining nodes: its group has at least three members, and its
- * certificate is valid.
+ * Whether the node is a fully working manager. Its certificate must be valid, and it must know of
+ * at least three Raft members, the minimum for tolerating a failure.
  */
 export function isServing({ manager, claims }: SimNode, wallMs: number): boolean {
   if (manager === undefined || claims === undefined) return false
@@ -53,8 +56,8 @@ export function bringIn(world: World, role: NodeRole): SimNode | undefined {
     const id = `${role === 'manager' ? 'm' : 'w'}${number}`
     const isKnown = world.checkers.reference.view().nodes.get(id) !== undefined
     if (isKnown || world.nodes.has(id) || world.retired.has(id)) continue
-    // If only some nodes were healed after the faults (`world.core`), add the new host to that set,
-    // because it is healthy too.
+    // `world.core`, if defined, is the set of hosts that recover when fault injection ends. The new
+    // host is healthy, so add it to that set.
     if (world.core !== undefined) world.core = new Set([...world.core, id])
     return world.join(id, role)
   }
@@ -84,8 +87,9 @@ export function setRole(
 }
 
 /**
- * Removes a permanently lost host from the cluster: it demotes the node if it is a manager, and
- * then removes it. The removal is recorded in the clients' history.
+ * Simulates the permanent loss of a node. The operator demotes the node if it is a manager, and
+ * then removes it from the cluster. The removal is added to the request history that is checked for
+ * linearizability.
  */
 export function takeOut(world: World, node: SimNode): void {
   const { id } = node
@@ -125,8 +129,8 @@ export function takeOut(world: World, node: SimNode): void {
 }
 
 /**
- * Follows the instructions for "A node finds no manager" in docs/disasters.md: the node is removed,
- * leaves, and joins as a new node.
+ * Replaces the node with a new one, as an operator would after reading "A node finds no manager" in
+ * docs/disasters.md. Removes the old node from the cluster, and joins a host with a new node id.
  */
 export function takeInAnew(world: World, node: SimNode, role: NodeRole): SimNode | undefined {
   takeOut(world, node)

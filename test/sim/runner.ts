@@ -30,7 +30,10 @@ export type SeedResult = {
 }
 
 export type RangeOptions = {
-  /** Returns whether a seed runs twice, so that the two traces can be compared. */
+  /**
+   * Returns true if the simulation should be run twice with this seed, to check that both runs
+   * produce the same trace.
+   */
   readonly isTwice: (seed: number) => boolean
   /** Receives the results in seed order. Returning false stops the run. */
   readonly onResult: (result: SeedResult) => boolean

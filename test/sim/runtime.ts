@@ -41,14 +41,14 @@ export type RuntimeWorld = {
   readonly isCrashLooping: (serviceId: string) => boolean
 }
 
-/** An operation in progress. */
+/** An unfinished operation of the container runtime, such as starting or stopping a container. */
 type Underway = {
   readonly kind: OperationKind
   readonly carryOut: () => OperationResult
   readonly done: (result: OperationResult) => void
   /**
-   * Whether a runtime hang delayed the operation. If so, it is unknown whether the runtime has
-   * started the operation.
+   * True if this operation had to wait because the container runtime was hung. The simulator then
+   * treats the operation as not yet begun.
    */
   isHeld: boolean
 }
@@ -66,8 +66,8 @@ const GRACE_MS = 10_000
 const HOST = { hostname: 'simulated', platform: { architecture: 'x86_64', os: 'linux' } }
 const PULL_LOOK_MS = 500
 /**
- * The possible run times of a job's container. Most are short, but some are long enough to overlap
- * with other faults.
+ * The possible run times of a job's container. Most are short, but some are long enough that a
+ * fault can strike while the container runs.
  */
 const JOB_MS = [1_000, 4_000, 15_000] as const
 const EPHEMERAL_MIN = 32_768
@@ -233,15 +233,16 @@ export class SimRuntime {
     this.ailments.forgotten()
     const isHung = this.#schedule.nowMs < this.hungUntilMs
     for (const underway of [...this.#underway]) {
-      // If a runtime hang delayed the operation, treat it as not started, even if the hang is over.
+      // After a hang, the runtime takes a moment to resume its queued operations. Drop those
+      // operations too.
       const isBegun = !isHung && !underway.isHeld && underway.kind !== 'prepare'
       if (!isBegun) this.#underway.delete(underway)
     }
   }
 
   /**
-   * Called after `--force-new-cluster`. Allows a task to start a second time if its container is
-   * gone and the surviving manager does not know that it ever started.
+   * Called after `--force-new-cluster`. Relaxes the check that no task starts twice. A task becomes
+   * exempt if its container is gone and the surviving manager has no record of the first start.
    */
   restored(hasBegun: (taskId: string) => boolean): void {
     for (const taskId of this.#started)
@@ -249,8 +250,9 @@ export class SimRuntime {
   }
 
   /**
-   * Allows a task to start a second time. Called just before the agent forgets a task because the
-   * managers lost its assignment. The managers might assign that task again.
+   * Exempts the task from the check that no task starts twice. Call it when `--force-new-cluster`
+   * has discarded the task's assignment and the agent is about to forget the task. The managers
+   * might assign the task again.
    */
   startLost(taskId: string): void {
     this.#started.delete(taskId)
@@ -289,8 +291,8 @@ export class SimRuntime {
   }
 
   /**
-   * Completes the operation once the simulated runtime is not hung. An image pull also waits until
-   * the registry sends data.
+   * Completes the container operation `underway`. If the simulated runtime is hung, waits for the
+   * hang to end first. An image pull also waits until the registry sends data.
    */
   #finish(underway: Underway): void {
     if (!this.#underway.has(underway)) return
@@ -345,9 +347,10 @@ export class SimRuntime {
   }
 
   /**
-   * Replaces the host's containers with an older copy, as if the machine had been restored from a
-   * backup. A task that started after the backup is allowed to start a second time. The exception
-   * is a task for which `isStartKnown` returns true, because the managers know that it started.
+   * Restores the host's containers from a backup.
+   *
+   * The backup does not show that later tasks have started, so the agent might start them again.
+   * The simulator allows this, unless the managers know that the task has started (`isStartKnown`).
    */
   restoreContainers(copy: ContainersCopy, isStartKnown: (taskId: string) => boolean): void {
     this.#containers = new Map([...copy].map(([taskId, container]) => [taskId, { ...container }]))

@@ -94,7 +94,7 @@ type Daemon = {
   mainRounds: number
   /** Log changes that are currently being written to disk. */
   unsaved: readonly Persist[]
-  /** Log changes that are queued behind the current write. */
+  /** The queue of Raft log changes that are waiting for the current disk write to finish. */
   unwritten: readonly Persist[]
   isWriting: boolean
 }
@@ -128,14 +128,14 @@ export class SimNode {
    */
   readonly heardOf: HeardOf = new HeardOf()
   /**
-   * The epoch of the log's Raft group. It increases each time `--force-new-cluster` creates a new
-   * group after a loss of quorum.
+   * The generation number of the Raft group that this node's data belongs to. Each
+   * `--force-new-cluster` creates a group with a higher number.
    */
   epoch = 1
   /**
-   * Nonzero once this member has learned that `--force-new-cluster` replaced its Raft group. The
-   * value is the new group's epoch, a counter that each `--force-new-cluster` increments. It is
-   * stored on disk.
+   * The epoch (generation number) of the Raft group that replaced this node's group after
+   * `--force-new-cluster`. It is 0 until the node learns of the replacement. The value is stored on
+   * disk.
    */
   shutOutBy = 0
   /** The certificate on disk; undefined before the node has joined. */
@@ -156,10 +156,9 @@ export class SimNode {
   /** Whether this host is a clone: a second host with the same identity as another. */
   isClone = false
   /**
-   * The agent's current session:
-   * - `at` is the manager that it is connected to.
-   * - `held` is the session number that the manager assigned.
-   * - `own` is the session number that the agent assigned.
+   * The agent's current session. `at` is the manager that the agent is connected to. Each end
+   * numbers its sessions independently: `held` is the manager's number for this session, and `own`
+   * is the agent's.
    */
   #session: (Stream & { readonly own: number }) | undefined
   /** The manager of the agent's last session. */
@@ -174,16 +173,20 @@ export class SimNode {
    * The number of pauses so far. It keeps the timer of an earlier pause from ending a later one.
    */
   #pauses = 0
-  /** Whether other nodes cannot reach this node's control port. Its Raft port stays open. */
+  /**
+   * Set to true to block the port on which this manager accepts agent sessions and calls from other
+   * nodes. Its Raft port stays open.
+   */
   isControlClosed = false
   /** The main thread is stalled until this simulated time. The consensus thread keeps running. */
   mainStalledUntilMs = 0
   /** How long the main thread will stall at its next proposal; 0 for no stall. */
   stallAtProposalMs = 0
-  /** The disk that holds the Raft log hangs until this simulated time. */
+  /** The simulated time at which an injected hang of the Raft log's disk ends. */
   diskHungUntilMs = 0
   /**
-   * If nonzero, the agent's next complete task list is delivered a second time after this delay.
+   * If nonzero, the next full task list that a manager sends to this agent arrives twice. The value
+   * is the delay of the duplicate.
    */
   repeatSetMs = 0
   /**
@@ -191,7 +194,10 @@ export class SimNode {
    * breaks.
    */
   sessionLateMs = 0
-  /** Whether the agent's session breaks when the manager sends the next task list. */
+  /**
+   * A fault sets this to true to drop the next task list that a manager sends to this agent, and to
+   * break the session.
+   */
   isSetLost = false
   /** Called with each state that the agent saves. */
   onAgentSaved: ((state: Uint8Array) => void) | undefined
@@ -285,8 +291,8 @@ export class SimNode {
   }
 
   /**
-   * The simulated time of the main thread's last tick. That thread's clock shows this time or a
-   * later one.
+   * The simulated time at which the main thread last ran its periodic timer. The checkers use it as
+   * a lower bound for what the manager believes the time to be.
    */
   get tickedMs(): number {
     return this.#daemon?.tickedMs ?? 0
@@ -359,7 +365,8 @@ export class SimNode {
   }
 
   /**
-   * Starts Raft, the log and the store alongside the agent. If the disk fails, the daemon exits.
+   * Starts the manager components on this node: Raft, the write-ahead log and the object store. The
+   * agent keeps running. A disk error during this startup makes the daemon exit.
    */
   startManager(): void {
     this.guard(() => this.#startManager())
@@ -462,8 +469,7 @@ export class SimNode {
 
   restoreContainers(copy: ContainersCopy): void {
     const { tasks } = this.#world.checkers.reference.view()
-    // If the managers have already removed a task, assume that they knew the task had started.
-    // Starting the task again is then reported as a violation.
+    // A task that the managers have removed must never start again, so treat it as already started.
     const isStartKnown = (taskId: string): boolean =>
       TaskStateNumber[tasks.get(taskId)?.status?.state ?? 'remove'] >= TaskStateNumber.starting
     this.runtime.restoreContainers(copy, isStartKnown)
@@ -790,8 +796,8 @@ export class SimNode {
   }
 
   /**
-   * Returns the addresses of the managers to ask for a certificate or for membership, in the same
-   * order as `node/node.ts`.
+   * Returns the addresses of the managers that this node contacts to get a certificate or to join
+   * the Raft group. The order is the one that a real node uses.
    */
   listManagersToAsk(): readonly string[] {
     const { agent, manager } = this.#daemon ?? {}
@@ -1096,9 +1102,9 @@ export class SimNode {
   }
 
   /**
-   * Receives a session message from a manager. `stream` identifies the session by the number that
-   * the manager assigned. The agent also numbers its sessions, but may reuse a number after a
-   * restart.
+   * Receives a session message from a manager. `stream` identifies the session by the manager's
+   * session number. The agent's own session number would be ambiguous, because the agent can reuse
+   * it after a restart.
    */
   sessionReceived(stream: Stream, message: SessionMessage): void {
     this.#whenAwake(() => this.#sessionReceived(stream, message))
@@ -1139,8 +1145,8 @@ export class SimNode {
   }
 
   /**
-   * Breaks this agent's session. The manager receives all messages in flight before it notices the
-   * break.
+   * Breaks this agent's session. Messages that the agent has already sent still reach the manager.
+   * The manager notices the break only after that.
    */
   breakSession(): void {
     const session = this.#session
@@ -1346,7 +1352,11 @@ export class SimNode {
     }
   }
 
-  /** Applies network tables in order, each after the simulated kernel delay. */
+  /**
+   * Applies the network configuration that a manager sent, after a delay that simulates programming
+   * the kernel. The delay is constant, so configurations take effect in the order in which they
+   * arrived.
+   */
   #setNetworks({ told, mark }: NetworkNews): void {
     const daemon = this.#daemon
     this.#world.schedule.after(KERNEL_MS, () => {

@@ -14,8 +14,8 @@ import { World } from './world.ts'
 const FORMING_MS = 20_000
 const CHAOS_MS = 600_000
 /**
- * The minimum numbers of client operations and of faults in a run. A run with fewer proves too
- * little, so it fails.
+ * A run must include at least `OPERATIONS_MIN` client operations and `FAULTS_MIN` faults. Otherwise
+ * it proves too little, so it fails.
  */
 const OPERATIONS_MIN = 300
 const FAULTS_MIN = 20
@@ -145,9 +145,10 @@ function play(world: World, workload: Workload, chaos: Chaos): void {
 }
 
 /**
- * Chooses which nodes will recover after the faults (`world.core`). If no valid choice exists yet,
- * the simulation continues without new faults or requests until there is one. If this wait times
- * out, all nodes will recover.
+ * Chooses which nodes become healthy when fault injection ends, and stores them in `world.core`.
+ * They must include a quorum of managers with undamaged logs. If there is no such quorum yet, the
+ * cluster gets time to settle without new faults or requests. If that wait times out, all nodes
+ * become healthy.
  */
 function findCore(world: World): void {
   const random = world.random.split('core of nodes')

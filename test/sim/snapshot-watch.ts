@@ -18,7 +18,7 @@ export class SnapshotWatch {
   #world: World
   /** The last snapshot sent between each pair of managers, keyed by `sender>receiver`. */
   #sent = new Map<string, Sent>()
-  /** Faults that are waiting for the next snapshot. */
+  /** Callbacks that inject a fault when the next Raft snapshot is sent. */
   #waiting: ((to: SimNode, from: SimNode) => void)[] = []
   /**
    * The nodes that will crash while installing their next snapshot. Each value is the number of
@@ -43,7 +43,7 @@ export class SnapshotWatch {
     this.#dying.set(node.id, operations)
   }
 
-  /** Cancels all faults that are waiting for a snapshot. */
+  /** Cancels all faults that were scheduled to strike during a future snapshot transfer. */
   disarm(): void {
     this.#waiting = []
     this.#dying.clear()
@@ -98,7 +98,10 @@ export class SnapshotWatch {
     }
   }
 
-  /** Returns the members that have not yet responded to a recent snapshot from this node. */
+  /**
+   * Returns the members to which `from` sent a snapshot within the last `SHORTLY_MS`, and that have
+   * not responded yet.
+   */
   #underWay(from: SimNode): readonly string[] {
     const { nowMs } = this.#world.schedule
     return [...this.#sent]

@@ -13,8 +13,8 @@ function deploy(world: World, number: number): void {
 }
 
 /**
- * Returns a predicate that tells whether the deployment is complete. The check is slow, so its
- * result is cached until the next log entry.
+ * Returns a predicate that tells whether the deployment is complete. The check is slow, so the
+ * predicate repeats it only after another Raft log entry has been committed.
  */
 function newDeployedTest(world: World, number: number): () => boolean {
   let known = { index: -1, isDeployed: false }

@@ -11,8 +11,8 @@ import { StrangerWatch } from './stranger.ts'
 import type { World } from './world.ts'
 
 /**
- * Replaces the managers while the worker w1 is down. It adds `m4`, and demotes all other managers
- * except those in `kept`.
+ * Stops the worker w1 and replaces the managers in its absence. The function adds the manager `m4`,
+ * and demotes all other managers except those in `kept`.
  */
 function replaceManagers(world: World, kept: readonly string[] = []): void {
   world.nodes.get('w1')?.crash('all')
@@ -24,8 +24,8 @@ function replaceManagers(world: World, kept: readonly string[] = []): void {
 }
 
 /**
- * Starts the worker w1, then runs the simulation for `ms` milliseconds. Meanwhile, the simulated
- * operator rejoins any host that knows none of the current managers.
+ * Starts the worker w1, then runs the simulation for `ms` milliseconds. If a host has no address of
+ * any current manager, the simulated operator makes that host join the cluster again.
  */
 function watch(world: World, ms: number): void {
   const node = world.nodes.get('w1')

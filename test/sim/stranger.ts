@@ -1,10 +1,11 @@
 /**
- * Handles strangers: running hosts that know none of the current managers. A host becomes a
+ * Handles strangers: running hosts that have no address of any current manager. A host becomes a
  * stranger if all managers are replaced while it is away (docs/disasters.md, "A node finds no
- * manager"). After the fault phase, the simulated operator removes each stranger and has it rejoin.
+ * manager"). After fault injection ends, the simulated operator makes each stranger rejoin.
  *
- * A bug could also make a host forget its managers, and rejoining that host would hide the bug.
- * This file therefore keeps its own record of the manager addresses that each host received.
+ * A bug could also make a host forget the addresses, and a rejoin would hide that bug. So this file
+ * keeps its own record of the addresses that each host received. A host that should know a current
+ * manager gets no help, and the run fails if the host cannot reconnect.
  */
 import { decodeAgentState } from '../../proto/gen/agent.ts'
 import { takeInAnew } from './operator.ts'
@@ -13,16 +14,16 @@ import type { World } from './world.ts'
 
 /**
  * How long the simulated operator waits before making a stranded host rejoin the cluster. A host is
- * stranded if it knows none of the current managers. The wait can solve the problem, because a node
- * that the host knows might become a manager.
+ * stranded if it knows none of the current managers. The host might reconnect on its own, if one of
+ * the hosts that it knows becomes a manager.
  */
 const STRANGE_MS = 30_000
 
 type Manager = { readonly addr: string }
 
 /**
- * The manager addresses that a host has received. If its process dies, the host forgets any that
- * were not saved to disk.
+ * Records which addresses of managers a host has received. If the host's daemon dies, the host
+ * forgets any addresses that were not saved to disk.
  */
 export class HeardOf {
   #saved: ReadonlySet<string> = new Set()
@@ -51,7 +52,10 @@ export class HeardOf {
     this.#unsaved = []
   }
 
-  /** Called when the agent's state on disk was removed or replaced by `state`. */
+  /**
+   * Called when a fault overwrites or deletes the agent's state file. `state` is the file's new
+   * content, or undefined after a deletion.
+   */
   replaced(state: Uint8Array | undefined): void {
     const { managers, formerManagers } =
       state === undefined ? { managers: [], formerManagers: [] } : decodeAgentState(state)
@@ -65,12 +69,16 @@ export class HeardOf {
 }
 
 /**
- * Simulates an operator who looks for hosts that know none of the current managers. The operator
- * removes these hosts and has them rejoin. The caller must call `look` every few seconds.
+ * Simulates an operator who looks for hosts that have no address of any current manager. The
+ * operator removes each such host from the cluster and joins it again as a new node. The caller
+ * must call `look` every few seconds.
  */
 export class StrangerWatch {
   #world: World
-  /** When each stranger (a host that knows none of the current managers) was first noticed. */
+  /**
+   * For each stranded host, the time at which the problem was first noticed. A host is stranded if
+   * it knows none of the current managers.
+   */
   #since = new Map<SimNode, number>()
 
   constructor(world: World) {
@@ -89,16 +97,16 @@ export class StrangerWatch {
       if (nowMs - sinceMs < STRANGE_MS) continue
       const spec = this.#world.checkers.reference.view().nodes.get(node.id)?.spec
       this.#world.trace(`${node.id} knows no present manager and joins again`)
-      // The fault phase is over, so turn off faults in the rejoined host's new container runtime
-      // too.
+      // The host rejoins with a new simulated container runtime, which produces random failures by
+      // default. Turn them off, because fault injection has ended.
       takeInAnew(this.#world, node, spec?.role ?? node.role)?.runtime.heal()
     }
   }
 }
 
 /**
- * Whether the host is up, is not a manager itself, and has never received the address of a current
- * manager.
+ * Whether the host is running but has no way to find the cluster. This is the case if it is not a
+ * manager, and none of the addresses that it received belongs to a current manager.
  */
 function isStranger(world: World, node: SimNode): boolean {
   const { core } = world
@@ -111,8 +119,8 @@ function isStranger(world: World, node: SimNode): boolean {
 }
 
 /**
- * Whether the node has received the manager's address from a session, from its log or when it
- * joined.
+ * Whether `node` has ever received the address of the given manager. The address can come from an
+ * agent session, from the node's Raft log, or from the node's join.
  */
 export function hasHeardOf(node: SimNode, { addr }: Manager): boolean {
   return node.heardOf.has(addr) || node.managers.some((manager) => manager.addr === addr)

@@ -32,7 +32,10 @@ export type Process = {
   readonly stalledMs: () => number
   readonly isLeader: () => boolean
   readonly send: (message: Message) => void
-  /** Passes events to the main thread, which handles them together. */
+  /**
+   * Passes a batch of events from the consensus thread to the main thread, which handles the whole
+   * batch in one step.
+   */
   readonly toMain: (events: readonly MainEvent[]) => void
   readonly toThread: (inputs: readonly ConsensusInput[]) => void
 }
@@ -149,8 +152,8 @@ export class Threads {
   }
 
   /**
-   * Delivers inputs to the consensus thread. If the main thread is stalled, delivery waits until it
-   * resumes.
+   * Delivers the main thread's queued messages, such as proposals, to the consensus thread. A
+   * stalled main thread cannot send anything, so delivery waits until it resumes.
    */
   #readInputs(): void {
     const stalledMs = this.#process.stalledMs()

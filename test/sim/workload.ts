@@ -50,7 +50,7 @@ import type { World } from './world.ts'
 
 /** The maximum number of concurrent services. With more, many tasks would not fit on any node. */
 const SERVICES_MAX = 6
-/** One in this many services is a job. */
+/** The chance that a new service is a job is 1 in `JOB_OF`. */
 const JOB_OF = 4
 /** How long a removed node's daemon keeps running before its host is reinstalled. */
 const REINSTALL_MS = 30_000
@@ -74,7 +74,10 @@ export class Workload {
   #client: Client
   #stacks: StackWorkload
   #isOver = false
-  /** Nodes that are being reset to active at the end of the run. */
+  /**
+   * The nodes with a pending request to set their availability to `active`. These requests are sent
+   * at the end of a simulation.
+   */
   #activating = new Set<string>()
   /** The possible user actions, each with a weight that determines how often it is chosen. */
   #actions: readonly (readonly [number, (turn: Turn) => void])[] = [
@@ -359,8 +362,8 @@ export class Workload {
     if (node?.spec === undefined) return
     const edited = edit(node.spec)
     const from = labelOf(node)
-    // Each write tags the object with a unique label, and all labels of one object share a prefix.
-    // A node has no label before its first update, so use its id as the prefix.
+    // Tag this node update with a unique label, so that the checker can identify it. The label is
+    // derived from the node's previous label, or from its id if it has none.
     const to = this.#world.history.nextLabel(from === '' ? node.id : from)
     const version = node.meta?.version ?? 0
     this.#client.write(
@@ -530,11 +533,12 @@ export class Workload {
     })
   }
 
-  // The following methods read objects.
+  // The following methods send the simulated clients' read requests to the managers.
 
   /**
-   * Lists all objects of one kind. For each possible name, the history records which version the
-   * client saw, or that the object did not exist.
+   * Lists all objects of one kind, and records the result for the linearizability check. The result
+   * counts as a read of every object name that the workload uses, including the names that are
+   * absent from the list.
    */
   #list(at: SimNode): void {
     const kinds = ['service', 'service', 'node', 'secret', 'config', 'network'] as const

@@ -114,8 +114,8 @@ test.for([1, 2, 3, 4, 5])(
     follower.crash('all')
     follower.disk.restore('raft', copy)
     world.checkers.replaced(follower)
-    // Isolate the worker together with the manager that lost log entries, so that they can reach
-    // only each other.
+    // Partition the network. One side has the worker and the manager that lost log entries. The
+    // other side has the remaining managers.
     for (const node of world.listManagers()) {
       for (const other of [follower, worker]) {
         world.network.cut(node.id, other.id)
@@ -125,16 +125,15 @@ test.for([1, 2, 3, 4, 5])(
     follower.boot()
     world.run(world.schedule.nowMs + 9_000)
     const alone = worker.runtime.listRunning().map((task) => task.id)
-    // The follower lost entries that it had acknowledged. It would exit with an error if the leader
-    // still assumed that it had them. Restart the leader, so that it forgets those
-    // acknowledgements.
+    // The follower lost entries that it had acknowledged. The follower would exit with an error if
+    // the leader still relied on those acknowledgements. Restart the leader to make it forget them.
     const leader = leaderOf(world)
     leader.crash('all')
     world.run(world.schedule.nowMs + 500)
     world.restart(leader)
     until(world, () => world.findLeader() !== undefined)
     // Keep the follower's state stale by dropping all entries and snapshots sent to it. The
-    // follower stays in contact with the leader and still forwards the worker's messages.
+    // follower still gets heartbeats, and still relays messages from the worker node to the leader.
     const isEntries = (type: string): boolean => type === 'append' || type === 'snapshot'
     world.drops = (message) => message.to === follower.raftId && isEntries(message.type)
     world.network.heal()

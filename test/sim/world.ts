@@ -57,8 +57,8 @@ export type Rates = {
   readonly snapshotEntries: number
   readonly keepEntries: number
   /**
-   * Maximum size of the log entries in one Raft message, in bytes. With 1, each message contains
-   * one entry.
+   * The maximum size of the log entries in one Raft message, in bytes. The first entry is always
+   * included, so a limit of 1 byte gives one entry per message.
    */
   readonly messageBytes: number
   readonly certLifeMs: number
@@ -95,8 +95,8 @@ export class World {
   readonly atlas: Atlas
   cluster: Cluster | undefined
   /**
-   * How often the run hit each fault class and each landmark (an important event, such as an
-   * election).
+   * The coverage statistics of this simulation. They count how often each kind of fault and each
+   * important event, such as an election, has occurred.
    */
   readonly coverage: Map<Line, number> = new Map()
   /**
@@ -104,7 +104,10 @@ export class World {
    * Undefined if all nodes recover.
    */
   core: ReadonlySet<string> | undefined
-  /** Whether the fault phase is over. Nodes that join after that are healthy. */
+  /**
+   * Whether the simulator has stopped injecting faults. If so, new nodes get a container runtime
+   * without random failures.
+   */
   isHealed = false
   /**
    * Managers that the simulated operator considers permanently lost. They stay down until the
@@ -112,8 +115,8 @@ export class World {
    */
   readonly lost: Set<string> = new Set()
   /**
-   * The number of `--force-new-cluster` recoveries so far. Used to give each recovery its own
-   * random numbers.
+   * The number of `--force-new-cluster` recoveries so far. It is part of the seed for each
+   * recovery's random generator, so that no two recoveries get the same random numbers.
    */
   forces = 0
   /** Nodes that were removed and will not return. */
@@ -136,8 +139,8 @@ export class World {
   /** Services whose containers exit right after they start. */
   readonly crashLoops: Set<string> = new Set()
   /**
-   * Whether several managers that `--force-new-cluster` left behind may come back together and form
-   * a quorum of their old Raft group. Only some tests allow this.
+   * Whether several managers of a Raft group that `--force-new-cluster` replaced are allowed to run
+   * at the same time. They could then form a quorum of the old group. Only some tests allow this.
    */
   letsOldGroupsAnswer = false
   /**
@@ -177,8 +180,9 @@ export class World {
   }
 
   /**
-   * The cluster version. It increases once all managers support a newer version, and it never
-   * decreases. Before the cluster is created, this returns the version that the code supports.
+   * The tsswarm feature version that the cluster uses. It increases once all managers support a
+   * newer version, and it never decreases. Before the cluster is created, the value is
+   * `CLUSTER_VERSION`.
    */
   get clusterVersion(): number {
     const [cluster] = this.checkers.reference.view().clusters.list()
@@ -215,8 +219,8 @@ export class World {
   }
 
   /**
-   * Records that the run hit a fault class or a landmark (an important event, such as an election).
-   * Events that happen by chance count too.
+   * Adds one occurrence of a fault or an important event, such as an election, to the coverage
+   * statistics. Call it both for injected faults and for those that arise by chance.
    */
   reached(name: Line): void {
     this.coverage.set(name, (this.coverage.get(name) ?? 0) + 1)
@@ -362,9 +366,9 @@ export class World {
   }
 
   /**
-   * Joins a node to the cluster with a token. If a manager's clock is wrong, the certificate that
-   * it signs may be invalid. The simulated node then retries later with the same id, whereas a real
-   * node would get a new id.
+   * Joins a node to the cluster with a token. The join fails if a manager with a wrong clock signs
+   * an invalid certificate, and the node then retries later. As a simplification, the node keeps
+   * its id, whereas a real node would get a new id.
    */
   join(id: string, role: 'worker' | 'manager'): SimNode {
     const node = this.addNode(id)
@@ -452,8 +456,8 @@ export class World {
   }
 
   /**
-   * Called when the node receives a Raft member list. Connects the node to every member that it can
-   * reach.
+   * Called when the node's Raft group reports its member list to the node. Simulates opening a
+   * connection to each other member, unless that member is down or the link is cut.
    */
   membersSeen(node: SimNode, members: readonly Member[]): void {
     for (const member of members) {

@@ -1,4 +1,6 @@
-/** Tests the limits for single block devices. The devices and their descriptions are simulated. */
+/**
+ * Tests per-device I/O limits for block devices. The devices and their sysfs entries are simulated.
+ */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -1,7 +1,7 @@
 /**
- * Converts a standalone container's limits for single block devices to the OCI runtime spec. The
- * user names a device by its path, but the kernel needs its number. The number can change at a
- * reboot, so `standalone.ts` looks it up before each start.
+ * Converts a standalone container's per-device I/O limits into the format of the OCI runtime spec.
+ * The user names a block device by its path, but the kernel needs the major and minor numbers.
+ * These numbers can change at a reboot, so `standalone.ts` looks them up before each start.
  */
 import { existsSync } from 'node:fs'
 import { readFile, realpath } from 'node:fs/promises'
@@ -12,12 +12,16 @@ import { findNode } from './device-nodes.ts'
 import type { OciBlockDevice, OciBlockIo, OciThrottle } from './spec/oci.ts'
 
 const DEVICES = '/sys/dev/block'
-/** Matches the list of a device's I/O schedulers if the active one supports weights. */
+/**
+ * Matches a device's `queue/scheduler` file if the active I/O scheduler, shown in brackets,
+ * supports block I/O weights (`--blkio-weight-device`).
+ */
 const WEIGHING = /\[(?:bfq|cfq)\]/
 
 /**
- * Returns the limits with the numbers of their devices. `folder` has the kernel's description of
- * each device. Throws SwarmError `failed-precondition` if a device cannot have its limit.
+ * Returns the I/O limits with each device path replaced by the device's major and minor numbers.
+ * `folder` is the sysfs folder that lists the block devices. Throws SwarmError
+ * `failed-precondition` if a device is missing or does not support the requested limit.
  */
 export async function readBlockLimits(
   limits: BlockLimits,
@@ -56,7 +60,10 @@ async function readDisk(path: string, folder: string): Promise<OciBlockDevice> {
   return { major, minor }
 }
 
-/** The scheduler is checked here, because runc ignores a weight on a kernel without BFQ. */
+/**
+ * Checks that the disk's I/O scheduler supports block I/O weights. runc would silently ignore the
+ * weight on a kernel without the BFQ scheduler.
+ */
 async function readWeighingDisk(path: string, folder: string): Promise<OciBlockDevice> {
   const disk = await readDisk(path, folder)
   const file = join(folder, `${disk.major}:${disk.minor}`, 'queue/scheduler')

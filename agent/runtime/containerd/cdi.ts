@@ -39,8 +39,8 @@ type CdiFile = {
 
 const FOLDERS = ['/etc/cdi', '/run/cdi']
 /**
- * In a CDI file, this permission means that the device node exists in the container but cannot be
- * used.
+ * The `permissions` value that grants no access, in a Container Device Interface (CDI) file. The
+ * device node is created in the container, but cannot be used.
  */
 const NO_ACCESS = 'none'
 const FILE_MODE = 0o666

@@ -1,8 +1,8 @@
 /**
- * Inspects a container's files, resource usage and processes. A running container's files are
- * accessed through its main process, so they include its mounts. For an exited container, only its
- * own files and the mounts that still exist can be read. The code in `files/` resolves paths
- * safely.
+ * Inspects a container's files, resource usage and processes. The files of a running container are
+ * accessed through `/proc/PID/root`, which includes the container's mounts. For an exited
+ * container, the root file system, volumes and bind mounts can be read, but tmpfs mounts cannot.
+ * The code in `files/` resolves paths safely.
  */
 import { constants, existsSync, readFileSync, readlinkSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
@@ -83,9 +83,9 @@ export class ContainerdInspection implements ContainerInspection {
         `container ${taskId} takes no input: create its service with --interactive (ContainerSpec.OpenStdin)`,
       )
     const logFolder = join(host.facts.logDirectory, taskId)
-    // By default, an attached client gets only the output written after it attaches. Record that
-    // time now, before the client can send input. With a later time, the client could miss the
-    // container's response to its input.
+    // By default, a client gets only the output that is written after the client attaches. Take the
+    // timestamp for this cutoff now, before the client can send input. A later cutoff could hide
+    // the container's response to that input.
     const sinceMs = attach.sinceMs ?? (attach.isFromStart ? 0 : Date.now())
     return new Attachment({
       ...{ client, processes, lifecycle, taskId, pid: pid ?? 0, logFolder, input },
@@ -272,8 +272,8 @@ export class ContainerdInspection implements ContainerInspection {
   }
 
   /**
-   * Opens the container's root directory as its own processes see it. Returns undefined if the
-   * container is not running.
+   * Opens the root directory that the container's processes see. Returns undefined if the container
+   * is not running.
    */
   async #openRunning(taskId: string): Promise<FileHandle | undefined> {
     const pid = await this.#findPid(taskId)
@@ -324,7 +324,7 @@ function readInterfaces(pid: number): string {
     const isHost = readlinkSync(`/proc/${pid}/ns/net`) === readlinkSync('/proc/self/ns/net')
     return isHost ? '' : readFileSync(`/proc/${pid}/net/dev`, 'utf8')
   } catch {
-    // The read fails if the container's process has exited, because its network counters are gone.
+    // The process has exited, so its files in /proc are gone.
     return ''
   }
 }

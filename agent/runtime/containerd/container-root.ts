@@ -48,9 +48,9 @@ export class ContainerRoot {
     const request = { snapshotter: host.facts.snapshotter, key }
     const { info } = await client.snapshots.stat(request, inNamespace())
     const { mounts } = await client.snapshots.mounts(request, inNamespace())
-    // Normally only the container's writable layer is scanned for changes. If the container has a
-    // disk quota, that layer is on a separate file system that is not always mounted. So for such a
-    // container, compare all of its files with the image instead.
+    // Scanning only the container's writable layer is the fast way to find changes. With a disk
+    // quota, that layer is on a separate file system, which might not be mounted now. In that case,
+    // leave `written` undefined, so that all of the container's files are compared with the image.
     const written = (await roots.has(taskId)) ? undefined : findWritten(mounts)
     return this.#look(taskId, key, (whole) =>
       rootfs.look(info?.parent ?? '', (image) => listChanges({ whole, image, written })),

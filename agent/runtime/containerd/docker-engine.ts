@@ -10,7 +10,7 @@ import { readDocument } from './image/document.ts'
 
 export type EngineVolume = {
   readonly labels: ReadonlyMap<string, string>
-  /** The `local` driver options needed to mount the volume's files. */
+  /** The options for mounting the volume's files with Docker's `local` volume driver. */
   readonly options: ReadonlyMap<string, string>
 }
 

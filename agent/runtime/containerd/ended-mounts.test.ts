@@ -1,6 +1,6 @@
 /**
- * Tests file access to an exited container's mounts. Their files can be read, but no other files on
- * the node can.
+ * Tests reading files from the mounts of an exited container, as `docker cp` does. The client can
+ * read the mounted files, but no other files on the node.
  */
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
@@ -84,8 +84,8 @@ test.each([
   ['/data/deep', { 'it/row': 'in a volume' }],
   ['/srv/page', { it: 'of the node' }],
   ['/etc/hosts', { it: 'names' }],
-  // The next two paths go through symbolic links that the container created. The first link points
-  // to a mount point. The second link is inside a mount and points outside of it.
+  // Symbolic links must be resolved as the container would resolve them. `/run/app` is a mount
+  // whose target was given through a link. `/data/out` is a link from one mount into another.
   ['/run/app', { 'it/pid': '7' }],
   ['/data/out', { it: 'of the node' }],
   ['/data/../data/../../data/deep/row', { it: 'in a volume' }],

@@ -24,8 +24,8 @@ export class EndedMounts {
   /** The container's mounts, keyed by their path in the container with symbolic links resolved. */
   readonly #mounts = new Map<string, OciMount>()
   /**
-   * Mount points that a client tried to read, but whose contents were lost when the container
-   * exited.
+   * The mount points that `find` failed to open. Their contents existed only while the container
+   * was running, as with a tmpfs.
    */
   readonly #lost = new Set<string>()
 
@@ -47,8 +47,9 @@ export class EndedMounts {
   }
 
   /**
-   * Opens the contents of the mount at `place`. The caller closes the handle. Returns undefined if
-   * nothing is mounted there or if the contents are lost.
+   * Opens the file or folder on the node that was mounted at `place` in the container. The caller
+   * closes the handle. Returns undefined if nothing was mounted there, or if the data is no longer
+   * available, as with a tmpfs.
    */
   readonly find = async (place: string): Promise<FileHandle | undefined> => {
     const mount = this.#mounts.get(place)
@@ -59,7 +60,8 @@ export class EndedMounts {
   }
 
   /**
-   * Throws SwarmError `failed-precondition` if the path leads into a mount whose contents are lost.
+   * Throws SwarmError `failed-precondition` if the path is in a mount that was readable only while
+   * the container was running, such as a tmpfs.
    */
   requireKept(path: string): void {
     const place = [...this.#lost].find((lost) => isWithin(path, lost))
@@ -71,8 +73,8 @@ export class EndedMounts {
   }
 
   async #open({ type, source, options }: OciMount): Promise<FileHandle | undefined> {
-    // Treat a non-recursive bind mount (`bind` instead of `rbind`) as unreadable. Opening its
-    // source on the node would expose submounts that the container itself could never see.
+    // Deny access to a non-recursive bind mount (`bind` instead of `rbind`). Reading its source
+    // folder on the node would expose submounts that the container itself could never see.
     if (type !== 'bind' || !options.includes('rbind')) return undefined
     const { store, taskDirectory } = this.#options
     const isOwn = isWithin(source, taskDirectory)

@@ -92,8 +92,9 @@ export type HostFacts = {
   /** The runc state directory, under `/run/tsswarm/HASH`. */
   readonly runtimeRoot: string
   /**
-   * A program that the containerd shim runs in place of runc, so that containers can write their
-   * output directly to their log FIFOs. If undefined, the shim runs runc.
+   * The path of a wrapper script that the containerd shim runs instead of runc. The script
+   * redirects the container's stdout and stderr to its log FIFOs, and then runs runc. If undefined,
+   * the shim runs runc directly.
    */
   readonly runtimeProgram: string | undefined
   /**
@@ -111,15 +112,14 @@ export type HostFacts = {
    */
   readonly cgroupDriver: 'cgroupfs' | 'systemd'
   /**
-   * The parent cgroup of all containers. With the cgroupfs driver, it is the path `/tsswarm/HASH`.
-   * With systemd, it is a slice and a prefix, `tsswarm.slice:tsswarm-HASH`.
+   * The parent cgroup of all containers. With the cgroupfs driver, the value is `/tsswarm/HASH`,
+   * where HASH identifies this daemon. With systemd, the value is `tsswarm.slice:tsswarm-HASH`: the
+   * slice, followed by the name prefix for the containers' scopes.
    */
   readonly cgroupParent: string
   /** The MTU of the network link with the default route, in bytes. */
   readonly mtu: number
-  /**
-   * The subnet for the network links between tasks and this host, and the host's own address in it.
-   */
+  /** The subnet that connects the tasks to this host, and the host's address in that subnet. */
   readonly bridge: BridgeAddresses
   /**
    * The IPv4 subnets used by the host's routes, as of the last kernel scan. New swarm networks must
@@ -162,9 +162,9 @@ export type NetworkOptions = {
   readonly isOnBridge?: boolean
   readonly hostname: string
   /**
-   * The task's addresses on swarm networks. `setNetworks` must already have configured these
-   * networks. If the managers assigned no address on a network, the node chooses one. Used only if
-   * the container has its own network links (mode `link`).
+   * The swarm networks to connect the container to, with its address on each. If the managers
+   * assigned no address on a network, the node chooses one. `setNetworks` must already have
+   * configured these networks. This field is ignored unless `mode` is `link`.
    */
   readonly networks: readonly ContainerInterface[]
 }
@@ -176,13 +176,13 @@ export type NetworkAttachment = {
    */
   readonly netnsPath: string | undefined
   /**
-   * The address that the host uses to reach the container, without a prefix length. Defined only in
-   * mode `link`, where the container has its own link to the host.
+   * The address that the host uses to reach the container, without a prefix length. Undefined if
+   * the container uses the host's network or has no networking.
    */
   readonly address: string | undefined
   /**
-   * The address that the container's /etc/hosts lists for the container itself. This is its address
-   * on its first network. If it has no networks, the `address` field is used.
+   * The container's own IP address, as listed in its /etc/hosts. The IP address comes from the
+   * container's first network or, if there is none, from its link to the host.
    */
   readonly ownAddress: string | undefined
   /**
@@ -199,8 +199,9 @@ export type PortOptions = {
   readonly address: string
   readonly ports: readonly PortConfig[]
   /**
-   * For each of `ports`, the end of a range of host ports that begins at its `publishedPort`. The
-   * first free port of the range is opened. 0 or a missing entry means no range.
+   * The upper ends of host port ranges, one for each entry in `ports`. The first free port from
+   * `ports[i].publishedPort` to `lastPorts[i]` is opened. 0 or a missing entry means that there is
+   * no range.
    */
   readonly lastPorts?: readonly number[]
 }

@@ -29,8 +29,9 @@ export function formatImageCheck({ shell, healthcheck }: ImageConfig): Any {
 }
 
 /**
- * Reads the image's health check and shell from the container's record in containerd. If an older
- * tsswarm version wrote the record, they are missing and the health check is empty.
+ * Reads the image's HEALTHCHECK and SHELL settings from the container's record in containerd.
+ * Records from older tsswarm versions lack these settings. For such a record, the function returns
+ * an empty health check and the default shell.
  */
 export function parseImageCheck(record: ContainerRecord): {
   readonly shell: readonly string[]

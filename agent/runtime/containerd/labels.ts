@@ -60,7 +60,10 @@ export const BUILT_LABEL = 'io.tsswarm.built'
  */
 export const PUBLIC_LABEL = 'io.tsswarm.public'
 
-/** Marks a built or loaded image that a user has pushed to a registry under this name. */
+/**
+ * A containerd image label. It records that a locally built or loaded image has been pushed, so its
+ * name can now be resolved in the registry.
+ */
 export const PUSHED_LABEL = 'io.tsswarm.pushed'
 
 /** Marks an image imported from a Docker Engine. The value is the Engine's ID for the image. */

@@ -130,10 +130,9 @@ export class Lifecycle {
   }
 
   /**
-   * Waits for the container to exit and returns its exit status, or undefined if it is still
-   * running after `timeoutMs`. The container must have been started. The method assumes that the
-   * container is running, even if this daemon has not seen it yet. So it also works right after a
-   * daemon restart.
+   * Waits for the container to exit and returns its exit status. Returns undefined if the container
+   * is still running after `timeoutMs`. The container must have been started, but not necessarily
+   * by this daemon process. The method therefore also works right after a daemon restart.
    */
   async waitForExit(taskId: string, timeoutMs: number): Promise<Exit | undefined> {
     const running = this.#markRunning(taskId)
@@ -293,8 +292,8 @@ export class Lifecycle {
     if (record === undefined || !record.labels.has(STARTED_LABEL)) return undefined
     const known = findExit(taskId, record.labels)
     const process = await this.#findSettledProcess(taskId)
-    // A standalone container that is being restarted looks exited until its new process exists. Do
-    // not treat it as exited while it is starting.
+    // During a restart, a container still shows the exit status of its previous run. Ignore that
+    // status until the new process has been created.
     if (this.#starting.has(taskId)) return undefined
     if (known !== undefined) {
       if (process !== undefined) await this.#releaseQuietly(taskId)

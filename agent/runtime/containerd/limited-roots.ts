@@ -16,8 +16,9 @@ import { KeyedLock } from './keyed-lock.ts'
 /** The command that formats the file system for a container with a disk quota. */
 const FORMAT = ['mkfs.ext4', '-q', '-F', '-m', '0']
 /**
- * mkfs options that turn off the journal. A task's container needs none, because it is never
- * restarted after a host crash. Standalone containers can be restarted, so they keep the journal.
+ * mkfs options that create the container's ext4 file system without a journal. A task's container
+ * does not need a journal, because it is never restarted after a host crash. Standalone containers
+ * can be restarted, so they keep the journal.
  */
 const NO_JOURNAL = ['-O', '^has_journal']
 const OPTIONS = 'loop,discard,noatime,noinit_itable'
@@ -53,7 +54,8 @@ export class LimitedRoots {
       throw refusal(
         'this node does not support overlayfs, which is needed to limit the size of the root file system',
       )
-    // Remove the file system left by an earlier attempt, because it may have a different size.
+    // An earlier call for this task might have left a file system behind. Remove that file system,
+    // because its size might differ from `sizeBytes`.
     await this.remove(taskId)
     const paths = this.#pathsOf(taskId)
     await mkdir(paths.mounted, { recursive: true, mode: 0o700 })
@@ -92,10 +94,10 @@ export class LimitedRoots {
   }
 
   /**
-   * Temporarily mounts an exited container's size-limited file system while the `mount` callback
-   * runs. If the callback creates mounts that are based on this file system, they keep working
-   * afterward. Calls for the same task run one at a time, so that one call cannot unmount the file
-   * system while another is using it.
+   * Mounts the size-limited file system of an exited container, runs the `mount` callback, and
+   * unmounts the file system again. An overlay that the callback creates keeps working, because the
+   * kernel holds its own reference to the file system. Calls for the same container run one at a
+   * time.
    */
   async lend(
     taskId: string,

@@ -1,6 +1,6 @@
 /**
- * Tests that user names are looked up in a running container's own files, which may differ from its
- * image's.
+ * Tests that user names are looked up in the current /etc/passwd and /etc/group of a running
+ * container. These files can differ from the ones in the image.
  */
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

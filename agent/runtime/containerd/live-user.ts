@@ -1,7 +1,8 @@
 /**
- * Looks up a user in a running container's current /etc/passwd and /etc/group, rather than in its
- * image. Many images rewrite these files at startup to give their user an ID chosen by the service.
- * Symbolic links are resolved within the container, so they cannot escape it.
+ * Looks up a user in a running container's current /etc/passwd and /etc/group, rather than in the
+ * image. Many containers rewrite these files at startup, for example to apply a user ID from the
+ * service's settings. Symbolic links are resolved within the container's root, and never lead to
+ * the host's files.
  */
 import { constants } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'

@@ -29,8 +29,8 @@ export type LogStart = {
   readonly index: number
   readonly offset: number
   /**
-   * How many bytes to skip in the first record's text, because they belong to lines that were not
-   * requested.
+   * The number of bytes to skip in the log record at `offset`. A record can hold several lines, and
+   * the first requested line can be in the middle of the record.
    */
   readonly skipBytes: number
 }
@@ -179,8 +179,8 @@ export function isWanted(
 type FoundLines = {
   readonly start: Omit<LogStart, 'index'> | undefined
   /**
-   * If this log file has fewer lines than requested, the number of lines that must come from older
-   * files. Meaningful only if `start` is undefined.
+   * The number of requested lines that were not in this log file and must come from older files.
+   * Meaningful only if the file had too few lines, in which case the `start` field is undefined.
    */
   readonly missing: number
 }

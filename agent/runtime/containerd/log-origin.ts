@@ -29,8 +29,8 @@ export function readLogOrigin(
     stored === undefined
       ? record.labels
       : labelsAt(parseJsonObject(stored, 'the labels of a container'))
-  // If the container has an init process, the arguments start with the init program. The
-  // container's own command follows after `--`.
+  // If the container has an init process, `args` begins with the init program. The container's own
+  // command comes after `--`.
   const command = spec?.container?.init ? args.slice(args.indexOf('--') + 1) : args
   return {
     containerId: id,

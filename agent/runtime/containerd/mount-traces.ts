@@ -7,9 +7,9 @@ import { lstat, readdir, rm, rmdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 
 /**
- * Removes the empty files and folders that were created as mount points. The container's root must
- * not be mounted. `written` is the container's writable layer. `layers` lists the image's layer
- * folders, topmost first.
+ * Removes the empty files and folders that were created as mount points. Call this function only
+ * while the container's root file system is unmounted. `written` is the container's writable layer.
+ * `layers` lists the image's layer folders, topmost first.
  */
 export async function removeMountTraces(
   written: string,
@@ -28,9 +28,9 @@ export async function removeMountTraces(
 }
 
 /**
- * Removes a mount point's parent folders from the container's writable layer if they are empty and
- * unchanged. They are in that layer only because overlayfs copied them up when the mount point was
- * created.
+ * Cleans up after a mount point has been removed from the container's writable layer. Removes each
+ * former parent folder that is now empty and otherwise unchanged. Such a folder is in the layer
+ * only because overlayfs copied it up to hold the mount point.
  */
 async function removeCopiedFolders(
   written: string,

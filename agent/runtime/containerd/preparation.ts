@@ -1,7 +1,8 @@
 /**
- * Prepares a task's container so that it can start immediately. The steps set up the image,
+ * Prepares a task's container so that it can start immediately. Preparation sets up the image,
  * volumes, user, root file system, network and files. The containerd record is created last, so any
- * container with a record is complete. Each step reuses the results of an earlier attempt.
+ * container with a record is complete. If preparation is retried, the work that is already done is
+ * reused.
  */
 
 import { open } from 'node:fs/promises'
@@ -283,8 +284,8 @@ function newNetworkOptions(
     case 'host':
     case 'none':
       return { ...options, mode: standalone.network }
-    // This container shares another container's network. Prepare it with mode `none`, because the
-    // other container's network namespace can be looked up only when this container starts.
+    // Create no network now. The container joins another container's network namespace later, at
+    // start time. That namespace cannot be looked up any earlier.
     case 'container':
       return { ...options, mode: 'none' }
     case 'bridge':

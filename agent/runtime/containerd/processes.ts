@@ -76,8 +76,10 @@ export class Processes {
   }
 
   /**
-   * Starts the container's process. The process may have exited by the time the promise resolves.
-   * `lastPorts` holds the ends of the port ranges of a standalone container (see `PortOptions`).
+   * Starts the container's process. The process might have exited by the time the promise resolves.
+   *
+   * The parameter `lastPorts` is for standalone containers with host port ranges, as in `-p
+   * 8000-8010:80`. It holds the upper end of each range (see `PortOptions`).
    */
   async start(
     task: Task,
@@ -249,9 +251,9 @@ export class Processes {
 }
 
 /**
- * Returns the size limits for the container's log files. A standalone container gets small log
- * files even if its log driver stores nothing, because `docker attach` reads the output from these
- * files.
+ * Returns the size limits for the container's log files. Normally the log driver determines the
+ * limits. If the driver stores nothing, a standalone container gets small log files anyway, because
+ * `docker attach` reads the output from these files.
  */
 function newLimits(taskId: string, driver: LogDriver | undefined): LogLimits {
   const limits = parseLogDriver(driver)

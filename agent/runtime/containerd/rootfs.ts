@@ -214,9 +214,9 @@ export function mountCommand(
   const lower = mount.options.find((option) => option.startsWith('lowerdir='))
   const layers = lower?.slice('lowerdir='.length).split(':') ?? []
   const snapshots = posix.dirname(posix.dirname(layers.at(-1) ?? '/'))
-  // When looking for the layers' common parent folder, consider only layers in containerd's
-  // snapshot directory. If a container has a disk quota, its writable layer is elsewhere
-  // (`limited-roots.ts`) and keeps its absolute path.
+  // Shorten the layer paths by making them relative to their common parent folder. Consider only
+  // layers in containerd's snapshot directory. The writable layer of a container with a disk quota
+  // is elsewhere (`limited-roots.ts`), and keeps its absolute path.
   const shared = sharedFolder(layers.filter((layer) => layer.startsWith(`${snapshots}/`)))
   const relative = layers
     .map((layer) => (layer.startsWith(`${shared}/`) ? layer.slice(shared.length + 1) : layer))

@@ -1,8 +1,8 @@
 /**
  * The named pipes (FIFOs) that carry input and output between a client and its process in a
- * container. The daemon opens them before the process does, so neither side has to wait for the
- * other. If the client reads slowly, the pipe fills up and applies backpressure to the process. The
- * output ends when all writers have closed the pipe.
+ * container. Opening a FIFO normally blocks until the other end is open. To avoid that wait, the
+ * daemon opens the pipes before the process starts. If the client reads slowly, the pipe fills up
+ * and applies backpressure to the process. The output ends when all writers have closed the pipe.
  */
 import { closeSync, constants as fileConstants, openSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
@@ -139,10 +139,7 @@ class Output {
    */
   #holder: number | undefined
   readonly #socket: Socket
-  /**
-   * The number of output chunks read so far. `#isWaiting` is true while a read of the next chunk is
-   * pending.
-   */
+  /** The number of output chunks read so far. */
   #count = 0
   #isWaiting = false
 

@@ -18,7 +18,10 @@ export class SharedMemory {
   readonly #host: Pick<Host, 'run'>
   readonly #directory: string
 
-  /** `directory` holds one tmpfs for each running container that shares its memory. */
+  /**
+   * `directory` holds one tmpfs for each running container whose /dev/shm can be shared with other
+   * containers (`--ipc shareable`).
+   */
   constructor(host: Pick<Host, 'run'>, directory: string) {
     this.#host = host
     this.#directory = directory
@@ -51,7 +54,8 @@ export class SharedMemory {
   async remove(id: string): Promise<void> {
     const folder = join(this.#directory, id)
     if (!existsSync(folder)) return
-    // The command fails if nothing is mounted, which is harmless. If a mount stays, `rmdir` fails.
+    // Ignore the result of `umount`, because the folder might not be mounted. If the tmpfs is still
+    // mounted afterward, the `rmdir` below fails and reports the problem.
     await this.#host.run(['umount', '-l', folder])
     await rmdir(folder).catch((error: unknown) => {
       if (existsSync(folder)) throw error

@@ -1,6 +1,6 @@
 /**
- * Tests what is restored when a standalone container starts, such as its network after a reboot. A
- * simple in-memory store stands in for containerd.
+ * Tests that starting a standalone container recreates missing resources on the host, such as a
+ * network namespace that a reboot removed. A simple in-memory store stands in for containerd.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

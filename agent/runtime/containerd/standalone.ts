@@ -109,7 +109,9 @@ export class ContainerdStandalone implements StandaloneRuntime {
     // new run's network.
     await lifecycle.settle(task.id)
     if (options.interfaces.size === 0) return this.#start(task, options)
-    // The links that the container got at its creation lack the settings, so they are replaced.
+    // The container's network interfaces were created without the MAC and link-local addresses that
+    // the user requested. Remove the interfaces, so that the start recreates them with these
+    // addresses.
     await host.detachNetwork(task.id)
     try {
       return await this.#start(task, options)
@@ -134,7 +136,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
     const blockLimits = options.resources?.blockLimits
     if (blockLimits !== undefined) await this.#limitBlockDevices(task.id, blockLimits)
     const started = await this.#options.processes.start(task, undefined, options.lastHostPorts)
-    // If the container's network was recreated, reload its record to get the new address.
+    // If the network was set up again, the container might have a new address. Reload the
+    // container's record to get that address.
     const { labels } = isStale ? await this.#getRecord(task.id) : record
     return { ...started, address: labels.get(ADDRESS_LABEL) ?? '' }
   }
@@ -180,8 +183,9 @@ export class ContainerdStandalone implements StandaloneRuntime {
   }
 
   /**
-   * Prepares an exited container for its next start. The container gets a new network link and new
-   * network files such as `/etc/hosts`, and the labels from its previous run are removed.
+   * Prepares an exited container for its next start. The container gets new network interfaces and
+   * new network files such as `/etc/hosts`. The internal labels that record the previous run's
+   * start, exit and ports are removed.
    */
   async #renew(task: Task, options: StandaloneOptions): Promise<void> {
     const { client, preparation, taskDirectory } = this.#options
@@ -229,7 +233,10 @@ export class ContainerdStandalone implements StandaloneRuntime {
       await copyFile(join(taskDirectory, otherId, name), join(taskDirectory, id, name))
   }
 
-  /** Gives the container a /dev/shm that others can mount, or the one of another container. */
+  /**
+   * Sets up a shared /dev/shm. If `ipcContainer` is set, the container uses the /dev/shm of that
+   * container. Otherwise it gets a new /dev/shm that other containers can share.
+   */
   async #shareMemory({ id, spec }: Task, { ipcContainer }: StandaloneOptions): Promise<void> {
     const { mounts, shmSizeBytes } = spec?.container ?? emptyContainerSpec
     // As in Docker, a mount that the user put at /dev/shm takes precedence.
@@ -281,17 +288,17 @@ export class ContainerdStandalone implements StandaloneRuntime {
 }
 
 /**
- * Returns the options for a container that does not run. Such a container must not occupy the
- * addresses that its user chose, because Compose creates a replacement while the old container is
- * still running.
+ * Returns `options` without the MAC and link-local addresses that the user requested. A container
+ * gets these addresses only when it starts. Compose creates a replacement container before it stops
+ * the old one, so the addresses can still be in use at creation time.
  */
 function withoutInterfaces(options: StandaloneOptions): StandaloneOptions {
   return { ...options, interfaces: new Map() }
 }
 
 /**
- * Whether the container's network namespace is gone. A reboot removes the namespace, so this
- * happens if the container was created before the reboot and has not been started since.
+ * Whether the container's network namespace is gone. This is the case if the host has rebooted and
+ * the container has not been started since.
  */
 function lacksNetwork({ spec = emptyAny }: ContainerRecord): boolean {
   const { namespaces } = decodeSpec(spec.value).linux

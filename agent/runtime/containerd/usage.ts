@@ -42,7 +42,10 @@ export function parseUsage(texts: UsageTexts): ContainerUsage {
   }
 }
 
-/** Returns a container's CPU time and its memory usage, excluding the inactive page cache. */
+/**
+ * Returns a container's CPU time and memory usage. The memory usage excludes the inactive page
+ * cache.
+ */
 export function parseCounters(texts: CgroupTexts): Pick<ContainerUsage, 'cpuUs' | 'memoryBytes'> {
   const { cpuUs, memoryBytes, memoryFileBytes } = parseCgroup(texts)
   return { cpuUs, memoryBytes: Math.max(0, memoryBytes - memoryFileBytes) }

@@ -40,7 +40,7 @@ export class ContainerVolumes {
 
   /**
    * Creates everything on the host that the container's mounts need. Error messages match Docker's.
-   * The volumes are reserved for the task until the caller calls `settle`.
+   * The volumes count as in use, and so cannot be removed, until the caller calls `settle`.
    */
   async prepare(
     taskId: string,
@@ -71,15 +71,16 @@ export class ContainerVolumes {
   }
 
   /**
-   * Prepares the host paths that the task's container will mount: bind mount sources, volume
-   * devices and volume subpaths. The caller must call `close` once the container exists.
+   * Prepares the host paths that the task's container will mount: the sources of bind mounts,
+   * volume devices and volume subpaths. Each subpath gets a temporary mount on the host. Once the
+   * container exists, the caller must call `close` to remove these temporary mounts.
    */
   async open(taskId: string, mounts: readonly Mount[]): Promise<void> {
     const { store, subpaths } = this.#options
     const planned = planMounts(mounts, [])
-    // Recreate the source folders of bind mounts if they are missing. They can disappear before a
-    // standalone container starts, because a reboot empties /run. Skip socket paths, because a
-    // folder at such a path would keep another program from creating its socket.
+    // Recreate missing source folders of bind mounts. A folder can disappear between two starts of
+    // a standalone container, for example if it is in /run and the host reboots. Skip paths that
+    // end in `.sock`, because a folder there would keep another program from creating its socket.
     for (const mount of planned)
       if (mount.kind === 'bind' && mount.createSource && !mount.source.endsWith('.sock'))
         await prepareBindSource(mount)
@@ -208,8 +209,7 @@ export class ContainerVolumes {
 
 /**
  * Identifies one mount of a container. `at` is the mount's index among all of the container's
- * mounts. If the mount uses a volume subpath, `part` is its index among the mounts that use a
- * subpath (see `listParts`).
+ * mounts. `part` is its index among the mounts that use a volume subpath.
  */
 type MountId = {
   readonly taskId: string
@@ -226,8 +226,7 @@ function listNames(mounts: readonly PlannedMount[]): readonly string[] {
 
 /**
  * Returns the mounts that use a subpath of a named volume. Callers identify each mount by its index
- * in this list. The list excludes anonymous volumes, so the indexes are the same with or without
- * the volumes that an image declares.
+ * in this list.
  */
 function listParts(
   mounts: readonly PlannedMount[],

@@ -9,7 +9,8 @@ export type KeyAndCertificate = { readonly keyPem: string; readonly certificateP
 export interface ApiSigner {
   createCa(nowMs: number): Promise<KeyAndCertificate>
   /**
-   * Creates a key and its certificate. A client certificate cannot be used as a server certificate.
+   * Creates a private key and a certificate signed by `ca`. The certificate is valid only for the
+   * role in `wanted.usage`: server or client.
    */
   issue(wanted: WantedCertificate, ca: KeyAndCertificate): Promise<KeyAndCertificate>
 }
@@ -19,7 +20,7 @@ export type WantedCertificate = {
   readonly commonName: string
   /** The hostnames and IP addresses that a server certificate is valid for. */
   readonly hosts: readonly string[]
-  /** When the certificate is issued, in wall-clock milliseconds. */
+  /** The time at which the certificate is issued, in wall-clock milliseconds. */
   readonly nowMs: number
   /** When the certificate expires. Defaults to the expiry of its CA. */
   readonly notAfterMs: number | undefined

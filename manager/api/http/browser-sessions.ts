@@ -11,15 +11,18 @@ import type { Ask } from './route.ts'
 export const LINK_LIFE_MS: number = 5 * 60_000
 export const SESSION_LIFE_MS: number = 12 * 3_600_000
 /**
- * The maximum number of login links and sessions per API token. Beyond it, the oldest one is
- * revoked.
+ * The maximum number of dashboard logins per API token, counting login links and sessions together.
+ * At this limit, a new link revokes the token's oldest link or session.
  */
 export const LOGINS_PER_TOKEN_MAX = 50
 const SESSION_PREFIX = 'tsswarm-session.'
 const SECRET_BYTES = 24
 
 export type Link = {
-  /** Pass this ID to `end` to revoke the login link. The ID cannot be used to sign in. */
+  /**
+   * Identifies this dashboard login link, so that the method `end` can revoke the link. The ID
+   * cannot be used to sign in.
+   */
   readonly id: string
   readonly code: string
   readonly expiresMs: number

@@ -33,8 +33,8 @@ export function listCache(images: readonly NodeImage[]): readonly CachedStep[] {
 }
 
 /**
- * Removes old images from the build cache, except those in use by a container. Returns the removed
- * build steps.
+ * Removes old entries from the build cache, and returns the removed entries. Each entry is the
+ * intermediate image of one build step. Images that a container uses are kept.
  */
 export async function pruneCache(
   images: LocalImages,
@@ -48,8 +48,8 @@ export async function pruneCache(
     try {
       for (const id of (await images.remove(image.id, { force: true })).ids) removed.add(id)
     } catch (error) {
-      // Skip the image: either it was already removed along with another image, or a container now
-      // uses it.
+      // Skip this image. Either a container now uses it, or it is already gone, because removing an
+      // image also removes its unused parent images.
       if (!(error instanceof SwarmError)) throw error
     }
   }

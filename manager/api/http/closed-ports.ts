@@ -37,9 +37,9 @@ export function newClosedPortsWriter(view: View): (service: Service) => JsonObje
 }
 
 /**
- * Returns a function that adds an error message to a task if the task's service has a published
- * port that some node failed to open. The function changes only running tasks that have no other
- * error.
+ * Returns a function that adds port errors to tasks. If any node has failed to open a service's
+ * published port, the error is added to that service's running tasks on all nodes. A task that
+ * already has an error is left unchanged.
  */
 export function newPortErrors(view: View): (task: Task) => Task {
   const closed = listClosedPorts(view)

@@ -1,6 +1,6 @@
 /**
- * Tests that removing a network waits for stopping tasks, but fails immediately if any other task
- * uses the network.
+ * Tests the removal of a network that tasks still use. If all of those tasks are shutting down, the
+ * removal waits for them. Otherwise the removal fails immediately.
  */
 import { expect, test, vi } from 'vitest'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -33,7 +33,8 @@ test.each([
   const removing = client.ask('DELETE /networks/front').finally(() => {
     isAnswered = true
   })
-  // The server must keep serving other requests while the network removal is waiting.
+  // The server must keep serving other requests while the network removal waits for the task to
+  // stop.
   await client.ask('GET /networks/front')
   const wasAnswered = isAnswered
   client.backend.commit([{ kind: 'update', table: 'tasks', object: STOPPED }])

@@ -15,8 +15,9 @@ import type { Api } from './route.ts'
 import type { JsonObject } from './shape/objects.ts'
 
 /**
- * The delay between the two comparisons of a node's network tables, in milliseconds. Changes reach
- * all nodes within this time, so a difference that persists is real.
+ * If a node's network state differs from what the managers expect, the node is checked again after
+ * this many milliseconds. Updates reach all nodes within this time, so a difference that persists
+ * is real.
  */
 const SETTLED_MS = 600
 const ANSWER_MS = 4_000

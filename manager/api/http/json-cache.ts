@@ -16,8 +16,8 @@ export class JsonCache<T extends object> {
   }
 
   /**
-   * Returns an object's JSON text, extended with the fields in `members`. Those fields can change
-   * at any time, so they are not cached.
+   * Returns an object's JSON text from the cache, and appends the extra fields in the second
+   * argument. The extra fields can change at any time, so they are not cached.
    */
   text(object: T, members: JsonObject = {}): string {
     let text = this.#texts.get(object)

@@ -36,8 +36,8 @@ export function matchesPattern(pattern: string, name: string): boolean {
  * empty string, so if one of the positions is a star, the position after it is added too.
  */
 function skipStars(parts: readonly Part[], places: Set<number>): Set<number> {
-  // Iterating over a Set also visits elements added along the way, so this handles consecutive
-  // stars.
+  // A loop over a Set also visits elements that are added during the loop. One pass therefore
+  // handles consecutive stars, such as `***`.
   for (const place of places) if (parts[place]?.kind === 'star') places.add(place + 1)
   return places
 }

@@ -39,8 +39,8 @@ const HEARTBEAT_MS = 5_000
  */
 const EXPLAIN_MS = 5_000
 /**
- * The maximum number of changed tasks to track for a stalled client. Beyond this limit, all rows
- * are resent instead.
+ * If a dashboard client stops reading, the server collects the IDs of changed tasks to send later.
+ * This is the maximum number of such IDs. Above it, the server resends the whole overview instead.
  */
 const STALE_TASKS_MAX = 100_000
 
@@ -53,8 +53,9 @@ class SentRows {
   readonly #texts = new Map<string, string>()
 
   /**
-   * Marks rows for recomputation: all rows that the client has received, and the rows of the given
-   * objects.
+   * Marks every row of this dashboard table for recomputation. `objects` lists the objects that
+   * exist now. The rows that the client already has are marked too, because their objects might
+   * have been removed.
    */
   markAll(objects: Iterable<{ readonly id: string }>): void {
     for (const id of this.#texts.keys()) this.stale.add(id)
@@ -147,15 +148,16 @@ export class OverviewFeed {
     // down node do not count as running.
     for (const id of nodes.stale)
       for (const { serviceId } of view.tasks.by('node', id)) services.stale.add(serviceId)
-    // Always recheck the manager rows, because leadership and reachability can change without a
-    // store update.
+    // Always recompute the dashboard rows of manager nodes, because leadership and reachability can
+    // change without a store update.
     for (const { id } of view.nodes.by('manager', 'manager')) nodes.stale.add(id)
     for (const { nodeId } of local.managers) nodes.stale.add(nodeId)
     for (const id of this.#changedServices)
       for (const task of view.tasks.by('service', id)) tasks.stale.add(task.id)
     this.#changedServices.clear()
-    // If any secret changed, recheck the rows of all secrets, and likewise for configs. Only the
-    // newest version is shown, so a new version also removes the previous version's row.
+    // The dashboard shows only the newest version of a secret or config. A new version therefore
+    // also hides the row of the previous version, which did not change itself. To catch this,
+    // recompute the rows of all secrets if any secret changed. Do the same for configs.
     if (secrets.stale.size > 0) secrets.markAll(view.secrets.list())
     if (configs.stale.size > 0) configs.markAll(view.configs.list())
     if (Math.abs(wallMs - this.#explainedMs) < EXPLAIN_MS) return

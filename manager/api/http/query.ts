@@ -33,9 +33,9 @@ export function getVersion(query: URLSearchParams): number {
 }
 
 /**
- * Returns the API version that determines which spec fields the client knows. An older client omits
- * newer fields from an update, and those fields must keep their values. tsswarm's own client is
- * assumed to know all fields.
+ * Returns the API version that the client understands. When an older client updates a spec, the
+ * server uses this version to preserve the fields that the client does not know. For tsswarm's own
+ * client, which knows all fields, the result is higher than any real version.
  */
 export function getKnownVersion({ version, headers }: Pick<Ask, 'version' | 'headers'>): number {
   const isOwn = headers['user-agent'] === 'tsswarm' || headers['host'] === 'tsswarm'
@@ -106,11 +106,15 @@ export function passes(
 }
 
 /**
- * The most quantifiers, and the most `|` signs in groups, that an expression can have and still run
- * on the backtracking regexp engine.
+ * A threshold for detecting regular expressions that risk catastrophic backtracking. An expression
+ * is risky if it has more than this many quantifiers, or several groups and more than this many `|`
+ * signs. Risky expressions run on a linear-time engine.
  */
 const CHOICES_MAX = 3
-/** The maximum length of an expression for the linear-time engine, which is much slower. */
+/**
+ * The maximum length of a complex regular expression in a filter. Complex expressions run on a
+ * linear-time engine, which is much slower than JavaScript's default engine.
+ */
 const LINEAR_LENGTH_MAX = 256
 
 /**

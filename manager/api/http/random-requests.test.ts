@@ -73,7 +73,10 @@ test.skipIf(definition === undefined)(
   TEST_MS,
 )
 
-/** A simulated backend whose swarm can be replaced while the server continues to run. */
+/**
+ * A proxy for the API server's test backend. A test can swap in a backend with a fresh cluster
+ * state without restarting the server.
+ */
 class Swarm {
   current: TestBackend
   readonly backend: Backend

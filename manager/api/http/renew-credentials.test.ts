@@ -98,8 +98,8 @@ test('nothing else changes: not the tasks, the update, nor the spec for a rollba
     expect(member(await read(), part)).toEqual(member(before, part))
   const [web] = [...client.backend.store.view().services.by('name', 'web')]
   expect(web?.previousSpec?.task?.container?.registryAuth).toBe(NEW)
-  // Renewing credentials does not bump the service's version, so a client that read the service
-  // earlier can still update it.
+  // Renewing a service's registry credentials does not bump the service's version, so a client that
+  // read the service earlier can still update it.
   const update = `POST /services/web/update?version=${seen}`
   expect((await client.ask(update, { ...next, Labels: { a: 'b' } })).status).toBe(200)
   expect(listLogins(client)['web']).toBe(NEW)

@@ -4,8 +4,8 @@
  * credentials for one service, the copies in other services are therefore replaced too.
  *
  * A service's copy is replaced only if the registry accepts the new credentials for that service's
- * image. If the username differs, the registry must also reject the old credentials. This node
- * checks with the registry, and the leader then updates the services
+ * image. A copy with a different username is kept as long as the registry still accepts it. This
+ * node checks with the registry, and the leader then updates the services
  * (`manager/api/registry-auth.ts`).
  */
 import { setTimeout as delay } from 'node:timers/promises'

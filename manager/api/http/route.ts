@@ -40,7 +40,7 @@ export type Api = {
    * clients.
    */
   readonly findTokenAddress: () => string | undefined
-  /** Resolves once this node's listeners have a certificate from the API's current CA. */
+  /** Resolves once this node's HTTPS API uses a server certificate from the current API CA. */
   readonly refreshCertificates: () => Promise<void>
   readonly wallMs: () => number
   /** The oldest API version that clients may use. 140 stands for 1.40. */
@@ -161,8 +161,8 @@ export type Takeover = {
    */
   readonly endsInput?: boolean
   /**
-   * Exchanges data with the client over the connection. The promise resolves when the connection
-   * can be closed.
+   * Runs the two-way stream, such as an attach or exec session, on the client's upgraded HTTP
+   * connection. The promise resolves when the connection can be closed.
    */
   readonly run: (connection: Duplex) => Promise<void>
 }

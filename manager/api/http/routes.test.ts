@@ -25,7 +25,8 @@ test('the official definition of the Engine API is available', () => {
 })
 
 /**
- * Returns the reply after checking that its body matches the official definition of this operation.
+ * Checks the reply against Docker's official OpenAPI definition of the endpoint named by
+ * `operation`. Returns the reply.
  */
 function checked(operation: string, reply: Reply): Reply {
   expect(definition?.checkReply(operation, reply) ?? []).toEqual([])
@@ -66,8 +67,8 @@ describe('services', () => {
       Spec: { Mode: { Replicated: { Replicas: 3 } } },
       PreviousSpec: { Mode: { Replicated: { Replicas: 2 } } },
     })
-    // Repeat the update with the version in the body, as the dockerode client library does. It
-    // changes nothing, but must succeed.
+    // Repeat the update with the service's version number in the body, as the dockerode client
+    // library does. This update changes nothing, but must succeed.
     expect((await client.ask(update, { ...newSpec, version })).status).toBe(200)
 
     expect((await client.ask(`DELETE /services/${id}`)).status).toBe(200)

@@ -1,7 +1,9 @@
 /**
- * Wraps the backend for a caller with limited rights, so that routes need no checks of their own.
- * Reads return only what the caller may see, and the leader checks each write
- * (`../restricted-write.ts`). Operations on this node's host are checked here.
+ * Wraps the backend for a caller with limited rights, so that HTTP routes need no checks of their
+ * own. The wrapper enforces the rights in three ways:
+ * - It filters reads down to what the caller is allowed to see.
+ * - It has the leader check each write to the cluster state (`../restricted-write.ts`).
+ * - It checks operations on this node's own containers, networks, volumes and images.
  */
 import { emptyCaller } from '../../../proto/gen/control.ts'
 import { type ApiCaller, checkMay, checkUnscoped, isScoped, may } from '../../model/access.ts'
@@ -38,7 +40,8 @@ export function scopeBackend(backend: Backend, caller: ApiCaller): Backend {
 }
 
 /**
- * Returns the parts of the backend that manage node-local objects, which are not part of any stack.
+ * Adds permission checks to the backend's operations on this node's own containers, networks,
+ * volumes and images.
  */
 function scopeHost(backend: Backend, caller: ApiCaller): Partial<Backend> {
   const { standalone, networks, volumes, images } = backend

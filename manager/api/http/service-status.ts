@@ -20,8 +20,9 @@ export function countTasks(
 ): { readonly running: number; readonly desired: number; readonly completed: number } {
   const replicas = getReplicas(service)
   let running = 0
-  // For a global service, the nodes that should run a task. Counting nodes instead of tasks avoids
-  // counting both an old task and its replacement.
+  // The IDs of the nodes that should run a task of a global service. The size of this set is the
+  // service's desired task count. Counting tasks instead would count both an old task and its
+  // replacement.
   const desired = new Set<string>()
   const done = new Set<number | string>()
   // Count all tasks in a single pass without allocating lists. This is a hot path, because clients
@@ -52,8 +53,8 @@ function isReplaced(view: View, { lostClusterMs, desiredState, nodeId }: Task): 
 }
 
 /**
- * Returns whether a task counts toward the desired number of tasks. A task that is waiting out its
- * restart delay counts too, so that a crash loop shows up as a missing replica.
+ * Returns whether a task counts toward a global service's desired number of tasks. A task that is
+ * waiting to restart counts too, so that a crash loop shows up as fewer running tasks than desired.
  */
 function isDesired({ spec }: Service, { desiredState }: Task, state: TaskState): boolean {
   if (spec?.mode?.kind === 'globalJob') return isWanted(desiredState) && state !== 'complete'

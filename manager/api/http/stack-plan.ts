@@ -57,9 +57,9 @@ function toJson({ spec = emptyServiceSpec }: Service): unknown {
 const PASSWORD = /(pass|passwd|password|secret|token)=[^,\s]+/gi
 
 /**
- * Redacts likely passwords from a plan, because plans may be shared widely, for example in a code
- * review. Environment variables lose their values and keep only their names. In other settings,
- * only patterns such as `password=…` are redacted.
+ * Redacts likely passwords from the preview of a stack deployment. Previews can be shared widely,
+ * for example in a code review. Environment variables lose their values and keep only their names.
+ * In all other spec fields, only patterns such as `password=…` are redacted.
  */
 function withoutValues({ Path, Before, After }: Difference): Difference {
   const isEnvironment = Path === 'TaskTemplate.ContainerSpec.Env'

@@ -95,8 +95,8 @@ describe('a client meets', () => {
 })
 
 /**
- * Returns the default request for triggering an error status. For 404, it refers to a missing
- * object. For 503, it is sent to a worker.
+ * Returns the default request for provoking an HTTP error status. The request for 404 names a
+ * missing object. The request for 503 goes to a worker.
  */
 function defaultCall(status: number): Call {
   if (status === 404) return { id: 'nothing' }

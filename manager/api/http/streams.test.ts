@@ -115,7 +115,8 @@ describe('events', () => {
     expect([first?.what, second?.what]).toEqual(['config create a', 'config create b'])
     expect(await read(first?.id ?? '')).toEqual([second])
     expect(await read(second?.id ?? '')).toEqual([])
-    // The first event reports a gap, because the test starts with existing state but no event
+    // The stream starts with a `gap` event, which tells the client that older events are
+    // unavailable. They are unavailable because the test starts with existing state but no event
     // history.
     const [gap, ...rest] = await read('0.1.1')
     expect(gap?.what).toBe('daemon gap alpha')

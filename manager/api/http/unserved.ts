@@ -5,8 +5,8 @@
 import { SwarmError } from '../../../lib/errors.ts'
 
 /**
- * The error messages for unsupported operations, each with a pattern that matches their paths
- * without the API version. The first match wins.
+ * Pairs of a path pattern and an error message, for operations that tsswarm does not support. The
+ * patterns are matched against the request path without the API version. The first match wins.
  */
 const SENTENCES: readonly (readonly [RegExp, string])[] = [
   [

@@ -44,8 +44,8 @@ export async function vacateNode(backend: Backend, id: string): Promise<void> {
 
 /**
  * Returns the node if it must be drained before it is removed, and undefined otherwise. A node
- * needs draining if it is up and runs tasks of replicated services, because only those tasks can
- * move. Managers are never drained, because they cannot be removed.
+ * needs draining if it is up and runs tasks of replicated services. Other tasks cannot move to
+ * another node. A manager is not drained, because its removal is refused until it is demoted.
  */
 function findOccupied(view: View, id: string): Node | undefined {
   const node = view.nodes.get(id)

@@ -22,8 +22,8 @@ import type { Rendezvous } from './rendezvous.ts'
 import type { Session } from './session.ts'
 
 /**
- * The pseudo host name in the context URL when buildx uploads the build context from its standard
- * input.
+ * buildx can upload a build context from its standard input. It then sends a context URL with this
+ * pseudo host name.
  */
 const UPLOAD_HOST = 'buildkit-session'
 
@@ -109,9 +109,9 @@ export class Job {
     const settings = { ...readSettings(frontend), names: readNames(this.#request) }
     const session = await sessions.get(this.#request.session, signal)
     const count = (bytes: number): void => progress.countTransfer(bytes)
-    // Returns a function that fetches files from the client's folder `name`. If several builds
-    // share that folder, buildx serves it through a separate session. The build option
-    // `local-sessionid:NAME` then holds that session's id.
+    // Returns a function that fetches files from the folder `name` on the machine that runs buildx.
+    // The files normally come through the build's own BuildKit session. A folder that several
+    // builds share has its own session, whose id is in the build option `local-sessionid:<name>`.
     const folderOf =
       (name: string): ClientFolder =>
       async (wanted) => {

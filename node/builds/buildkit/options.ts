@@ -103,13 +103,14 @@ export function listWarnings(
   { options }: FrontendRequest,
 ): readonly string[] {
   const hasPolicy = sourcePolicySession !== ''
-  // Source policies are not supported, so refuse a build that has one. If the context is a URL or
-  // standard input, only warn. For those contexts, buildx reports a policy even when there is none.
+  // This node cannot enforce BuildKit's source policies, so refuse a build that has one. But if the
+  // build context is a URL or standard input, buildx reports a policy even when there is none. Such
+  // a build runs, with a warning that policies are not checked.
   if (hasPolicy && !options.has('context')) throw needsBuildKit('policies for builds')
   return [
     ...(hasPolicy ? ['if this build has a policy, this node does not check it'] : []),
-    // Cache options cause a warning rather than an error, because BuildKit also continues when it
-    // cannot use a cache.
+    // `--cache-from` and `--cache-to` are not supported. Only warn about them, because BuildKit
+    // also continues when it cannot use a cache.
     ...(cache?.imports.length ? ['--cache-from has no effect: this node uses its own cache'] : []),
     ...(cache?.exports.length ? ['--cache-to has no effect: the cache stays on this node'] : []),
   ]

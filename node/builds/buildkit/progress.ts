@@ -1,5 +1,5 @@
 /**
- * Progress reports build events in BuildKit's format, for buildx to display. Each Dockerfile
+ * Converts build events to BuildKit's progress format, for buildx to display. Each Dockerfile
  * instruction becomes one step (a vertex) with its own output and downloads.
  */
 import { hash } from 'node:crypto'

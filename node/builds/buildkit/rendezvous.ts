@@ -8,7 +8,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 const WAIT_MS = 30_000
 
 export class Rendezvous<T> {
-  /** What to call this map's values in error messages. */
+  /** What this map holds, such as "build" or "session". The word appears in error messages. */
   readonly #noun: string
   readonly #values = new Map<string, T>()
   readonly #added = new EventEmitter().setMaxListeners(0)

@@ -12,7 +12,10 @@ import type { Method } from '../../../proto/wire.ts'
 /** The gRPC message prefix: one byte for the compression flag and four bytes for the length. */
 const PREFIX_BYTES = 5
 const MESSAGE_BYTES_MAX = 16 << 20
-/** The HTTP/2 flow-control window: how many unread bytes the peer may send. */
+/**
+ * The HTTP/2 flow-control window. The peer can send this many bytes ahead of what this side has
+ * read.
+ */
 const WINDOW_BYTES = 4 << 20
 
 export type Metadata = Readonly<Record<string, string | string[]>>
@@ -35,10 +38,11 @@ export class ReverseChannel {
     const settings = { initialWindowSize: WINDOW_BYTES }
     const session = connect('http://session', { createConnection: () => connection, settings })
     session.once('connect', () => session.destroyed || session.setLocalWindowSize(WINDOW_BYTES))
-    // Ignore session errors, because a broken connection also fails each of its calls.
+    // Ignore errors of the HTTP/2 session. Each open gRPC call fails too, and reports the failure
+    // to its caller.
     session.on('error', () => undefined)
-    // Close the session when the client half-closes the connection, because the HTTP server would
-    // leave the socket open.
+    // Destroy the HTTP/2 session when the client half-closes the socket. Otherwise the HTTP server
+    // would leave the socket open.
     connection.once('end', () => session.destroy())
     this.closed = new Promise((resolve) => session.once('close', resolve))
     this.#session = session

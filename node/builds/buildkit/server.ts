@@ -32,9 +32,9 @@ const CAPABILITIES = [
   ...['frontend.inputs', 'gateway.solve.evaluate', 'gateway.evaluate'],
 ].map((id) => ({ id, enabled: true }))
 /**
- * LLB is BuildKit's low-level build format. This server advertises these LLB capabilities only to
- * get past buildx's policy check. If the build context is a URL, buildx first sends an LLB request
- * to look for a policy file there. If there is no such file, it builds without a policy.
+ * The capabilities that this server advertises for LLB, BuildKit's low-level build format. If the
+ * build context is a URL, buildx needs these capabilities to ask for a policy file at that URL. The
+ * server always answers "not found", and buildx then builds without a policy.
  */
 const LLB_CAPABILITIES = [
   ...['file.base', 'source.http', 'source.git', 'source.git.fullurl', 'source.git.subdir'],

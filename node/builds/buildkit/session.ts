@@ -77,7 +77,8 @@ export class Session implements ClientSession {
 }
 
 /**
- * Awaits a gRPC response. Returns undefined if the client answers `not-found` or `unimplemented`.
+ * Awaits the response to a gRPC call that this node made back to buildx. Returns undefined if
+ * buildx answers `not-found` or `unimplemented`.
  */
 async function ifOffered<T>(answer: Promise<T>): Promise<T | undefined> {
   try {
@@ -89,7 +90,10 @@ async function ifOffered<T>(answer: Promise<T>): Promise<T | undefined> {
   }
 }
 
-/** Headers can contain only ASCII, so BuildKit URL-encodes other values. */
+/**
+ * Header values can contain only ASCII. As in BuildKit, values with other characters are
+ * URL-encoded.
+ */
 function toMetadata(name: string, values: readonly string[]): Metadata {
   if (values.length === 0) return {}
   if (values.every((value) => /^[!-~]+$/.test(value))) return { [name]: [...values] }

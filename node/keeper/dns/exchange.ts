@@ -44,8 +44,8 @@ export function exchange(
   const ask = options.transport === 'udp' ? askOverUdp : askOverTcp
   return new Promise((resolve) => {
     const asked: Close[] = []
-    // Repeat the list of servers, because packets can be lost. If there are fewer servers than
-    // attempts, a server is asked more than once.
+    // The query is sent up to `ATTEMPTS_MAX` times, because packets can be lost. Each attempt goes
+    // to the next server. If there are too few servers, the attempts start over with the first one.
     let waiting = [...servers, ...servers, ...servers].slice(0, ATTEMPTS_MAX)
     let failure: Buffer | undefined
     let timer: NodeJS.Timeout | undefined

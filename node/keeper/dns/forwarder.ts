@@ -41,7 +41,7 @@ export class Forwarder {
   /** The number of unanswered queries per client. */
   readonly #waiting: Map<string, number> = new Map()
   /**
-   * Maps each name server that recently failed to answer to a deadline. Until that deadline, other
+   * The name servers that recently failed to answer. Each value is the time until which other
    * servers are tried first.
    */
   readonly #silent: Map<string, number> = new Map()

@@ -42,8 +42,8 @@ const names = newNames({
 })
 
 /**
- * The behaviour of a fake external name server: returns the messages that it sends for a query. An
- * empty list means no answer.
+ * A function that plays an external name server. It returns the messages to send in response to a
+ * query. An empty list means no answer.
  */
 type Reply = (query: DecodedPacket) => readonly Buffer[]
 

@@ -12,7 +12,10 @@ import type {
 } from '../../../agent/network/name-table.ts'
 import type { Fields } from '../../../lib/json-fields.ts'
 
-/** Parses a name table. An invalid field throws SwarmError `invalid-argument`, naming the field. */
+/**
+ * Parses the table from which the DNS resolver answers queries about services and tasks. Throws
+ * SwarmError `invalid-argument` if a field is invalid. The error names the field.
+ */
 export function readNameTable(fields: Fields): NameTable {
   return {
     networks: fields.objects('networks', readNetwork),

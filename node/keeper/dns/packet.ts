@@ -1,12 +1,12 @@
 /**
- * Parses and encodes DNS messages (RFC 1035, 6891) for the resolver. It also checks whether a
- * server's answer matches a query, and how long the answer may be cached. Malformed input never
- * causes an exception. Forwarded messages are not re-encoded, because they may contain unknown
+ * Parses and encodes DNS messages (RFC 1035, 6891) for the resolver. This file also checks whether
+ * a server's answer matches a query, and how long the answer can be cached. Malformed input never
+ * causes an exception. Forwarded messages are not re-encoded, because they might contain unknown
  * record types and the question must be echoed exactly.
  *
- * The dns-packet library is too slow for the keeper, which runs without a JIT compiler. Filling a
- * message from a list of 2,000 records takes 56 ms with the library and 1 ms with this code. The
- * tests compare the two implementations.
+ * The resolver runs in a helper process without a JIT compiler, where the dns-packet library is too
+ * slow. Encoding an answer for a name with 2,000 records takes 56 ms with the library and 1 ms with
+ * this code. The tests compare the two implementations.
  */
 import type { NameRecord, Question } from '../../../agent/network/name-answer.ts'
 import { defined } from '../../../lib/assert.ts'
@@ -292,8 +292,8 @@ function readCounts(message: Buffer): {
 type RecordPlace = { readonly type: number; readonly at: number; readonly end: number }
 
 /**
- * Returns the positions of the records. Throws a RangeError if the message ends before the last
- * record.
+ * Returns the positions of `count` resource records in a DNS message, beginning at offset `start`.
+ * Throws a RangeError if the message is too short to hold them.
  */
 function readRecords(message: Buffer, start: number, count: number): readonly RecordPlace[] {
   const places: RecordPlace[] = []

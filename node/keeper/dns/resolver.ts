@@ -59,9 +59,9 @@ export class Resolver {
   }
 
   /**
-   * Opens the resolver on the given address, over UDP and TCP, and returns its port. After a thread
-   * or keeper restart, the resolver reuses that port if it is free. Throws SwarmError
-   * `failed-precondition` if the node does not have the address.
+   * Opens the DNS resolver on the given address, over UDP and TCP, and returns its port. If the
+   * resolver's thread or this whole process restarts, the resolver reuses that port if it is free.
+   * Throws SwarmError `failed-precondition` if the node does not have the address.
    */
   open(address: string): Promise<number> {
     if (this.#place?.address === address) return this.#place.port

@@ -1,10 +1,10 @@
 /**
  * The entry point of `tsswarm keeper`, which the systemd unit `tsswarm-keeper.service` runs with
  * the daemon's flags. It reads the settings and then execs the keeper, the daemon's helper process.
- * systemd restarts the keeper after a crash. On other hosts, the shell script in `launch.ts` does
- * that.
+ * systemd restarts the keeper after a crash. On hosts without systemd, the shell script in
+ * `launch.ts` does that.
  *
- * The daemon may also start a keeper itself. All keepers take the same lock, so only one runs at a
+ * The daemon can also start a keeper itself. All keepers take the same lock, so only one runs at a
  * time.
  */
 import { SwarmError } from '../../../lib/errors.ts'

@@ -1,7 +1,8 @@
 /**
- * Runs etcd's data-driven tests of Raft membership changes. Within a file, the `simple`,
- * `enter-joint` and `leave-joint` commands all modify the same configuration. Each command also
- * appends an entry to the leader's log, which advances the `next` index in the output.
+ * Runs etcd's data-driven tests of Raft membership changes. The `simple`, `enter-joint` and
+ * `leave-joint` commands in one test file all modify the same configuration. Each command also
+ * counts as one new entry in the leader's log. That affects the `next` value (the next log index to
+ * send to a member) that the commands print.
  */
 import {
   changeSimply,

@@ -64,7 +64,10 @@ export function findValue(from: Case, key: string): string | undefined {
   return argument.values[0]
 }
 
-/** Returns the keys of the arguments that have no value. Most of them are node ids. */
+/**
+ * Returns the command's bare arguments, those not written as `key=value`. Most of them are node
+ * ids, as in `stabilize 1 2`.
+ */
 export function listPlain(from: Case): readonly string[] {
   return from.arguments.filter(({ values }) => values.length === 0).map(({ key }) => key)
 }

@@ -234,8 +234,8 @@ const ESCAPES: Readonly<Record<string, string>> = {
 }
 
 /**
- * Formats bytes as a quoted Go string literal. It supports only ASCII text and unprintable
- * characters.
+ * Formats bytes as a quoted Go string literal. Unlike Go, it does not decode UTF-8: every byte
+ * outside printable ASCII is escaped.
  */
 function quote(bytes: Uint8Array): string {
   let text = ''

@@ -59,12 +59,15 @@ export type Delivery = {
   readonly type: MessageType | undefined
 }
 
-/** A node's Raft storage. Its snapshot always reflects the state machine's latest state. */
+/**
+ * A node's Raft storage. When Raft asks for a snapshot, this storage returns the latest state of
+ * the node's state machine.
+ */
 class LiveStorage implements Storage {
   readonly memory: MemoryStorage = new MemoryStorage()
   /**
-   * A snapshot of the node's state machine after each applied entry, oldest first. The list is
-   * never empty.
+   * The snapshots of the node's state machine, one for each applied entry, oldest first. The list
+   * is never empty.
    */
   readonly history: Snapshot[]
 
@@ -222,7 +225,11 @@ export class Environment {
     })
   }
 
-  /** Simulates one step of a node's apply thread: processes one message and sends the responses. */
+  /**
+   * Simulates one step of the thread that applies a node's committed entries. Raft passes entries
+   * to that thread in messages. The step applies the entries of one message, and sends Raft the
+   * confirmation.
+   */
   processApplyThread(id: number): void {
     const member = this.#member(id)
     const message = member.applyWork.shift()

@@ -141,8 +141,8 @@ function addNodes(environment: Environment, next: Case): undefined {
   }
   for (const { key, values } of next.arguments.slice(1)) {
     const [value] = values
-    // As in etcd, an option without a value is ignored. For example, `voters=()` does not create an
-    // initial Raft configuration.
+    // As in etcd, ignore a command argument whose list of values is empty. For example, `voters=()`
+    // does not create an initial Raft configuration.
     if (value === undefined) continue
     const before = snapshot ?? { ...emptySnapshot, term: 1, confState: emptyConfState }
     const confState = before.confState ?? emptyConfState

@@ -1,6 +1,7 @@
 /**
- * Collects a test command's output: plain text, plus log lines filtered by level, indented in
- * nested sections. At level `none`, only errors appear, as in etcd's interaction tests.
+ * Collects a test command's output, which consists of plain text and log lines. Log lines are
+ * filtered by level. Sections of the output can be indented. As in etcd's interaction tests, the
+ * level `none` hides all text and log lines, but a failed command still returns its error.
  */
 import type { LogLine } from './log-lines.ts'
 

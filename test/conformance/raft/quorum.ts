@@ -146,8 +146,8 @@ function formatIndex(index: number): string {
 }
 
 /**
- * Draws a bar for each voter. The length of a voter's bar is the number of voters with a lower log
- * index.
+ * Formats the voters' log indexes as the ASCII bar chart that etcd's test files expect. A bar shows
+ * a voter's rank: it has one `x` for each voter with a lower index.
  */
 function drawBars(voters: readonly number[], indexes: ReadonlyMap<number, number>): string {
   const count = voters.length

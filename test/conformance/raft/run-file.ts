@@ -1,7 +1,8 @@
 /**
  * Runs one of etcd's test data files, and reports every case whose output differs from the expected
  * output. The file's directory name determines the kind of test. With the `behaviour` option, log
- * lines are removed before the comparison. If nothing remains, the output counts as `ok`.
+ * lines are removed from both outputs before the comparison. An output that becomes empty is
+ * replaced by the text `ok`.
  */
 import { basename, dirname, resolve } from 'node:path'
 import { newConfChange } from './confchange.ts'

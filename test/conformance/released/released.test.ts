@@ -47,8 +47,8 @@ describe.each(releases)('%s', (release) => {
 
   test.each(HOSTS)('every object on %s is unchanged', async (name) => {
     const { store, nodeId } = openState(unpackHost(release, name, folder))
-    // The store does not record which manager is the leader. The test therefore takes the leader
-    // from the node list that was recorded with the release.
+    // The store does not record which manager is the leader. The test therefore finds the leader in
+    // the node list that the released version's API returned, which is saved as a fixture.
     const leader = listObjects(readJson(release, 'expected/nodes.json')).find(
       ({ ManagerStatus: status }) => Reflect.get(Object(status), 'Leader') === true,
     )
@@ -134,8 +134,9 @@ function openState(stateDirectory: string): {
 type Json = Readonly<Record<string, unknown>>
 
 /**
- * Returns the objects that the given release listed when it was recorded. The `bridge` network's
- * IPAM settings are omitted, because the release did not report that network's subnet.
+ * Returns a list of objects from a fixture that holds the API replies of a released version. The
+ * `bridge` network's IPAM settings are omitted, because that version did not report the network's
+ * subnet.
  */
 function listExpected(release: string, list: string): readonly Json[] {
   return listObjects(readJson(release, `expected/${list}.json`)).map(({ IPAM, ...rest }) =>

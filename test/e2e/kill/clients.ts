@@ -106,8 +106,8 @@ export class Clients {
   }
 
   /**
-   * Reads a config, then replaces its label. The managers refuse the update if the config changed
-   * after the read.
+   * Reads a config, and then sets its Docker label `label` to a new value. The update includes the
+   * version that was read, so the managers refuse it if the config has changed in between.
    */
   async #update(host: Host, register: Register): Promise<true | undefined> {
     const seen = await this.#read(host, register)

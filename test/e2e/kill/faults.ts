@@ -113,8 +113,9 @@ async function pauseLeader(world: World): Promise<string> {
   const { clients, leader } = world
   const longerMs = drawMs(world, 0, 3_000)
   const stoppedMs = performance.now()
-  // At most 20 writes can be in flight when the leader is paused, and these might still be
-  // acknowledged. So once more than 20 writes are acknowledged, there must be a new leader.
+  // The leader might still acknowledge the writes that are in flight when it is paused, and there
+  // are at most 20 of those. A 21st acknowledgement after the pause therefore proves that there is
+  // a new leader.
   const enough = clients.writes + 20
   kill(leader.pid, 'SIGSTOP')
   try {
@@ -234,8 +235,8 @@ async function jumpClock(world: World): Promise<string> {
 type Damage = (path: string, endBytes: number, random: SeededRandom) => string
 
 /**
- * Damages the log of a manager. The manager must refuse to start and name the damaged file. Its log
- * is then rebuilt from the other managers.
+ * Damages the Raft log of a manager. The manager must refuse to start, and its error must name the
+ * damaged file. The log is then rebuilt from the other managers.
  */
 async function damage(world: World, spoil: Damage): Promise<string> {
   const { cluster, random } = world
@@ -297,8 +298,8 @@ async function startRefused({ cluster }: World, host: Host): Promise<string> {
 }
 
 /**
- * Removes the old log that a manager keeps for inspection after a rebuild. The file system is too
- * small for both logs.
+ * Removes the damaged Raft log that a manager sets aside for inspection when it starts with
+ * `--rebuild`. The file system is too small for both the old and the new log.
  */
 function removeSetAside({ stateDirectory }: Host): void {
   for (const name of readdirSync(stateDirectory))

@@ -1,9 +1,9 @@
 /**
  * Checks the history that clients recorded during a fault: no acknowledged write may be lost, and
- * every register must be linearizable. A register is an object into which clients write unique
- * labels.
+ * every register must be linearizable. A register is a Docker config with one label. Clients
+ * overwrite that label with unique values.
  *
- * Each update names the label that it replaced, so the labels form a chain back to the object's
+ * Each update records the value that it replaced, so the values form a chain back to the config's
  * creation. An acknowledged update that is missing from this chain was lost. The linearizability
  * checker in `test/sim/checkers` finds stale reads and all other violations.
  */

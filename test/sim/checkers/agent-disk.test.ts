@@ -1,6 +1,7 @@
 /**
  * Tests the checker for the agents' saved state. It must detect state that reverts to an older
- * version, and container operations that the saved state does not justify.
+ * version. It must also detect an agent that starts, stops or removes a container without first
+ * saving that intent.
  */
 import { expect, test } from 'vitest'
 import {
@@ -23,10 +24,7 @@ function file(index: number, state: TaskState = 'starting', forgotten = false): 
   })
 }
 
-/**
- * Returns the saved state of an agent whose only task failed to start. The agent is undoing the
- * start.
- */
+/** Returns the saved state of an agent that is cleaning up after its only task failed to start. */
 function failingFile(index: number, state: TaskState): Uint8Array {
   const { tasks, ...rest } = decodeAgentState(file(index, state))
   const failing = 'task: its start was interrupted'

@@ -33,8 +33,8 @@ export class AgentDiskChecker {
   }
 
   /**
-   * Records that the agent's saved state was lost, or replaced by the older copy `file`. From then
-   * on, the checker assumes that the agent's disk contains this copy.
+   * Records that the agent's saved state was replaced by the older copy `file`. If `file` is
+   * undefined, the state was lost. Later checks start from that copy, or from an empty state.
    */
   replaced(nodeId: string, file: Uint8Array | undefined): void {
     if (file === undefined) this.#files.delete(nodeId)
@@ -42,12 +42,11 @@ export class AgentDiskChecker {
   }
 
   /**
-   * Checks that the agent saved the reason for a container operation before running the operation.
-   * If the agent's disk is full, it is allowed to stop any task and remove any started task without
-   * saving first.
+   * Checks that the agent saved its intent to disk before running a container operation. For
+   * example, a task must be saved as `starting` before its container starts.
    *
-   * `hasRun` says whether the host has started the container. An agent that lost its saved state
-   * can still find this out by inspecting the container.
+   * An agent with a full disk is exempt when it stops a task, or removes a task that has started.
+   * `hasRun` says whether the host has started the task's container.
    */
   operation(
     nodeId: string,

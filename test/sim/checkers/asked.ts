@@ -14,10 +14,15 @@ import {
 import { labelOf } from '../workload/specs.ts'
 
 export class AskedChecker {
-  /** Maps the unique label of each client write to the task spec that was written. */
+  /**
+   * The task specs that clients have written. The key is the unique label that each write carries.
+   */
   #asked = new Map<string, TaskSpec>()
 
-  /** Remembers a spec that a client is about to write. */
+  /**
+   * Remembers a service spec that a simulated client is about to send. The tasks that agents start
+   * are later compared with this spec.
+   */
   asks(spec: ServiceSpec): void {
     this.#asked.set(labelOf({ spec }), withoutVersions(spec.task))
   }

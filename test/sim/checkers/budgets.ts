@@ -41,12 +41,12 @@ export class BudgetChecker implements StepChecker {
 }
 
 /**
- * Checks that an update stops a slot's last running task only after its successor is prepared. The
+ * Checks that an update keeps a slot's last running task until the new task is ready to start. The
  * check is skipped in these cases:
  * - The old task must leave its node.
- * - The old task is fenced, so it must never run alongside its successor.
- * - The cluster version is below 3. Those versions stop the old task first if the successor needs
- *   its resources.
+ * - The two tasks must never run at the same time.
+ * - The cluster still behaves like an older release (cluster version below 3), which can stop the
+ *   old task early to free resources.
  */
 function* checkPrepared({ before, after }: Step, old: Task): Iterable<string> {
   const [cluster] = before.clusters.list()
@@ -87,8 +87,9 @@ function* checkService(
 
 /**
  * Whether the cluster lacked the resources to run the slot's new task alongside the old one. The
- * checker also assumes a lack of resources if one log entry stops the old task and creates the new
- * task on the same node.
+ * checker cannot see the steps within one log entry. If the entry that stops the old task also
+ * creates the new task on the old task's node, the checker assumes that the new task needed the
+ * freed resources.
  */
 function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: string): boolean {
   const ended = [...before.tasks.by('slot', slot)].filter(runs)
@@ -101,9 +102,10 @@ function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: stri
 }
 
 /**
- * Counts the slots that had no running task before the log entry and still have none after it.
- * Slots in `taken` are excluded. So are slots that the entry removed and recreated by scaling the
- * service down and up again.
+ * Counts the service's slots that were already down before a log entry and are still down after it.
+ * A slot is down if it has no running task. The count excludes:
+ * - slots in `taken`, which the caller counts itself
+ * - slots that the entry removed and recreated by scaling the service down and up
  */
 function countDown(before: View, after: View, id: string, taken: ReadonlySet<string>): number {
   const then = listDown(before, id)
@@ -126,8 +128,8 @@ function listDown(view: View, id: string): ReadonlySet<string> {
 }
 
 /**
- * Whether the log entry left a slot without a running task by stopping a task that could have kept
- * running.
+ * Whether the log entry caused avoidable downtime in a slot: it stopped a task that could have kept
+ * running, and no other task runs in that slot.
  */
 function isTakenDown(step: Step, was: Task, now: Task | undefined): boolean {
   if (!runs(was) || now === undefined || !isOnPurpose(step, now)) return false
@@ -137,7 +139,8 @@ function isTakenDown(step: Step, was: Task, now: Task | undefined): boolean {
 }
 
 /**
- * Whether a manager stopped or rejected the task even though its node could have kept it running.
+ * Whether a manager ended the task although the task's node could have kept it running. A manager
+ * ends a task by shutting it down, or by rejecting it for violating its placement constraints.
  */
 function isOnPurpose({ before, after }: Step, task: Task): boolean {
   const isTold = task.desiredState === 'shutdown' && stateOf(task) === 'running'
@@ -163,8 +166,9 @@ function isRejected(task: Task): boolean {
 }
 
 /**
- * Whether the service uses `start-first` for both updates and rollbacks. Always false for a global
- * service, because its tasks cannot move to another node.
+ * Whether this is a replicated service that uses `start-first` for both updates and rollbacks. The
+ * checker requires each slot of such a service to always have a running task. A global service
+ * cannot guarantee that, because its tasks cannot move to another node.
  */
 function startsFirst(service: Service | undefined): boolean {
   const { mode, update, rollback } = service?.spec ?? {}

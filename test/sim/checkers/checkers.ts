@@ -122,9 +122,9 @@ export class Checkers {
    */
   #foundVersions = new Map<string, number>()
   /**
-   * Records each log entry that removed the last secret or config with a given name. Keys have the
-   * form `epoch/table/name/index`, where `epoch` identifies the Raft group and `index` is the
-   * entry's log index.
+   * Records each log entry that removed the last version of some secret or config. Each element has
+   * the form `epoch/table/name/index`. `index` is the entry's log index, and `epoch` increases with
+   * each `--force-new-cluster`.
    */
   #goneNames = new Set<string>()
   /** Ids of all nodes that were ever part of the cluster. */
@@ -147,7 +147,10 @@ export class Checkers {
   #hearing: HearingChecker
   #reporters: ReporterChecker
   #group: GroupChecker
-  /** Checks the events that users receive from members of the current Raft group. */
+  /**
+   * Checks that all managers send users the same `docker events`, in the same order.
+   * `--force-new-cluster` starts a new history, so this checker is then replaced.
+   */
   #events: EventChecker
 
   constructor(world: World) {
@@ -166,7 +169,10 @@ export class Checkers {
     return new EventChecker(() => this.#world.reached('events continued elsewhere'))
   }
 
-  /** Inspects the containers on all hosts periodically, whether or not anything is committed. */
+  /**
+   * Checks the containers on all hosts periodically. A timer is needed because containers can
+   * change without any new Raft log entry.
+   */
   #inspectLater(): void {
     this.#world.schedule.after(INSPECT_EVERY_MS, () => {
       const view = this.#reference.view()
@@ -226,8 +232,9 @@ export class Checkers {
       for (const entry of log.entries) if (entry.index > view.index) this.#extend(wordsOf(entry))
     } else this.#goBack(log)
     this.#beginEpoch()
-    // The new Raft group knows only the tasks in the surviving manager's log. So it cannot wait for
-    // the containers of any other tasks to stop, and the checks must not expect it to.
+    // After `--force-new-cluster`, the managers know only the tasks in the log of the manager that
+    // ran the command. They normally wait for an old container to stop before they start its
+    // replacement. They cannot do that for unknown tasks, so the checks must not expect it.
     const { tasks } = this.#reference.view()
     for (const { runtime } of this.#world.nodes.values()) {
       const running = runtime.listRunning()
@@ -342,7 +349,7 @@ export class Checkers {
   }
 
   /**
-   * Records that the host was rolled back to a snapshot. Only the containers in that snapshot
+   * Records that the host was restored from a VM snapshot. Only the containers in that snapshot
    * exist, and none of them is running.
    */
   containersReplaced(node: SimNode): void {
@@ -394,8 +401,8 @@ export class Checkers {
   }
 
   /**
-   * Checks that a node sends votes and acknowledgements only after they are durable on its disk
-   * (rule S7).
+   * Checks that a node grants a vote only after the vote is on its disk, and acknowledges log
+   * entries only after they are on its disk (rule S7 in docs/simulator.md).
    */
   sent(node: SimNode, message: Message): void {
     const { durable, lastIndex, ends } = this.#seenOf(node)
@@ -455,9 +462,9 @@ export class Checkers {
     const known = this.#committedBy(node)?.get(index)
     if (known === undefined) return
     const digest = hex(manager.digest())
-    // Managers of an old Raft group may keep running after `--force-new-cluster`. The checker has
-    // no expected state digest for them. So it takes the first digest reported at each index as the
-    // expected one.
+    // Managers of an old Raft group may keep running after `--force-new-cluster`. The simulator
+    // does not compute what their state should be. Instead, the first of them to reach a log index
+    // sets the digest that the others must have at that index.
     if (known.digest === '') this.#committedBy(node)?.set(index, { ...known, digest })
     else if (digest !== known.digest)
       this.#violation(`S8: ${node.id} has digest ${digest} at index ${index}, not ${known.digest}`)
@@ -552,8 +559,8 @@ export class Checkers {
     this.counts.acknowledged++
     const what = `${write.table}/${write.id}`
     const found = this.#foundVersions.get(`${this.#epoch}/${what}/${index}`)
-    // If one log entry both creates and removes an object, the checker never sees the object. So
-    // also accept the write if its log entry removed the last object with this name.
+    // One log entry can both create and remove a secret or config, which then never appears in the
+    // state. So also accept the write if its entry removed the last version with this name.
     const isGone = this.#goneNames.has(`${this.#epoch}/${write.table}/${write.name}/${index}`)
     if (index > this.#reference.view().index)
       this.#violation(`S5: ${what} was acknowledged at ${index} before it was committed`)
@@ -718,9 +725,9 @@ export class Checkers {
    * Checks that an agent reports a task as running only after its health check, if any, has passed
    * (rule H1).
    *
-   * There is an exception for a node that had a clone (a second host with the same identity). An
-   * agent that lost its saved state takes each task's status from the managers. It may therefore
-   * repeat a `running` status that the clone reported.
+   * There is an exception for a node that had a clone (a second host with the same identity). The
+   * clone may have reported the task as running to the managers. If this agent then loses its saved
+   * state, it takes that status from the managers and repeats it.
    */
   #checkHealth(node: SimNode, taskId: string): void {
     const task = this.#reference.view().tasks.get(taskId)
@@ -762,7 +769,10 @@ function formatPorts(ports: readonly PortConfig[]): string {
   return `[${ports.map(({ publishedPort, protocol }) => `${protocol}/${publishedPort}`).join(', ')}]`
 }
 
-/** Converts a Raft log entry to the form that the main thread receives. */
+/**
+ * Converts a Raft log entry to the form that is applied to the cluster state. A membership change
+ * becomes an entry without data.
+ */
 function wordsOf({ index, term, type, data }: Entry): CommittedEntry {
   return { index, term, data: type === 'normal' ? data : NO_BYTES }
 }

@@ -1,7 +1,7 @@
 /**
  * Checks the restart delay of failed tasks (docs/task-model.md). The replacement task stores its
- * earliest start time and must not run before then. The start time is in cluster time, so leader
- * changes do not affect it.
+ * earliest start time and must not run before then. That time refers to a clock that is replicated
+ * in the Raft log, so leader changes do not affect it.
  */
 import type { Step, StepChecker } from './step.ts'
 

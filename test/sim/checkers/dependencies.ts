@@ -50,8 +50,9 @@ export class ReplacedChecker implements StepChecker {
       if (was === undefined || after[table].get(id) !== undefined) continue
       const name = was.spec?.annotations?.name ?? ''
       const newest = listVersions(after, KINDS[table], name).at(-1)
-      // Check only versions that were replaced by a newer one. If there is no newer version, a user
-      // removed the secret or config entirely, which is allowed.
+      // This version of a secret or config was just removed. If no newer version exists, a user
+      // removed the whole secret or config, which is allowed. Otherwise, check that nothing still
+      // needs the removed version.
       if ((newest?.generation ?? 0) <= was.generation) continue
       const user = findUser(after, id)
       if (user !== undefined)

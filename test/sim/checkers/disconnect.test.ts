@@ -28,8 +28,9 @@ const inZone: Part<TaskSpec> = { placement: { constraints: ['node.labels.zone==a
 const ended: Part<Task> = { desiredState: 'shutdown' }
 
 /**
- * Applies the log entries and returns the problems that the checker finds. The task's node enters
- * `state` one second after the start of the test.
+ * Applies the log entries to a store and returns the problems that the checker finds. The store
+ * begins with one task, `first`, and one node. That node has been in `state` since the one-second
+ * mark.
  */
 function play(first: Task, state: 'down' | 'ready', entries: readonly Entry[]): readonly string[] {
   const store = storeWith({

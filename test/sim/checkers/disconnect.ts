@@ -1,14 +1,12 @@
 /**
  * Checks how the managers treat tasks on nodes that are down (docs/disconnect.md). A task counts as
- * lost once its node has been down for a time that the task's spec defines.
- * - D1: a task is not replaced before it is lost.
- * - D2: a lost task is replaced promptly.
- * - D4: when the node returns, the spec decides whether the original task or its replacement
- *   survives.
- * - D5: a task is not shut down while its node still has time to return.
+ * lost once its node has been down for a time that the task's spec sets.
+ * - D1 and D2: a task is replaced only after it is lost, and then promptly.
+ * - D4: if the node returns, the spec decides which survives: the task or its replacement.
+ * - D5: a replaced task is not shut down while its node still has time to return.
  *
- * The checker has its own copy of the timeouts, so that it can detect a wrong constant in the
- * production code.
+ * `fences.ts` checks D3. This file has its own copy of the timeouts, so that it can detect a wrong
+ * constant in the production code.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Service, Task } from '../../../proto/gen/objects.ts'
@@ -45,8 +43,8 @@ export class DisconnectChecker implements StepChecker {
 }
 
 /**
- * Returns the cluster time from which the task counts as lost. Returns undefined if the task's node
- * is drained or is not down.
+ * Returns the time at which the task's node will have been down long enough for the task to be
+ * replaced. Returns undefined if the node is not down, and also if the node is drained.
  */
 function findLostMs(view: View, task: Task): number | undefined {
   const node = view.nodes.get(task.nodeId)
@@ -66,8 +64,9 @@ function* checkSuccessor({ before, after }: Step, made: Task): Iterable<string> 
   const ran = was.desiredState === 'running' && !isMissing(was) && stateOf(was) === 'running'
   const lostMs = findLostMs(after, was)
   if (!ran || stateOf(is) !== 'running' || lostMs === undefined || isMisplaced(after, was)) return
-  // The log entry that replaces a task can also change the state of the task's node. So the
-  // replacement is valid if the node had been down long enough either before or after the entry.
+  // One log entry can both replace a task and change the state of the task's node. The checker
+  // cannot tell which node state the managers acted on, so it accepts the replacement if either
+  // state justifies it.
   const wasLost = (findLostMs(before, was) ?? Number.POSITIVE_INFINITY) <= after.timeMs
   if (!wasLost && after.timeMs < lostMs)
     yield `D1: task ${was.id} is replaced ${Math.round(lostMs - after.timeMs)} ms before it is lost`
@@ -86,10 +85,10 @@ function isMisplaced(view: View, { nodeId, serviceId, spec }: Task): boolean {
 }
 
 /**
- * Checks a task that was replaced because its node was down too long:
- * - After the node returns, either this task or its replacement may keep running, but not both
- *   (rule D4).
- * - This task must not be shut down while it could still take its slot back (rule D5).
+ * Checks a task that got a replacement because its node was down too long (docs/disconnect.md):
+ * - The managers must not shut down the original task while its node still has time to return (rule
+ *   D5).
+ * - Once the node is back, only one of the two tasks survives (rule D4).
  */
 function* checkReturn({ before, after }: Step, was: Task, is: Task): Iterable<string> {
   const slot = [...after.tasks.by('slot', slotOf(is))]
@@ -125,8 +124,7 @@ function mayBeKept(view: View, service: Service, task: Task): boolean {
     service.specVersion === task.specVersion &&
     view.services.get(service.id)?.specVersion === task.specVersion &&
     satisfiesAll(node, service.spec?.task?.placement?.constraints ?? []) &&
-    // If a task and its replacement were both lost with their nodes, only the older one can reclaim
-    // the slot.
+    // If several tasks of a slot were lost in node outages, only the oldest can take the slot back.
     ![...view.tasks.by('slot', slotOf(task))].some(
       (other) => isMissing(other) && other.createdClusterMs < task.createdClusterMs,
     )

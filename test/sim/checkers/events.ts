@@ -15,21 +15,20 @@ import {
 import type { Manager } from '../../../manager/manager.ts'
 
 /**
- * The maximum size of a manager's event log. It is small, so that a slow reader sometimes misses
- * events and gets a gap.
+ * The maximum size of a manager's event log. It is deliberately small, so that the simulation
+ * covers slow clients that miss events.
  */
 const BYTES_MAX = 48 * 1024
 const EVENTS_WAITING_MAX = 1_000
 const FOLLOWED_MAX = 2
 /**
- * The checker watches two managers at a time. If one of them applies no log entries for this many
- * checks, the checker watches another manager instead. A check runs whenever any manager applies
- * entries.
+ * The checker watches only two managers at a time, and replaces one that has been idle for this
+ * many rounds. A round passes each time a manager applies log entries.
  */
 const SILENT_MAX = 100
 /**
- * A simulated client reads events from one manager after another. This is the number of checks
- * between two of its reads.
+ * The number of rounds between a simulated client's reads of the event stream. A round passes each
+ * time a manager applies log entries.
  */
 const ROUNDS_BETWEEN_READS = 40
 
@@ -61,8 +60,8 @@ export class EventChecker {
   #reader: { readonly eventId: EventId; readonly isEvent: boolean; readonly at: string } | undefined
 
   /**
-   * The `reached` callback fires when the simulated client has switched managers and received new
-   * events from the new one.
+   * `reached` is a callback for the coverage statistics. It is called when the simulated client
+   * resumes its event stream on another manager without a gap.
    */
   constructor(reached: () => void) {
     this.#reached = reached
@@ -91,7 +90,7 @@ export class EventChecker {
   #follow(name: string, manager: Followed['manager']): Followed | undefined {
     const known = this.#followed.find((each) => each.manager === manager)
     if (known !== undefined) return known
-    // A restart gives the node a new `Manager` object, so the checker stops following the old one.
+    // A restarted node has a new `Manager` object. Stop reading events from the node's old object.
     const others = this.#followed.filter(
       (each) => each.name !== name && each.heardAt + SILENT_MAX > this.#rounds,
     )

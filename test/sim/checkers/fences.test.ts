@@ -35,8 +35,9 @@ function watch(
 }
 
 /**
- * Runs the checker while hosts n1 and n2 each run one of the given tasks, and returns the problems.
- * `part` is called for each second and returns overrides for the properties of n1.
+ * Simulates hosts n1 and n2, which each run one of the given tasks. Runs the checker once per
+ * simulated second and returns the problems. `part` returns the fields of n1 to override in a given
+ * second, such as `isAble`.
  */
 function inspect(
   checker: FenceChecker,
@@ -80,8 +81,8 @@ test('an unknown container is exempt, but older ones beside it are not', () => {
 })
 
 test('a forgotten container does not count beside newer tasks', () => {
-  // The newer task has the earlier creation time here. This can happen because
-  // `--force-new-cluster` may set the cluster's clock back to the surviving manager's time.
+  // `--force-new-cluster` can set back the clock that timestamps tasks. So the task `made`, which
+  // was created after the recovery, has an earlier timestamp than the task `forgotten`.
   const checker = new FenceChecker()
   const forgotten = fenced('forgotten', 20)
   checker.forget([forgotten])
@@ -90,8 +91,8 @@ test('a forgotten container does not count beside newer tasks', () => {
 })
 
 /**
- * Returns a checker that has seen one agent process whose last contact with the managers was one
- * second into the test.
+ * Returns a `FenceChecker` that has observed one agent. That agent last had contact with the
+ * managers one second into the test.
  */
 function inContact(): FenceChecker {
   const checker = new FenceChecker()

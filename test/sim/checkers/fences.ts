@@ -13,13 +13,13 @@ import { slotOf } from './slots.ts'
 import { isFenced } from './task-facts.ts'
 
 /**
- * The time limit for a daemon to stop overdue containers after it recovers from a failure. It is
- * the stop grace period plus a margin.
+ * The time limit for a recovered host to stop containers that it should have stopped during its
+ * failure. The limit is the stop grace period plus a margin.
  */
 const STOP_MAX_MS = 15_000
 /**
- * The limit on clock drift: one node's clock runs at least this fraction of the speed of any other
- * node's clock.
+ * The limit on clock drift: the speed of the slowest node's clock divided by the speed of the
+ * fastest.
  */
 const RATE_MIN = 0.9
 
@@ -40,9 +40,9 @@ type Contact = {
   readonly sent: Map<number, number>
   isTold: boolean
   /**
-   * The send time of the agent's latest answered heartbeat. Until a heartbeat is answered, it is
-   * the time when the agent opened the session. The time counts as contact with the managers only
-   * after the agent has received its complete task list.
+   * The send time of the agent's latest acknowledged heartbeat. The initial value is the session's
+   * start time. This time counts as contact with the managers only after the agent has received its
+   * full task list.
    */
   pendingMs: number | undefined
   lastMs: number | undefined
@@ -51,11 +51,15 @@ type Contact = {
 type Process = { readonly id: string; readonly instance: string }
 
 export class FenceChecker {
-  /** When each host last became able to stop containers. */
+  /**
+   * Maps each working host to the time since which it has been able to stop containers. A host is
+   * unable to do so while its daemon or its runtime is down or stalled.
+   */
   readonly #ableMs: Map<string, number> = new Map()
   /**
-   * Tasks that are not checked, because their agent may lack the data that it needs to stop them in
-   * time.
+   * Tasks that the checker skips, because their agent might lack the data to stop them in time.
+   * This can happen after `--force-new-cluster`, or if the agent's saved state was lost or rolled
+   * back.
    */
   readonly #exempt: Set<string> = new Set()
   /** Tasks whose containers are running but that the managers do not know about. */
@@ -92,16 +96,18 @@ export class FenceChecker {
   }
 
   /**
-   * Excludes these tasks from the checks, because their agents may lack the information needed to
-   * stop them in time.
+   * Exempts the tasks in `running` from the rule that an agent must stop them after losing contact
+   * with the managers. Call it after `--force-new-cluster`, or when an agent's saved state is lost
+   * or rolled back. The agent might then lack the data to enforce the deadline.
    */
   exempt(running: readonly Task[]): void {
     for (const { id } of running) this.#exempt.add(id)
   }
 
   /**
-   * Excludes these tasks from the checks, because the managers have lost all record of them. The
-   * managers therefore cannot know that a new task has to wait for these containers to exit.
+   * Ignores the tasks in `running` when checking that two tasks of one slot do not overlap. Call it
+   * for tasks that the managers have lost all record of. The managers cannot make a new task wait
+   * for a task that they do not know.
    */
   forget(running: readonly Task[]): void {
     for (const { id } of running) this.#forgotten.add(id)
@@ -137,12 +143,11 @@ export class FenceChecker {
   }
 
   /**
-   * Returns whether the agent is allowed to stop the task because the agent has lost contact with
-   * the managers. This applies only to fenced tasks, which must stop after a set time without
-   * contact.
+   * Returns whether a loss of contact with the managers justifies stopping the task. Only fenced
+   * tasks qualify: their agent must stop them after a set time without contact.
    *
-   * The checker forgets the last contact when an agent restarts. It therefore lets a restarted
-   * agent stop fenced tasks at any time until the agent reaches a manager.
+   * The time of the last contact is not tracked across agent restarts. So the result is true for
+   * any fenced task until a restarted agent reaches a manager.
    */
   stops(process: Process, task: Task, nowMs: number): boolean {
     if (!isFenced(task)) return false

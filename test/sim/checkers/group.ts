@@ -32,8 +32,8 @@ export class GroupChecker {
   /** Maps each leader to its term and its commit index at the time of its election. */
   readonly #elected = new Map<string, Position>()
   /**
-   * Each current leader's term, commit index and configuration as of the last event that it
-   * handled.
+   * Maps each node that considers itself the leader to its most recently observed term, commit
+   * index and configuration.
    */
   readonly #leading = new Map<string, Leading>()
   /** Maps each node to the indexes of the membership changes in its log, in ascending order. */
@@ -44,7 +44,10 @@ export class GroupChecker {
    */
   readonly #confAt = new Map<string, string>()
   readonly #raftIds = new Set<number>()
-  /** When the checker first saw each leader cut off from its quorum. */
+  /**
+   * Maps each leader that is cut off from its quorum to the time at which the checker first noticed
+   * this.
+   */
   readonly #aloneMs = new Map<string, number>()
 
   constructor(world: World) {
@@ -90,8 +93,9 @@ export class GroupChecker {
     if (role === 'leader') this.#leading.set(node.id, { term, commit, confState })
     else this.#leading.delete(node.id)
     if (role !== 'leader' || before?.term !== term || commit <= before.commit) return
-    // A membership change takes effect as soon as the leader commits it, so the checker cannot tell
-    // which configuration the commit used. It accepts a quorum of either the old or the new one.
+    // The newly committed entries might include a membership change. The checker cannot tell which
+    // entries were committed before the change took effect. So it accepts a quorum of either the
+    // old or the new configuration.
     const end = { term, index: commit }
     if (!this.#isOnQuorum(before.confState, end) && !this.#isOnQuorum(confState, end))
       yield `S4: ${node.id} commits index ${commit}, which is not on the disks of a quorum`
@@ -152,8 +156,8 @@ export class GroupChecker {
       if (isOlder && own?.term === term && commit > own.index)
         yield `S4: ${node.id} leads term ${term} and commits index ${commit} of term ${last.term} by counting`
     }
-    // The checker receives committed entries in batches, but the node's Raft configuration already
-    // reflects all of them. So wait for the last batch before checking the configuration.
+    // The checker receives committed entries in batches, so it can lag behind the node. Check the
+    // node's Raft configuration only once the checker has caught up.
     if (last.index === commit) yield* this.#checkConfState(node, commit, confState)
   }
 

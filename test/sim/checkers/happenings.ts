@@ -29,7 +29,8 @@ export class Happenings implements StepChecker {
   }
 
   /**
-   * Called when a new leader is elected. Counts the election if a service update is in progress.
+   * Called when a new leader is elected. If a service update is in progress, records this
+   * coincidence in the run's coverage statistics.
    */
   elected(view: View): void {
     for (const service of view.services.list())

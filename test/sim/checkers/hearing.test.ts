@@ -30,8 +30,8 @@ test('marking a node as down despite its heartbeats is a violation', () => {
 })
 
 test('processes that send only one heartbeat do not keep their node up', () => {
-  // Simulates an agent whose disk is full. Each of its processes sends one heartbeat and then
-  // exits.
+  // Simulates an agent that keeps crashing and restarting, as it does on a full disk. Each new
+  // process sends only one heartbeat.
   const world = calmWorld()
   const leader = leaderOf(world)
   const { nowMs } = world.schedule
@@ -55,8 +55,9 @@ test('processes that send only one heartbeat do not keep their node up', () => {
 })
 
 test('simultaneous heartbeats of a node and its clone count once', () => {
-  // A clone is a second host with the same node identity. Simultaneous heartbeats from both hosts
-  // are forwarded to the leader in one message, so losing that message loses both.
+  // The checker tolerates two lost heartbeats. Here, two hosts share a node identity and send their
+  // heartbeats simultaneously. Each pair travels to the leader in one message, so it must count as
+  // a single loss.
   const world = calmWorld()
   const leader = leaderOf(world)
   const { nowMs } = world.schedule
@@ -96,8 +97,8 @@ test('heartbeats of a clone count only after it has replaced the original', () =
 
   node.crash('all')
   until(world, () => {
-    // Keep sending heartbeats to the leader from the clone (a second host with the same identity).
-    // A real clone would reach the leader too, because an agent tries each manager in turn.
+    // The clone (a second host with the same identity) tries each manager in turn, so it eventually
+    // reaches the leader. Simulate that by reporting its heartbeats to the checker directly.
     world.checkers.heartbeat(clone, leaderOf(world))
     return stored()?.state === 'down'
   })
@@ -111,8 +112,9 @@ test('heartbeats of a clone count only after it has replaced the original', () =
 })
 
 /**
- * Returns a test cluster and a `judge` function, which sends heartbeats through a follower and
- * returns the problem that the checker finds, if any. `judge` runs the `before` callback ahead of
+ * Returns a test cluster and a `judge` function. `judge` tells a new `HearingChecker` that a
+ * follower received four heartbeats from w1, and that the leader then marked w1 as down. It returns
+ * the checker's complaint, if any. Its `before` callback lets a test change the cluster ahead of
  * each heartbeat.
  */
 function newJudge(): {

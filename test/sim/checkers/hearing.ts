@@ -1,13 +1,13 @@
 /**
  * Checks that a leader marks a node as down only after ten seconds without a heartbeat (rule L6 in
- * docs/simulator.md). A heartbeat counts if it reached a healthy manager that could forward it.
- * - A cut link can lose a heartbeat, so a violation requires at least three heartbeats.
- * - If an agent process sent only one heartbeat, it does not count. The process may have died
- *   before the heartbeat was forwarded.
- * - Heartbeats from a clone (a second host with the same identity) do not count while the leader
- *   refuses the clone (docs/sessions.md).
+ * docs/simulator.md). Heartbeats can get lost on the way to the leader, so a violation requires
+ * that healthy managers received at least three in that time. The checker ignores:
+ * - a lone heartbeat from an agent process, which might have died before it was forwarded
+ * - heartbeats from a second host with the same identity, while the leader refuses that host
+ *   (docs/sessions.md)
  *
- * The checker reads the leader's decision from its log output, because the commit may come later.
+ * The checker learns that a node was marked as down from the leader's diagnostic output, because
+ * the Raft commit can come later.
  */
 import type { SimNode } from '../sim-node.ts'
 import type { World } from '../world.ts'
@@ -31,8 +31,8 @@ export class HearingChecker {
    */
   #heard = new Map<string, { readonly atMs: number; readonly instance: string }[]>()
   /**
-   * Maps each node to the agent process that the current leader refuses as a clone (a second host
-   * with the same identity).
+   * If two hosts use the same node identity, the leader refuses the agent of one of them. This map
+   * holds the name of that agent's process, by node id.
    */
   #refused = new Map<string, string>()
   #leader: SimNode | undefined
@@ -42,8 +42,8 @@ export class HearingChecker {
   }
 
   /**
-   * Called when a leader is elected. Clears the recorded heartbeats and the refused clones (second
-   * hosts with the same identity), because a new leader knows neither.
+   * Called when a leader is elected. The new leader does not know which heartbeats the old leader
+   * received or which agents it refused, so the checker clears both records.
    */
   elected(leader: SimNode): void {
     this.#leader = leader
@@ -77,9 +77,9 @@ export class HearingChecker {
    */
   turnedDown(nodeId: string, manager: SimNode): string | undefined {
     if (manager !== this.#leader) return undefined
-    // The leader might have been refusing a clone of this node (a second host with the same
-    // identity). Forget that refusal, because the leader is allowed to accept the clone once the
-    // node is marked as down.
+    // The node has just been marked as down. The leader is now free to accept another host with the
+    // same identity, even one that it refused earlier. So delete the checker's record of that
+    // refusal.
     this.#refused.delete(nodeId)
     const { nowMs } = this.#world.schedule
     const heard = this.#heard.get(nodeId) ?? []
@@ -88,9 +88,8 @@ export class HearingChecker {
     let count = 0
     let lastMs = nowMs - DOWN_AFTER_MS
     for (const { atMs, instance } of heard) {
-      // Count nearly simultaneous heartbeats as one, because they can be lost together. This
-      // happens when two hosts share a node identity and a manager forwards both of their
-      // heartbeats in one message.
+      // Count the heartbeats that should have kept the node from being marked as down. Nearly
+      // simultaneous heartbeats count as one, because a single lost message can contain them all.
       const isCounted = count === 0 ? atMs > lastMs : atMs >= lastMs + APART_MS
       if (!isCounted || atMs >= nowMs - ON_ITS_WAY_MS || !wasPassedOn(instance)) continue
       count++

@@ -15,8 +15,8 @@ export type Request =
   | { readonly kind: 'update'; readonly from: string; readonly to: string }
   | { readonly kind: 'rollback'; readonly from: string }
   /**
-   * Removes an object. Each version of a secret or config is a separate object, so the request
-   * removes only the version that the client last saw. `from` identifies that version.
+   * A request to remove an object. For a secret or config, `from` identifies the version that the
+   * client last saw. Each version has its own id, so the request can remove only that version.
    */
   | { readonly kind: 'remove'; readonly creation: string; readonly from?: string }
   /**
@@ -24,8 +24,8 @@ export type Request =
    */
   | { readonly kind: 'read' }
   /**
-   * A pseudo-request that no client sends. It records that `--force-new-cluster` reset the object
-   * to the surviving manager's value.
+   * Not a real request, but a marker in an object's request history. It means that
+   * `--force-new-cluster` reset that object to the value that the surviving manager had.
    */
   | { readonly kind: 'restore'; readonly label: string; readonly previous: string }
 
@@ -79,12 +79,13 @@ export class History {
   readonly rollsBack: Set<string> = new Set()
   /**
    * The service specs that the cluster has modified on its own, to make them refer to a new version
-   * of a secret or config. Each spec is identified by its unique label.
+   * of a secret or config. Simulated clients write a unique Docker label into every spec, and this
+   * set holds those labels.
    */
   readonly movedOn: Set<string> = new Set()
   /**
-   * The labels of the service specs that were written during an unfinished update. If such a write
-   * replaces no tasks, it keeps the service's previous spec.
+   * Identifies the service writes that were sent during an unfinished rolling update. If such a
+   * write affects no tasks, the spec saved for rollback stays unchanged.
    */
   readonly mayKeepPrevious: Set<string> = new Set()
   #events = 0
@@ -95,9 +96,9 @@ export class History {
   }
 
   /**
-   * Returns a unique label for the next write to an object, so that the checker can identify the
-   * write. Pass the label of any earlier write to the same object. All labels of an object share a
-   * prefix: for example, `c7.12` may follow `c7`.
+   * Returns a unique label that identifies a new write to an existing object. `label` is the label
+   * of any earlier write to that object. The result keeps the part before the dot and appends a new
+   * number: `c7` or `c7.9` might yield `c7.12`.
    */
   nextLabel(label: string): string {
     return `${creationOf(label)}.${++this.#labelCount}`
@@ -128,8 +129,7 @@ export class History {
 
   /**
    * Records that `--force-new-cluster` reset every object to its value on the surviving manager.
-   * `find` returns that value. Requests that are still unanswered may yet take effect in the new
-   * Raft group.
+   * `find` returns that value for a given object.
    */
   restore(
     find: (register: Register) => { readonly label: string; readonly previous: string },
@@ -149,8 +149,9 @@ export class History {
 }
 
 /**
- * Returns a label's prefix, which identifies the object's creation: `c7` for `c7.12`. Returns an
- * empty string for an empty label.
+ * Returns the label with which an object was created, given the label of any write to that object.
+ * For example, an object created with `c7` gets labels such as `c7.12` from later writes. Returns
+ * an empty string for an empty label.
  */
 export function creationOf(label: string): string {
   return label.split('.')[0] ?? ''

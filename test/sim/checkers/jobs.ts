@@ -16,8 +16,8 @@ import { isWanted, stateOf } from './task-facts.ts'
 
 /**
  * The time limit for the leader to shut down the old tasks when a job is rerun. A stalled leader
- * cannot meet this limit. So the checker reports a violation only if `ENDING_ENTRIES` log entries
- * have also been written since the rerun.
+ * cannot meet this limit. So the limit applies only after `ENDING_ENTRIES` further log entries have
+ * shown that the leader is working.
  */
 const ENDING_MS = 5_000
 const ENDING_ENTRIES = 20
@@ -26,7 +26,9 @@ const ENDING_ENTRIES = 20
 type Begun = { readonly iteration: number; readonly atMs: number; readonly index: number }
 
 export class JobChecker implements StepChecker {
-  /** Counts the retries of failed tasks, keyed by `slot iteration`. */
+  /**
+   * Counts the retries of failed tasks. Each key combines a slot and the number of the job's run.
+   */
   readonly #retries: Map<string, number> = new Map()
   /** Maps each job to its current run (iteration) and the moment when that run began. */
   readonly #begun: Map<string, Begun> = new Map();

@@ -32,8 +32,8 @@ const append = (invokedAt: number, answeredAt: number | undefined, value: string
     next: (state: string) => [`${state}${value}`],
   }) satisfies Operation<string>
 /**
- * Returns a compare-and-swap with an unknown outcome. If the value is `from`, the operation either
- * replaces it with `to` or has no effect.
+ * Builds a history entry for a compare-and-swap with an unknown outcome. If the register holds
+ * `from`, the operation might have changed it to `to`.
  */
 const attempt = (invokedAt: number, answeredAt: number | undefined, from: string, to: string) =>
   ({

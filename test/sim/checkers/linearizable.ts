@@ -3,13 +3,12 @@
  * atomically between its invocation and its response.
  *
  * The algorithm is just-in-time linearization. It processes the events in order and tracks all
- * possible configurations. A configuration is an object state plus the pending operations that
- * already took effect. Operations are ordered only when a response requires it.
+ * possible configurations. A configuration is an object state plus the in-flight operations that
+ * are assumed to have taken effect. Operations are ordered only when a response requires it.
  *
- * Equal configurations are merged. Configuration B is also dropped if it equals configuration A,
- * except that B has applied additional unanswered operations. Nothing is lost, because A can still
- * apply those operations later. A read-only operation is applied as soon as it fits the state,
- * because delaying it cannot help.
+ * Equal configurations are merged. If configurations A and B differ only in that B has applied
+ * extra operations that never get a response, B is dropped: A can still apply them later. A read is
+ * applied as soon as its result matches the state, because delaying it cannot help.
  */
 export type Operation<S extends string> = {
   readonly invokedAt: number
@@ -35,14 +34,15 @@ export type Verdict =
   | { readonly kind: 'undecided' }
 
 /**
- * A possible state of the object, together with the pending operations that must have taken effect
- * to produce it.
+ * One candidate in the search for a valid order of operations. An operation can take effect before
+ * its response arrives. So a candidate consists of a value of the checked object and the in-flight
+ * operations that are assumed to have taken effect.
  */
 type Configuration<S> = {
   readonly state: S
   /**
-   * The operations that are assumed to have taken effect already, although their responses come
-   * later in the history. The list holds their indexes in ascending order.
+   * The indexes of the operations that are assumed to have taken effect, but whose responses are
+   * still to come. The list is in ascending order.
    */
   readonly early: readonly number[]
   /** The indexes of operations that have taken effect but were never answered. */
@@ -84,9 +84,8 @@ export function judge<S extends string>(
 
 /**
  * Processes the response to `operations[wanted]`. That operation must have taken effect by now.
- * Returns the configurations in which it has taken effect, or undefined if there are too many to
- * search. A configuration is a possible state of the object, plus the pending operations that led
- * to that state.
+ * Returns the candidate orderings of operations that include it, or undefined if there are too many
+ * to search.
  */
 function demand<S extends string>(
   wanted: number,
@@ -100,9 +99,8 @@ function demand<S extends string>(
   const { configurationsMax } = search
   const seen = new Least<S>()
   const reached: Configuration<S>[] = []
-  // The search queue, grouped by how many unanswered operations are assumed to have taken effect.
-  // `open[n]` holds the candidates with `n` such operations. Groups with a smaller `n` are searched
-  // first.
+  // The candidate orderings that remain to be explored. `open[n]` holds those that include `n`
+  // operations that never got a response. Groups with a smaller `n` are explored first.
   const open: Configuration<S>[][] = []
   const push = (one: Configuration<S>): void => {
     const alike = open[one.lost.length] ?? []
@@ -125,7 +123,7 @@ function demand<S extends string>(
   return reached
 }
 
-/** Returns the configurations to search next, each with one more pending operation applied. */
+/** Returns the ways to extend the candidate ordering `one` by one more in-flight operation. */
 function listSuccessors<S extends string>(
   one: Configuration<S>,
   search: { readonly operations: readonly Operation<S>[]; readonly pending: ReadonlySet<number> },
@@ -142,9 +140,8 @@ function listSuccessors<S extends string>(
 }
 
 /**
- * Applies the operation to a configuration, and returns the possible results. The list is empty if
- * the operation cannot take effect now. A configuration is a possible state of the object, plus the
- * pending operations that led to that state.
+ * Appends the operation to a candidate ordering. Returns one new candidate for each possible
+ * outcome of the operation. The list is empty if the operation cannot take effect at this point.
  */
 function after<S extends string>(
   { state, early, lost }: Configuration<S>,
@@ -162,25 +159,19 @@ function after<S extends string>(
 }
 
 /**
- * A set of search configurations that omits redundant ones. A configuration is a possible state of
- * the object, plus the pending operations that led to that state.
+ * A set of candidate orderings that omits redundant ones.
  *
- * Configuration B is redundant if it equals configuration A, except that B has applied additional
- * unanswered operations.
+ * Suppose that candidates A and B differ only in that B has applied extra operations that never get
+ * a response. Then B is redundant, because A can still apply those operations later.
  */
 class Least<S extends string> {
   size = 0
-  /**
-   * Holds the search configurations, grouped by their `early` and `state` fields. Each group lists
-   * the `lost` field of its configurations. `lost` contains the unanswered operations that are
-   * assumed to have taken effect.
-   */
   #lost = new Map<string, (readonly number[])[]>()
 
   /**
-   * Adds a configuration unless it is redundant, and returns whether it was added. It is redundant
-   * if the set already has one with the same `state` and `early`, and with a subset of its `lost`.
-   * Callers must add configurations in ascending order of `lost.length`.
+   * Adds a configuration and returns true, unless an existing one makes it redundant. Callers must
+   * add the configurations with the fewest unanswered operations first, so that a new one never
+   * makes an existing one redundant.
    */
   add({ state, early, lost }: Configuration<S>): boolean {
     const key = `${early.join(',')} ${state}`

@@ -1,23 +1,23 @@
 /**
- * Records the last durable log index of one disk for each Raft term. The simulator uses this to
- * check that a node acknowledges only durable entries (rule S7 in docs/simulator.md).
+ * Tracks how much of a node's Raft log is on disk. The simulator uses this to check that the node
+ * acknowledges only durable entries (rule S7 in docs/simulator.md).
  *
- * Terms are tracked separately, because an acknowledgement applies only to its own term. On a slow
- * disk, one sync may cover both leader A's entries and leader B's entries that overwrite them. The
- * acknowledgement to A is still valid, as if there had been two syncs.
+ * Each Raft term is tracked separately. On a slow disk, one sync can cover both leader A's entries
+ * and leader B's entries that overwrite them. The acknowledgement to A must still count as valid,
+ * because two separate syncs would have had the same outcome.
  */
 import type { Persist } from '../../../manager/consensus/consensus-interface.ts'
 
 export class LogEnds {
   #term: number
   #index: number
-  /**
-   * The index of the last durable log entry in each Raft term. Only the latest value per term is
-   * kept.
-   */
+  /** The last durable log index for each Raft term. */
   readonly #ends = new Map<number, number>()
 
-  /** `term` and `index` are the disk's initial term and last log index. */
+  /**
+   * `term` and `index` are the Raft term and the last log index that are already stored on the
+   * disk.
+   */
   constructor(term: number, index: number) {
     this.#term = term
     this.#index = index
@@ -36,10 +36,10 @@ export class LogEnds {
   }
 
   /**
-   * Whether the disk has stored enough for the node to acknowledge log entry `index` in `term`. One
-   * of these must be true:
-   * - When the last write in `term` was synced, the log's last index was at least `index`.
-   * - The log's last index is now at least `index`, and the stored term is at least `term`.
+   * Whether the node is allowed to acknowledge log index `index` to the leader of `term`. One of
+   * these must be true:
+   * - The log on disk includes `index`, and the term on disk is at least `term`.
+   * - The log on disk included `index` when `term` ended.
    */
   reached(term: number, index: number): boolean {
     const isNow = term <= this.#term && index <= this.#index

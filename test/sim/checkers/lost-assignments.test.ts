@@ -1,6 +1,7 @@
 /**
- * Tests the case where a quorum loss erases a task's assignment. The agent is then allowed to stop
- * the task, but only until the task is assigned again.
+ * Tests the case where `--force-new-cluster` discards the log entry that assigned a task to a node.
+ * The agent is then allowed to stop the task. This permission ends when the agent receives a new
+ * assignment of the task.
  */
 import { expect, test } from 'vitest'
 import { newEntry } from '../../../manager/store/entry.ts'

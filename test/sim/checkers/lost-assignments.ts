@@ -1,12 +1,13 @@
 /**
- * Tracks tasks whose assignment to a node was lost in a quorum loss.
+ * Tracks tasks whose assignment to a node might have been discarded by `--force-new-cluster`. That
+ * command keeps only one manager's log, which can lack recent entries.
  *
- * The surviving manager's log shows such a task as waiting for a node, but an agent may already be
- * running it. The agent's next task list omits the task, so the agent stops it. The checkers must
- * allow this, although the task's desired state is `running`.
+ * An agent might already be running such a task. The managers then send the agent a task list
+ * without the task, so the agent stops it. The checkers must allow this, although the task's
+ * desired state is `running`.
  *
- * The exception ends when the managers assign the task again and the agent receives that
- * assignment. This class therefore records the log index of each new assignment.
+ * The checkers allow it only until the agent receives a new assignment of the task. This class
+ * therefore records the log index of each new assignment.
  */
 
 import type { View } from '../../../manager/store/view.ts'
@@ -18,8 +19,8 @@ import { stateOf } from './task-facts.ts'
 
 export class LostAssignments implements StepChecker {
   /**
-   * Tracks the tasks whose node assignment was lost in a quorum loss. The value is the log index at
-   * which the task was assigned again, or undefined if that has not happened yet.
+   * The tasks whose assignment to a node might have been discarded by `--force-new-cluster`. Maps
+   * each task id to the log index at which the task was assigned again, or to undefined until then.
    */
   #assignedAt = new Map<string, number | undefined>()
 
@@ -39,9 +40,8 @@ export class LostAssignments implements StepChecker {
   }
 
   /**
-   * Whether the agent is allowed to stop the task because the task's assignment was lost in a
-   * quorum loss. This is allowed until the agent receives a task list with the new assignment.
-   * `index` is the log index of the agent's latest task list.
+   * Whether `--force-new-cluster` might have discarded the task's assignment, and no new assignment
+   * has reached the agent. `index` is the log index up to which the agent has received assignments.
    */
   isLost(taskId: string, { index }: Pick<AssignmentMark, 'index'>): boolean {
     const assignedAt = this.#assignedAt.get(taskId)

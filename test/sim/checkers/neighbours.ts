@@ -29,8 +29,8 @@ export class NeighbourChecker implements StepChecker {
 }
 
 /**
- * Checks anti-affinities. If one log entry places two tasks, their order is unknown, but it does
- * not matter because anti-affinity is symmetric.
+ * Checks that the task was not placed on the same node as a task that it has an anti-affinity with.
+ * The rule is symmetric, so it does not matter which of the two tasks was placed first.
  */
 function* checkFar(view: View, task: Task): Iterable<string> {
   const shunned = findShunned(view, task, task.nodeId)
@@ -40,8 +40,8 @@ function* checkFar(view: View, task: Task): Iterable<string> {
 
 /**
  * Checks that a task with an affinity was placed on a node that has a task of the target service.
- * The check is skipped if the same log entry changed any task of the target service. The changed
- * task might still have been on the node when the scheduler chose that node.
+ * One log entry can both place the task and change a task of the target service. The checker then
+ * cannot tell what the scheduler saw, so it skips the check.
  */
 function* checkNear({ before, after, tasks }: Step, task: Task): Iterable<string> {
   for (const { service, isAnti } of task.spec?.placement?.affinities ?? []) {

@@ -1,8 +1,9 @@
 /**
- * Compares the running containers with the committed state. During faults, two containers of one
- * slot may run at the same time, because the older one may be on an unreachable host. Once that
- * host has been reachable for OVERLAP_MAX_MS, the older container must have exited. A container
- * that its agent reported as ended must not be running.
+ * Compares the running containers with the committed state, and checks two rules:
+ * - Two containers of one slot overlap only for a limited time. An overlap is allowed while the
+ *   older container's host is unreachable. Once that host has been reachable again for
+ *   OVERLAP_MAX_MS, the older container must have exited.
+ * - If an agent has reported that a task ended, the task's container is not running.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -11,14 +12,14 @@ import { slotOf } from './slots.ts'
 import { stateOf } from './task-facts.ts'
 
 /**
- * How long the older of two containers in the same slot may keep running after its host becomes
- * reachable, in milliseconds.
+ * If a task is replaced while its host is unreachable, the old and the new container both run. This
+ * is the time limit for the old container to exit after its host is reachable again.
  */
 export const OVERLAP_MAX_MS = 30_000
 
 export type Host = {
   readonly id: string
-  /** Whether the host is up and its agent has a session. */
+  /** True if this host is up and its agent is connected to a manager. */
   readonly isReached: boolean
   /**
    * Whether this host ever had a clone (a second host with the same identity). If so, the reported
@@ -33,9 +34,8 @@ type Running = { readonly host: Host; readonly task: Task }
 
 export class OverlapChecker {
   /**
-   * Tracks the tasks that should have stopped but still run alongside another task of their slot.
-   * Maps each task id to the start time of the overlap. The time is reset while the task's host is
-   * unreachable.
+   * The time at which each old task began to overlap with another task of its slot, by task id. The
+   * time is reset while the old task's host is unreachable.
    */
   #sinceMs: ReadonlyMap<string, number> = new Map();
 

@@ -2,13 +2,12 @@
  * Checks the placement of tasks on nodes.
  * - T4: reservations fit within the node's resources.
  * - T5: no host port is used twice on a node, and the per-node replica limit is respected.
- * - T7: hard constraints are satisfied when the task is assigned.
+ * - T7: hard constraints are satisfied when the task is assigned. The checker evaluates constraints
+ *   with its own code, which supports only those that the simulation uses.
  *
- * A new task may take over the resources of an old task in its slot. The new task must not run
- * until the old one has ended. So only the larger of their two reservations counts toward the
- * limits.
- *
- * The checker has its own evaluator for the constraints that simulated clients use.
+ * A new task can be placed on the same node as the old task that it replaces, and wait for the old
+ * task to end. The two then never run at the same time, so only the larger of their reservations
+ * counts toward the limits.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
@@ -34,9 +33,9 @@ export function listPlaced(view: View, nodeId: string): readonly Task[] {
 }
 
 /**
- * Returns how much of a resource one node's tasks need in total. `amountOf` returns the amount for
- * a single task. If a new task is waiting to take over an old task's resources, only the larger of
- * their two amounts counts.
+ * Returns the total amount of a resource that the tasks in `there` need on their node. `amountOf`
+ * returns the amount for one task. A new task that waits for its predecessor to end reuses the
+ * predecessor's resources, so only the larger of their two amounts counts.
  */
 export function sumNeeds(there: readonly Task[], amountOf: (task: Task) => number): number {
   return there.reduce((sum, task) => {
@@ -85,8 +84,8 @@ function* checkPlacement(step: Step, task: Task, there: readonly Task[]): Iterab
     if (demandOf(task)[field] > 0 && reserved > total)
       yield `T4: node ${node.id} has ${reserved} ${unit} reserved of ${total} with task ${task.id}`
   }
-  // A log entry can contain several changes, and the checker cannot tell when the node was chosen.
-  // So it accepts a node that was eligible either before or after the entry.
+  // One log entry can both place the task and modify the task's node. The checker cannot tell which
+  // version of the node the scheduler saw, so it accepts the placement if either version allows it.
   if (!isEligible(step.before, task) && !isEligible(step.after, task))
     yield `T7: task ${task.id} was given to node ${node.id} (${describe(node)}), which it is not allowed on`
 }
@@ -97,8 +96,9 @@ const AMOUNTS = [
 ] as const
 
 /**
- * Checks the per-node replica limit (rule T5). One log entry may place several tasks of a service
- * whose specs have different limits. The highest limit then applies.
+ * Checks the per-node replica limit (rule T5). One log entry can place several tasks of a service
+ * on a node, and each task can have a different limit. The checker cannot tell which task was
+ * placed last, so it applies the highest limit.
  */
 function* checkReplicas(
   placed: readonly Task[],

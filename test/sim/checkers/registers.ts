@@ -1,10 +1,11 @@
 /**
- * Checks that every API object's history is linearizable (rule S10). Each object is modelled as a
- * register that holds the unique label of its last write.
+ * Checks that every API object's history is linearizable (rule S10). Each client write stores a
+ * unique Docker label in the object. The object is modelled as a register that holds this label.
  * - A create requires an empty register.
  * - An update or removal requires the value that the client last saw.
  * - A list reads all registers of its kind.
- * - The cluster may roll back an update automatically if the service's spec allows it.
+ * - A register can return to its previous value without a request, if the service's spec asks for
+ *   automatic rollbacks.
  */
 import { type Call, creationOf, type History, type Register } from './history.ts'
 import { judge, type Operation } from './linearizable.ts'
@@ -13,8 +14,8 @@ import { judge, type Operation } from './linearizable.ts'
 const SHOWN = 12
 
 /**
- * An object's state, as a string of the form `label previous`. Each part is the unique label of a
- * client write. `label` identifies the current spec, and `previous` identifies the spec that a
+ * An object's state in the linearizability check: two write ids, separated by a space. The first
+ * identifies the write that stored the current spec. The second identifies the write whose spec a
  * rollback would restore.
  */
 type State = string
@@ -43,8 +44,8 @@ function operationsOf(register: Register, history: History): readonly Operation<
 }
 
 /**
- * Returns the given object state, plus every state that the cluster can reach from it without a
- * client request, for example by a rollback.
+ * Returns all states that an object in `state` can reach without a client request, for example
+ * through an automatic rollback. The result includes `state` itself.
  */
 function changedByCluster(state: State, { rollsBack, movedOn }: History): readonly State[] {
   const states = new Set([state])
@@ -92,8 +93,8 @@ function nextOf(
 }
 
 /**
- * Whether the object that the request refers to still exists. Replacing the data of a secret or
- * config creates a separate object, so the old version counts as gone.
+ * Whether the target of an update or removal still exists. An earlier version of a secret or config
+ * counts as gone, because each version is a separate object.
  */
 function isThere(
   { kind }: Register,
@@ -109,9 +110,9 @@ function isSame({ kind }: Register, label: string, creation: string): boolean {
 }
 
 /**
- * Whether the request could have been refused while the object's latest write was the one
- * identified by `label`. A version conflict is always possible for services and nodes, because the
- * cluster also updates them on its own.
+ * Whether the error in `answer` is consistent with the object's state. `label` identifies the
+ * latest client write to the object. A version conflict error is always accepted for services and
+ * nodes, because the cluster also updates them on its own.
  */
 function isRefusalPossible(
   register: Register,

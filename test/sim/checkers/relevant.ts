@@ -20,9 +20,8 @@ export function selectRelevant(
   count: number,
 ): readonly string[] {
   const text = violations.join('\n')
-  // Select the trace lines about the objects, such as tasks, that the violation mentions. If it
-  // mentions none, use the nodes that it mentions. Nodes are the second choice because they match
-  // far more lines.
+  // Select trace lines by the ids that the violation mentions, such as task ids. Use node names
+  // only if the violation mentions no such id, because node names match far more lines.
   const objects = new Set(text.match(OBJECT) ?? [])
   const names = objects.size > 0 ? objects : new Set(text.match(NODE) ?? [])
   const isRelevant = (line: string, at: number): boolean =>

@@ -1,6 +1,6 @@
 /**
- * Tests the checker that decides which sessions may report task statuses, by feeding it fabricated
- * events from a healthy simulated cluster.
+ * Tests the checker that decides which sessions are allowed to report task statuses. Each test
+ * starts a healthy simulated cluster, and then feeds the checker made-up session events.
  */
 import { expect, test } from 'vitest'
 import { newEntry } from '../../../manager/store/entry.ts'

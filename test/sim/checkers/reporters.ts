@@ -3,8 +3,8 @@
  * session (rule T9 in docs/simulator.md).
  *
  * If two hosts have the same node identity, the leader accepts one and refuses the other as a
- * clone. The leader must store none of the clone's reports. Each heartbeat from the accepted host
- * extends the time for which the clone must be refused.
+ * clone. The refusal lasts as long as the accepted host keeps sending heartbeats. During that time,
+ * the leader must store none of the clone's reports.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { AgentMessage, SessionMessage } from '../../../proto/gen/dispatcher.ts'
@@ -15,15 +15,14 @@ import type { World } from '../world.ts'
 import type { Step, TaskStep } from './step.ts'
 
 /**
- * Two hosts can have the same identity, for example after a VM is copied. The leader accepts one
- * and refuses the other as a clone. Each heartbeat from the accepted host keeps the clone refused
- * for at least this many milliseconds.
+ * The minimum time after a host's heartbeat during which the leader must refuse any other host with
+ * the same identity. Two hosts can share an identity, for example after a VM is copied.
  */
 const REFUSED_MS = 8_000
 /**
- * An upper limit on how long the checker expects the leader to refuse a clone (a second host with
- * the same identity). The leader forgets a clone after a minute of silence, so this limit is safely
- * below one minute.
+ * Once the leader has refused a clone (a second host with the same identity), the checker expects
+ * it to keep refusing for at most this long. The value is safely below one minute, because the
+ * leader forgets a clone that has been silent for a minute.
  */
 const REFUSAL_MAX_MS = 50_000
 
@@ -55,24 +54,27 @@ type Report = {
 }
 
 /**
- * A record that the current leader refuses an agent process because it runs on a clone (a second
- * host with the same identity).
+ * Describes an agent process that the current leader has refused. The leader refuses an agent if
+ * another host is already using the same node identity.
  */
 type Refusal = {
   readonly instance: string
   readonly sinceMs: number
   /**
-   * The leader must refuse this agent process at least until this time, in milliseconds of
-   * simulated time.
+   * The simulated time until which the leader must keep refusing this agent, because another host
+   * has the same node identity.
    */
   certainMs: number
 }
 
 export class ReporterChecker {
   readonly #world: World
-  /** Maps each manager and node id to the node's latest session with that manager. */
+  /**
+   * The latest session between each manager and each node. The outer key is the manager, and the
+   * inner key is the node id.
+   */
   readonly #current = new Map<SimNode, Map<string, Held>>()
-  /** When each session's first message, `hello`, arrived from the agent. */
+  /** Maps each session to the time at which the agent's first message, `hello`, arrived. */
   readonly #helloMs = new Map<Held, number>()
   /**
    * Maps each task to the statuses that agents have reported for it. Equal reports are stored only
@@ -85,7 +87,10 @@ export class ReporterChecker {
    * with the same identity).
    */
   #refusals = new Map<string, Refusal>()
-  /** The arrival time of each heartbeat on the leader's clock, by session and sequence number. */
+  /**
+   * The time that the leader's clock showed when each heartbeat reached a manager. The keys are the
+   * session and the heartbeat's sequence number.
+   */
   #heartbeats = new Map<Held, Map<number, number>>()
 
   constructor(world: World) {
@@ -93,8 +98,9 @@ export class ReporterChecker {
   }
 
   /**
-   * Records that a leader was elected. A new leader does not know which agent processes the old one
-   * refused as clones (second hosts with the same identity), so the checker forgets them too.
+   * Records that a leader was elected. The new leader does not know which agents the old leader
+   * refused for using a duplicate node identity. So the checker discards its records of those
+   * refusals.
    */
   elected(node: SimNode, term: number): void {
     if (term < (this.#leader?.term ?? 0)) return
@@ -196,8 +202,8 @@ export class ReporterChecker {
   }
 
   /**
-   * Called when a heartbeat reaches any manager. Records the current time on the leader's clock,
-   * which is the earliest time at which the leader can receive the heartbeat.
+   * Called when a heartbeat reaches a manager, which forwards it to the leader. Records the
+   * leader's current time as a lower bound for the heartbeat's arrival there.
    */
   #heard(held: Held, sequence: number): void {
     if (this.#leader === undefined) return
@@ -206,9 +212,9 @@ export class ReporterChecker {
   }
 
   /**
-   * Processes the leader's response to a heartbeat. The leader may be refusing a clone of the node
-   * (a second host with the same identity). Each answered heartbeat from the accepted host then
-   * prolongs that refusal.
+   * Processes the leader's response to a heartbeat. If two hosts share a node identity, the leader
+   * accepts one and refuses the other. Each answered heartbeat from the accepted host prolongs that
+   * refusal.
    */
   #answered(held: Held, sequence: number): void {
     const heardMs = this.#heartbeats.get(held)?.get(sequence)
@@ -218,9 +224,8 @@ export class ReporterChecker {
     const { term, leaderId } = held.manager.manager?.status() ?? { term: 0, leaderId: 0 }
     const isPresent = this.#leader?.term === term && this.#leader.node.raftId === leaderId
     if (heardMs === undefined || !isPresent) return
-    // A clone is a second host with the same node identity. The leader must refuse the clone until
-    // `certainMs`, and is free to accept it afterward. So stop tracking the refusal once that time
-    // has passed.
+    // The leader's refusal of a second host with this node's identity can expire. Stop tracking an
+    // expired refusal, because the leader might have accepted that host by now.
     if (this.#world.schedule.nowMs > refusal.certainMs) this.#refusals.delete(held.node.id)
     else refusal.certainMs = Math.max(refusal.certainMs, heardMs + REFUSED_MS)
   }

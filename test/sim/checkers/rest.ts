@@ -21,8 +21,9 @@ type Survey = {
 }
 
 /**
- * Returns the first problem, prefixed with the code of the violated rule, or undefined if the state
- * is stable.
+ * Checks that the cluster state in `view` has converged, so that the managers have no work left.
+ * Returns undefined if so. Otherwise, describes the first unfinished piece of work, prefixed with
+ * its rule code from docs/simulator.md.
  */
 export function findUnrest(view: View): string | undefined {
   for (const service of view.services.list()) {
@@ -133,9 +134,11 @@ function listPlaces(view: View, service: Service): readonly string[] {
 }
 
 /**
- * Returns the slot's problem, if any. A slot must have one task that is running or waiting for a
- * node. In a start-first update, the new task may wait while the old one runs. If `isBlocked` is
- * true, a prepared task is allowed to wait too.
+ * Returns a problem if the tasks of one slot (one replica of a service) have not settled. At most
+ * one task is allowed to run. Any other task that should run must be `pending`.
+ *
+ * `isBlocked` means that the service's disruption budget prevents stopping a task. A replacement is
+ * then allowed to wait in the `ready` state.
  */
 function findProblem(tasks: readonly Task[], isBlocked: boolean): string | undefined {
   const mayWait = (task: Task): boolean =>
@@ -150,8 +153,8 @@ function findProblem(tasks: readonly Task[], isBlocked: boolean): string | undef
 }
 
 /**
- * Whether the slot's running task has to leave a node that violates its constraints, but cannot
- * stop because the service's disruption budget is used up.
+ * Whether the service's disruption budget keeps the slot's running task from moving to another
+ * node. The task needs to move if its node violates the service's placement constraints.
  */
 function waitsForBudget(
   { view, slots }: Survey,
@@ -174,8 +177,8 @@ function isFilled(view: View, tasks: readonly Task[]): boolean {
 }
 
 /**
- * Whether the slot needs no new task, because its newest task has ended or was lost and the restart
- * policy allows no replacement.
+ * Whether the restart policy forbids another task in this slot. Returns false while the slot's
+ * newest task has not ended and its node is available.
  */
 function isFinished(view: View, tasks: readonly Task[]): boolean {
   const kept = tasks.filter((task) => task.desiredState !== 'remove')
@@ -188,8 +191,9 @@ function isFinished(view: View, tasks: readonly Task[]): boolean {
   if (!hasEnded(newest)) return false
   if (condition === 'on-failure' && stateOf(newest) === 'complete') return true
   if (maxAttempts === 0) return false
-  // For a job, count the attempts in the current run (iteration) instead of those with the current
-  // spec version. The spec version can change during a run, for example when a secret is replaced.
+  // Count the slot's tasks to see if the restart limit is reached. For a job, count the tasks of
+  // the current run. Counting by spec version would be wrong for a job, because the version can
+  // change during a run, for example when a secret is replaced.
   const isOfSameRow = (task: Task): boolean =>
     newest.jobIteration > 0
       ? task.jobIteration === newest.jobIteration
@@ -201,7 +205,10 @@ function mustRun({ spec }: Service, node: Node): boolean {
   return isReady(node) && satisfiesAll(node, spec?.task?.placement?.constraints ?? [])
 }
 
-/** Checks that every update has ended and that its status matches its tasks (rule L3). */
+/**
+ * Checks that the service's update has ended, and that a completed update left no task running with
+ * an old spec (rule L3 in docs/simulator.md).
+ */
 function findUnfinishedUpdate(survey: Survey, service: Service): string | undefined {
   const state = service.updateStatus?.state
   const waits = [...survey.slots.values()]
@@ -229,8 +236,8 @@ function isKeptAway(view: View, task: Task): boolean {
 }
 
 /**
- * Whether the update failed in this slot. The new task has ended and gets no replacement, so the
- * old task keeps running.
+ * Whether the update failed in this slot, which means that the task that the update created has
+ * ended. The old task is then allowed to keep running.
  */
 function wasGivenUp(tasks: readonly Task[], service: Service): boolean {
   return tasks.some(
@@ -244,14 +251,15 @@ function findLongHistory({ view, slots }: Survey, service: Service): string | un
   const limit = cluster?.spec?.taskHistoryLimit ?? 0
   if (limit < 0) return undefined
   for (const [slot, tasks] of slots) {
-    // Do not count an ongoing update's ended tasks toward the task history limit. The managers keep
-    // these tasks to know which slots the update has processed.
+    // While an update is in progress, the tasks that it created do not count toward the task
+    // history limit. The managers keep them even after they end, to know which slots the update has
+    // processed.
     const dead = tasks.filter(
       (task) =>
         !isWanted(task) &&
         task.desiredState !== 'remove' &&
         hasEnded(task) &&
-        // A job's completed task is kept as the record that its slot is done.
+        // The managers keep a job's completed tasks to know which work is done.
         !(task.jobIteration > 0 && stateOf(task) === 'complete') &&
         !(isUpdating(service) && task.madeByUpdate),
     )

@@ -21,20 +21,21 @@ const SEGMENT_SUFFIX = '.segment'
 
 export class SealChecker {
   /**
-   * Maps each combination of key and sequence number to a hash of the record that was encrypted
-   * with it.
+   * Maps each pair of encryption key and sequence number to a hash of the record that was encrypted
+   * with that pair.
    */
   readonly #used = new Map<string, string>()
   /** The encryption key of each file being written, by path. */
   readonly #keys = new Map<string, string>()
   /**
-   * The encryption key of the log segment that was renamed last. The checker is not told a file's
-   * new name, so it uses this key for the next segment that is written.
+   * The encryption key of the log segment that was just renamed. The checker is not told the new
+   * file name, and assumes that the next segment write goes to that file.
    */
   #renamedKey: string | undefined;
 
   /**
-   * Checks an operation that a host is about to run on a file of its log, and returns the problems.
+   * Checks that a disk operation on the host's Raft log does not reuse an encryption nonce. Call it
+   * before the operation runs. Returns a description of each reuse.
    */
   *observe(operation: string, path: string, bytes: Uint8Array | undefined): Iterable<string> {
     if (operation === 'rename') {
@@ -49,9 +50,8 @@ export class SealChecker {
   }
 
   *#checkRecords(path: string, bytes: Uint8Array): Iterable<string> {
-    // A log segment is created under a temporary name and then renamed. The checker is not told the
-    // new name. So assume that the first segment written after a rename is the renamed file, and
-    // give it that file's key.
+    // A new log segment is renamed before records are written to it, but the checker is not told
+    // the new name. Assume that the first segment written after a rename is the renamed file.
     if (this.#renamedKey !== undefined && path.endsWith(SEGMENT_SUFFIX)) {
       this.#keys.set(path, this.#renamedKey)
       this.#renamedKey = undefined

@@ -1,11 +1,11 @@
 /**
  * Checks the rules for slots (docs/task-model.md).
- * - A task starts only if no other task of its slot blocks it.
- * - Two tasks of a slot run at the same time only in a `start-first` update, or if one of them must
- *   leave its node.
+ * - A task normally starts only after the other tasks of its slot have stopped.
+ * - Two tasks of a slot run at the same time only in a `start-first` update, or while the slot
+ *   moves to another node, for example during a drain.
  * - During an update, at most `parallelism` slots have no running task, and at most `parallelism`
  *   slots have two tasks. If a new spec lowers the parallelism, slots that are already being
- *   replaced may exceed the new limit.
+ *   replaced are allowed to exceed the new limit.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
@@ -23,8 +23,8 @@ import {
 } from './task-facts.ts'
 
 /**
- * A new task must wait this long if no agent reports that the slot's old task has ended. The wait
- * begins when the managers request the old task's shutdown.
+ * The minimum time that a replacement task must wait before it starts, if no agent reports that the
+ * old task has ended. The wait begins when the managers request the old task's shutdown.
  */
 const STOP_WAIT_MS = 60_000
 const STOP_GRACE_MS = 10_000
@@ -67,9 +67,8 @@ export class SlotChecker implements StepChecker {
     }
     const before = this.#taken.get(id) ?? 0
     const now = this.#countTaken(view, service)
-    // Save the count for the next check, plus the number of tasks that are waiting for a node. The
-    // next log entry might place all of them, which legitimately raises the number of slots being
-    // replaced.
+    // The next log entry might unblock every new task that cannot start yet. So allow the next
+    // check to find that many more slots being replaced.
     this.#taken.set(id, now + countWaiting(view, id))
     const { parallelism = 1, order = 'stop-first' } = configOf(service) ?? {}
     if (parallelism > 0 && now > Math.max(parallelism, before))
@@ -77,11 +76,11 @@ export class SlotChecker implements StepChecker {
   }
 
   /**
-   * Returns how many slots the update is replacing. A slot counts until its new task has started
-   * running or has failed. A slot does not count if its new task fits on no node.
+   * Returns how many slots the update is replacing. These are the slots whose new task has yet to
+   * start, unless that task fits on no node.
    *
-   * During a replacement, a slot has either no running task or two tasks. The update's parallelism
-   * limits these two groups of slots separately, so the result is the size of the larger group.
+   * Such a slot has either no running task, or an old task that still runs. The update's
+   * parallelism limits each group separately, so the result is the size of the larger group.
    */
   #countTaken(view: View, service: Service): number {
     const down = new Set<string>()
@@ -106,8 +105,8 @@ export function isUnplaced(task: Task): boolean {
 }
 
 /**
- * Counts an update's new tasks that have no effect on their slot yet. Such a task either has no
- * node, or is waiting while the old task still runs.
+ * Counts the service's new tasks that cannot start yet. Such a task either fits on no node, or is
+ * waiting while the old task still runs.
  */
 function countWaiting(view: View, id: string): number {
   return [...view.tasks.by('service', id)].filter(
@@ -116,10 +115,9 @@ function countWaiting(view: View, id: string): number {
 }
 
 /**
- * Whether an update's new task is still waiting and so has no effect on its slot yet. There are two
- * cases:
- * - No node has room for the task.
- * - The task is not running yet, and another task in the slot is running or starting.
+ * Whether an update's new task has yet to take over from the old task. This is true in two cases:
+ * - The new task fits on no node.
+ * - The new task is not running yet, and another task in its slot is running or starting.
  */
 export function isWaiting(view: View, task: Task): boolean {
   const isNew = task.madeByUpdate && isWanted(task) && stateOf(task) !== 'running'
@@ -135,9 +133,11 @@ function isServed(view: View, task: Task): boolean {
 }
 
 /**
- * Whether an update starts replacing the task's slot in this log entry. There are two cases:
- * - The update created `task` to replace an old task that could have kept running.
- * - `task` already existed, and this entry marks it as belonging to the update.
+ * Whether this log entry makes `task` count toward an update's parallelism limit. There are two
+ * cases:
+ * - The update created `task` to replace a working task: one that has not ended, and whose node is
+ *   neither down nor drained.
+ * - `task` already existed, and the entry marks it as belonging to the update.
  */
 function isTaker({ before, after }: Step, was: Task | undefined, task: Task): boolean {
   if (!task.madeByUpdate || was?.madeByUpdate === true) return false
@@ -154,8 +154,8 @@ function isTaker({ before, after }: Step, was: Task | undefined, task: Task): bo
 }
 
 /**
- * Whether the task merely takes the place of an earlier replacement task that never ran. The
- * earlier task counts only if an update created it in the same slot and with the current spec.
+ * Whether `task` retries an update of its slot. The previous attempt must have used the current
+ * spec, and must have been abandoned in this log entry without ever running.
  */
 function standsIn({ before, after }: Pick<Step, 'before' | 'after'>, task: Task): boolean {
   const service = after.services.get(task.serviceId)
@@ -193,13 +193,14 @@ function isLetRun(task: TaskStep): task is TaskStep & { readonly after: Task } {
 }
 
 /**
- * Checks a task that the managers have just allowed to run. The other tasks of its slot must have
- * stopped. The main exceptions are:
+ * Checks that a new task is allowed to run only after the old task in its slot has stopped. An
+ * overlap is accepted mainly in these cases:
  * - The update order is `start-first`.
- * - The other task has to leave its node.
- * - The other task's node is down or was removed.
+ * - The old task is being moved off its node, for example by a drain.
+ * - The old task's node is down or was removed.
  *
- * These exceptions do not apply if the other task is fenced (must never run twice).
+ * An overlap is never accepted if the old task is fenced, which means that its spec forbids two
+ * running copies.
  */
 function* checkLetRun({ before, after }: Step, task: Task): Iterable<string> {
   // With `start-first`, a new task may overlap with the old task in its slot, and with tasks that

@@ -16,26 +16,29 @@ import type { Step, StepChecker } from './step.ts'
 import { stateOf } from './task-facts.ts'
 
 export class StackChecker implements StepChecker {
-  /** The database images that have been healthy at least once. */
+  /** The database images that have run successfully at least once. */
   readonly #healthy = new Set<string>()
   /**
-   * The images whose migration job is allowed to start, because the database of the same deployment
-   * has become healthy.
+   * Each deployment of the sample stack has a migration job that must wait for a healthy database.
+   * This set holds the job's image for each deployment whose database has become healthy.
    */
   readonly #prepared = new Set<string>()
   /** The images whose migration has completed. */
   readonly #migrated = new Set<string>()
   /**
-   * The images whose migration job must never run again, because the job has reported success. A
-   * success counts only if it is reported before the job is rerun. An unreachable node can report
-   * it later, and by then a user might have redeployed without knowing of the success.
+   * The migrations that have succeeded and must never start again, identified by image. A success
+   * does not count if a redeployment has already rerun the job, because the user redeployed without
+   * knowing the result.
    */
   readonly #confirmed = new Set<string>()
-  /** The images restored by a rollback. The start order rules do not apply to them. */
+  /**
+   * The images that a rollback restored. Tasks with these images are allowed to start in any order,
+   * because services do not wait for each other in a rollback.
+   */
   readonly #restored = new Set<string>()
   /**
-   * The deployments seen so far in the stack's revision history. A revision that repeats one of
-   * them is a rollback.
+   * The deployments that have appeared in the stack's revision history. A deployment appears a
+   * second time only if the stack is rolled back to it.
    */
   readonly #deployments = new Set<string>();
 

@@ -36,9 +36,9 @@ export type TaskStep = {
 export interface StepChecker {
   check(step: Step): Iterable<string>
   /**
-   * Called when a surviving manager's state replaces the whole state after a permanent loss of
-   * quorum. The rules for ordinary changes do not apply, so the checker starts over from this
-   * state.
+   * Called after `--force-new-cluster`, which resets the cluster state to the copy on one surviving
+   * manager. This jump does not obey the rules for ordinary changes, so the checker starts over
+   * from `view`.
    */
   restored?(view: View): void
 }

@@ -1,4 +1,7 @@
-/** Tests which committed states allow an agent to stop a container. */
+/**
+ * Tests the checker that decides, from the committed cluster state, whether an agent is allowed to
+ * stop a container.
+ */
 import { expect, test } from 'vitest'
 import { Store } from '../../../manager/store/store.ts'
 import type { View } from '../../../manager/store/view.ts'

@@ -2,10 +2,9 @@
  * Checks that an agent stops or removes a container only if the committed state requires it (rule
  * T9 in docs/simulator.md). An agent that stops a task that should keep running has acted on stale
  * state. These tasks are exempt:
- * - tasks that this host's agent never reported as running, even if another host with the same
- *   identity did
+ * - tasks that this host's agent never reported as running
  * - tasks that reached their limit of consecutive failed health checks
- * - tasks whose assignment was lost in a quorum loss
+ * - tasks whose assignment to the node was discarded by `--force-new-cluster`
  */
 import type { OperationKind } from '../../../agent/task.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -13,11 +12,12 @@ import { TaskStateNumber } from '../../../proto/gen/types.ts'
 
 /**
  * Checks that the committed state in `view` allows an agent to stop or remove a task's container.
- * Returns the problem, if there is one. The operation has these flags:
+ * Returns the problem, if there is one. The `operation` argument includes these facts about the
+ * task:
  * - `hasRun`: this host's agent has reported the task as running.
  * - `isUnhealthy`: the task has reached its limit of consecutive failed health checks.
- * - `isLost`: the task's assignment was lost in a quorum loss, and the agent has not received a new
- *   one.
+ * - `isLost`: `--force-new-cluster` discarded the task's assignment to the node, and the agent has
+ *   not received a new assignment.
  */
 export function checkEnding(
   view: View,

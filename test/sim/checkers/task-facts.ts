@@ -12,7 +12,10 @@ export function stateOf(task: Task): TaskState {
   return task.status?.state ?? 'new'
 }
 
-/** Whether the task should run, now or later. */
+/**
+ * Whether the task's desired state is `ready` or `running`, so the managers have not told it to
+ * stop.
+ */
 export function isWanted({ desiredState }: Task): boolean {
   return desiredState === 'ready' || desiredState === 'running'
 }
@@ -46,9 +49,9 @@ export function isFenced(task: Task): boolean {
 }
 
 /**
- * Returns the time limit, in milliseconds, for the task's node to return from an outage. Within
- * this limit, the task can take its slot back from a replacement. Returns 0 if the task can never
- * take its slot back.
+ * The managers can replace a task while its node is down. Returns the longest outage, in
+ * milliseconds, after which the original task can still take its slot back. Returns 0 if it never
+ * can.
  */
 export function keepMsOf({ spec, jobIteration }: Task): number {
   const { disconnect } = spec ?? {}
@@ -84,10 +87,7 @@ export function isMissing(task: Task): boolean {
   return task.lostClusterMs > 0 && isWanted(task)
 }
 
-/**
- * Whether either task was placed so that it inherits the other task's resources when that task
- * ends.
- */
+/** Whether one of the two tasks was scheduled to take over the other's reserved resources. */
 export function shareRoom(left: Task, right: Task): boolean {
   return left.takesRoomOf === right.id || right.takesRoomOf === left.id
 }

@@ -6,8 +6,8 @@
  * - T3: a task never changes its node.
  * - T6: a task keeps its ports.
  *
- * The table of which side may write each state deliberately duplicates the one in
- * docs/task-model.md. `reported` records the states that agents have reported.
+ * The `OWNER` table lists the responsible side for each state, as given in docs/task-model.md. To
+ * verify that a state came from an agent, the checker records all agent reports.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -65,14 +65,15 @@ export class TaskChecker implements StepChecker {
   readonly #taskIds = new Set<string>()
   readonly #serviceIds = new Set<string>()
   /**
-   * Maps each task to the states that agents have reported for it, each written as `node state`.
+   * Maps each task id to the states that agents have reported for the task. An entry consists of
+   * the reporting node's id, a space and the task state.
    */
   readonly #reported = new Map<string, Set<string>>()
 
   /**
-   * `wasCloned` returns whether a node ever had a clone (a second host with the same identity).
-   * Published ports are not checked on such nodes, because the clone may have reported the ports of
-   * its own containers.
+   * `wasCloned` returns whether a node ever had a clone (a second host with the same identity). The
+   * two hosts can report different ports for one task, so the checker allows a task's ports to
+   * change on such a node.
    */
   constructor(wasCloned: (nodeId: string) => boolean = () => false) {
     this.#wasCloned = wasCloned
@@ -115,8 +116,9 @@ export class TaskChecker implements StepChecker {
   }
 
   /**
-   * Checks that a task is removed only when no node can run it anymore (rule T1). A single log
-   * entry may both end the task and remove it.
+   * Checks that a task is removed only after its agent has reported that it ended (rule T1). A task
+   * is exempt if it has no node, or if its node is gone, has long been down, or no longer meets the
+   * task's constraints.
    */
   *#checkRemoved(step: Step, task: Task): Iterable<string> {
     if (!isPlaced(task) || mayBeOrphaned(step, task)) return
@@ -127,8 +129,8 @@ export class TaskChecker implements StepChecker {
   }
 
   /**
-   * Checks who wrote an observed task state (rule T1). Some states may be written only by managers,
-   * and others only if the task's agent reported them.
+   * Checks that a change to a task's status came from the responsible side (rule T1). Managers set
+   * some states themselves. The other states are valid only if the task's agent has reported them.
    */
   *#checkOwner(step: Step, before: Task | undefined, after: Task): Iterable<string> {
     const state = stateOf(after)
@@ -200,8 +202,9 @@ function* checkPorts(before: Task, after: Task): Iterable<string> {
 
 /**
  * Whether the managers are allowed to mark the task as orphaned and stop waiting for it to end.
- * They are if the task's node was removed. They also are if the node is down and the task's desired
- * state was set at least `ORPHAN_MS` ago.
+ * This is allowed in two cases:
+ * - The task's node was removed.
+ * - The node is down, and the task's desired state has not changed for `ORPHAN_MS`.
  */
 function mayBeOrphaned({ before, after }: Step, task: Task): boolean {
   const isLost = (view: Step['after']): boolean => {
@@ -213,8 +216,8 @@ function mayBeOrphaned({ before, after }: Step, task: Task): boolean {
 }
 
 /**
- * Whether the node no longer satisfies the constraints of the task, or those of its service's
- * current spec.
+ * Whether the task's node violates any placement constraint. Both the task's constraints and those
+ * in the service's current spec count.
  */
 function mayBeRejected({ before, after }: Step, task: Task): boolean {
   return [before, after].some((view) => {

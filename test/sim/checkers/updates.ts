@@ -1,12 +1,11 @@
 /**
- * Checks updates and rollbacks; `slots.ts` checks how many slots they replace at once.
- * - U1: an update completes only after its tasks have passed the monitor period.
- * - U2: a task that ends within that period counts as a failure, and too many failures stop the
+ * Checks updates and rollbacks. `slots.ts` has further checks of `--update-parallelism`.
+ * - U1: an update completes only after each new task has run for the `--update-monitor` period.
+ * - U2: a new task that ends within that period counts as a failure. Too many failures stop the
  *   update.
- * - U3: an update works on as many slots as its parallelism allows, and waits for its delay after
- *   each one.
- * - U4: the status makes only allowed transitions. A failed update returns to exactly the previous
- *   spec. A failed rollback is paused, never rolled back.
+ * - U3: an update waits for `--update-delay` after each replica that it replaces.
+ * - U4: the update's status makes only allowed transitions. A rollback restores exactly the
+ *   previous spec. A failed rollback is paused, never rolled back.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -21,8 +20,8 @@ import { hasEnded, isUpToDate, isWanted, stateOf } from './task-facts.ts'
 /** How long an update monitors its new tasks if the service has no update config. */
 const MONITOR_MS = 5_000
 /**
- * If an update's monitor period is too short for its delay between tasks, the update monitors for
- * the delay plus this margin instead.
+ * An update's monitor period must be longer than its delay between tasks. If it is not, it is
+ * raised to the delay plus this margin.
  */
 const MARGIN_MS = 1_000
 
@@ -63,8 +62,8 @@ export class UpdateChecker implements StepChecker {
 }
 
 /**
- * Checks that the update status makes only allowed transitions, and that a spec never changes
- * without its version (rule U4).
+ * Checks that the update status makes only allowed transitions, and that every change to the spec
+ * also changes the spec version (rule U4).
  */
 function* checkStatus(before: Service, after: Service): Iterable<string> {
   const { id } = after
@@ -89,9 +88,8 @@ function* checkStatus(before: Service, after: Service): Iterable<string> {
 }
 
 /**
- * Whether the update might have passed through `rollback-completed` on its way to the new state,
- * the parameter `is`. Both transitions can happen in one log entry, and the checker then sees only
- * the final state.
+ * Whether the update could have passed through `rollback-completed` unnoticed. One log entry can
+ * contain two state changes, and the checker sees only the result.
  */
 function isByCompletion(before: Service, is: State): boolean {
   const hasConverged = (before.updateStatus?.convergedClusterMs ?? 0) > 0
@@ -103,9 +101,9 @@ function isByCompletion(before: Service, is: State): boolean {
 }
 
 /**
- * Returns the state of the update to the service's current spec. Returns `none` if the status
- * belongs to an earlier spec version. Also returns `none` while the update waits for other
- * services, because it has not started yet.
+ * Returns the state of the update that rolls out the service's current spec. Returns `none` if that
+ * update has not started. This is the case if `updateStatus` still describes an earlier spec
+ * version, or if the update is waiting for other services.
  */
 function stateAt({ updateStatus, specVersion }: Service): State {
   if (updateStatus?.targetSpecVersion !== specVersion) return 'none'
@@ -127,9 +125,9 @@ function* checkEnd(
   if (after.specVersion !== before.specVersion || stateAt(before) === state) return
   const monitorMs = monitorOf(configOf(after))
   for (const task of view.tasks.by('service', after.id)) {
-    // Ignore tasks that fit on no node, because an update does not wait for them. Check the task's
-    // state before the log entry as well, because one entry may complete the update and then place
-    // the task.
+    // Ignore tasks that fit on no node, because an update does not wait for them. One log entry can
+    // complete the update and then place such a task, so also look at the task as it was before the
+    // entry.
     const was = earlier.tasks.get(task.id)
     const isLeftOut = isUnplaced(task) || (was !== undefined && isUnplaced(was))
     if (!isOfUpdate(task, after) || !isWanted(task) || isLeftOut) continue
@@ -155,8 +153,8 @@ function* checkCounted({ before, after }: Step, { before: was, after: task }: Ta
   const { status, runningClusterMs, endedClusterMs } = task
   const number = TaskStateNumber[stateOf(task)]
   const hasEnded = number >= TaskStateNumber.complete && stateOf(task) !== 'orphaned'
-  // A task that ended because of its daemon, its host or a lost connection does not count as a
-  // failure of the update.
+  // A task does not count as a failure of the update if it exited while its daemon or host was
+  // down. Neither does a task that its agent stopped after losing contact with the managers.
   if (!hasEnded || status?.unseen === true || status?.fenced === true) return
   if (runningClusterMs > 0 && endedClusterMs - runningClusterMs > monitorOf(configOf(service)))
     return
@@ -175,8 +173,8 @@ function isToRun(view: View, { nodeId, serviceId }: Task): boolean {
 }
 
 /**
- * Whether it is possible that a manager told the task to stop before the task ended. If one log
- * entry contains both the stop request and the task's end, their order is unknown.
+ * Returns true unless the task is known to have ended before the managers told it to stop. The
+ * order is unknown if one log entry contains both events.
  */
 function isToldInTime(was: Task, task: Task): boolean {
   const wasOver = TaskStateNumber[stateOf(was)] >= TaskStateNumber.complete
@@ -199,8 +197,8 @@ function countSlots(view: View, id: string): number {
 }
 
 /**
- * Whether this new task is the first that the update creates in its slot. It is not the first if
- * its predecessor was also created by an update with the same target spec.
+ * Whether this new task starts the update of its slot. Returns false for a retry, which replaces a
+ * task that an update had already created from the same spec.
  */
 function isBegun({ before: view, after: now }: Step, { before, after }: TaskStep): boolean {
   if (before !== undefined || after?.madeByUpdate !== true) return false
@@ -237,8 +235,8 @@ function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
   if (parallelism === 0 || delayMs === 0) return
   const known = listBusy(before, was, { timeMs: after.timeMs, delayMs })
   const now = listBusy(after, service, { timeMs: after.timeMs, delayMs })
-  // An earlier update with the same target spec might already have been replacing some slots. Do
-  // not count those slots as newly started by the current update.
+  // An earlier update might already have begun moving some slots to the current spec. The current
+  // update did not start work on those slots.
   const begun = listBusy(before, was, { timeMs: after.timeMs, delayMs, isAnyVersion: true })
   const isNew = [...now].some((slot) => !begun.has(slot) && !isRestarted(after, id, slot))
   const waiting = [...after.tasks.by('service', id)].filter((task) => isWaiting(after, task))
@@ -251,8 +249,8 @@ type Busy = { readonly timeMs: number; readonly delayMs: number; readonly isAnyV
 
 /**
  * Returns the slots that the update is currently replacing. These are the slots whose new task has
- * not started yet, or started less than `delayMs` ago. If `isAnyVersion` is set, new tasks from an
- * earlier update with the same target spec count too.
+ * not started yet, or started less than `delayMs` ago. If `isAnyVersion` is set, the result
+ * includes slots that an earlier update was moving to an identical spec.
  */
 function listBusy(
   view: View,
@@ -270,8 +268,8 @@ function listBusy(
 }
 
 /**
- * Whether the task belongs to the current update. A task no longer belongs to it once the task has
- * been replaced because its node went down. This holds even if the node might still return.
+ * Whether the current update created the task. Returns false for a task that was later replaced
+ * during a node outage.
  */
 function isOfUpdate(task: Task, { specVersion }: Service): boolean {
   return task.madeByUpdate && task.specVersion === specVersion && task.lostClusterMs === 0

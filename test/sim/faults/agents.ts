@@ -11,8 +11,8 @@ import type { Fault, FaultContext } from './fault.ts'
 import { crash } from './process.ts'
 
 /**
- * A daemon that is stopped with SIGTERM tells the managers that it will be back within this time,
- * as in `node/node.ts`.
+ * The expected downtime that a daemon announces to the managers when it is stopped with SIGTERM.
+ * The value is copied from `node/node.ts`.
  */
 const RETURN_MS = 60_000
 /**
@@ -91,9 +91,9 @@ function loseState({ world }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Rolls the agent's saved state back to just before a task started, so that the managers know more
- * than the agent does. Half of the time, the host's containers are rolled back too. This simulates
- * restoring a VM from a snapshot.
+ * Simulates restoring a VM from a snapshot. It copies the agent's saved state the next time a task
+ * is about to start, and restores that copy later. The managers might then know that the task has
+ * started, while the agent does not. With a 50% chance, the host's containers are rolled back too.
  */
 function setBack({ world, random, later }: FaultContext, node: SimNode): boolean {
   if (!node.isUp) return false

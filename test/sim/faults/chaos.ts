@@ -86,7 +86,7 @@ export class Chaos {
     this.#isHealed = true
     this.#world.isHealed = true
     this.#world.trace(`healed ${core === undefined ? 'all' : [...core].join(', ')}`)
-    // Cancels the faults that are still waiting for their trigger, such as the next snapshot.
+    // Cancel the faults that were scheduled for a future event, for example for the next snapshot.
     this.#world.onJoint = undefined
     this.#world.snapshots.disarm()
     network.heal()
@@ -98,8 +98,8 @@ export class Chaos {
   }
 
   /**
-   * Leaves the node broken for the rest of the run. It is partitioned from the recovering nodes in
-   * `core`, and half of the time its daemon is killed too.
+   * Leaves the node broken for the rest of the run. It is partitioned from all nodes that recover,
+   * whose ids are in `core`. With a 50% chance, its daemon is killed too.
    */
   #breakNode(node: SimNode, core: ReadonlySet<string>): void {
     for (const id of core) {
@@ -135,8 +135,8 @@ export class Chaos {
   }
 
   /**
-   * Upgrades the node to the newest version that any node runs, because the cluster may refuse
-   * nodes with older versions.
+   * Upgrades the node to the highest tsswarm version among all nodes. Otherwise, the cluster might
+   * refuse the node as too old.
    */
   #upgrade(node: SimNode): void {
     const newest = Math.max(...[...this.#world.nodes.values()].map(({ version }) => version))

@@ -64,8 +64,8 @@ function signWrong(context: FaultContext, node: SimNode): boolean {
   const { world, random } = context
   const leader = world.findLeader()
   if (leader === undefined || leader === node || !age(context, node)) return false
-  // In most cases, set the signing manager's clock ahead. Nodes with the correct time then see the
-  // new certificate as not yet valid.
+  // Shift the clock forward more often than backward. A manager whose clock is ahead signs
+  // certificates that other nodes see as not yet valid.
   const sizeMs = DAY_MS + random.integer(4 * DAY_MS)
   const offsetMs = random.integer(4) > 0 ? sizeMs : eitherWay(context, sizeMs)
   // Any manager can sign a node's certificate, so skewing only the leader's clock may have no
@@ -87,12 +87,9 @@ function drawJumpMs(context: FaultContext): number {
 }
 
 /**
- * Returns a clock jump of the given size in a random direction. Backward jumps are capped at half
- * the certificate lifetime.
- *
- * After a longer jump back, a lone manager could issue itself a certificate that has already
- * expired in real time. That certificate would be refused once the clock is corrected
- * (docs/certificates.md).
+ * Returns `sizeMs` with a random sign, for use as a clock jump. A backward jump is shortened to
+ * less than half the certificate lifetime. Otherwise, a manager could issue itself a certificate
+ * that is already expired once its clock is corrected (docs/certificates.md).
  */
 function eitherWay({ world, random }: FaultContext, sizeMs: number): number {
   if (random.integer(2) === 0) return sizeMs

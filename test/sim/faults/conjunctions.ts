@@ -1,8 +1,8 @@
 /**
  * Combinations of faults that are harmful only together and would rarely coincide by chance. Each
- * combination tests a safeguard in the design, for example:
+ * combination tests one safeguard in the design. Two examples of such safeguards are:
  * - A proposal is valid only in its own term.
- * - An agent's complete task list is never older than the committed state.
+ * - A lagging manager does not send an agent an outdated task list.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Message } from '../../../manager/raft/message.ts'
@@ -16,8 +16,9 @@ import type { World } from '../world.ts'
 import type { Fault, FaultContext } from './fault.ts'
 
 /**
- * How long the leader's main thread stalls while leadership moves to another manager and back. The
- * stall alone is too short to make the leader step down.
+ * How long the fault stalls the leader's main thread. Raft keeps running on its own thread, and the
+ * fault meanwhile transfers leadership away and back. The stall is too short to make the leader
+ * step down by itself.
  */
 const LONG_ROUND_MS = 2_800
 /**
@@ -32,8 +33,8 @@ const DISKS_HANG_MS = 13_000
 const DEPOSED_MS = 3_000
 const READ_EVERY_MS = 50
 /**
- * How long the `forgetAtLaggard` fault withholds log entries from a manager. After that, it forces
- * an agent that lost its saved state to connect to this manager.
+ * How long a manager gets no log entries before the `forgetAtLaggard` fault forces an agent to
+ * connect to that manager.
  */
 const LAG_MS = 8_000
 /**
@@ -82,8 +83,8 @@ function loseAndWin({ world, later }: FaultContext): boolean {
     if (now === undefined || (now === leader && leader.stallAtProposalMs > 0)) return
     now.consensus?.step({ kind: 'transfer' })
   }
-  // Wait for the main thread to stall before transferring leadership. The stall starts with the
-  // main thread's next proposal.
+  // Setting `stallAtProposalMs` makes the leader's main thread stall at its next proposal. Wait for
+  // that stall to begin before transferring leadership.
   const wait = (leftMs: number): void => {
     if (leader.stallAtProposalMs > 0 && leftMs > 0) later(50, () => wait(leftMs - 50))
     else if (leader.stallAtProposalMs > 0) leader.stallAtProposalMs = 0
@@ -110,7 +111,8 @@ function repeatSet({ random }: FaultContext, node: SimNode): boolean {
 
 /**
  * Makes an agent lose its saved state and then connect to a lagging manager. That manager is in
- * contact with the leader but has missed the log entries about the agent's recent work.
+ * contact with the leader, but has missed the latest task assignments. The agent must not stop
+ * containers because of that manager's outdated state.
  */
 function forgetAtLaggard({ world, random, later }: FaultContext): boolean {
   const leader = world.findLeader()
@@ -225,13 +227,13 @@ function writeTwice({ world, random }: FaultContext): boolean {
   if (leader === undefined) return false
   const name = `twice-${random.integer(2 ** 32)}`
   const onRefused = ({ code }: SwarmError): void => {
-    // An `already-exists` error is valid if a service with this name was ever committed, even if it
-    // was removed before the error arrived.
+    // An `already-exists` error is correct if a service with this name ever existed, because the
+    // service could have been removed while the error was in transit.
     if (code === 'already-exists' && !world.checkers.wasThere(name))
       world.violation(`S10: ${name} was refused for a service that nobody has committed`)
   }
-  // Send two requests that create a service with the same name. Either request may be the one that
-  // succeeds, because the leader may change before it processes them.
+  // Send two create requests that use the same service name. The first request is not certain to
+  // win, because a leader change can make it fail.
   for (let copy = 0; copy < 2; copy++) {
     const label = world.history.newLabel()
     const creation = newCreation(drawServiceSpec(name, label, random), label)

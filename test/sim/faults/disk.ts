@@ -1,7 +1,7 @@
 /**
- * Disk faults (class D in docs/simulator.md). Any crash can leave a torn record at the end of the
- * log or lose unsynced data (D1, D2). Logs are damaged (D5, D6, D7, D9) only when `atlas.ts`
- * determines that the cluster can recover.
+ * Injects disk faults (class D in docs/simulator.md). Any simulated crash can leave a torn record
+ * at the end of the Raft log or lose unsynced data. The faults that corrupt a Raft log run only if
+ * the cluster can recover from the damage, which `atlas.ts` decides.
  */
 import { newSeededRandom } from '../../../lib/random.ts'
 import { openWal } from '../../../manager/wal/wal.ts'
@@ -160,8 +160,9 @@ function cutOff(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Simulates a misdirected write by copying one block over another. An all-zero block is never
- * copied, because zeros in the last record look like a torn write (docs/log.md).
+ * Simulates a misdirected write by copying one block of the Raft log over another. An all-zero
+ * block is never copied, because the manager would mistake zeros in the last record for a torn
+ * write (docs/log.md).
  */
 function misdirect(context: FaultContext, node: SimNode): boolean {
   return damageLog(context, node, (path, bytes) => {
@@ -178,8 +179,8 @@ function misdirect(context: FaultContext, node: SimNode): boolean {
 
 /** Copies a manager's log so that the `restoreLog` fault can restore it later. */
 function copyLog(_: FaultContext, node: SimNode): boolean {
-  // Do not copy the log if this manager is the only member of its Raft group. If that copy were
-  // restored after other members had joined, the manager would forget them and elect itself leader.
+  // Do not back up the log of a cluster's only manager. If that backup were restored after others
+  // had joined, the manager would forget them and elect itself leader.
   const isAlone = (node.consensus?.confState.voters.length ?? 0) < 2
   if (node.manager === undefined || isAlone) return false
   copies.set(node, { raftId: node.raftId, copy: node.disk.snapshotDirectory(LOG) })
@@ -214,8 +215,8 @@ function bringForeignFile(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Returns the log files of another cluster. They are encrypted with a key in which every byte
- * equals `key`. The simulated cluster's own key uses the byte 7.
+ * Returns encrypted log files that carry another cluster's id. Every byte of their encryption key
+ * equals `key`. Pass 7 to make them decryptable by the simulated cluster.
  */
 function foreignLog(key: number): DirectoryCopy {
   const random = newSeededRandom('foreign')

@@ -1,8 +1,10 @@
 /**
- * Defines a simulator fault, which has an action and a relative frequency, and the classes used to
- * count faults (docs/simulator.md). `chaos.ts` decides which faults occur in a run, and when.
- * Situations that arise naturally, such as overlapping updates, are counted with `World.reached`
- * wherever they are detected.
+ * Defines a simulator fault, which has an action and a relative frequency. `chaos.ts` decides which
+ * faults occur in a run, and when.
+ *
+ * Also defines the fault classes (docs/simulator.md). The simulator counts each class to show what
+ * a run has covered. Some classes, such as overlapping updates, happen without being injected. The
+ * code that detects them counts them with `World.reached`.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import type { SimNode } from '../sim-node.ts'

@@ -25,7 +25,8 @@ export const identityFaults: readonly Fault[] = [
 ]
 
 /**
- * Expires the node's certificate. All managers refuse the node, so its host rejoins as a new node.
+ * Expires the node's certificate, so that all managers refuse the node. The simulated operator
+ * later removes the node and adds a new one in its place.
  */
 function expire(context: FaultContext, node: SimNode): boolean {
   const { world, random, isHealed } = context
@@ -37,14 +38,14 @@ function expire(context: FaultContext, node: SimNode): boolean {
   const { epoch } = world.checkers
   world.schedule.after(10_000 + random.integer(30_000), () => {
     if (world.nodes.get(node.id) !== node) return
-    // The certificate may be valid again, because a manager with a slow clock can accept and renew
-    // an expired one. The node is then still in the cluster and must not be replaced.
+    // Do not replace the node if it has a valid certificate by now. A manager with a slow clock can
+    // accept the expired certificate and issue a new one.
     if (node.claims !== undefined && node.claims.notAfterMs > world.wallMs()) return
-    // Normally, the simulated operator replaces a node whose certificate has expired. If the fault
-    // phase is over or quorum was lost, give the node a valid certificate instead.
+    // The simulated operator normally replaces a node whose certificate has expired. After a loss
+    // of quorum, or once fault injection has ended, the operator renews the certificate instead.
     const isMissed = world.lost.size > 0 || world.checkers.epoch !== epoch
-    // The quorum may now depend on this manager, for example because another manager was demoted.
-    // In that case, give it a valid certificate instead of replacing it.
+    // Do not replace a manager that the quorum now depends on, for example because another manager
+    // was demoted.
     const isSpared = (node.role === 'worker' && node.raftId === 0) || isWhole(world, node)
     if (isHealed() || isMissed || !isSpared) setAnew(world, node)
     else replace(world, node)
@@ -52,7 +53,10 @@ function expire(context: FaultContext, node: SimNode): boolean {
   return true
 }
 
-/** Whether the cluster can do without the node, even if further faults follow. */
+/**
+ * Whether the node can be taken out of service safely. The cluster must be healthy, and must keep
+ * enough managers and hosts without the node.
+ */
 function mayMiss(world: World, node: SimNode): boolean {
   const isKnown = world.checkers.reference.view().nodes.get(node.id) !== undefined
   if (!isKnown || !isWhole(world)) return false
@@ -130,7 +134,10 @@ export function rotateRoot(world: World): void {
   )
 }
 
-/** Changes the cluster object. `onDone` is called when the change is committed. */
+/**
+ * Submits an update to the cluster's settings. `change` receives the current cluster spec and
+ * returns the fields of the update request. `onDone` is called when the update is committed.
+ */
 function updateCluster(
   world: World,
   change: (spec: ClusterSpec) => Partial<ClusterUpdate>,
@@ -172,16 +179,17 @@ function clone({ world, random }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * How long a host needs contact with the managers to correct the wrong task statuses that its clone
- * reported. A clone is a second host with the same identity.
+ * A clone is a second host with the same node identity, and it can report wrong task statuses. This
+ * is how long the original host must be connected to the managers before those statuses count as
+ * corrected.
  */
 const CLONE_SETTLES_MS = 30_000
 const LOOK_MS = 1_000
 
 /**
- * Removes a node from `world.cloned` after its clone (a second host with the same identity) is
- * gone. The clone may have reported wrong task statuses. So the removal waits until the original
- * host has had time to correct them.
+ * Re-enables the checks that are skipped for a node with a clone (a second host with the same
+ * identity). Call it when the clone is gone. The clone might have reported wrong task statuses, so
+ * the checks resume only after the original host has had time to correct them.
  */
 export function settleLater(world: World, node: SimNode, toldMs = 0): void {
   if (toldMs >= CLONE_SETTLES_MS) {

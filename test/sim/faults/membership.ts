@@ -1,7 +1,9 @@
 /**
  * Membership faults (class M in docs/simulator.md): managers join and leave at the worst moments,
- * including while a new manager is receiving a snapshot. Only one manager's log is lost at a time,
- * and only when no other log is at risk.
+ * including while a new manager is receiving a snapshot.
+ *
+ * Some of these faults destroy a manager's Raft log. They do so only while all other managers are
+ * up and have undamaged logs.
  */
 import { localCaller } from '../../../manager/manager.ts'
 import { bringIn, isServing, isWhole, setRole, takeOut } from '../operator.ts'
@@ -35,7 +37,9 @@ export const membershipFaults: readonly Fault[] = [
 
 const lostLogMs = new WeakMap<World, number>()
 
-/** Removes the log of one manager, if no other manager's log is at risk. */
+/**
+ * Deletes one manager's Raft log, but only if all other managers are up and have undamaged logs.
+ */
 function loseLog(context: FaultContext, node: SimNode): boolean {
   const { world } = context
   const { nowMs } = world.schedule

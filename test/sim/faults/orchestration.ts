@@ -1,7 +1,7 @@
 /**
- * Orchestration faults (class O in docs/simulator.md): user actions and failures that coincide with
- * control loop activity, such as an update. Most happen by chance, and `checkers/happenings.ts`
- * counts them. This file contains the ones that need precise timing.
+ * Orchestration faults (class O in docs/simulator.md): user actions and failures that happen while
+ * the orchestrator is busy. An example is a drain during a rolling update. Most happen by chance,
+ * and `checkers/happenings.ts` counts them. This file injects the ones that need precise timing.
  */
 import { emptyServiceUpdate, type WriteReply } from '../../../proto/gen/control.ts'
 import type { Node, Service } from '../../../proto/gen/objects.ts'
@@ -74,8 +74,8 @@ function drainInUpdate(context: FaultContext): boolean {
 function drain(world: World, node: Node): void {
   if (node.spec === undefined) return
   const from = labelOf(node)
-  // Each write tags the object with a unique label, and all labels of one object share a prefix. A
-  // node has no label before its first update, so use its id as the prefix.
+  // Tag this node update with a unique label, so that the checker can identify it. The label is
+  // derived from the node's previous label, or from its id if it has none.
   const to = world.history.nextLabel(from === '' ? node.id : from)
   const annotations = withLabel(node.spec.annotations, to)
   const spec = { ...node.spec, annotations, availability: 'drain' as const }
@@ -98,8 +98,8 @@ function loopService(context: FaultContext): boolean {
   const service = beginUpdate(context)
   if (service === undefined) return false
   world.crashLoops.add(service.id)
-  // End the crash loop after a random time. Use a timer that also fires after the fault phase has
-  // ended, or the service would crash forever.
+  // End the crash loop after a random time. This timer must fire even if fault injection has ended
+  // by then, or the service would crash forever.
   world.schedule.after(5_000 + random.integer(25_000), () => world.crashLoops.delete(service.id))
   return true
 }

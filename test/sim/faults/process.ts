@@ -32,8 +32,9 @@ const PAUSE_SHORT_MS = 500
 const STALL_MIN_MS = 100
 const STALL_MAX_MS = 30_000
 /**
- * The maximum number of disk operations before a planned crash. For comparison, writing a snapshot
- * takes about 20.
+ * The `dieInWrite` fault lets a random number of disk operations succeed and then kills the
+ * process. This is the upper limit for that number. For comparison, writing a snapshot takes about
+ * 20 operations.
  */
 const OPERATIONS_MAX = 40
 
@@ -133,8 +134,9 @@ function restartInTurn(context: FaultContext): boolean {
 }
 
 /**
- * Upgrades the node to the next version of tsswarm. If the node's version is already newer than the
- * cluster's, downgrades it by one version instead.
+ * Simulates one step of a rolling upgrade, or its reversal. The cluster version is the tsswarm
+ * version that all managers have agreed on. A node that is ahead of that version is downgraded by
+ * one version. Any other node is upgraded by one.
  */
 function changeVersion({ world }: FaultContext, node: SimNode): boolean {
   const isNew = node.version > world.clusterVersion

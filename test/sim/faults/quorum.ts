@@ -23,16 +23,15 @@ import type { Fault, FaultContext } from './fault.ts'
 const DECIDE_MS = 3_000
 const DECIDE_SPREAD_MS = 10_000
 /**
- * The maximum time for which the fault withholds log entries from the manager that will survive the
- * quorum loss.
+ * Before the simulator destroys the quorum, it can make the one surviving manager lag behind the
+ * leader. This is the maximum duration of that lag.
  */
 const LAG_MAX_MS = 3_000
 const LOOK_MS = 500
 const RETURN_SPREAD_MS = 20_000
 /**
- * After `--force-new-cluster`, only a member of the new Raft group can tell an old manager that its
- * group was replaced. If the old manager knows no such member for this long, the simulated operator
- * removes its node. The host then rejoins as a new manager.
+ * After `--force-new-cluster`, an old manager might have no address for any member of the new Raft
+ * group. If that lasts this long, the simulated operator removes the manager and joins a new one.
  */
 const STRANGER_MS = 10_000
 
@@ -99,8 +98,9 @@ function starve(world: World, node: SimNode, ms: number): void {
 }
 
 /**
- * Restarts the lost managers in `gone`, one at a time. Each restart waits until no other member of
- * the old Raft group is running or could restart on its own.
+ * Restarts the managers in `gone`, whose failure led to `--force-new-cluster`. They still belong to
+ * the old Raft group, and together they could form its quorum. So each restart waits until the old
+ * managers that are already back have learned that their group was replaced.
  */
 export function bringBack(world: World, gone: readonly SimNode[]): void {
   const [next, ...rest] = gone
@@ -119,9 +119,9 @@ export function bringBack(world: World, gone: readonly SimNode[]): void {
 }
 
 /**
- * Whether the node could act as a manager of an old Raft group, now or after a restart. This is
- * possible until the node learns that `--force-new-cluster` replaced its group. Returns false for a
- * node that is being kept down or unreachable.
+ * Whether the node might yet act as a manager of its old Raft group. That is possible, even after a
+ * restart, until the node learns that `--force-new-cluster` replaced the group. Returns false if
+ * the simulator keeps the node stopped or partitioned.
  */
 function mayReturn(world: World, node: SimNode): boolean {
   if (world.lost.has(node.id) || world.core?.has(node.id) === false) return false
@@ -133,9 +133,9 @@ function isOld(world: World, { raftId, epoch }: SimNode): boolean {
 }
 
 /**
- * After `--force-new-cluster`, watches each node of the old Raft group until the node learns that
- * its group was replaced. This includes nodes that were removed from the old group but have not
- * noticed. The nodes in `gone` are skipped, because they are not back yet.
+ * After `--force-new-cluster`, brings the nodes of the old Raft group back into the cluster. This
+ * includes nodes that were removed from that group but have not noticed. The managers in `gone` are
+ * skipped, because they are still down.
  */
 export function watchOverRest(world: World, epoch: number, gone: readonly SimNode[]): void {
   for (const node of world.nodes.values())
@@ -143,8 +143,8 @@ export function watchOverRest(world: World, epoch: number, gone: readonly SimNod
 }
 
 /**
- * Waits until the node learns that `--force-new-cluster` has replaced its Raft group. Then adds the
- * node to the new group or demotes it to a worker.
+ * Waits until the node learns that `--force-new-cluster` has replaced the old Raft group. Then
+ * randomly does one of two things: adds the node to the new group, or demotes it to a worker.
  */
 function watchOver(world: World, node: SimNode, strangeMs = 0): void {
   if (world.nodes.get(node.id) !== node || !isOld(world, node)) return
@@ -167,8 +167,8 @@ function watchOver(world: World, node: SimNode, strangeMs = 0): void {
 }
 
 /**
- * Whether this running manager cannot find the new Raft group after `--force-new-cluster`. This is
- * the case if neither its Raft log nor its agent has the address of any member of that group.
+ * Whether this running manager has no way to find the new Raft group after `--force-new-cluster`.
+ * This is the case if neither the manager nor the agent on its host knows the address of a member.
  */
 function isStranger(world: World, node: SimNode): boolean {
   const { manager, shutOutBy } = node
@@ -200,8 +200,8 @@ function demote(world: World, node: SimNode): void {
 }
 
 /**
- * Restarts the node with `--rebuild`: it joins the newest Raft group as a new member with an empty
- * log.
+ * Restarts the node with `--rebuild`. The node discards its Raft log and joins the group that
+ * `--force-new-cluster` created, as a new member.
  */
 function rebuild(world: World, node: SimNode): void {
   world.trace(`${node.id} is rebuilt for the new group`)

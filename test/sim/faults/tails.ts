@@ -1,9 +1,9 @@
 /**
- * Faults that leave unusual tails in the members' logs, which random faults rarely produce. For
- * example, some entries exist on only one member. Others exist on all members, but no member knows
- * that they are committed. These faults test four Raft rules:
+ * Faults that make the members' Raft logs end in unusual ways. Random faults rarely achieve this.
+ * For example, some entries exist on only one member. Others exist on all members, but no member
+ * knows that they are committed. These faults test four Raft rules:
  * - An append must match the preceding entry.
- * - A log write supersedes an earlier one that is still waiting for the disk.
+ * - If two queued disk writes cover the same log index, the later write wins.
  * - A new leader starts by appending an entry from its own term.
  * - A candidate must have applied all committed membership changes.
  */
@@ -17,11 +17,14 @@ import { cut } from './conjunctions.ts'
 import type { Fault, FaultContext } from './fault.ts'
 import { crash } from './process.ts'
 
-/** How many uncommitted entries these faults make a leader propose. */
+/** The number of writes that each fault in this file sends to the leader to lengthen its log. */
 const WRITES = 4
 const WRITE_EVERY_MS = 60
 const WRITE_BYTES = 500
-/** How long it takes for a leader's new entries to reach the logs of all reachable members. */
+/**
+ * The time that a fault allows for a leader's new entries to reach all connected members, in
+ * milliseconds.
+ */
 const WRITTEN_MS = 500
 /** How long the leader stays down before it restarts. */
 const AWAY_MS = 200
@@ -29,12 +32,15 @@ const AWAY_MS = 200
  * How long a member stays partitioned or has a slow disk. This is long enough for two elections.
  */
 const TAIL_MS = 8_000
-/** The maximum time that a member stays partitioned while the fault waits for a new leader. */
+/**
+ * The simulator keeps a member partitioned until the other members elect a new leader. This is the
+ * time limit for that wait.
+ */
 const PARTED_MS = 5_000
 const LOOK_MS = 20
 /**
- * How long a restarted member stays partitioned and has its main thread stalled. The stall is short
- * enough that the member can still be elected.
+ * How long a restarted member stays cut off from the other managers. Its main thread is stalled
+ * during the same period.
  */
 const STALL_MS = 2_800
 /** How long to wait before promoting a demoted manager again. */
@@ -58,12 +64,12 @@ export const tailFaults: readonly Fault[] = [
 ]
 
 /**
- * Leaves log entries on only one follower, which has a slow disk, and makes a new leader overwrite
- * them. This covers two cases:
- * - At first, the new leader has no entries at those indexes, so there is no conflict yet. The
- *   follower later writes the old entries and their replacements to disk together.
- * - The new leader has different entries at those indexes. The follower then rejects the leader's
- *   first append, but cannot send the rejection until its disk catches up.
+ * Makes a new leader overwrite entries that exist on only one follower. That follower's disk hangs,
+ * so the entries are still waiting to be written. The fault tests two cases:
+ * - The new leader's log is shorter, so the follower sees no conflict at first. The old entries and
+ *   their replacements later reach the disk together.
+ * - The new leader's log conflicts with those entries. The follower rejects the append request, but
+ *   cannot reply until the disk catches up.
  */
 function leaveTail(context: FaultContext): boolean {
   const { world, later } = context
@@ -76,8 +82,8 @@ function leaveTail(context: FaultContext): boolean {
   const mendLeader = cut(world, leader, others)
   writeAt(context, leader)
   later(WRITTEN_MS, () => {
-    // The leader crashes and loses its new entries, because its disk never stored them. It restarts
-    // soon, because the other members might need its vote.
+    // Crash the leader. It loses its new entries, because its disk never stored them. Restart the
+    // leader soon, because the other members might need its vote to elect a successor.
     leader.crash('all')
     leader.diskHungUntilMs = 0
     const mendKeeper = cut(world, keeper, [leader, ...others])
@@ -91,9 +97,9 @@ function leaveTail(context: FaultContext): boolean {
 }
 
 /**
- * Calls `done` when one of the nodes becomes the leader, or after a timeout of a few seconds. Half
- * of the time, this function makes that leader transfer its leadership, and waits for the next
- * leader instead.
+ * Calls `done` when one of the nodes becomes the leader, or after a timeout of a few seconds. With
+ * a 50% chance, the first leader is told to hand over its leadership, and `done` waits for the
+ * second leader.
  */
 function whenLed(
   { world, random, later }: FaultContext,
@@ -138,9 +144,10 @@ function dieUncommitted(context: FaultContext): boolean {
 }
 
 /**
- * Removes member A from the Raft group, then restarts member B, which knows that the removal is
- * committed. B cannot reach the other members, and its main thread is slow. So B's election timer
- * may expire before B has applied the removal.
+ * Tests that a member does not campaign with an outdated configuration. The fault removes member A
+ * from the Raft group and then restarts member B. The removal is committed in B's log, but B's main
+ * thread is stalled and cannot apply it. B is also partitioned, so its election timer can expire
+ * during the stall.
  */
 function returnBehindChange(context: FaultContext): boolean {
   const { world, random, later } = context
@@ -160,8 +167,9 @@ function returnBehindChange(context: FaultContext): boolean {
     if (world.schedule.nowMs > untilMs) return
     if (JSON.stringify(leader.consensus?.confState) === before) later(LOOK_MS, look)
     else {
-      // Write more entries, because the follower learns that the membership change is committed
-      // only when the leader sends it another entry.
+      // Write more entries, so that the follower still knows after its restart that the membership
+      // change is committed. A member writes its commit index to disk only together with new
+      // entries.
       writeAt(context, leader)
       later(WRITTEN_MS, () => restartAlone(context, node))
     }

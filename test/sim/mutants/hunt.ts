@@ -62,8 +62,8 @@ export async function findFailure(
 }
 
 /**
- * Caches whether each seed passes without a planted bug, because every mutant search starts with
- * the same seeds.
+ * Caches whether each seed passes on the unmodified code. Mutation testing tries the same seeds for
+ * every planted bug, so it needs these results repeatedly.
  */
 const passed = new Map<number, boolean>()
 

@@ -1,6 +1,6 @@
 /**
- * Mutants (deliberately planted bugs) in the write-ahead log: durability, telling torn writes from
- * damage, and nonces.
+ * Mutants (deliberately planted bugs) in the write-ahead log. They break durability, confuse torn
+ * writes with corruption, or reuse encryption nonces.
  */
 import type { Mutant } from './mutant.ts'
 

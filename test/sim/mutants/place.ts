@@ -1,6 +1,7 @@
 /**
- * Tells a worker thread which mutant (deliberately planted bug) to apply, and where. An environment
- * variable names the mutant, and `urlOf` returns the URL of the file that it changes.
+ * Helpers for applying a mutant (a deliberately planted bug) in a worker thread. The thread reads
+ * the mutant's name from the environment variable `MUTANT_VARIABLE`. `urlOf` identifies the source
+ * file to patch.
  */
 import type { Mutant } from './mutant.ts'
 

@@ -38,8 +38,9 @@ export const GOOD_MOODS: Moods = { rejected: 0, failed: 0, ended: 0, sick: 0 }
 export type Now = { readonly nowMs: number; readonly wallMs: number }
 
 /**
- * The interface through which the stub managers reach the simulated leader. It exposes the leader's
- * term and state, and accepts writes and heartbeats.
+ * In this simulator, agents connect to stubs that stand in for managers. The stubs use this
+ * interface to read the leader's term and state, and to forward writes and heartbeats to the
+ * leader.
  */
 export type Link = {
   readonly term: number
@@ -48,8 +49,9 @@ export type Link = {
   isIdle(): boolean
   submit(request: WriteRequest): void
   /**
-   * Reports a heartbeat to the leader. Returns whether the leader considers the node ready, or
-   * undefined if the leader refuses this agent process.
+   * Forwards an agent's heartbeat to the leader. Returns whether the leader considers the node
+   * ready. Returns undefined if the leader rejects the heartbeat altogether, for example because
+   * another host uses the same node identity.
    */
   beat(nodeId: string, instance: string): boolean | undefined
 }
@@ -166,7 +168,8 @@ export class SoloAgent {
     return this.#random.integer(100) < ofHundred
   }
 
-  // The following methods carry out the agent's requests.
+  // The following methods perform the I/O that the agent asks for, such as sending messages and
+  // starting containers.
 
   #drain(): void {
     for (let outputs = this.#agent.ready(); outputs !== undefined; outputs = this.#agent.ready()) {

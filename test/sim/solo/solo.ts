@@ -104,7 +104,10 @@ class Solo {
   /** Log entries that are proposed but not yet committed. */
   #flying: Uint8Array[] = []
   #nowMs = 1_000
-  /** The simulated time that the leader's clock has reached. */
+  /**
+   * The time of the leader's last tick. The leader's clock advances in small steps, so this value
+   * can lag behind the current time, `#nowMs`.
+   */
   #tickedMs = 1_000
   #term = 1
   #entries = 0

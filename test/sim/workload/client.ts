@@ -100,8 +100,8 @@ export class Client {
       }
       this.counts.acknowledged++
       const id = outcome.id || write.seen?.id || ''
-      // Skip the version check if the write returned a new id, which happens when a secret's data
-      // is replaced. The client has never read that new object.
+      // The checker verifies that a write was applied to the version that the client had read. Skip
+      // that check if the write created a new object, as replacing a secret's data does.
       const isSeen = request.kind !== 'remove' && id === write.seen?.id
       const seen = isSeen ? write.seen?.version : undefined
       this.#world.checkers.acknowledged(outcome.index, { table: TABLES[kind], id, name, seen })

@@ -1,7 +1,7 @@
 /**
- * Generates container options that have no effect on simulated hosts, such as mounts, limits, names
- * and capabilities. Most services have none. Agents must receive the options unchanged
- * (`checkers/asked.ts`), and templates in them must be valid.
+ * Generates container options that the simulated runtime ignores, such as mounts, limits and
+ * capabilities. Most services get none. The options serve two checks: agents must receive them
+ * unchanged (`checkers/asked.ts`), and placeholders such as `{{.Task.Slot}}` must be valid.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import {

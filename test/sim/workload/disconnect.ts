@@ -33,8 +33,8 @@ const POLICIES: readonly (Disconnect | undefined)[] = [
 export function withDisconnect(spec: ServiceSpec, random: SeededRandom): ServiceSpec {
   const drawn = POLICIES[random.integer(POLICIES.length)]
   const isJob = spec.mode?.kind === 'replicatedJob' || spec.mode?.kind === 'globalJob'
-  // Jobs always keep the replacement task, because a job's task cannot reclaim its slot when its
-  // node returns.
+  // The `keep` option chooses which task survives when a node returns from an outage: the original
+  // or its replacement. Jobs support only `replacement`.
   const disconnect: Disconnect | undefined =
     isJob && drawn ? { ...drawn, keep: 'replacement' } : drawn
   return spec.task === undefined ? spec : fitted({ ...spec, task: { ...spec.task, disconnect } })

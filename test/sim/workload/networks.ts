@@ -32,8 +32,8 @@ export function drawNetworkSpec(name: string, label: string, random: SeededRando
 }
 
 /**
- * Attaches the service to zero or more existing networks. Some services also publish a port on all
- * nodes.
+ * Attaches the service to a random subset of the existing networks. Sometimes also publishes a port
+ * on all nodes.
  */
 export function withNetworks(spec: ServiceSpec, view: View, random: SeededRandom): ServiceSpec {
   if (spec.task === undefined) return spec

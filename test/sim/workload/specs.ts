@@ -135,8 +135,8 @@ function drawPlacement(random: SeededRandom, isGlobal: boolean): Placement | und
 }
 
 /**
- * Chooses the restart policy. Most services use Swarm's default. Some do not replace tasks that
- * have ended.
+ * Returns a random restart policy for a generated service. The most likely result is undefined,
+ * which selects Swarm's default. One of the policies never restarts tasks.
  */
 function drawRestart(random: SeededRandom): RestartPolicy | undefined {
   const draw = drawBy(random)
@@ -153,9 +153,9 @@ function drawRestart(random: SeededRandom): RestartPolicy | undefined {
 }
 
 /**
- * Chooses a service's update config or rollback config. The failure action is `pause`, `continue`
- * or the value of `last`. For a rollback config, `last` must not be `rollback`, because a rollback
- * cannot be rolled back.
+ * Returns a random update config or rollback config. The failure action is drawn from `pause`,
+ * `continue` and a third action that the caller passes as `last`. For a rollback config, the third
+ * action must not be `rollback`, because a rollback cannot be rolled back.
  */
 function drawUpdate(
   random: SeededRandom,
@@ -175,8 +175,8 @@ function drawUpdate(
 }
 
 /**
- * Chooses the published host ports, which either come from a small pool or are assigned by the
- * agent.
+ * Returns random ports to publish in host mode. Each port number is either taken from the short
+ * list `PORTS`, or is 0, which lets the agent choose a free port.
  */
 function drawPorts(random: SeededRandom): EndpointSpec {
   const draw = drawBy(random)
@@ -247,8 +247,8 @@ export const force: Edit = (spec) =>
     : { ...spec, task: { ...spec.task, forceUpdate: spec.task.forceUpdate + 1 } }
 
 /**
- * An edit that leaves the spec unchanged. The update then changes only the unique label that
- * identifies each write.
+ * Returns the spec unchanged. The update still changes one label, because the simulator gives every
+ * write a unique label.
  */
 export const relabel: Edit = (spec) => spec
 

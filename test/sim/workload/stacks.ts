@@ -29,19 +29,19 @@ export const STACK = 'shop'
 /** The key of a label on the stack's database service. Each deployment sets a new value. */
 export const DEPLOYMENT_LABEL = 'deployment'
 
-/** One in this many seeds has a stack. */
+/** The chance that a simulation run deploys a stack is 1 in `STACK_OF`. */
 const STACK_OF = 3
 /**
- * On average, the simulator sends one stack request for every `REQUEST_OF` requests from the other
- * clients.
+ * The average number of ordinary client requests for each request that deploys or rolls back the
+ * stack.
  */
 const REQUEST_OF = 15
 
 export type Part = 'db' | 'migrate' | 'web'
 
 /**
- * One deployment of the stack: its number, the database image, and the image shared by the
- * migration and the web service (`app`).
+ * One deployment of the sample stack, which has a database, a migration job and a web service. `db`
+ * is the database's image. `app` is the image of both the job and the web service.
  */
 export type Release = { readonly number: number; readonly db: string; readonly app: string }
 
@@ -69,8 +69,9 @@ export class StackWorkload {
   }
 
   /**
-   * Deploys new images if the last deployment has failed, as a user would. Otherwise this method
-   * does nothing, because the cluster must finish the deployment without help.
+   * If the stack's last deployment has failed, simulates a user who responds by deploying new
+   * images. A deployment that is still in progress is left alone, because the cluster must finish
+   * it without help.
    */
   settle(): void {
     if (hasFailed(this.#world.checkers.reference.view()))
@@ -159,7 +160,10 @@ export function listSingleServices(view: View): readonly Service[] {
   return [...view.services.list()].filter((service) => findStackName(service) === undefined)
 }
 
-/** Whether the database update is paused or the migration has failed. */
+/**
+ * Whether the sample stack's last deployment has failed. Both a paused update of its database
+ * service and a failure of its migration job count.
+ */
 function hasFailed(view: View): boolean {
   if (findPart(view, 'db')?.updateStatus?.state === 'paused') return true
   const job = findPart(view, 'migrate')

@@ -15,8 +15,8 @@ export type ComparedFolders = {
   /** The folder that holds the unpacked container image. */
   readonly image: string
   /**
-   * The container's writable layer, which holds only the files that it has written. If undefined,
-   * all files are compared with the image.
+   * The path of the container's writable layer. If set, only this layer is searched for changes. If
+   * undefined, all of the container's files are compared with the image.
    */
   readonly written: string | undefined
 }
@@ -35,8 +35,8 @@ type Folders = {
 }
 
 /**
- * Empty files and folders that are created in every container. They do not count as changes made by
- * the container.
+ * The paths of the placeholder files and folders that the runtime creates in every container. They
+ * do not count as changes made by the container.
  */
 const OWN: ReadonlySet<string> = new Set([
   ...['/.dockerenv', '/dev', '/dev/console', '/dev/mqueue', '/dev/pts', '/dev/shm', '/etc'],

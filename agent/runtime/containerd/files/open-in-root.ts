@@ -28,22 +28,23 @@ export type Found = {
 }
 
 /**
- * Opens the contents of the mount at `place`, a path in the container. The path must not contain
- * symbolic links. Returns undefined if nothing is mounted there.
+ * Returns a handle to the file or folder that is mounted at `place`, a path in the container. The
+ * path must not contain symbolic links. Returns undefined if nothing is mounted there.
  */
 export type FindMounted = (place: string) => Promise<FileHandle | undefined>
 
 export type Rules = {
   readonly isLastFollowed: boolean
   /**
-   * If set, a path that tries to escape the container's root is rejected with the error that this
-   * function returns. If not set, `..` stops at the root, as it does for the container's own
-   * processes.
+   * An optional callback that creates the error for a path that tries to escape the container's
+   * root. Without the callback, such a path is not rejected. `..` then stops at the root, as it
+   * does for the container's own processes.
    */
   readonly leadsOut?: () => SwarmError
   /**
-   * Opens the contents of the container's mounts. Needed only for an exited container, because
-   * nothing is mounted in its root folder anymore.
+   * A callback that opens the source of a mount on the node. Needed only for an exited container.
+   * Its volumes and bind mounts have been unmounted, so their files cannot be reached through its
+   * root folder.
    */
   readonly findMounted?: FindMounted
 }
@@ -84,8 +85,9 @@ export async function followPath(
       const entry = entryOf(way.at(-1)?.handle, name)
       const handle = await open(entry, O_PATH | constants.O_NOFOLLOW).catch(
         async (error: unknown) => {
-          // Before failing, check whether the missing path is one of the container's mount points.
-          // A volume's mount point may not exist until the container first starts.
+          // A missing path can still be a volume's mount point, because mount points are created
+          // only when the container first starts. In that case, resolve the rest of the path inside
+          // the volume.
           const place = [...way.map((step) => step.name), name].join('/')
           const mounted = await findMounted?.(place)
           if (mounted === undefined) throw error

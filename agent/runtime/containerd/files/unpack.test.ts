@@ -68,8 +68,8 @@ async function read(path: string, isLastFollowed = false): Promise<string> {
 }
 
 /**
- * Moves a file or folder. Retries if the concurrent unpack creates a file at the destination at the
- * same moment.
+ * Moves a file or folder. The test calls this function while an archive is being unpacked into the
+ * same folder. If the unpacking creates a file at the destination first, the move is retried.
  */
 function move(from: string, to: string): void {
   for (;;) {

@@ -30,7 +30,7 @@ export type UnpackRules = {
 }
 
 /**
- * Unpacks the archive in `folder`, a path within `root`. If an error occurs, the files that were
+ * Unpacks the archive into `folder`, a path within `root`. If an error occurs, the files that were
  * already unpacked are not removed.
  */
 export async function unpack(

@@ -1,7 +1,7 @@
 /**
  * Stores the result of each `docker build` step as an untagged image. The image's labels hold its
- * build cache key and its parent image. The step's files are already in a containerd snapshot, so
- * the image reuses that snapshot instead of unpacking its new layer.
+ * build cache key and its parent image. The files that a step adds are already in a containerd
+ * snapshot. That snapshot becomes the image's top layer, so the layer does not have to be unpacked.
  */
 import { randomUUID } from 'node:crypto'
 import { createReadStream } from 'node:fs'
@@ -92,7 +92,7 @@ class Build implements ImageBuild {
    * created with the first new image, so a fully cached build needs none.
    */
   #lease: Promise<string> | undefined
-  /** The contents of the images that the build uses, by ID. */
+  /** The config and the layer list of each image that the build uses, by image ID. */
   readonly #contents = new Map<string, Promise<Contents>>()
 
   constructor(options: BuildImagesOptions, signal: AbortSignal) {
@@ -217,9 +217,9 @@ class Build implements ImageBuild {
       [STEP_LABEL, `${key} ${descriptor.digest} ${Date.parse(created)}`],
       ...(step.parent === undefined ? [] : [[PARENT_LABEL, step.parent.id] as const]),
     ])
-    // Normally the container's snapshot is reused as the new image's unpacked layer. If the
-    // container is kept after the build step, it still needs its snapshot, so the layer is unpacked
-    // separately.
+    // A build step normally turns its container's snapshot into the new layer, so nothing needs
+    // unpacking. If the container is kept, its files were only copied, and the layer must be
+    // unpacked now.
     if (step.files.kind === 'container' && step.files.isKept)
       await images.adopt(name, target, { ...work, labels })
     else await images.addRecord(name, target, labels)
@@ -336,9 +336,9 @@ class Build implements ImageBuild {
 }
 
 /**
- * Whether overlayfs stores every change in full in the upper directory. Only then can that
- * directory become an image layer. With `redirect_dir` or `metacopy` on, a renamed folder or
- * chowned file is stored as a pointer to the lower layers.
+ * Whether the upper directory of overlayfs holds complete copies of all changed files. Only then
+ * can that directory become an image layer. With `redirect_dir` or `metacopy` on, overlayfs stores
+ * a renamed folder or a chowned file as a pointer to the lower layers.
  */
 export async function isWholeInUpper(settings: string = KERNEL_SETTINGS): Promise<boolean> {
   const values = ['redirect_dir', 'metacopy'].map((name) =>

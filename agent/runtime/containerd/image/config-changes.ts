@@ -28,8 +28,8 @@ export function applyChanges(config: JsonObject, changes: readonly string[]): Js
     if (name === 'ENTRYPOINT' && !hasCommand) changed = { ...changed, Cmd: null }
     hasCommand ||= name === 'CMD'
   }
-  // Unlike in a Dockerfile, a new HEALTHCHECK inherits the timing options of the old one unless it
-  // sets its own.
+  // With `--change`, a new HEALTHCHECK inherits every timing option that it omits from the image's
+  // old health check. In a Dockerfile, nothing would be inherited.
   const check = objectAt(changed, 'Healthcheck')
   if (textsAt(check, 'Test')[0]?.startsWith('CMD') === true)
     return { ...changed, Healthcheck: { ...objectAt(config, 'Healthcheck'), ...check } }

@@ -25,8 +25,8 @@ export type BlobWrite = {
   readonly labels: ReadonlyMap<string, string>
   readonly leaseId: string
   /**
-   * Opens the blob's data source at an offset. If the transfer is interrupted, it is called again
-   * with a new offset.
+   * Opens a stream of the blob's data, starting at `offset`. After an interrupted transfer, this
+   * function is called again with a new offset.
    */
   readonly open: (offset: number) => Promise<BlobStream>
   /** Called periodically with the number of bytes stored so far. */
@@ -219,8 +219,8 @@ class WriteSession {
   /** The number of bytes that containerd has acknowledged. */
   offset = 0
   /**
-   * The blob offset for the next write request. It counts data that containerd has not acknowledged
-   * yet.
+   * The blob offset for the next write request. The offset includes data that was sent but that
+   * containerd has not acknowledged yet.
    */
   #end = 0
   /** The write requests that containerd has not acknowledged yet. */
@@ -270,16 +270,16 @@ class WriteSession {
   }
 
   /**
-   * Writes a stream's data, starting at the stream's offset. Throws SwarmError `data-loss` if the
-   * data exceeds the blob's size.
+   * Writes the stream's data to containerd, starting at position `stream.offset` in the blob.
+   * Throws SwarmError `data-loss` if the data exceeds the blob's size.
    */
   async pump(
     stream: BlobStream,
     { descriptor, onOffset }: Pick<BlobWrite, 'descriptor' | 'onOffset'>,
   ): Promise<void> {
     const { sizeBytes } = descriptor
-    // Continue writing at the offset where the stream starts. If the source restarts the blob from
-    // the beginning, this offset is 0, and containerd discards the data stored so far.
+    // `stream.offset` is the position in the blob at which the download resumes. The offset is 0 if
+    // the server sends the whole blob again. containerd then discards the data stored so far.
     this.#end = stream.offset
     try {
       for await (const piece of gather(stream.chunks)) {

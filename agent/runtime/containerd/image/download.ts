@@ -47,7 +47,8 @@ async function* readChunks(url: URL, response: HttpResponse): AsyncGenerator<Uin
   try {
     yield* bodyChunks(response)
   } catch (cause) {
-    // The error of `bodyChunks` speaks of a registry.
+    // Replace the error message. The original one blames a registry, but this download comes from
+    // an arbitrary URL.
     const message = `the download of ${url.href} broke off`
     throw new SwarmError('unavailable', message, { cause, retriable: true })
   }

@@ -1,4 +1,7 @@
-/** Tests downloads of image layers from other nodes and from the registry to an in-memory store. */
+/**
+ * Tests downloading image layers from other nodes and from the registry. The layers are stored in
+ * memory.
+ */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { parseReference } from '../../../../lib/image-reference.ts'

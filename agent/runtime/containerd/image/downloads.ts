@@ -11,7 +11,10 @@ import { RunningBlob } from './running-blob.ts'
 import { SingleFlight } from './single-flight.ts'
 import type { ImageSources, SharedFetch } from './sources.ts'
 
-/** The request for an image, and the containerd lease that protects the downloaded blobs. */
+/**
+ * The context of an image download. `fetch` says which image to download and from where. `leaseId`
+ * is the containerd lease that protects the downloaded blobs from garbage collection.
+ */
 export type Download = { readonly fetch: SharedFetch; readonly leaseId: string }
 
 export type LayerDownloads = {

@@ -59,10 +59,9 @@ export class EngineImages {
     const id = await engine.findImageId(nameInEngine(reference))
     if (id === undefined || id === knownId) return false
     const labels = new Map([[ENGINE_LABEL, id]])
-    // If the image was requested by tag, the Docker Engine may have the only copy. In that case,
-    // label it like an image from `docker load`, so that it is never pruned and other nodes can
-    // fetch it from this node. An image requested by digest is also in a registry, so it can be
-    // pruned.
+    // If the name has no digest, the image might be a local build that only the Docker Engine has.
+    // Label it like an image from `docker load`, so that it is never pruned and other nodes can
+    // fetch it from this node.
     if (digest === undefined) labels.set(AIRGAP_LABEL, name)
     await store.load(await engine.saveImage(id, signal), signal, { name, labels })
     log.info({ image: name, id }, 'imported the image from Docker')

@@ -29,8 +29,8 @@ export type Certificates = {
 /** The configuration of one endpoint that serves a registry's images. */
 export type HostEntry = {
   /**
-   * The endpoint's address as written in the configuration file. Empty for the registry's own
-   * address.
+   * The address of a mirror or registry server, as written in the configuration file. Empty if the
+   * file sets no address, in which case the registry's default address is used.
    */
   readonly address: string
   /**
@@ -202,8 +202,8 @@ function explain(cause: unknown): string {
 }
 
 /**
- * Returns a function that looks up settings in one section of `hosts.toml`. Settings that are not
- * listed in `names` are ignored instead of causing an error.
+ * Returns a function that looks up settings in one section of `hosts.toml`. `names` lists the
+ * supported settings. All other settings are silently ignored.
  */
 function knownMembersOf(place: JsonPlace, names: readonly string[]): (name: string) => JsonPlace {
   const json = place.json ?? {}
@@ -223,7 +223,8 @@ function readDuration(place: JsonPlace): number | undefined {
 }
 
 /**
- * Reads the HTTP headers. If a header has several values, they are joined with commas, as in HTTP.
+ * Reads the custom HTTP headers from a section of `hosts.toml`. If a header has several values, the
+ * values are joined with commas.
  */
 function readHeaders(place: JsonPlace): Readonly<Record<string, string>> {
   const names = Object.keys(place.json ?? {})
@@ -233,7 +234,10 @@ function readHeaders(place: JsonPlace): Readonly<Record<string, string>> {
   )
 }
 
-/** Returns the elements of a list. A list with a single element may be written without brackets. */
+/**
+ * Returns the elements of an array in `hosts.toml`. A single value is treated as an array with one
+ * element.
+ */
 function listOneOrMore(place: JsonPlace): readonly JsonPlace[] {
   if (place.json === undefined) return []
   return Array.isArray(place.json) ? listOf(place, (item) => item) : [place]

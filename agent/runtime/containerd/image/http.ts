@@ -18,13 +18,14 @@ export type HttpRequest = {
   readonly method: 'GET' | 'HEAD' | 'POST' | 'PATCH' | 'PUT'
   readonly headers: Readonly<Record<string, string>>
   /**
-   * Returns the headers, including credentials, that belong to the host of `url`. These headers are
-   * sent only to that host, even after a redirect.
+   * Returns the headers for a request to `url`, including any credentials for that host. The
+   * function is called again for each redirect, so that one host's headers are never sent to
+   * another host.
    */
   readonly hostHeaders: (url: URL) => Readonly<Record<string, string>>
   /**
-   * The request body. A large body is given as a function that yields chunks, and is called again
-   * after a redirect.
+   * The request body. A large body is given as a function that yields chunks. That function is
+   * called again after a redirect.
    */
   readonly body: string | Uint8Array | (() => AsyncIterable<Uint8Array>)
   /**
@@ -133,8 +134,8 @@ function send(request: HttpRequest): Promise<HttpResponse> {
   else {
     const source = Readable.from(body())
     source.on('error', (cause) => sent.destroy(cause))
-    // Stop sending the request body when the request closes, because the registry may respond
-    // before it has received the whole body.
+    // The registry can respond and close the request before it has received the whole body. In that
+    // case, stop reading the rest of the body.
     sent.on('close', () => source.destroy())
     source.pipe(sent)
   }

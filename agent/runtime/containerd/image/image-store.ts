@@ -69,7 +69,7 @@ type Target = { readonly digest: string; readonly mediaType: string }
 type ImageRecord = {
   readonly name: string
   readonly target: Target
-  /** The parent image ID if this image is a build step, or empty otherwise. */
+  /** The ID of the parent image if a build step produced this image. Empty for all other images. */
   readonly parentId: string
 }
 
@@ -92,7 +92,10 @@ export type ImageStoreOptions = {
  */
 type KnownUser = ImageContainer & { readonly imageName: string }
 
-/** Node-wide data needed to describe images. It is read once per image listing. */
+/**
+ * Data that is shared by all images in one listing, and is therefore read only once. `sizes` holds
+ * the layer sizes, and `users` holds the containers that use the images.
+ */
 type Surroundings = {
   readonly sizes: Map<string, Promise<number>>
   readonly users: ReadonlyMap<string, readonly KnownUser[]>
@@ -430,9 +433,10 @@ export class ContainerdImageStore implements LocalImages {
 }
 
 /**
- * Decides which image a container uses when several images have identical layers. containerd
- * records the image name that the container was created from. If one of the images still has that
- * name, the container is attributed to that image only. Otherwise it is attributed to all of them.
+ * Corrects each image's list of containers. If several images have identical layers, a container is
+ * at first listed under all of them. containerd records the image name that the container was
+ * created from. If one of the images still has that name, the container stays only in that image's
+ * list.
  */
 function withOwnUsers(
   images: readonly NodeImage[],

@@ -101,7 +101,10 @@ export type ImagesOptions = {
   readonly unpacker: Unpacker
   readonly pruner: Pruner
   readonly limits: ImageLimits
-  /** A folder on the disk that stores downloaded images. It is used to measure free disk space. */
+  /**
+   * The folder that is used to measure free disk space. It must be on the same disk as the
+   * downloaded images.
+   */
   readonly directory: string
   /** Imports a missing image from a Docker Engine on this host, and returns whether it did. */
   readonly takeFromEngine?: (name: string, signal: AbortSignal) => Promise<boolean>
@@ -123,8 +126,8 @@ const LEASE_LIFE_MS: number = 24 * 3_600_000
 const NO_LABELS: ReadonlyMap<string, string> = new Map()
 
 /**
- * The labels for an image that was pulled without credentials. The value must not be empty, because
- * containerd drops empty labels.
+ * The label that marks an image as pulled without credentials. The label's value is arbitrary, but
+ * containerd would drop a label with an empty value.
  */
 const PUBLIC: ReadonlyMap<string, string> = new Map([[PUBLIC_LABEL, 'yes']])
 
@@ -171,8 +174,8 @@ export class Images {
   }
 
   /**
-   * Sets the peer nodes to download task images from when possible. Without peers, images come only
-   * from registries.
+   * Sets the peers, which are other nodes that can supply task images. Without peers, images come
+   * only from registries.
    */
   connect(peers: ImagePeers | undefined): void {
     this.#peers = peers
@@ -240,12 +243,13 @@ export class Images {
   }
 
   /**
-   * Resolves an image name to its digest and platforms in the registry. An image that was built or
-   * loaded on this node and never pushed has no registry digest. For such an image, the result
-   * depends on whether image sharing between nodes is on:
-   * - If it is on, the local digest is returned.
-   * - If it is off, SwarmError `already-exists` is thrown, because other nodes may have a different
-   *   image with the same name.
+   * Resolves an image name to its digest and platforms in the registry.
+   *
+   * An image that was built or loaded on this node and never pushed has no registry digest. If
+   * image sharing between nodes is on, the local digest is returned for such an image. If sharing
+   * is off, the local digest is of no use, because other nodes might have a different image with
+   * that name. The method then throws SwarmError `already-exists`, which here means that the image
+   * exists only locally.
    */
   async resolve({ image, registryAuth }: PullRequest): Promise<ResolvedImage> {
     const reference = parseReference(image)
@@ -331,13 +335,13 @@ export class Images {
   }
 
   /**
-   * Returns the ID of a containerd lease that protects the incomplete data of an image from garbage
-   * collection. The lease is kept after a failure, so that a retry with the same `key` can reuse
-   * the data. It expires within a day.
+   * Returns the ID of a containerd lease that protects an image's data from garbage collection
+   * during an operation such as a pull. If the operation fails, the lease is kept, so that a retry
+   * with the same `key` can reuse the data. The lease expires within a day.
    */
   async openLease(key: string): Promise<string> {
-    // The lease ID includes a counter that advances every 12 hours. Leases expire after 24 hours.
-    // So if a retry gets the same ID, it reuses a lease that has at least 12 hours left.
+    // Calls with the same `key` share a lease, which expires after 24 hours. Change the lease ID
+    // every 12 hours, so that no caller gets a lease that is about to expire.
     const period = Math.floor(Date.now() / (LEASE_LIFE_MS / 2))
     const id = `tsswarm-${key}-${period}`
     const expires = new Date(Date.now() + LEASE_LIFE_MS).toISOString()
@@ -391,8 +395,8 @@ export class Images {
    */
   async tag(from: string, to: string): Promise<void> {
     const name = formatReference(parseReference(to))
-    // Mark the name as in use. If an image with this name is being removed, the call waits for the
-    // removal to finish.
+    // Mark the new tag as in use, so that it is not pruned. If an old image with this tag is being
+    // pruned right now, wait until it is gone.
     await this.#options.pruner.note(name, undefined)
     const record = await this.#findRecord(from)
     if (record === undefined) throw new SwarmError('not-found', `No such image: ${from}`)
@@ -441,8 +445,9 @@ export class Images {
   }
 
   /**
-   * Marks the image with exactly this name as recently used, which protects it from pruning for a
-   * while. Returns false if there is no such image.
+   * Marks an image as just used, which protects it from pruning for the grace period (`settledMs`).
+   * `name` must be the full name under which containerd stores the image. Returns false if there is
+   * no such image.
    */
   async keep(name: string): Promise<boolean> {
     await this.#options.pruner.note(name, undefined)
@@ -489,8 +494,8 @@ export class Images {
   }
 
   /**
-   * Finds a stored image by digest, regardless of its name. If the image is found, it is also
-   * recorded under `name`. This new record protects the image from pruning.
+   * Finds a stored image by digest, and also stores it under `name`. The image then survives even
+   * if its other names are pruned.
    */
   async #findByDigest(name: string, digest: string | undefined): Promise<Image | undefined> {
     if (digest === undefined) return undefined
@@ -536,8 +541,9 @@ export class Images {
     const unchanged =
       known?.target.digest === top.digest ? await this.#findUnpacked(name, known.target) : undefined
     if (unchanged !== undefined) {
-      // The image was just pulled without credentials, so label it as public. It may lack this
-      // label if an older tsswarm version first pulled it.
+      // The registry has just served this stored image without credentials. Label the image as
+      // public, so that other nodes can fetch it without credentials too. Images that older tsswarm
+      // versions stored lack this label.
       if (fetch.credentials === undefined && known?.isPublic === false)
         await this.#record(name, known.target, PUBLIC)
       return unchanged
@@ -609,8 +615,8 @@ export class Images {
     const { fetched, progress } = this.#downloads.fetchLayers(pulled.manifest.layers, download)
     const asked: string[] = []
     pull.findProgress = () => {
-      // `asked` lists the layers that the unpacker has requested. It requests the next layer only
-      // after finishing the previous one, so all but the last are already unpacked.
+      // The unpacker requests a layer only after it has finished the previous one. So all layers in
+      // `asked`, except the last, are already unpacked.
       const unpacked = new Set(asked.slice(0, -1))
       return progress().map((layer) => ({ ...layer, isUnpacked: unpacked.has(layer.digest) }))
     }

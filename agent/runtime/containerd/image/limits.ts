@@ -40,9 +40,9 @@ export async function refuseFullDisk(
 }
 
 /**
- * Runs `work` and returns its result. Calls `refuse` before, during and after the work to check for
- * problems such as a full disk. If `refuse` returns an error, the work is cancelled and the error
- * is thrown.
+ * Runs `work` and returns its result. The callback `refuse` returns an error if the work must not
+ * continue, for example because the disk is full. The callback is called before, during and after
+ * the work. If it returns an error, the work is canceled and the error is thrown.
  */
 export async function unlessRefused<T>(
   refuse: () => Promise<SwarmError | undefined>,
@@ -75,8 +75,8 @@ async function watch(
 ): Promise<void> {
   while (!signal.aborted) {
     await delay(LOOK_MS, undefined, { signal }).catch(() => undefined)
-    // If the `refuse` check itself throws, let the work continue. The check runs again at the next
-    // poll.
+    // If the check itself fails, let the monitored operation continue. The check runs again at the
+    // next poll.
     const reason = signal.aborted ? undefined : await refuse().catch(() => undefined)
     if (reason === undefined) continue
     refused.abort(reason)

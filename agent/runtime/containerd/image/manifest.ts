@@ -189,8 +189,8 @@ export function findManifest(
     const found = entries.find(({ platform }) => platform !== undefined && equals(platform, wanted))
     if (found !== undefined) return found
   }
-  // An index with a single image often declares no platform. Accept such an image for now. A later
-  // check reads its platform from the image's config.
+  // An image index with a single entry often declares no platform. Accept that entry here. The
+  // platform is checked later, when the image's config is available.
   return entries.length === 1 && entries[0]?.platform === undefined ? entries[0] : undefined
 }
 

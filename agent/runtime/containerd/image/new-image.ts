@@ -63,8 +63,9 @@ export async function importRoot(
 }
 
 /**
- * Stores an archive as a layer. The archive is first saved to a file in `directory`, and
- * decompressed if necessary, because the digest of the uncompressed data is needed.
+ * Stores a tar archive as a layer. The archive is first saved to a file in `directory`. A
+ * compressed archive is then decompressed, because the image's config identifies a layer by the
+ * digest of its uncompressed data.
  */
 async function writeArchive(
   images: Images,

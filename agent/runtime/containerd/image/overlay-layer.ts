@@ -59,7 +59,7 @@ class Source {
     this.#chunks = chunks[Symbol.asyncIterator]()
   }
 
-  /** Returns the next `length` bytes, or fewer at the end of the stream. */
+  /** Returns the next `length` bytes. If the stream ends first, the result is shorter. */
   async take(length: number): Promise<Buffer> {
     const pieces: Uint8Array[] = []
     for await (const piece of this.pass(length)) pieces.push(piece)

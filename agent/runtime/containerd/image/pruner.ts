@@ -26,8 +26,9 @@ export type Retention = {
    */
   readonly settledMs: number
   /**
-   * Thresholds for free disk space, as fractions from 0 to 1. When free space drops below
-   * `freeRatioMin`, unused images are removed early, until free space reaches `freeRatioWanted`.
+   * Thresholds for free disk space, as fractions from 0 to 1. If free space drops below
+   * `freeRatioMin`, unused images are removed without waiting for `unusedMsMax`. The removal stops
+   * when free space reaches `freeRatioWanted`.
    */
   readonly freeRatioMin: number
   readonly freeRatioWanted: number
@@ -48,21 +49,21 @@ export class Pruner {
   readonly #uses = new Map<string, Use>()
   readonly #loaded: Promise<void>
   /**
-   * The image for each task whose container is being created, by task ID. containerd has no record
-   * of these containers yet.
+   * The image for each task whose container is being created, by task ID. These images must not be
+   * pruned, although containerd does not list any container that uses them yet.
    */
   readonly #claims = new Map<string, string>()
   /** Images that are being removed, by name. */
   readonly #removals = new Map<string, Promise<void>>()
   #pruning: Promise<void> | undefined
   /**
-   * The latest write of `images.json`, which may still be in progress. Only one write runs at a
-   * time.
+   * A promise that settles when the latest write to `images.json` has finished. The next write
+   * waits for this promise, so that only one write runs at a time.
    */
   #saving: Promise<void> = Promise.resolve()
   /**
-   * The next write of `images.json`, which is queued behind the current one. Changes made before it
-   * starts are included, so they need no separate write.
+   * A promise for a write to `images.json` that is queued but has not started. The queued write
+   * will include all changes made until it starts, so a second one is never queued.
    */
   #nextSave: Promise<void> | undefined
 
@@ -98,8 +99,8 @@ export class Pruner {
   }
 
   /**
-   * Marks an image as no longer needed. It can be removed immediately if the disk is too full.
-   * Otherwise it is pruned later, like other unused images.
+   * Marks an image as no longer needed, so that it can be pruned right away if the disk is too
+   * full. The call itself removes nothing.
    */
   async noteUnused(name: string): Promise<void> {
     await this.#loaded

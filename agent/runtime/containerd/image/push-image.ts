@@ -33,7 +33,9 @@ type Work = { readonly leaseId: string; readonly signal: AbortSignal }
 /** How often push progress is reported, in milliseconds. */
 const PROGRESS_MS = 200
 /**
- * The maximum number of other local images to search for layers that the registry may already have.
+ * The maximum number of local images to examine before a push. The examined images come from other
+ * repositories in the same registry. If one of them shares a layer with the pushed image, the
+ * registry probably has that layer already.
  */
 const OTHERS_MAX = 100
 
@@ -68,8 +70,8 @@ export async function* pushImage(
     return pushed
   }
   const pushing = push()
-  // This handler only prevents an unhandled rejection if the client disconnects before the push
-  // fails. A connected client gets the error from the loop below.
+  // If the client disconnects, nothing awaits `pushing` anymore. This empty handler prevents an
+  // unhandled rejection in that case. A connected client gets the error from the loop below.
   pushing.catch(() => undefined)
   try {
     for (;;) {

@@ -128,8 +128,8 @@ test('each request to a slow registry has its own time limit', async () => {
     timers.push({ ms, controller })
     return controller.signal
   })
-  // Simulates a slow registry by firing the timeouts of all earlier requests. Only the latest
-  // request's timeout keeps running.
+  // Simulates a slow registry by firing the timeouts of all requests except the latest. If the
+  // requests shared one timeout, this would abort the latest request too.
   const expire = (): void => {
     for (const { controller } of timers.slice(0, -1)) controller.abort()
   }

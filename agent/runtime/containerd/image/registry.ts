@@ -26,8 +26,9 @@ export type Fetch = {
   readonly credentials: Credentials | undefined
   readonly signal: AbortSignal
   /**
-   * The connect and per-request timeouts, in milliseconds. Set when a user is waiting for the
-   * result, so that an unreachable registry is reported quickly.
+   * The connect and per-request timeouts, in milliseconds. Callers set these short timeouts if a
+   * user is waiting, so that an unreachable registry is reported quickly. If absent, the default
+   * timeouts apply.
    */
   readonly limits?: { readonly dialMs: number; readonly stepMs: number }
   /**
@@ -70,7 +71,7 @@ type EndpointRequest = Omit<HttpRequest, 'agent' | 'hostHeaders' | 'dialMs'> & {
   readonly authorization: (url: URL) => string
   readonly limits: Fetch['limits']
 }
-/** A request to one registry endpoint. A request with no HTTP method is a read. */
+/** A request to one registry endpoint. `method` defaults to GET. */
 type Question = {
   readonly path: string | URL
   readonly headers: Readonly<Record<string, string>>
@@ -88,8 +89,8 @@ const BACKOFF_MS = 500
 /** HTTP status "Too Many Requests": the registry's rate limit was exceeded. */
 const TOO_MANY = 429
 /**
- * The maximum number of attempts for an upload request that the registry rate-limits. It is higher
- * than for downloads, because a user is waiting for the push to succeed.
+ * The maximum number of attempts for an upload request that the registry rate-limits. The limit is
+ * higher than for downloads, so that a temporary rate limit does not make a user's push fail.
  */
 const UPLOAD_ATTEMPTS_MAX = 8
 const RETRY_AFTER_MAX_MS = 20_000
@@ -97,7 +98,8 @@ const RETRY_AFTER_MAX_MS = 20_000
 const TOKEN_LIFE_S = 60
 const TOKENS_MAX = 1_000
 /**
- * The maximum number of hosts that one request is allowed to log in to while following redirects.
+ * A request can be redirected to other hosts that also require authentication. This is the maximum
+ * number of hosts to authenticate with for one request.
  */
 const LOGINS_MAX = 4
 /** Docker Hub's search endpoint. */
@@ -125,8 +127,8 @@ export class Registry {
   }
 
   /**
-   * Returns the manifest of the image `fetch.reference`. If `target` is given, returns the manifest
-   * with this tag or digest from the same repository instead.
+   * Returns the manifest of the image `fetch.reference`. `target` is an optional tag or digest that
+   * selects another manifest in the same repository.
    */
   async fetchManifest(
     fetch: Fetch,
@@ -275,8 +277,8 @@ export class Registry {
       return response
     }
     const first = await ask('')
-    // The registry accepts anonymous requests, so the credentials cannot be checked and the login
-    // succeeds.
+    // The registry answered without asking for authentication. Such a registry offers no way to
+    // check credentials, so treat the login as successful.
     if (first.status === 200) return
     if (!isOwnHost(endpoint, first.url))
       throw new SwarmError(
@@ -315,8 +317,8 @@ export class Registry {
         this.#lastEndpoints.set(registry, endpoint.base.href)
         return result
       } catch (error) {
-        // If the registry itself (not a mirror) responded with an error, do not try further
-        // addresses. In particular, do not fall back to plain HTTP.
+        // Try the next endpoint only if this one is a mirror or is unreachable. An error response
+        // from the registry itself is final. It must not lead to a retry over plain HTTP.
         if (fetch.signal.aborted || (endpoint.isOrigin && !isUnreachable(error))) throw error
         errors.push(error)
       }
@@ -328,8 +330,9 @@ export class Registry {
   }
 
   /**
-   * Returns the endpoints of a registry and its mirrors in the configured order. As an exception,
-   * the most recently successful endpoint moves ahead of other endpoints on the same host.
+   * Returns the endpoints of a registry and its mirrors in the configured order, with one
+   * exception. A registry host can have several endpoints, such as HTTPS and plain HTTP. Among
+   * these, the endpoint that last succeeded comes first.
    */
   async #findEndpoints(registry: string): Promise<readonly Endpoint[]> {
     const config = await readHostConfig(registry, this.#options.registryFolders)
@@ -436,8 +439,8 @@ export class Registry {
   }
 
   /**
-   * Obtains the token that a registry's authentication `challenge` asks for. `fetch` holds the
-   * user's credentials for the registry.
+   * Obtains the token that a registry's authentication `challenge` asks for, using the user's
+   * credentials in `from.fetch.credentials`.
    */
   async #meet(
     challenge: Challenge,

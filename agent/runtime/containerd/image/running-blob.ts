@@ -17,7 +17,10 @@ const PIECE_BYTES: number = 512 * 1024
 export class RunningBlob {
   readonly #digest: string
   readonly #sizeBytes: number
-  /** How many bytes of the blob containerd has acknowledged. Other nodes may read only this far. */
+  /**
+   * The number of bytes that containerd has confirmed as stored. Other nodes can read the blob
+   * during the download, but only up to this offset.
+   */
   #offset = 0
   #state: 'running' | 'complete' | 'failed' = 'running'
   #changed: PromiseWithResolvers<void> = Promise.withResolvers()

@@ -1,6 +1,7 @@
 /**
- * Tracks the image pulls that are in progress, before containerd has a record of the images. This
- * lets users see the progress of a pull, and lets other nodes wait for the image's blobs.
+ * Tracks the image pulls that are in progress. containerd lists an image only after its pull has
+ * finished. This tracking lets users see the progress of a pull. It also lets other nodes that need
+ * the same image wait for this node's download, instead of using the registry.
  */
 import type { LayerProgress } from '../../../../proto/node-image.ts'
 import type { Manifest } from './manifest.ts'
@@ -8,13 +9,13 @@ import type { FetchedManifest } from './registry.ts'
 
 export class RunningPull {
   /**
-   * Whether the image is being pulled with registry credentials. If so, other nodes may fetch its
-   * blobs from this node only if they have credentials too.
+   * Whether the image is being pulled with registry credentials. If so, this node shares the
+   * image's blobs only with nodes that also have credentials for the image.
    */
   readonly isPrivate: boolean
   /**
-   * The image documents received so far: the index (if any) and the manifest. The image's name
-   * points to the first one.
+   * The image's index (if any) and manifest, in this order, as far as they have been received. The
+   * first element is what the registry returned for the image's name.
    */
   readonly documents: FetchedManifest[] = []
   /** The digests of the image's config and layers. Undefined until the manifest arrives. */

@@ -25,9 +25,9 @@ type Stored = { readonly name: string; readonly digest: string; readonly mediaTy
 
 const LOOK_MS = 100
 /**
- * How long to wait, in milliseconds, when another node requests an image that this node does not
- * have yet. This node might be about to pull the image, because it can receive its task slightly
- * later than the other node does.
+ * Another node can request an image that this node does not have. This is how long to wait for a
+ * local pull of that image to begin, in milliseconds. Both nodes might have been assigned tasks
+ * with the image, and this node's assignment can arrive slightly later.
  */
 const BEGIN_MS = 5_000
 
@@ -63,9 +63,9 @@ export class SharedImages implements ImageSharing {
         yield found
         return
       }
-      // The result `other` means that this node has a different image under the requested name. A
-      // pull might be about to replace that image. So refuse the request only if two consecutive
-      // lookups return `other`.
+      // `other` means that this node has the requested name, but for a different image. A pull
+      // might be about to replace that image, so look once more before telling the requesting node
+      // `not-found`.
       const isOther = result === 'other' && wasOther
       wasOther = result === 'other'
       if (isOther || (found === undefined && performance.now() - sinceMs >= beginMs))

@@ -1,6 +1,6 @@
 /**
- * Tests whether image blobs are read from other nodes or from the registry, and in what order the
- * sources are tried.
+ * Tests the choice between other nodes and the registry as the source of image blobs, and the order
+ * in which the sources are tried.
  */
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { SwarmError } from '../../../../lib/errors.ts'

@@ -3,12 +3,11 @@
  * the registry usually serves an image only once, and tasks can start while the registry is down.
  * Every digest is verified, so other nodes cannot tamper with an image.
  *
- * The registry is tried first in two cases:
- * - When resolving a tag, because the tag may have moved since other nodes pulled the image.
- * - When pulling with credentials, because only the registry can validate them.
- *
- * To limit delays, the registry is also tried once the requests to a few nodes have failed after a
- * long wait. The remaining nodes are then used only if the registry fails too.
+ * The registry is tried before other nodes in these cases:
+ * - A tag must be resolved. The tag might have moved since other nodes pulled the image.
+ * - The pull uses credentials. Only the registry can validate them.
+ * - A few nodes have already failed, each after a long wait. Trying the remaining nodes could add
+ *   more delay.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -27,13 +26,13 @@ import type { BlobStream, Fetch, FetchedManifest, Registry } from './registry.ts
 export type SharedFetch = Fetch & { readonly peers?: PeerReader | undefined }
 
 /**
- * If a request to another node takes longer than this many milliseconds to fail, it counts as a
- * slow failure.
+ * A node counts as slow if a request to it fails after more than this many milliseconds. After
+ * `SLOW_MAX` slow nodes, the registry is tried next.
  */
 const SLOW_MS = 2_000
 /**
- * A request to another node can take a long time to fail. Once this has happened with this many
- * nodes, the registry is tried before the remaining nodes.
+ * An image download falls back to the registry once requests to this many nodes have failed slowly
+ * (see `SLOW_MS`).
  */
 const SLOW_MAX = 2
 
@@ -104,7 +103,10 @@ export class PeerReader {
    */
   #isUsed = false
   #isRefused = false
-  /** The number of other nodes that were asked for the image and failed only after a long wait. */
+  /**
+   * The number of slow nodes so far. A node is slow if a request to it took longer than `SLOW_MS`
+   * and then failed.
+   */
   #slowCount = 0
   /**
    * Whether to ask every other node for the image, even if that is slow. Set once the download from
@@ -125,15 +127,18 @@ export class PeerReader {
     return this.#isUsed
   }
 
-  /** Whether some nodes were skipped in order to fall back to the registry sooner. */
+  /**
+   * True if this download skipped some nodes that might have the image. Nodes are skipped to fall
+   * back to the registry sooner.
+   */
   get hasSkipped(): boolean {
     return this.#hasSkipped
   }
 
   /**
-   * Returns an image blob from the first node that has it. Returns undefined if no node has it.
-   * Also returns undefined if nodes were skipped to save time, so that the caller tries the
-   * registry first.
+   * Returns an image blob from the first node that has it. Returns undefined if no node supplied
+   * the blob, and the caller then tries the registry. To save time, the search skips nodes that
+   * were recently unreachable. It also skips all remaining nodes after `SLOW_MAX` slow failures.
    */
   async open(
     digest: string,
@@ -155,7 +160,8 @@ export class PeerReader {
         return { ...part, chunks: this.#watch(peer, part.chunks, signal) }
       } catch (error) {
         if (signal.aborted) throw error
-        // Count a slow node only once, even if the downloads of several layers were waiting for it.
+        // Count each node only once toward `SLOW_MAX`, even if the downloads of several layers were
+        // waiting for that node.
         const isFirst = !this.#failed.has(peer.nodeId)
         if (isFirst && performance.now() - sinceMs > SLOW_MS) this.#slowCount += 1
         this.#fail(peer, error)
@@ -165,8 +171,8 @@ export class PeerReader {
   }
 
   /**
-   * Fetches the manifest or index with this digest from another node. An empty digest means the
-   * document that the image's name points to. Returns undefined if no node has it.
+   * Fetches the manifest or index with this digest from another node. If `digest` is empty, the
+   * image's top-level manifest or index is fetched. Returns undefined if no node has it.
    */
   async readDocument(digest: string, signal: AbortSignal): Promise<FetchedManifest | undefined> {
     for (;;) {
@@ -198,11 +204,11 @@ export class PeerReader {
   }
 
   /**
-   * Makes all other nodes eligible as image sources again, including nodes that failed or were
-   * skipped earlier. Called after the download from the registry has failed.
+   * Allows all peers to be tried again as image sources, including peers that failed or were
+   * skipped. Called after the download from the registry has failed.
    *
-   * `isRefused` means that the registry rejected this node's credentials. In that case, other nodes
-   * will serve the image only if they pulled it without credentials.
+   * `isRefused` means that the registry rejected this node's credentials. This flag is sent to the
+   * peers, which then serve the image only if it is public.
    */
   reset(isRefused: boolean): void {
     this.#isRefused = isRefused

@@ -115,9 +115,10 @@ export class Unpacker {
       )
     } catch (error) {
       await this.#client.snapshots.remove({ snapshotter, key }, inNamespace()).catch(ignoreNotFound)
-      // An `already-exists` error is expected in two cases:
+      // Committing the layer's snapshot fails with `already-exists` in two harmless cases:
       // - Another image with the same layers created the snapshot first.
-      // - The layer was already unpacked, and was unpacked again only to verify its digest.
+      // - The snapshot existed, but this layer's digest had not been verified. Unpacking was only
+      //   needed to compute the digest.
       if (!isCode(error, 'already-exists') || !(await this.#hold(step.chainId, leaseId)))
         throw error
     }
@@ -164,9 +165,10 @@ export class Unpacker {
   }
 
   /**
-   * Whether the layer's uncompressed contents are already known to match the digest in the image's
-   * config. Without this check, a malicious image could list the digests of another image's layers
-   * and gain access to their files.
+   * Whether the layer's uncompressed contents are known to match the digest in the image's config.
+   * Only then is it safe to reuse an existing snapshot for the layer. Snapshots are looked up by
+   * these digests. A malicious image could otherwise list a private image's digests, and get that
+   * image's files.
    */
   async #isProven({ layer, diffId }: Step): Promise<boolean> {
     if (layer.digest === diffId) return true

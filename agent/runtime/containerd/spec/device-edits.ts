@@ -21,7 +21,10 @@ export const NO_EDITS: DeviceEdits = {
 /** All permissions for a device: reading (r), writing (w) and creating its device node (m). */
 export const ALL_ACCESS = 'rwm'
 
-/** Merges the spec edits for several devices, preserving their order. */
+/**
+ * Each device requires additions to the container's OCI spec, such as device nodes, mounts and
+ * hooks. Merges the additions of several devices, preserving their order.
+ */
 export function joinEdits(all: readonly DeviceEdits[]): DeviceEdits {
   const hooks = new Map<string, OciHooks[string]>()
   for (const [name, some] of all.flatMap((edits) => Object.entries(edits.hooks)))

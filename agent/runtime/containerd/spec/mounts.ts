@@ -40,10 +40,7 @@ export type PlannedMount =
        */
       readonly name: string | undefined
       readonly readOnly: boolean
-      /**
-       * Whether the image's files at the target path are copied into the volume if the volume is
-       * empty.
-       */
+      /** Whether to fill an empty volume with the files that the image has at the target path. */
       readonly copyUp: boolean
       /** The folder or file within the volume to mount. Empty for the whole volume. */
       readonly subpath: string
@@ -125,7 +122,7 @@ export function newOciMount(mount: PlannedMount, source: string, host: MountHost
   }
 }
 
-/** Adds the owner to a tmpfs mount if `owners` lists one for it. */
+/** Adds `uid` and `gid` options to a tmpfs mount if `owners` has an entry for the mount's path. */
 export function withTmpfsOwner(mount: OciMount, owners: readonly TmpfsOwner[]): OciMount {
   const owner = owners.find(({ target }) => cleanTarget(target) === mount.destination)
   if (owner === undefined) return mount

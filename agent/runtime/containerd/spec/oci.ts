@@ -127,7 +127,7 @@ export type OciBlockIo = {
 
 export type OciBlockDevice = { readonly major: number; readonly minor: number }
 
-/** The highest number of bytes or operations per second on one device. */
+/** An I/O limit for one block device, in bytes or operations per second. */
 export type OciThrottle = OciBlockDevice & { readonly rate: number }
 
 export type OciDeviceRule = {

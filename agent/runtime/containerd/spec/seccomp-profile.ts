@@ -67,7 +67,7 @@ const EVERYBODY: readonly string[] = [
     signalfd signalfd4 timerfd_create timerfd_gettime timerfd_gettime64 timerfd_settime
     timerfd_settime64 pipe pipe2 io_setup io_destroy io_submit io_cancel io_getevents io_pgetevents
     io_pgetevents_time64`),
-  // System calls for memory.
+  // System calls for memory management.
   ...words(`
     brk mmap mmap2 munmap mremap remap_file_pages mprotect madvise mincore msync mlock mlock2
     mlockall munlock munlockall memfd_create memfd_secret membarrier pkey_alloc pkey_free

@@ -1,7 +1,7 @@
 /**
  * Tests the OCI spec that runc gets for a container. The tests cover Docker's defaults and a
- * service's settings. They also check that the container inherits nothing from containerd's own
- * processes.
+ * service's settings. They also check that the container does not inherit containerd's rlimits,
+ * umask or OOM score.
  */
 import { expect, test } from 'vitest'
 import {

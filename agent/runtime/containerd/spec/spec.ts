@@ -34,7 +34,7 @@ export type SpecHost = {
   readonly kernelRelease: string
   /** The highest capability number that the host's kernel supports. */
   readonly capabilityLast: number
-  /** The capabilities that the host's own processes can have. */
+  /** The daemon's capability bounding set. */
   readonly capabilitiesHeld: readonly string[]
   readonly hasSwapLimit: boolean
   readonly hasSwappiness: boolean
@@ -63,7 +63,7 @@ export type SpecInput = {
   readonly rootPropagation: string
   /** The host path of the container's init program. Undefined if the service does not use one. */
   readonly initPath: string | undefined
-  /** The container's devices, and the spec edits that they require. */
+  /** The container's devices, and the additions to the OCI spec that these devices require. */
   readonly deviceEdits: DeviceEdits
   /**
    * The host paths of the files that are mounted as the container's /etc/hosts, /etc/hostname and

@@ -1,6 +1,6 @@
 /**
- * Tests how paths within a volume are opened: where they lead, which ones are refused, and that
- * swapping folders concurrently cannot expose files outside of the volume.
+ * Tests how paths within a volume are resolved, and which paths are refused. Also tests that no
+ * file outside the volume is opened if a folder is replaced by a symbolic link during the lookup.
  */
 import { mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { rename } from 'node:fs/promises'

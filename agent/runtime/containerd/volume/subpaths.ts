@@ -75,8 +75,8 @@ export class Subpaths {
     for (const point of await listMountPoints(folder)) await this.#host.run(['umount', '-l', point])
     for (const { name } of places) {
       const place = join(folder, name)
-      // Removing the mount point cannot delete a volume's data, even if the unmount failed. `rmdir`
-      // fails on a non-empty folder, and `rm` fails on a file that is still a mount point.
+      // Removing the mount point is safe even if the volume is still mounted there. `rmdir` refuses
+      // a non-empty folder, and `rm` refuses a mounted file.
       if ((await stat(place)).isDirectory()) await rmdir(place)
       else await rm(place)
     }

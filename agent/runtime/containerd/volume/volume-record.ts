@@ -11,8 +11,8 @@ export type VolumeRecord = {
   readonly labels: ReadonlyMap<string, string>
   readonly options: ReadonlyMap<string, string>
   /**
-   * If this volume reuses the files of a Docker Engine volume, the options for mounting those
-   * files. They are kept separate from `options`, because Compose rejects a volume whose `options`
+   * Set only for a volume that tsswarm took over from a Docker Engine: the options for mounting the
+   * existing data. They are kept out of `options`, because Compose rejects a volume whose `options`
    * differ from the Compose file.
    */
   readonly engineOptions?: ReadonlyMap<string, string> | undefined

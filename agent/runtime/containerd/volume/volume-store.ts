@@ -129,9 +129,10 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Opens a volume's `_data` folder, given its path. Returns undefined if the path does not belong
-   * to a volume. If the volume is backed by a device, the device is mounted and stays mounted until
-   * `unmountUnused` is called. The returned handle remains valid even after that.
+   * Opens `data`, the path of a volume's `_data` folder. Returns undefined if the path does not
+   * belong to a volume. If the volume is backed by a device, the device is mounted and stays
+   * mounted until `unmountUnused` is called. The unmount is lazy, so the returned handle keeps
+   * working afterward.
    */
   async open(data: string): Promise<FileHandle | undefined> {
     const folder = dirname(data)

@@ -22,9 +22,9 @@ export async function listVolumeUsers(client: ContainerdClient): Promise<readonl
 }
 
 /**
- * Returns the names of a container's volumes, and whether the container has started or exited.
- * containerd stores the names in a label of the container. If the list is too long for a label, it
- * is in an extension of the container record instead.
+ * Returns the names of a container's volumes, and the container's state: `created`, `started` or
+ * `ended`. The names are normally in a label of the container. A list that is too long for a label
+ * is in the `extensions` field of containerd's record.
  */
 export function readVolumeUser({ id, labels, extensions }: Container): VolumeUser {
   const text = extensions.get(LABELS_EXTENSION)?.value

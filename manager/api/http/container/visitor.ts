@@ -59,8 +59,9 @@ export class Visitor {
   }
 
   /**
-   * Closes the stream to the container when the client disconnects. If the client has detached
-   * instead, the stream stays open, so that the process keeps running.
+   * Closes the stream to the container when the client's connection closes. Closing the stream ends
+   * the process. If the user has typed the detach key sequence, the stream stays open, so that the
+   * process keeps running.
    */
   endWith(stream: ContainerStream): void {
     const onGone = (): void => {

@@ -215,8 +215,8 @@ async function sendInput(stream: ContainerStream, body: AsyncIterable<Uint8Array
 
 async function awaitEnd(messages: AsyncIterator<FromContainer>): Promise<void> {
   while ((await nextOf(messages))?.kind !== 'exit') {
-    // Skips messages until `exit`, which confirms that the container's node received the whole
-    // archive.
+    // The container's node sends an `exit` message once it has received the whole archive. Ignore
+    // all earlier messages from the node.
   }
 }
 

@@ -272,8 +272,8 @@ async function followTask(
 async function resizeContainer(api: Api, ask: Ask): Promise<Answer> {
   const size = getSize(ask.query)
   const { id: taskId, nodeId } = await getRunning(api, ask.params['id'] ?? '')
-  // The terminal is resized by sending a short-lived attach request with the new size. The resize
-  // is complete when the container's node answers.
+  // To resize the terminal, send the container's node an attach request with the new size. Only the
+  // size is needed, so the stream is closed as soon as the node answers.
   await askOnce(api, nodeId, { kind: 'attach', attach: { ...emptyContainerAttach, taskId, size } })
   const { height, width } = size
   tellContainer(api, taskId, 'resize', { height: String(height), width: String(width) })
@@ -335,8 +335,9 @@ function waitForStandalone(api: Api, id: string, condition: StandaloneWait): Ans
 }
 
 /**
- * Returns the exit code of a process that exited before the client could attach. Polls the cluster
- * state until the exit is recorded there. If that takes too long, throws the given `error`.
+ * Returns the exit code of a task that ended before the server could attach to its container. The
+ * task's node reports the exit code to the managers, so this function polls the task's status. If
+ * the exit does not show up in time, the function throws `error`, the error from the failed attach.
  */
 async function findExitCode(
   api: Api,

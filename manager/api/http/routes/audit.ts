@@ -116,8 +116,8 @@ function followCluster(
 ): AsyncIterable<Uint8Array> {
   const { positions, startMs, signal } = from
   const output = new PassThrough({ signal })
-  // Disable the event listener limit, because each node's reader adds listeners to `output` and
-  // `signal`.
+  // Disable the event listener limit. The audit logs of all nodes are read in parallel, and each
+  // read adds listeners to `output` and `signal`.
   setMaxListeners(0, output, signal)
   const followed = new Set<string>()
   const follow = async (node: Node): Promise<void> => {
@@ -144,7 +144,9 @@ function followCluster(
   return output
 }
 
-/** Returns the entries of a node that come after `position`, and advances the position. */
+/**
+ * Reads a node's audit log, starting after `position`. Advances `position` as the entries are read.
+ */
 async function* readNode(
   api: Api,
   node: Node,

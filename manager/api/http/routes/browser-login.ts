@@ -96,7 +96,8 @@ async function createLink(api: Api, { caller, headers, query }: Ask): Promise<An
   if (findSessionSecret(headers) !== undefined)
     throw new SwarmError('permission-denied', 'a session cannot create links: run "tsswarm ui"')
   const identity = narrow(caller, query.get('role') ?? '')
-  // This read is only there to throw an error if the node is not a manager.
+  // Only managers can create login links. Reading the cluster state enforces this rule, because the
+  // read throws on any other node.
   await api.backend.read('stale')
   const { id, code, expiresMs } = api.sessions.newLink(identity)
   return json({ ID: id, Code: code, ExpiresAt: new Date(expiresMs).toISOString() }, 201)

@@ -44,8 +44,8 @@ const TEXTS: Readonly<Record<string, string>> = {
  */
 const REFUSED = ['squash', 'outputs']
 /**
- * The `remote` parameter values with which Docker 20.10 requests a BuildKit build. Such requests
- * are refused.
+ * Docker 20.10 requests a BuildKit build by setting the `remote` parameter to one of these values.
+ * Such requests are refused.
  */
 const OLD_BUILDKIT_CONTEXTS = ['client-session', 'upload-request']
 const NOTHING = ['', '0', 'false', '[]', 'null']
@@ -136,8 +136,8 @@ async function prune({ backend, wallMs }: Api, { query }: Ask): Promise<Answer> 
   if (refused !== undefined)
     throw new SwarmError('unimplemented', `${refused} is not supported: use the filter until`)
   const filters = getFilters(query, ['until', 'label', 'label!'])
-  // `docker system prune --filter label=…` also passes its filters to this route. Cached images
-  // have no labels, so a label filter matches none of them.
+  // `docker system prune --filter label=…` also applies its filter to the build cache. Entries in
+  // the build cache have no labels, so a request with a label filter prunes nothing.
   const hasLabel = filters.has('label')
   const isOld = newUntilTest(filters, wallMs())
   const removed = hasLabel ? [] : await pruneCache(backend.images, isOld)
@@ -235,8 +235,8 @@ class LineQueue {
   }
 
   /**
-   * Called when the client disconnects. Discards all further lines, so that the build no longer
-   * blocks on the reader.
+   * Called when the client disconnects. Discards all further build output, so that the build no
+   * longer waits for the client to read.
    */
   close(): void {
     this.#isClosed = true
@@ -244,8 +244,8 @@ class LineQueue {
   }
 
   /**
-   * Registers a promise that settles when the build ends. If the promise rejects, `next` throws the
-   * same error.
+   * Ends this output queue once the build's promise, `end`, settles. If the build fails, the
+   * queue's `next` method throws the build's error.
    */
   end(end: Promise<void>): void {
     const over = (): void => {

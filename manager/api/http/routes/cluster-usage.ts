@@ -85,8 +85,9 @@ export const clusterUsageRoutes: readonly Route[] = [
 ]
 
 async function showUsage(api: Api): Promise<Answer> {
-  // A stale read is enough, because the usage data is not replicated. This manager can therefore
-  // answer even without a leader.
+  // The usage figures come from this manager's memory, not from the Raft log. The cluster state is
+  // only used to look up objects, so a stale copy is enough. This manager can therefore answer even
+  // without a leader.
   const view = await api.backend.read('stale')
   const { history, nowMs } = api.backend.usage()
   const visible = [...history.listNodes(nowMs)].filter(([id]) => view.nodes.get(id) !== undefined)

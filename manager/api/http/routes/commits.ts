@@ -16,8 +16,8 @@ const SETTINGS = [
 ]
 
 /**
- * The map-valued settings. A commit request merges its entries into these maps instead of replacing
- * them.
+ * These container settings are maps. `docker commit` adds the request's entries to the container's
+ * existing map instead of replacing the map.
  */
 const ADDED = ['ExposedPorts', 'Volumes', 'Labels']
 
@@ -81,8 +81,8 @@ function pickSettings(config: unknown): JsonObject {
 }
 
 /**
- * Returns whether a setting is empty. For maps such as `ExposedPorts` and `Volumes`, only the keys
- * are checked, because their values are always empty objects.
+ * Returns whether a setting is empty. A map is empty only if it has no keys. For example,
+ * `ExposedPorts: {"80/tcp": {}}` is not empty, although its only value is.
  */
 function isUnset(name: string, value: unknown): boolean {
   return ADDED.includes(name) && isObject(value) ? Object.keys(value).length === 0 : isBlank(value)

@@ -74,7 +74,10 @@ const DB = newService(
   },
 )
 
-/** Compose writes the values of a filter as the keys of an object. */
+/**
+ * Builds a `filters` query parameter in the form that Docker Compose sends, such as
+ * `{"label":{"a=b":true}}`.
+ */
 function filter(name: string, ...values: readonly string[]): string {
   return `filters=${encodeURIComponent(JSON.stringify({ [name]: fill(true, values.join(' ')) }))}`
 }

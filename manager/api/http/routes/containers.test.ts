@@ -166,8 +166,8 @@ test('the exit code of a process that was just killed is waited for', async () =
   const [web] = WORLD.tasks
   const container = { ...emptyContainerStatus, containerId: 'web', exitCode: 137 }
   const ended = task({ ...web, status: { state: 'failed', container } })
-  // The process just exited, so its node refuses the connection, but the cluster state briefly
-  // still shows the task as running.
+  // The container's process has just exited, so its node refuses the server's attempt to attach.
+  // For a moment, the cluster state still shows the task as running.
   client.backend.container = () => {
     setImmediate(() => client.backend.commit([{ kind: 'update', table: 'tasks', object: ended }]))
     throw new SwarmError('unavailable', 'task web has ended')

@@ -60,7 +60,10 @@ export async function findContainer(api: Api, given: string): Promise<Task> {
   throw new SwarmError('not-found', `No such container: ${given}`)
 }
 
-/** Returns all containers on this node as tasks, including standalone containers. */
+/**
+ * Returns a Task object for each container on this node. A standalone container has no real task,
+ * so it is converted to the same form.
+ */
 export function listOwn({ backend }: Api): readonly Task[] {
   const { nodeId } = backend.local()
   const standalone = backend.standalone.list().map((container) => asTask(container, nodeId))

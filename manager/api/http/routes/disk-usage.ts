@@ -17,7 +17,7 @@ import { listShared } from './images.ts'
 
 const TYPES = ['image', 'container', 'volume', 'build-cache']
 /**
- * API version 1.42, which made two changes:
+ * API version 1.42 changed the disk usage endpoint in two ways:
  * - Clients can request the disk usage of a single object type.
  * - The reply omits the total build cache size, which clients compute themselves.
  */

@@ -64,8 +64,8 @@ type Wanted = {
   readonly next: number
   readonly sinceMs: number | undefined
   /**
-   * The sequence number that separates past events from those that occur after the request arrives.
-   * Only past events are filtered by the `since` time.
+   * The sequence number of the first event that occurs after the client subscribes. Earlier events
+   * are checked against the client's `since` time. Events from this number on are not.
    */
   readonly oldEnd: number
   readonly untilMs: number | undefined
@@ -83,8 +83,8 @@ async function listEvents(api: Api, ask: Ask): Promise<Answer> {
       'invalid-argument',
       `\`since\` time (${Math.floor(sinceMs / 1_000)}) cannot be after \`until\` time (${Math.floor(untilMs / 1_000)})`,
     )
-  // This read throws unless the node is a manager. Only managers receive swarm events, so a client
-  // that resumed its stream on a worker would wait forever.
+  // Make the request fail on a worker, where this read throws. Workers receive no swarm events, so
+  // a client that resumed its stream there would wait forever.
   if (after !== undefined) await api.backend.read('stale')
   const { begin, end, last } = api.events
   const next = after !== undefined ? api.events.find(after) : sinceMs !== undefined ? begin : end
@@ -177,8 +177,8 @@ function maySee(caller: ApiCaller, { type, labels, serviceLabels }: LoggedEvent)
 function listTold(event: LoggedEvent): readonly Told[] {
   const { container, labels, attributes, eventId } = event
   if (container === undefined) return [event]
-  // Attributes ending in `.old` and `.new` describe changes to the task, so they are omitted from
-  // container events.
+  // Container events copy the attributes of the task event. Attributes ending in `.old` and `.new`
+  // are left out, because they describe changes to the task itself.
   const named = Object.entries(attributes).filter(([name]) => !/\.(?:new|old)$/.test(name))
   const containers = container.actions.map((action, at) => ({
     ...event,
@@ -271,7 +271,8 @@ function formatEvent({ type, action, id, attributes, eventId, wallMs }: Told): s
 }
 
 /**
- * Formats an event ID as a string. It contains two dots, so it cannot be mistaken for a timestamp.
+ * Formats an event ID as a string, such as `0.12.1`. The `since` parameter accepts both event IDs
+ * and timestamps. An ID has two dots and a timestamp has at most one, so they cannot be confused.
  */
 function formatEventId({ epoch, index, position }: EventId): string {
   return `${epoch}.${index}.${position}`

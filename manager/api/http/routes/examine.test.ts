@@ -42,8 +42,8 @@ const difference: TableDifference = {
 }
 
 /**
- * Simulates a node under examination. `longest` is the largest packet that it can send to other
- * nodes, in bytes.
+ * Simulates a node's answers to the health checks of `tsswarm doctor`. `longest` is the largest
+ * packet that the node can send to other nodes, in bytes.
  */
 class TestDiagnosis implements Diagnosis {
   readonly told: string[][] = []
@@ -93,8 +93,8 @@ beforeEach(() => {
 })
 
 /**
- * Examines all nodes. Returns one line for each result, such as `a clock ok`. Results that depend
- * on the test machine are left out.
+ * Runs the health checks of `tsswarm doctor` on all nodes. Returns one line for each check, in the
+ * form `<node ID> <check> <result>`. Results that depend on the test machine are left out.
  */
 async function examine(): Promise<readonly string[]> {
   const { text } = await client.ask('POST /tsswarm/v1/examine')

@@ -41,7 +41,7 @@ import type { JsonObject } from '../shape/objects.ts'
 
 const HOST_MS = 8_000
 /**
- * The timeout for connecting to a node, in milliseconds. Even a busy node responds within this
+ * The timeout for connecting to a node, in milliseconds. Even a busy node connects within this
  * time.
  */
 const OPEN_MS = 3_000
@@ -62,8 +62,8 @@ const MTU_DEFAULT = 1_450
 
 const text = { type: 'string' }
 /**
- * The schema of each line in the reply. The first line lists the nodes, and the rest contain
- * results.
+ * The schema of each JSON line in the reply to `POST /tsswarm/v1/examine`. The first line lists the
+ * nodes. The other lines contain the results of the health checks.
  */
 const LINE_SCHEMA: JsonObject = {
   oneOf: [
@@ -135,8 +135,8 @@ export const examineRoutes: readonly Route[] = [
 ]
 
 /**
- * A node to examine. `ways` lists the addresses that it must be able to reach, each with a
- * description.
+ * A node that `tsswarm doctor` checks. `ways` holds the addresses that the node must be able to
+ * reach. Each address has a display name, such as "the control port of h2".
  */
 type Examined = {
   readonly id: string
@@ -221,9 +221,9 @@ async function examineQuorum(
 }
 
 /**
- * Returns the node to examine, along with the manager addresses that it must be able to reach.
- * Managers that are down or did not respond (`silent`) are left out, so that one failed manager is
- * not reported by every node.
+ * Prepares the checks for one node by listing the manager addresses that the node must reach.
+ * Managers that are down or did not respond (`silent`) are left out. Otherwise every node would
+ * report the same failed manager as unreachable.
  */
 function toExamined(view: View, node: Node, silent: ReadonlySet<string>): Examined {
   const ways = [...view.nodes.by('manager', 'manager')].flatMap((manager) => {
@@ -236,7 +236,8 @@ function toExamined(view: View, node: Node, silent: ReadonlySet<string>): Examin
     })
     return [
       [addr, wayTo('control')] as const,
-      // Check the Raft port only from managers, because workers never connect to it.
+      // Only managers have to reach another manager's Raft port. Workers never connect to that
+      // port.
       ...(node.member === undefined ? [] : [[raftAddr, wayTo('Raft')] as const]),
     ]
   })
@@ -304,9 +305,10 @@ async function orFailure(
 }
 
 /**
- * A node that takes part in the test of the overlay network. `isOpen` resolves once the node has
- * joined the test network. `hasAsked` resolves once it has probed the other nodes. Both promises
- * also resolve if the node is unreachable.
+ * A node on the temporary overlay network that `tsswarm doctor` uses to test connectivity. Two
+ * promises track the node's progress. `isOpen` resolves once the node has joined the network.
+ * `hasAsked` resolves once the node has probed the other nodes. Both promises also resolve if the
+ * node is unreachable.
  */
 type End = {
   readonly node: Node

@@ -68,8 +68,8 @@ export const execTakeovers: readonly TakeoverRoute[] = [
     path: '/tsswarm/v1/exec/:id/ws',
     permission: 'container:exec',
     isWebSocket: true,
-    // A WebSocket handshake has no request body, so `Tty` comes from the request that created the
-    // exec.
+    // `Tty` normally comes from the body of the request that starts the exec. A WebSocket handshake
+    // has no body, so use the value from the request that created the exec.
     take: (api, ask) => {
       const { config } = api.execs.get(ask.params['id'] ?? '')
       return takeExec(api, { ...ask, body: { Tty: config.isTerminal } })

@@ -234,7 +234,8 @@ async function* reportLines(
 }
 
 /**
- * Returns a streaming reply. When the client disconnects, `leaving` is aborted to cancel the work.
+ * Returns a streaming reply. If the client disconnects, the AbortController `leaving` cancels the
+ * image transfer.
  */
 function streamed(leaving: AbortController, open: () => AsyncIterable<Uint8Array>): Answer {
   return {

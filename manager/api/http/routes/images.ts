@@ -38,8 +38,8 @@ const SINCE = {
   platformsOfRemoval: 150,
 } as const
 /**
- * The last API version (1.40) that accepts the image name to search for as a separate parameter.
- * Newer clients send it as a filter.
+ * The last API version (1.40) in which `GET /images/json` takes an image name in the `filter`
+ * parameter. Newer clients put the name in `filters`.
  */
 const NAME_FILTER_VERSION_MAX = 140
 
@@ -52,7 +52,7 @@ export const imageRoutes: readonly Route[] = [
   { method: 'GET', path: '/images/get', answer: saveNamed, isPatient: true },
   { method: 'GET', path: '/images/*', answer: readImage },
   { method: 'POST', path: '/images/load', answer: loadImages, isPatient: true, isStreamed: true },
-  // Pruning images has no timeout, because their files are deleted one by one.
+  // Pruning images has no timeout, because deleting the image files one by one can take very long.
   { method: 'POST', path: '/images/prune', answer: pruneImages, isPatient: true },
   { method: 'POST', path: '/images/*', answer: changeImage, isPatient: true },
   { method: 'DELETE', path: '/images/*', answer: removeImage, isPatient: true },
@@ -98,7 +98,10 @@ async function listImages({ backend, wallMs }: Api, ask: Ask): Promise<Answer> {
   )
 }
 
-/** Returns the image, keeping only the names that match the request's patterns. */
+/**
+ * An image can have several names, such as `web:1` and `web:latest`. Returns a copy of the image
+ * with only the names that match one of the patterns. Without patterns, all names are kept.
+ */
 function withNames(image: NodeImage, patterns: readonly string[]): NodeImage {
   if (patterns.length === 0) return image
   const names = image.names.filter(({ name }) => patterns.some((pattern) => isNamed(name, pattern)))

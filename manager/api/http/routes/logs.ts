@@ -143,8 +143,8 @@ async function* streamLogs(
     if (event.kind === 'gap') gaps.push(event.message)
     else yield formatLines(event, format)
   }
-  // Warn about missing log lines only at the end of the stream, because Docker clients stop reading
-  // at the first error.
+  // The warning about missing log lines is sent as an error, and Docker clients stop reading at the
+  // first error. The warning therefore comes at the end of the stream.
   if (gaps.length === 0) return
   const reasons = await withNames(api.backend, gaps.join(', '))
   const warning = Buffer.from(
@@ -219,9 +219,8 @@ function formatNanoTime(ms: number, ns: number): string {
 }
 
 /**
- * Returns the task's ID and the extra attributes for its log lines. These are the attributes that
- * Docker's log drivers store in log files. The `tag` attribute is included only if the log driver
- * has a `tag` option.
+ * Returns the task's ID and the attributes that Docker's log drivers store with each log line. The
+ * `tag` attribute is included only if the task's log options set `tag`.
  */
 function attributesOf(task: Task): readonly [string, readonly string[]] {
   const { id, nodeId, slot, spec, serviceAnnotations } = task

@@ -160,7 +160,10 @@ async function createNetwork(api: Api, ask: Ask): Promise<Answer> {
   return json({ Id: id, Warning: warning }, 201)
 }
 
-/** Returns a warning for each node route that overlaps the network's subnet. */
+/**
+ * Returns a warning for each overlap between the network's subnet and an entry in a node's IP
+ * routing table.
+ */
 function listWarnings(view: View, network: Network): readonly string[] {
   const overlaps = findSiteOverlaps([network], view.nodes.list())
   return overlaps.map((overlap) => formatSiteOverlaps([overlap]))

@@ -1,7 +1,10 @@
 /**
- * Handles registry requests. `docker service create` resolves an image's digest so that all nodes
- * run exactly the same image. `docker login` verifies a username and password. This node contacts
- * the registry the same way it does for a pull.
+ * Handles the two API requests that query a registry:
+ * - Resolving an image's digest. `docker service create` does this so that all nodes run exactly
+ *   the same image.
+ * - Verifying a username and password for `docker login`.
+ *
+ * For both, this node contacts the registry the same way as for a pull.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { formatFamiliar, parseReference } from '../../../../lib/image-reference.ts'
@@ -54,13 +57,14 @@ const HUB_ADDRESSES = ['', 'index.docker.io', 'registry-1.docker.io', HUB]
  */
 const PINNING_VERSION = 130
 /**
- * How long a request waits for an image just loaded on this node to appear in the cluster state, in
- * milliseconds.
+ * An image that was just loaded on this node takes a moment to appear in the cluster state. A
+ * request waits for at most this many milliseconds.
  */
 const OFFERED_MS = 3_000
 
 export const registryRoutes: readonly Route[] = [
-  // The request has no time limit, because the node may first copy the image from a Docker Engine.
+  // Resolving an image's digest has no time limit. If the node is set up to use the images of a
+  // Docker Engine on the same host, the node might have to copy the whole image before answering.
   { method: 'GET', path: '/distribution/*', answer: resolveImage, isPatient: true },
   { method: 'POST', path: '/auth', answer: checkLogin },
 ]
@@ -92,9 +96,9 @@ export async function withDigest({ backend }: Api, spec: ServiceSpec): Promise<P
     return { spec: { ...spec, task: { ...task, container } }, warnings: [] }
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error
-    // The error `already-exists` means that the image was loaded onto this node rather than pulled
-    // from a registry. Other nodes cannot fetch it by digest, so leave the service's image
-    // unpinned.
+    // The code `already-exists` means that the image came from `docker load` and is available only
+    // on this node. Other nodes could not fetch it by digest, so do not pin the service to a
+    // digest.
     if (error.code === 'already-exists') return { spec, warnings: [] }
     const warning = `image ${image} could not be accessed on a registry to record its digest`
     const outcome = `each node will access ${image} independently, possibly leading to different nodes running different versions of the image`
@@ -131,11 +135,12 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
     if (image.isLoaded === true) await untilOffered(backend, request.image, image.digest)
     return image
   } catch (error) {
-    // `already-exists` means that the image was loaded directly onto this node, and other nodes
-    // cannot fetch it by digest. Rethrow the error, so that no service is pinned to a digest.
+    // The code `already-exists` means that the image was loaded onto this node and cannot be
+    // shared. Rethrow this error, so that the caller does not pin a service to a digest that other
+    // nodes cannot fetch.
     if (error instanceof SwarmError && error.code === 'already-exists') throw error
-    // On a worker, the read fails and `view` is undefined, because a worker does not know the
-    // images of other nodes.
+    // The cluster state lists the images that were loaded onto other nodes. A worker cannot read
+    // the cluster state, so `view` is undefined there.
     const view = await backend.read('stale').catch(() => undefined)
     const found = view && findLoadedImage(view, request.image)
     if (found === undefined) throw error
@@ -153,8 +158,8 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
 
 /**
  * Waits until the cluster state shows that this node has the image, so that other nodes can fetch
- * the image from this node. Throws SwarmError `already-exists` if nodes cannot share images, which
- * is the case while any manager runs an older version.
+ * the image from this node. Throws a SwarmError if image sharing is unavailable, for example while
+ * a manager runs an older version. Callers recognize this case by the code `already-exists`.
  */
 async function untilOffered(backend: Backend, name: string, digest: string): Promise<void> {
   const view = await backend.read('stale').catch(() => undefined)

@@ -217,9 +217,9 @@ function listDoubts({ task }: ServiceSpec): readonly string[] {
 }
 
 /**
- * Returns a warning for each of the service's networks whose subnet overlaps a route on any node.
- * Only user-specified subnets are checked. The warnings are sent in the reply for the service,
- * because the Docker CLI does not print warnings when it creates a network.
+ * Returns a warning for each of the service's networks whose subnet overlaps an entry in a node's
+ * IP routing table. Only user-specified subnets are checked. The Docker CLI prints no warnings when
+ * it creates a network, so the user gets these warnings when deploying a service.
  */
 function listOverlaps(view: View, { task }: ServiceSpec): readonly string[] {
   const targets = new Set(listAttachments(task).map(({ target }) => target))
@@ -244,8 +244,8 @@ async function removeService(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Parses the spec in the request. Some spec fields exist only to preserve the client's exact input,
- * such as a sub-millisecond duration. These fields are dropped if any manager runs a version that
+ * Parses the spec in the request. Some spec fields exist solely to echo the client's exact input,
+ * such as a duration before rounding. These fields are dropped if any manager runs a version that
  * cannot store them.
  */
 async function readSpec(api: Api, ask: Ask): Promise<ServiceSpec> {

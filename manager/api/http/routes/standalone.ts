@@ -239,7 +239,8 @@ async function connectContainer(api: Api, { params, body }: Ask): Promise<Answer
 }
 
 async function disconnectContainer(api: Api, { params, body }: Ask): Promise<Answer> {
-  // As in Docker, a network that standalone containers cannot use is reported as "not found".
+  // As in Docker, a disconnect request fails with "not found" if standalone containers cannot use
+  // the network.
   const networks = (await listKnownNetworks(api)).filter(
     ({ id, spec }) => isStandaloneId(id) || spec?.attachable === true,
   )

@@ -97,8 +97,8 @@ async function findNextRoot(
       : api.backend.newNextRoot(rootCa, undefined)
   const present = signingRoot(rootCa)
   const isSame = certificatePem.trim() === present.certificatePem.trim()
-  // Resending the current root certificate changes nothing, unless the request also supplies a
-  // private key that the managers lack.
+  // Resending the current root certificate normally changes nothing. But if the request adds a
+  // private key that the managers lack, it starts a root rotation.
   if (isSame && (present.keyPem !== '' || keyPem === '')) return undefined
   if (keyPem !== '' || listSigners(wanted, given).length > 0)
     return api.backend.newNextRoot(rootCa, given)

@@ -46,8 +46,8 @@ async function ping({ backend }: Api): Promise<Answer> {
     contentType: 'text/plain; charset=utf-8',
     text: 'OK',
     headers: {
-      // Advertise builder version 1. Version 2 (BuildKit) would make old Docker CLIs use an
-      // outdated BuildKit protocol.
+      // Advertise the classic builder (version 1). If the server advertised BuildKit (version 2),
+      // old Docker CLIs would use an early BuildKit protocol that tsswarm does not support.
       'Builder-Version': '1',
       Swarm: swarm,
       ...NO_CACHE,

@@ -180,7 +180,8 @@ async function createToken(api: Api, ask: Ask): Promise<Answer> {
   const nowMs = api.wallMs()
   const expiresMs = lifetimeSeconds === 0 ? 0 : nowMs + lifetimeSeconds * 1_000
   const ca = await getApiCa(api)
-  // The token must work at once, even if the CA was created only a moment ago.
+  // A client that uses the token verifies the server's certificate against the API CA. That CA
+  // might be brand new, so wait until the server has a certificate from it.
   await api.refreshCertificates()
   // The client certificate outlives its token, so that the TLS handshake still succeeds and the
   // server can report that the token has expired.

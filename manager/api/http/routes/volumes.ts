@@ -27,7 +27,8 @@ const wantedVolume: Shape<WantedVolume> = object<WantedVolume>(
   { name: '', labels: new Map(), options: new Map() },
   {
     Name: ofVolume.some('name', text),
-    // Docker answers 404 if no plugin provides the driver.
+    // Creating a volume with any driver other than `local` fails with 404. Docker gives the same
+    // status for an unknown driver.
     Driver: volumeDriver('not-found'),
     DriverOpts: ofVolume.some('options', labels),
     Labels: ofVolume.some('labels', labels),

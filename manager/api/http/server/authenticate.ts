@@ -45,8 +45,8 @@ export async function authenticate(gate: Gate, request: IncomingMessage): Promis
   if (session !== undefined) return getCaller(await readState(gate), session, gate.wallMs())
   const bearer = /^bearer +(\S+)$/i.exec(request.headers.authorization ?? '')?.[1]
   // Clients on the local socket or with mutual TLS need no token. If such a client sends a bearer
-  // token in a format other than tsswarm's, ignore the token. The client may be a proxy that
-  // forwards credentials meant for itself.
+  // token in a format other than tsswarm's, ignore the token. The client could be a proxy that
+  // passes on the token with which its own user logged in.
   if (isTrusted(socket) && bearer?.startsWith(TOKEN_PREFIX) !== true)
     return findForwarded(request)?.caller ?? nameAdmin(socket)
   const certificateHash = bearer === undefined ? findCertificateHash(socket) : undefined
@@ -64,7 +64,10 @@ export async function authenticate(gate: Gate, request: IncomingMessage): Promis
   return getCaller(view, { tokenId, narrowedTo: '' }, gate.wallMs())
 }
 
-/** Tokens are looked up in this manager's own state, so they also work without a leader. */
+/**
+ * API tokens are looked up in this manager's local copy of the cluster state, so authentication
+ * also works without a leader.
+ */
 function readState({ backend }: Gate): Promise<View> {
   return backend.read('stale')
 }

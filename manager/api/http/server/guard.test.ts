@@ -197,12 +197,12 @@ This page lists the result of each operation for each kind of caller ([access co
 
 ## HTTP
 
-The tokens in this table have no scope and no grants. \`yes\` means that the request is allowed. The route or the leader can still refuse its contents, such as a host path, or a wrong link for signing in.
+The tokens in this table have no scope and no grants. \`yes\` means that the caller is allowed to make the request. The request can still be refused because of its contents, for example if it mounts a host path or uses an invalid dashboard sign-in link.
 
 ${formatTable(['operation', 'permission', ...tokens.keys()], rows)}
 ## gRPC
 
-Tokens and their client certificates mean nothing on the ports of nodes, whatever their role or age is. The two methods for joining need no certificate. The second of them checks a join token.
+The gRPC ports that nodes use to talk to each other ignore all API tokens and the client certificates of tokens. The two methods for joining, \`GetRootCertificate\` and \`IssueCertificate\`, need no certificate. \`IssueCertificate\` checks a join token.
 
 ${formatTable(['method', 'manager', 'worker', 'any token or its certificate'], methods)}`).toMatchFileSnapshot(
     PAGE,
@@ -336,7 +336,7 @@ test('a client sends its token only to a server with a server certificate of its
   }
 })
 
-// This test comes last, because it invalidates the tokens of the others.
+// This test comes last, because it invalidates the tokens that the other tests use.
 test('a token works at once, even if its CA is new', async () => {
   await world.succeed('POST /tsswarm/v1/api-ca/rotate')
   const token = await world.createToken({ Role: 'view' })

@@ -25,7 +25,10 @@ const RECHECK_MS = 1_000
 
 export type Admission = { readonly api: Api; readonly caller: ApiCaller }
 
-/** The reply or the connection of an open request. */
+/**
+ * The object to destroy in order to end an open request: the HTTP response, or the socket if the
+ * connection was upgraded.
+ */
 type Closable = { destroy(): void; once(event: 'close', listener: () => void): void }
 type Held = { readonly request: IncomingMessage; readonly caller: ApiCaller }
 
@@ -132,19 +135,20 @@ function rightsOf({ tokenId, isAdmin, allowed }: ApiCaller): readonly unknown[] 
 
 /**
  * Authorizes a request that accesses the inside of a container, such as `docker exec` or `docker
- * cp`. The caller must have access to everything that the container can use.
+ * cp`. The caller must be allowed to use the container's privileges, mounts, networks, secrets and
+ * configs.
  *
- * The returned request names the container by its full ID. This ensures that the route acts on the
- * container that was checked.
+ * Returns a copy of the request that names the container by its full ID. This ensures that the
+ * route acts on the container that was checked.
  */
 async function checkEntry(api: Api, route: Guarded, ask: Ask): Promise<Ask> {
   const { caller, params } = ask
   if (caller.isAdmin || findPermission(route) !== 'container:exec') return ask
   if (!route.path.includes('/containers/:id')) return ask
   const task = await findContainer(api, params['id'] ?? '')
-  // Normally, the caller needs permission for each thing that the container uses. For a standalone
-  // container, or on a worker, the caller needs the `privileged` grant instead. A worker cannot do
-  // the normal check, because it does not know which stack owns a network or secret.
+  // To enter a task's container, the caller needs the same permissions as for deploying the task. A
+  // worker lacks the cluster state to work those out, so it plays safe and requires the
+  // `privileged` permission. Standalone containers always require `privileged`.
   const isKnown = findStandalone(api, task) === undefined && api.backend.local().isManager
   const needed = isKnown
     ? listNeededGrants(await api.backend.read('stale'), caller, task.spec)

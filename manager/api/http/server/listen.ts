@@ -24,9 +24,12 @@ import { SwarmError } from '../../../../lib/errors.ts'
  */
 export type ServerTls = { readonly ca: string; readonly cert: string; readonly key: string }
 
-/** A subscription to a server's certificates. */
+/** A handle for the background job that renews the API server's TLS certificate. */
 export type TlsWatch = {
-  /** Delivers a new certificate now if one is due, instead of at the next periodic check. */
+  /**
+   * Checks now, instead of at the next interval, if the server's certificate needs renewal. If so,
+   * gives the server a new certificate.
+   */
   readonly refresh: () => Promise<void>
   readonly stop: () => void
 }
@@ -85,8 +88,9 @@ const NODE_UNITS = ['swarm-manager', 'swarm-worker', 'swarm-ca']
 const CLOSE_GRACE_MS = 1_000
 
 /**
- * Records whether each socket is trusted. A client on a trusted socket is an administrator and
- * needs no token. A socket that is not in this map is trusted only if it does not use TLS.
+ * Records whether each connection is trusted. A client on a trusted connection is an administrator
+ * and needs no token. A connection that is not in this map is trusted only if it does not use TLS,
+ * because such connections come from the local Unix socket.
  */
 const trust = new WeakMap<object, boolean>()
 
@@ -214,8 +218,8 @@ export function findAdmissionError(socket: Socket): SwarmError | undefined {
 }
 
 /**
- * Returns whether the connection came in on the local Unix socket or on the listener with mutual
- * TLS. Such clients need no token.
+ * Returns true if the client needs no token. This is the case for clients on the local Unix socket
+ * and for clients on the mutual TLS listener.
  */
 export function isTrusted(socket: Socket): boolean {
   return trust.get(socket) ?? !(socket instanceof TLSSocket)

@@ -40,10 +40,9 @@ export function findForwarding({ headers }: Pick<IncomingMessage, 'headers'>): s
 }
 
 /**
- * Returns whether the client named a target node and sent `Expect: tsswarm-node`. A server that
- * cannot forward requests would otherwise answer in the target node's place. The header protects
- * the client from this, because such a server does not know the `Expect` value and rejects the
- * request (RFC 9110).
+ * Returns whether the client insists that its request be forwarded to another node. The client does
+ * so by naming the node and sending `Expect: tsswarm-node`. A server that cannot forward rejects
+ * this unknown `Expect` value (RFC 9110), instead of answering for the wrong node.
  */
 export function isForwardingExpected({ headers }: Pick<IncomingMessage, 'headers'>): boolean {
   return headers.expect?.toLowerCase() === HEADER && findForwarding({ headers }) !== undefined
@@ -93,10 +92,9 @@ export async function forwardConnection(
   let headers: readonly string[]
   try {
     const admission = await guard.admit(request, undefined)
-    // Only administrators may forward an upgrade request, because the client's raw bytes go
-    // straight to the target node's local socket. If that node refused the upgrade, it would parse
-    // the following bytes as a second request. That request would lack the header that limits the
-    // caller's rights, so it would run as an administrator.
+    // An HTTP upgrade is forwarded only for administrators. The client's raw bytes go unchecked to
+    // the target node's local socket, which grants administrator rights. If the upgrade failed, the
+    // client could send any request over that connection.
     checkAdmin(admission.caller, 'open a two-way stream through another node')
     guard.hold(request, connection, admission.caller)
     headers = listSent(api, request, admission.caller)

@@ -1,7 +1,7 @@
 /**
  * Serves a browser's HTTP requests through the tunnel that `tsswarm ui` opens to the API. The
- * tunnel may have rights of its own, from the local socket or from a client certificate. The
- * browser must not inherit them, so its connection gets a separate socket object.
+ * browser must not inherit the access rights of the user who opened the tunnel. The server
+ * therefore sees the browser's traffic as a separate, untrusted connection.
  */
 import type { Server } from 'node:http'
 import { Socket } from 'node:net'
@@ -13,11 +13,11 @@ import { distrust } from './listen.ts'
 export async function serveInside(server: Server, outer: Duplex): Promise<void> {
   const [inner, bridge] = duplexPair()
   distrust(inner)
-  // Raise the listener limit to avoid a Node.js warning. With TLS, the two pipelines and the server
-  // add more than ten event listeners.
+  // Avoid a Node.js warning about too many event listeners. If `outer` is a TLS socket, the server
+  // and the two `pipeline` calls below add more than ten listeners to it.
   outer.setMaxListeners(20)
-  // The tunnelled connection gets the tunnel's remote address, so that the audit log can show where
-  // a request came from.
+  // The inner socket has no network address of its own. Give it the address of the client that
+  // opened the outer connection, so that the audit log can show where a request came from.
   Object.assign(inner, { remoteAddress: outer instanceof Socket ? outer.remoteAddress : undefined })
   const closed = new Promise((resolve) => inner.once('close', resolve))
   server.emit('connection', inner)

@@ -173,8 +173,8 @@ export function newApi({
 }
 
 /**
- * Returns the URL of the listener for token authentication. If it is bound to a wildcard address
- * such as 0.0.0.0, the URL contains the node's advertised address instead.
+ * Returns the URL at which clients with an API token can connect. If the port is bound to a
+ * wildcard address such as 0.0.0.0, the URL contains the node's advertised address instead.
  */
 function formatTokenAddress(
   { host, port }: { readonly host: string; readonly port: number },
@@ -298,8 +298,8 @@ function newAsk(request: FastifyRequest, caller: ApiCaller, versionMin: number):
 }
 
 /**
- * Sends a route's reply. JSON is sent as bytes, because the HTTP library adds a charset to the
- * content type of a string. With a charset, the Docker CLI prints the JSON without line breaks.
+ * Sends a route's reply. JSON is passed to Fastify as bytes. For a string, Fastify would add a
+ * charset to the Content-Type header. The Docker CLI would then print the JSON without line breaks.
  */
 function send(api: Api, reply: FastifyReply, answer: Answer): FastifyReply {
   switch (answer.kind) {

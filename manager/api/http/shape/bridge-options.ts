@@ -1,6 +1,7 @@
 /**
- * Checks the driver options of a bridge network (`docker network create --opt`). Apart from the
- * MTU, an option is accepted only with the value that describes how these networks always behave.
+ * Checks the driver options of a bridge network (`docker network create --opt`). Only the MTU is
+ * configurable. Each of the other supported options has a fixed value in tsswarm, and any other
+ * value is refused.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { NetworkSpec } from '../../../../proto/gen/specs.ts'

@@ -1,6 +1,6 @@
 /**
- * Formats the build cache in Docker's JSON. The build cache consists of the images of build steps
- * (docs/builds.md).
+ * Converts the build cache to the JSON format of Docker's API. Each cache entry is the intermediate
+ * image that one build step produced (docs/builds.md).
  */
 import type { CachedStep } from '../build-cache.ts'
 import { formatTime, type JsonObject } from './objects.ts'

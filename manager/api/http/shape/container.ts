@@ -56,9 +56,9 @@ export type ContainerFacts = {
   readonly links?: readonly ContainerLink[]
   readonly bridge?: StandaloneContainers['bridge']
   /**
-   * The container's details on its host: the IP address of the interface that faces the host, and
-   * the host paths of container files such as /etc/hosts. Undefined if the container is on another
-   * node.
+   * Details that only the container's node knows: the container's IP address on its link to the
+   * host, and the host paths of files such as the container's /etc/hosts. Undefined if the
+   * container is on another node.
    */
   readonly place?: ContainerPlace | undefined
 }
@@ -225,8 +225,9 @@ export function containerToJson(
 }
 
 /**
- * Returns the paths of the container's files on its node. `LogPath` is empty because other programs
- * cannot read the log files. Docker does the same for its `local` log driver.
+ * Returns the paths of the container's files on its node. `LogPath` is empty because the log files
+ * have a binary format that other programs do not understand. Docker does the same for its `local`
+ * log driver.
  */
 export function pathsToJson({ place }: Pick<ContainerFacts, 'place'>): JsonObject {
   const { resolvConf = '', hostname = '', hosts = '' } = place?.files ?? {}

@@ -16,17 +16,16 @@ const PATHS = [
   ),
 ] as const
 /**
- * The JSON path of the restart window. If a client sets this duration to 0, replies must show the 0
- * rather than omit the field. Docker distinguishes a zero window from a missing one, although both
- * have the same effect.
+ * The JSON path of the restart window. If a client sets this duration to 0, replies must show the
+ * 0, as Docker's replies do. Other durations are omitted if they are 0.
  */
 const SHOWN_ZERO = 'TaskTemplate.RestartPolicy.Window'
 const MS_NANOSECONDS = 1e6
 
 /**
- * Returns the spec's durations that must be preserved exactly, in nanoseconds, keyed by field path.
- * These are the durations that are not a whole number of milliseconds, and the restart window if it
- * is explicitly set to 0.
+ * Returns the spec's durations that the cluster state cannot store exactly, in nanoseconds, keyed
+ * by field path. These are the durations that are not a whole number of milliseconds. An explicit 0
+ * for `RestartPolicy.Window` is included too, because replies would otherwise omit the field.
  */
 export function readExactDurations(json: unknown): ReadonlyMap<string, number> {
   const exact = new Map<string, number>()
@@ -39,8 +38,9 @@ export function readExactDurations(json: unknown): ReadonlyMap<string, number> {
 }
 
 /**
- * Restores the unrounded durations that the client sent, and returns the resulting JSON of the
- * spec. `exact` maps each field path to its unrounded duration.
+ * The cluster state rounds durations to milliseconds. This function returns the spec's JSON with
+ * the original durations that the client sent. `exact` maps each field path to its original
+ * duration.
  */
 export function withExactDurations(json: unknown, exact: ReadonlyMap<string, number>): unknown {
   let changed = json

@@ -44,8 +44,8 @@ export const secretReference: Shape<FileReference> = object(emptyFileReference, 
 
 export const configReference: Shape<FileReference> = object(emptyFileReference, {
   File: file,
-  // Docker uses the field `Runtime` only for the credentials of Windows containers, so tsswarm
-  // refuses it.
+  // In a config reference, Docker uses `Runtime` only to pass credentials to Windows containers.
+  // tsswarm does not support Windows containers, so it refuses the field.
   Runtime: unsupported(),
   ConfigID: always('id', text),
   ConfigName: always('name', text),

@@ -31,8 +31,8 @@ export const healthcheck: Shape<Healthcheck> = object(emptyHealthcheck, {
 })
 
 /**
- * Describes a duration that must be 0 or at least one millisecond. 0 means that the image's setting
- * applies.
+ * Returns the JSON codec for a health check duration, which must be 0 or at least one millisecond.
+ * 0 selects the value from the image's own health check.
  */
 function atLeastMillisecond(name: string): Shape<number> {
   return {

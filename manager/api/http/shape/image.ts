@@ -94,8 +94,9 @@ export function imageToJson(image: NodeImage, details: ImageDetails, version: nu
 }
 
 /**
- * Returns the history of an image in Docker's JSON. As in Docker, the last build step comes first.
- * A step has an ID if its image is among `all`, which are the images of the node.
+ * Returns the history of an image in Docker's JSON format. As in Docker, the last build step comes
+ * first. `all` lists the node's images. If the node still has the image that a step produced, the
+ * step shows that image's ID.
  */
 export function historyToJson(
   image: NodeImage,
@@ -149,8 +150,8 @@ function configToJson(image: NodeImage, details: ImageDetails): JsonObject {
 }
 
 /**
- * Returns a field that holds a set of names, which Docker encodes as an object with empty values,
- * as in `{"80/tcp": {}}`. The field is omitted if the set is empty.
+ * Encodes a set of names as a JSON field called `name`, in Docker's form: `{"80/tcp": {}}`. Returns
+ * an object with only that field, or an empty object if the set is empty.
  */
 function objectOf(name: string, keys: readonly string[]): JsonObject {
   return keys.length === 0 ? {} : { [name]: Object.fromEntries(keys.map((key) => [key, {}])) }

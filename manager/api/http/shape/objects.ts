@@ -133,8 +133,9 @@ function shownSlot(task: Task): number {
 }
 
 /**
- * Returns the desired state shown to clients. As in Docker Swarm, a job's task keeps the desired
- * state `complete`, even after it finishes.
+ * Returns the desired state shown to clients. Internally, a job's task has the desired state
+ * `running`, and `shutdown` after it has completed. In both cases clients see `complete`, as in
+ * Docker Swarm.
  */
 export function shownDesiredState(task: Task): TaskState {
   if (!isJobTask(task)) return task.desiredState

@@ -355,8 +355,9 @@ function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
 }
 
 /**
- * Generates random specs in the form that the server returns. They cover all supported fields,
- * except those that the server would omit.
+ * Generates random specs that the server should return unchanged. The specs use all supported
+ * fields. They avoid empty values such as 0 and `false` wherever the server would omit those from a
+ * reply.
  */
 function jsonSpec(): fc.Arbitrary<unknown> {
   const word = fc.string({ minLength: 1, maxLength: 8 })

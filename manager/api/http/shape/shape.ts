@@ -34,15 +34,15 @@ export type Shape<T> = {
   /** Returns whether a field with this value can be omitted in JSON. */
   readonly isEmpty: (value: T) => boolean
   /**
-   * Preserves the fields that an old client does not know when it updates this value (see `Keep`).
-   * Undefined if the value has no such fields.
+   * Fills in the fields that an old client left out of an update because its API version lacks
+   * them. The values come from the stored object. Undefined if all clients know all of the fields.
    */
   readonly keep?: Keep | undefined
 }
 
 /**
- * Describes how one field of an object is converted to and from JSON. `read` parses the field's
- * JSON and returns the object `value` with the field filled in.
+ * Converts one field of an object to and from JSON. `read` takes the object parsed so far and the
+ * field's JSON. It returns a copy of the object with the field filled in.
  */
 export type Field<T> = {
   readonly read: (value: T, json: unknown, path: string) => T
@@ -62,8 +62,8 @@ export type Fields<T> = Readonly<Record<string, Field<T>>>
 const DEPTH_MAX = 16
 
 /**
- * Describes an object by its fields. If a field is missing in the JSON, its value is taken from
- * `absent`.
+ * Builds the JSON codec for an object from the codecs of its fields. `absent` holds the default
+ * values for fields that are missing in the JSON.
  */
 export function object<T>(
   absent: T,
@@ -135,8 +135,9 @@ export function group<T>(
 }
 
 /**
- * Returns two builders for describing an object's fields. A `some` field is omitted from the JSON
- * when empty, and an `always` field is never omitted.
+ * Returns two functions, `some` and `always`, that each build the JSON codec for one field of an
+ * object. `some` omits the field from the JSON when the field is empty. `always` never omits the
+ * field.
  */
 export function fieldsOf<T>(): {
   readonly some: <K extends keyof T>(key: K, shape: Shape<T[K]>) => Field<T>
@@ -156,8 +157,9 @@ export function fieldsOf<T>(): {
 }
 
 /**
- * Describes a field that tsswarm does not support. Replies never contain it. In a request, it must
- * be empty or have one of the `harmless` values, which match what tsswarm does anyway.
+ * Returns the JSON codec for a field that tsswarm does not support. Replies never contain the
+ * field. In a request, the field must be empty or have one of the `harmless` values. A value is
+ * harmless if it asks for what tsswarm does anyway.
  */
 export function unsupported<T>(...harmless: readonly unknown[]): Field<T> {
   return {
@@ -171,8 +173,8 @@ export function unsupported<T>(...harmless: readonly unknown[]): Field<T> {
 }
 
 /**
- * Describes a read-only field with a constant value. A request must either repeat that value or
- * leave the field empty.
+ * Returns the JSON codec for a field that is not configurable. Replies always contain `value`. In a
+ * request, the field must be empty or equal to `value`.
  */
 export function fixed<T>(value: unknown): Field<T> {
   return { read: unsupported<T>(value).read, write: () => value }
@@ -285,7 +287,10 @@ export const labels: Shape<ReadonlyMap<string, string>> = {
 export function choice<const V extends string>(
   words: readonly V[],
   options: {
-    /** The value to use for an empty string. Without it, an empty string is rejected. */
+    /**
+     * The value that an empty JSON string is parsed as. If this option is not set, an empty string
+     * is rejected.
+     */
     readonly fallback?: NoInfer<V>
     /** Values that Docker accepts but tsswarm rejects as "not supported yet". */
     readonly unsupported?: readonly string[]
@@ -307,8 +312,8 @@ export function choice<const V extends string>(
 }
 
 /**
- * Describes a boolean that Docker encodes as one of two strings. The string `yes` means true. The
- * string `no` and the empty string mean false.
+ * Returns the JSON codec for a boolean that Docker encodes as a string. The parameters `no` and
+ * `yes` give the strings for false and true. An empty string is also read as false.
  */
 export function either(no: string, yes: string, others: readonly string[]): Shape<boolean> {
   const word = choice([no, yes], { fallback: no, unsupported: others })
@@ -320,9 +325,10 @@ export function either(no: string, yes: string, others: readonly string[]): Shap
 }
 
 /**
- * Describes a list. `keys` names the fields that identify an item. The keys are needed when an old
- * client sends an update without the newer fields. Each item is matched to its stored version by
- * these keys, and the missing fields are copied from the stored version.
+ * Builds the JSON codec for a list from the codec of its items. `keys` names the fields that
+ * identify an item. An old client's update lacks the fields that are newer than its API version.
+ * The codec then uses `keys` to find each item's stored version, and copies the missing fields from
+ * there.
  */
 export function list<T>(shape: Shape<T>, keys: readonly string[] = []): Shape<readonly T[]> {
   const keyOf = (item: unknown): string =>

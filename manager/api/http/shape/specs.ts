@@ -154,9 +154,9 @@ const clusterFields = {
 }
 
 /**
- * The swarm spec in an update request. As in Docker Swarm, omitted settings become zero. If zero is
- * not valid for a setting, it gets its default instead. Rejecting the request would break Docker's
- * Python SDK, which sends only the settings that the user specified.
+ * The JSON codec for the swarm spec in an update request. Settings can be omitted, because Docker's
+ * Python SDK sends only those that the user specified. As in Docker Swarm, an omitted setting
+ * becomes zero. If zero is not valid for that setting, the default is used instead.
  */
 export const clusterSpec: Shape<ClusterSpec> = object<ClusterSpec>(
   {
@@ -255,8 +255,8 @@ export const unlockRequest: Shape<UnlockRequest> = object<UnlockRequest>(
 type SigningRoot = { readonly certificatePem: string; readonly keyPem: string }
 
 /**
- * Returns the new root certificate and its key from a request that updates the swarm. Both are
- * empty if the request does not replace the root certificate.
+ * Reads `CAConfig.SigningCACert` and `CAConfig.SigningCAKey` from a swarm update. These fields hold
+ * a new root certificate and its key. A missing field is returned as an empty string.
  */
 export function readSigningRoot(json: unknown): SigningRoot {
   const { CAConfig }: { readonly CAConfig?: unknown } = Object(json)

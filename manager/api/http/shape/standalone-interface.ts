@@ -7,11 +7,17 @@ import { SwarmError } from '../../../../lib/errors.ts'
 import { findMac } from '../../../../lib/mac.ts'
 import { list, type Shape, text } from './shape.ts'
 
-/** The host stores the addresses in the alias of a link, which has room for only a few. */
+/**
+ * The maximum number of link-local addresses per container interface. The node records these
+ * addresses in a Linux interface alias, a short text label with room for only a few of them.
+ */
 const LINK_LOCAL_MAX = 4
 /** Matches the addresses of 169.254.0.0/16 and fe80::/10 in their shortest notation. */
 const LINK_LOCAL = /^(?:169\.254\.|fe[89ab][0-9a-f]:)/
-/** Matches a multicast MAC address, whose first byte is odd, and the address of only zeros. */
+/**
+ * Matches the MAC addresses that an interface cannot have: the all-zero address and multicast
+ * addresses. A multicast address has an odd first byte.
+ */
 const UNUSABLE_MAC = /^(?:.[13579bdf]|[0:]+$)/
 
 /** A MAC address. It is stored in lowercase with colons. */

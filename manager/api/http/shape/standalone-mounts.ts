@@ -17,8 +17,8 @@ const LABEL_MODES = ['z', 'Z']
 const ID_MAX: number = 2 ** 32 - 2
 
 /**
- * Reads a mount such as `/host:/data:ro`, `name:/data` or `/data`. If the folder does not exist on
- * the host, the node creates it later.
+ * Parses a mount such as `/host:/data:ro`, `name:/data` or `/data`. For a bind mount (the first
+ * form), the node later creates the host folder if it does not exist.
  */
 export function parseBind(text: string): Mount {
   const parts = text.split(':')
@@ -91,7 +91,7 @@ function parseTmpfsOption(target: string, option: string): Partial<Mount> {
     case 'nosuid':
     case 'nodev':
       return {}
-    // `findTmpfsOwner` reads these options.
+    // Skip `uid` and `gid` here. `findTmpfsOwner` parses them separately.
     case 'uid':
     case 'gid':
       return {}

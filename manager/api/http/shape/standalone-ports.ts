@@ -8,7 +8,10 @@ import { fieldsOf, list, object, type Shape, text } from './shape.ts'
 
 export type Binding = { readonly address: string; readonly port: string }
 
-/** A published port. If `last` is not 0, the node takes the first free host port up to `last`. */
+/**
+ * A published port. If `last` is not 0, the user gave a range of host ports, from
+ * `port.publishedPort` to `last`. The node takes the first free port in that range.
+ */
 export type WantedPort = { readonly port: PortConfig; readonly last: number }
 
 const PORT_MAX = 65_535

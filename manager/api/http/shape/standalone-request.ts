@@ -82,7 +82,10 @@ export type ContainerRequest = {
    */
   readonly memorySwap: number
   readonly networkMode: string
-  /** The MAC address on the network that `networkMode` names. Older clients send it here. */
+  /**
+   * The container's MAC address on its main network (`networkMode`). Older clients send the address
+   * in this field instead of in `endpoints`.
+   */
   readonly macAddress: string
   /** Whether the container has no network, whatever `networkMode` and `endpoints` say. */
   readonly isNetworkDisabled: boolean
@@ -135,8 +138,8 @@ const ofDns = fieldsOf<DnsConfig>()
 const ofLog = fieldsOf<LogDriver>()
 
 /**
- * Describes a JSON field whose value is stored in a sub-object of the parsed request. `key` names
- * that sub-object, such as `container`.
+ * Wraps a field's JSON codec, so that the parsed value goes into a nested object of the resulting
+ * `ContainerRequest`. `key` selects the nested object, such as `container`.
  */
 function into<
   K extends 'container' | 'requirements' | 'limits' | 'reservations' | 'options' | 'own' | 'dns',
@@ -241,7 +244,10 @@ const absolutePath: Shape<string> = {
   },
 }
 
-/** Describes a list of limits for single block devices. It is stored in `key`. */
+/**
+ * Returns the JSON codec for a list of per-device block I/O limits. `key` selects the kind of
+ * limit, such as `weights`.
+ */
 function blockLimits(key: keyof BlockLimits): Field<ContainerRequest> {
   const ofLimit = fieldsOf<BlockLimit>()
   const amount =
@@ -268,7 +274,10 @@ function blockLimits(key: keyof BlockLimits): Field<ContainerRequest> {
   )
 }
 
-/** A list of paths that replaces a default list, even if it is empty. */
+/**
+ * The JSON codec for `MaskedPaths` and `ReadonlyPaths`. A list in the request replaces the default
+ * paths. An empty list therefore means no paths, while a missing list means the default ones.
+ */
 const pathList: Shape<PathList | undefined> = maybe({
   read: (json, path) => ({ paths: list(absolutePath).read(json, path) }),
   write: ({ paths }) => paths,
@@ -324,9 +333,10 @@ const logConfig: Shape<LogDriver> = object<LogDriver>(
 )
 
 /**
- * Describes a namespace setting that can name another container, as in `container:db`. The name is
- * stored in the option `key`, and `standalone-spec.ts` replaces it with the ID. `others` reads all
- * other values.
+ * Returns the JSON codec for `PidMode` or `IpcMode`. A value such as `container:db` names another
+ * container. The codec stores that name in `options[key]`, and `standalone-spec.ts` later replaces
+ * the name with the container's ID. Any other value, such as `host`, is passed to the codec
+ * `others`.
  */
 function namespaceMode(
   key: 'pidContainer' | 'ipcContainer',

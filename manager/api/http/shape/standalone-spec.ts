@@ -269,8 +269,8 @@ export function newRequirements(request: ContainerRequest): ResourceRequirements
     throw refusal('Minimum memoryswap limit should be larger than memory limit, see usage')
   if (limits.nanoCpus > 0 && (own.cpuPeriodUs > 0 || own.cpuQuotaUs !== 0))
     throw refusal('Conflicting options: Nano CPUs and CPU Period or Quota cannot both be set')
-  // Docker's limit covers memory plus swap, but tsswarm stores a swap-only limit, so subtract the
-  // memory limit.
+  // Docker's `MemorySwap` is a limit on memory and swap together. tsswarm stores a limit on swap
+  // alone, so subtract the memory part.
   const swapBytes = memorySwap === NO_LIMIT ? NO_LIMIT : memorySwap - memoryBytes
   const hasSwap = memorySwap !== 0 && memoryBytes > 0
   return {
@@ -313,7 +313,7 @@ function newNetwork(
   return { ...none, network: 'container', networkContainer: findContainer(other).id }
 }
 
-/** Returns the IDs of the containers that `--pid container:` and `--ipc container:` name. */
+/** Returns the IDs of the containers given in `--pid container:NAME` and `--ipc container:NAME`. */
 function newSharedNamespaces(
   { options, container }: ContainerRequest,
   { findContainer }: StandaloneSources,
@@ -323,7 +323,8 @@ function newSharedNamespaces(
   )
   if (pid !== undefined && container.init)
     throw refusal('conflicting options: init and the container type PID mode')
-  // A client that copies the settings of another container sends the default size.
+  // The default size of /dev/shm counts as not set, because some clients send the default
+  // explicitly.
   if (ipc !== undefined && ![0, SHM_BYTES].includes(container.shmSizeBytes))
     throw refusal('conflicting options: the size of /dev/shm and the container type IPC mode')
   if (options.ipcNone && ![0, SHM_BYTES].includes(container.shmSizeBytes))
@@ -369,7 +370,11 @@ function newConnections(
   return [...wanted.values()]
 }
 
-/** Gives the endpoint on the container's main network the MAC address of the whole container. */
+/**
+ * A client can set a MAC address for the container without naming a network. This function applies
+ * that address to the endpoint on the container's main network. Throws if the endpoint already has
+ * a different MAC address.
+ */
 function withMac(endpoint: EndpointRequest, macAddress: string): EndpointRequest {
   if (macAddress === '') return endpoint
   if (['', macAddress].includes(endpoint.macAddress)) return { ...endpoint, macAddress }
@@ -453,8 +458,8 @@ function newMounts(
 }
 
 /**
- * Converts `name:address` to an /etc/hosts line. The special address `host-gateway` is replaced
- * with `gateway`.
+ * Converts `name:address` to an /etc/hosts line. The special address `host-gateway` stands for the
+ * IP address in the parameter `gateway`.
  */
 function newHostLine(given: string, gateway: string): string {
   const [, name = '', address = ''] = /^([^:=]+)[:=](.+)$/.exec(given) ?? []
@@ -503,8 +508,9 @@ function pick(json: unknown, defaults: JsonObject, options: readonly string[]): 
 }
 
 /**
- * Runs a service spec validation, and strips the field path from any error message. The path refers
- * to a service spec and would confuse a user who is creating a container.
+ * Standalone containers reuse the validation code for service specs. This function runs such a
+ * validation and strips the field path from any error message. A path into a service spec would
+ * confuse a user who is creating a container.
  */
 function withoutPath(check: () => void): void {
   try {
@@ -524,8 +530,9 @@ function refusal(message: string): SwarmError {
 }
 
 /**
- * Returns the hostname of the host or of the container whose network the new container shares.
- * Returns an empty string if the new container has its own network.
+ * Returns the hostname that a new container inherits. A container in the host's network or UTS
+ * namespace gets the host's name. A container that shares another container's network gets that
+ * container's hostname. Otherwise the result is empty.
  */
 function findSharedHostname(
   { options }: ContainerRequest,

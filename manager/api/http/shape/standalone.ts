@@ -187,8 +187,9 @@ function endpointToJson(container: StandaloneContainer, network: ContainerNetwor
 }
 
 /**
- * Returns the container's MAC address on a network, where it has the IPv4 `address`. The result is
- * empty if the container has no address and the user chose no MAC address.
+ * Returns the container's MAC address on a network. Unless the user chose a MAC address, it is
+ * derived from `address`, the container's IPv4 address on that network. The result is empty if
+ * neither exists.
  */
 export function showMac(
   { options }: StandaloneContainer,

@@ -1,7 +1,8 @@
 /**
- * Converts the root certificate trusted by a node or the cluster to Docker's JSON. Clients compare
- * each node's values with the cluster's to find nodes that still need a new certificate. Node.js
- * does not expose the DER-encoded subject, so this file extracts it from the certificate.
+ * Builds the `TLSInfo` of Docker's API, which describes the root certificate that a node or the
+ * cluster trusts. During a root rotation, clients compare each node's `TLSInfo` with the cluster's
+ * to find nodes that still need a new certificate. `TLSInfo` includes the certificate's DER-encoded
+ * subject. Node.js does not expose that, so this file extracts it.
  */
 import { X509Certificate } from 'node:crypto'
 

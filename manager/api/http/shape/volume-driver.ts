@@ -1,13 +1,13 @@
 /**
- * Rejects all volume drivers except `local`, for both service and node volumes. The error message
- * suggests alternatives.
+ * Rejects all volume drivers except `local`, both in a service's mounts and in `docker volume
+ * create`. The error message suggests alternatives.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Field } from './shape.ts'
 
 /**
- * Describes a volume's driver field, which must be empty or `local`. Any other driver is refused
- * with the error `code`.
+ * Returns the JSON codec for a volume's driver field, which must be empty or `local`. For any other
+ * driver, parsing throws a SwarmError with the given error code.
  */
 export function volumeDriver<T>(code: 'unimplemented' | 'not-found'): Field<T> {
   return {
