@@ -309,3 +309,23 @@ test.each([
 ])('the token %j is refused', async (wanted, message) => {
   await expect(world.createToken(wanted)).rejects.toThrow(JSON.stringify(message).slice(1, -1))
 })
+
+test('a service outside of the scope restarts only because its dependency changes', async () => {
+  const own = await new TokenWorld().deploy()
+  const ask = await own.asNew(SHOP)
+  const Dependencies = [{ Service: 'shop_web', Condition: 'started', Restart: true }]
+  const spec = (ForceUpdate: number): object => ({
+    ...specOf('blog', 'feed', {}, { ForceUpdate }),
+    Dependencies,
+  })
+  const id = member(await own.succeed('POST /services/create', spec(0)), 'ID')
+  const path = `/services/${id}`
+  const countRestarts = async (): Promise<unknown> =>
+    member(await own.succeed(`GET ${path}`), 'Spec.TaskTemplate.ForceUpdate')
+
+  await own.update(ask, path, spec(1))
+  expect(await countRestarts()).toBe(0)
+
+  await own.update(ask, '/services/shop_web', specOf('shop', 'web', { Image: 'web:2' }))
+  expect(await countRestarts()).toBe(1)
+})
