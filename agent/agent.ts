@@ -27,7 +27,7 @@ import { DurableState } from './durable-state.ts'
 import type { Now, ProbeResult } from './health.ts'
 import { ManagerContact } from './manager-contact.ts'
 import { Managers } from './managers.ts'
-import { type NetworkNews, Networks } from './networks.ts'
+import { Networks, type NetworkUpdate } from './networks.ts'
 import { Reporter } from './reporter.ts'
 import type { Container, Exit, PullProgress } from './runtime/runtime.ts'
 import { SavedState } from './saved-state.ts'
@@ -128,7 +128,7 @@ export type AgentOutput =
    * Tells the caller to set up these networks in the kernel, and to remove all other swarm
    * networks.
    */
-  | ({ readonly kind: 'networks' } & NetworkNews)
+  | ({ readonly kind: 'networks' } & NetworkUpdate)
   /**
    * The agent has finished shutting down after a `stop` or `leave` input. This is its last output.
    */
@@ -182,7 +182,7 @@ export type AgentStatus = {
  * keep running. When the node leaves the cluster, the agent first closes its session (`leaving`)
  * and then removes its tasks (`removing`).
  */
-type Ending = 'none' | 'stopping' | 'leaving' | 'removing' | 'done'
+type ShutdownPhase = 'none' | 'stopping' | 'leaving' | 'removing' | 'done'
 
 export class Agent {
   readonly #options: AgentOptions
@@ -197,7 +197,7 @@ export class Agent {
   readonly #networks: Networks
   #now: AgentNow
   #description: NodeDescription | undefined
-  #ending: Ending = 'none'
+  #shutdownPhase: ShutdownPhase = 'none'
   #setsRefused = 0
   /**
    * Set by every input or clock tick. It tells the next call to `ready()` that the outputs must be
@@ -221,7 +221,7 @@ export class Agent {
 
   /** Processes an input. `ready()` returns the resulting outputs. */
   step(input: AgentInput): void {
-    if (this.#ending === 'done') return
+    if (this.#shutdownPhase === 'done') return
     switch (input.kind) {
       case 'described':
         this.#describe(input.description)
@@ -230,7 +230,7 @@ export class Agent {
         this.#worker.adoptAll(input.list, this.#now.wallMs)
         break
       case 'managers':
-        this.#hearOf(input.managers)
+        this.#addManagers(input.managers)
         break
       case 'connected':
         this.#connect(input.session)
@@ -264,10 +264,10 @@ export class Agent {
         this.#worker.exited(input.exit, this.#now.wallMs)
         break
       case 'stop':
-        this.#end('stopping', input.returnMs)
+        this.#beginShutdown('stopping', input.returnMs)
         break
       case 'leave':
-        this.#end('leaving', 0)
+        this.#beginShutdown('leaving', 0)
         break
       default:
         input satisfies never
@@ -278,9 +278,9 @@ export class Agent {
   /** Sets the current time. Called about every 50 ms, and before each batch of inputs. */
   tick(now: AgentNow): void {
     this.#now = now
-    if (this.#ending === 'done') return
+    if (this.#shutdownPhase === 'done') return
     const isWanted = this.#description !== undefined && this.#worker.isAdopted
-    this.#session.tick(now.nowMs, isWanted && this.#ending === 'none')
+    this.#session.tick(now.nowMs, isWanted && this.#shutdownPhase === 'none')
     this.#isDue = true
   }
 
@@ -289,7 +289,7 @@ export class Agent {
    * changes to the persistent state are batched into one disk write.
    */
   ready(): readonly AgentOutput[] | undefined {
-    if (this.#isDue && this.#ending !== 'done') this.#pump()
+    if (this.#isDue && this.#shutdownPhase !== 'done') this.#pump()
     this.#isDue = false
     return this.#outbox.ready()
   }
@@ -377,7 +377,7 @@ export class Agent {
       case 'heartbeatHeld':
         break
       case 'heartbeatAck':
-        this.#hear(body.heartbeatAck)
+        this.#receiveAck(body.heartbeatAck)
         break
       case 'dependency':
         this.#worker.receive(body.dependency)
@@ -395,7 +395,7 @@ export class Agent {
         this.#outbox.push({ kind: 'command', command: body.command })
         break
       case 'managers':
-        this.#learnManagers(body.managers.managers)
+        this.#updateManagers(body.managers.managers)
         break
       case 'node':
         this.#outbox.push({ kind: 'node-changed', change: body.node })
@@ -405,7 +405,7 @@ export class Agent {
     }
   }
 
-  #hear({ sequence, mark, ready }: HeartbeatAck): void {
+  #receiveAck({ sequence, mark, ready }: HeartbeatAck): void {
     // Detect whether a task list from the manager was lost in transit. The heartbeat reply contains
     // the version (`mark`) of the last list that the manager sent. If the agent's version is older,
     // open a new session to get the full list.
@@ -418,7 +418,7 @@ export class Agent {
     const verdict = this.#worker.accept(message, this.#now.wallMs)
     switch (verdict) {
       case 'accepted':
-        this.#contact.told()
+        this.#contact.synced()
         this.#networks.accept(message)
         break
       case 'known':
@@ -446,13 +446,13 @@ export class Agent {
    * Merges addresses into the agent's list of managers. The existing entries are kept, because the
    * new addresses may be outdated.
    */
-  #hearOf(managers: readonly ManagerAddress[]): void {
+  #addManagers(managers: readonly ManagerAddress[]): void {
     if (this.#managers.add(managers)) this.#durable.touch()
   }
 
-  #learnManagers(managers: readonly ManagerAddress[]): void {
+  #updateManagers(managers: readonly ManagerAddress[]): void {
     if (this.#session.kind !== 'running') {
-      this.#hearOf(managers)
+      this.#addManagers(managers)
       return
     }
     this.#managers.replace(managers)
@@ -460,9 +460,9 @@ export class Agent {
     this.#outbox.push({ kind: 'managers-changed', managers })
   }
 
-  #end(ending: 'stopping' | 'leaving', returnMs: number): void {
-    assert(this.#ending === 'none', 'an agent ends once', { ending: this.#ending })
-    this.#ending = ending
+  #beginShutdown(ending: 'stopping' | 'leaving', returnMs: number): void {
+    assert(this.#shutdownPhase === 'none', 'an agent ends once', { ending: this.#shutdownPhase })
+    this.#shutdownPhase = ending
     this.#session.close(returnMs)
   }
 
@@ -471,14 +471,18 @@ export class Agent {
    * networks.
    */
   #pump(): void {
-    if (this.#ending === 'leaving' && this.#session.kind === 'closed' && this.#worker.isAdopted) {
-      this.#ending = 'removing'
+    if (
+      this.#shutdownPhase === 'leaving' &&
+      this.#session.kind === 'closed' &&
+      this.#worker.isAdopted
+    ) {
+      this.#shutdownPhase = 'removing'
       this.#worker.leave(this.#now.wallMs)
       this.#networks.leave()
     }
     // Do not start new container operations while the agent is stopping. The process would exit
     // before they finish.
-    if (this.#ending !== 'stopping') this.#work()
+    if (this.#shutdownPhase !== 'stopping') this.#pumpWorker()
     this.#report()
     for (const effect of this.#session.takeEffects()) {
       const body = effect.kind === 'send' ? effect.message.body : undefined
@@ -487,21 +491,21 @@ export class Agent {
     }
     this.#persist()
     const isDone =
-      this.#ending === 'stopping'
+      this.#shutdownPhase === 'stopping'
         ? this.#session.kind === 'closed'
-        : this.#ending === 'removing' && this.#worker.tasks === 0
+        : this.#shutdownPhase === 'removing' && this.#worker.tasks === 0
     if (!isDone) return
-    this.#ending = 'done'
+    this.#shutdownPhase = 'done'
     this.#outbox.push({ kind: 'done' })
   }
 
-  #work(): void {
+  #pumpWorker(): void {
     // Configure networks before starting the tasks that use them.
     const news = this.#networks.take(() => this.#worker.listTasks())
     if (news !== undefined) this.#outbox.push({ kind: 'networks', ...news })
     const contactAgeMs = this.#contact.ageMs(this.#now.bootMs)
     for (const effect of this.#worker.pump(this.#now, contactAgeMs)) {
-      if (effect.kind === 'report') this.#reporter.note(effect.taskId, effect.status)
+      if (effect.kind === 'report') this.#reporter.enqueue(effect.taskId, effect.status)
       else if (effect.kind === 'forgotten') this.#reporter.forget(effect.taskId)
       else this.#outbox.push(effect)
     }

@@ -29,7 +29,7 @@ export function listAttachments({
  * Returns the address that the managers assigned to the container on this network, with the prefix
  * length of the subnet. `undefined` means that the managers have not sent an address yet.
  */
-export function findGivenAddress(
+export function findAssignedAddress(
   tables: readonly NetworkTable[],
   containerId: string,
   reference: string,
@@ -39,7 +39,7 @@ export function findGivenAddress(
   )
   const endpoint = table?.endpoints.get(containerId)
   if (table === undefined || endpoint === undefined) return undefined
-  const addresses = endpoint.addresses.map((address) => withLength(table.network, address))
+  const addresses = endpoint.addresses.map((address) => withPrefixLength(table.network, address))
   return { networkId: table.network.id, addresses }
 }
 
@@ -82,11 +82,11 @@ export function withoutAddresses(container: StandaloneContainer): StandaloneCont
  * Returns a copy of the task, leaving out the networks where the task has no address yet. The
  * container runtime needs an address to connect a container to a network.
  */
-export function withJoined(task: Task): Task {
+export function withJoinedNetworks(task: Task): Task {
   return { ...task, networks: task.networks.filter(({ addresses }) => addresses.length > 0) }
 }
 
-function withLength({ ipam }: Network, text: string): string {
+function withPrefixLength({ ipam }: Network, text: string): string {
   const address = findAddress(text)
   const subnets = ipam.map((config) => findSubnet(config.subnet))
   const own = subnets.find((subnet) => subnet && address && isInSubnet(address, subnet))

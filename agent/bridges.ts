@@ -121,7 +121,7 @@ export function newBridgeAddresses(
 ): readonly string[] {
   const texts = [wanted.address, wanted.address6]
   if (wanted.address6 !== '' && network.ipam.length < texts.length)
-    throw newOutside(wanted.address6)
+    throw newOutOfSubnetError(wanted.address6)
   const used = new Set(listAddresses(network, others))
   const addresses = network.ipam.map((ipam, at) => {
     const text = texts[at] ?? ''
@@ -158,7 +158,8 @@ export function withBridgeAddresses(
 
 function checkAddress(ipam: IpamConfig, text: string): string {
   const address = findAddress(text)
-  if (address === undefined || !isInSubnet(address, getSubnet(ipam.subnet))) throw newOutside(text)
+  if (address === undefined || !isInSubnet(address, getSubnet(ipam.subnet)))
+    throw newOutOfSubnetError(text)
   if (listReserved(ipam).includes(formatAddress(address))) throw newAddressConflict()
   return formatAddress(address)
 }
@@ -191,7 +192,7 @@ export function newAddressConflict(): SwarmError {
   return new SwarmError('already-exists', 'Address already in use')
 }
 
-function newOutside(address: string): SwarmError {
+function newOutOfSubnetError(address: string): SwarmError {
   return refusal(`invalid endpoint settings: no configured subnet contains IP address ${address}`)
 }
 

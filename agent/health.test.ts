@@ -11,13 +11,13 @@ import {
   cancelProbe,
   endProbe,
   findCheck,
+  type HealthMonitor,
   isDue,
-  isNews,
-  newWatch,
+  newHealthMonitor,
   type ProbeResult,
   schedule,
-  toTold,
-  type Watch,
+  shouldReport,
+  toReported,
 } from './health.ts'
 
 const OK: ProbeResult = { kind: 'exited', exitCode: 0, output: 'fine' }
@@ -37,17 +37,17 @@ const at = (nowMs: number) => ({ nowMs, wallMs: 1_000_000 + nowMs })
  * Returns the health check state for a container that started at time 0 and has been monitored ever
  * since.
  */
-function watched(part: Partial<Healthcheck> = {}, known?: Health): Watch {
-  return schedule(newWatch(check(part), known), 1_000_000, at(0))
+function watched(part: Partial<Healthcheck> = {}, known?: Health): HealthMonitor {
+  return schedule(newHealthMonitor(check(part), known), 1_000_000, at(0))
 }
 
 /** Simulates one health check. The check starts at its scheduled time and takes 10 ms. */
-function probe(watch: Watch, result: ProbeResult): Watch {
+function probe(watch: HealthMonitor, result: ProbeResult): HealthMonitor {
   const dueMs = watch.schedule?.nextMs ?? 0
   return endProbe(beginProbe(watch, 1, at(dueMs)), result, at(dueMs + 10))
 }
 
-const probeAll = (watch: Watch, results: readonly ProbeResult[]): Watch =>
+const probeAll = (watch: HealthMonitor, results: readonly ProbeResult[]): HealthMonitor =>
   results.reduce(probe, watch)
 
 const WANTED = { ...emptyHealthcheck, test: ['CMD', 'w'], intervalMs: 1, retries: 2 }
@@ -155,12 +155,12 @@ test('no check is due while another one runs, or before the first look at the co
   const watch = watched({ intervalMs: 10 })
 
   expect(isDue(beginProbe(watch, 1, at(10)), 1_000_000)).toBe(false)
-  expect(isDue(newWatch(check()), 1_000_000)).toBe(false)
+  expect(isDue(newHealthMonitor(check()), 1_000_000)).toBe(false)
 })
 
 test('a start period continues after a restart of the process', () => {
-  const late = schedule(newWatch(check({ startPeriodMs: 8_000 })), 1_000_000, at(6_000))
-  const ahead = schedule(newWatch(check({ startPeriodMs: 8_000 })), 9_000_000, at(6_000))
+  const late = schedule(newHealthMonitor(check({ startPeriodMs: 8_000 })), 1_000_000, at(6_000))
+  const ahead = schedule(newHealthMonitor(check({ startPeriodMs: 8_000 })), 9_000_000, at(6_000))
 
   expect(isDue(late, 8_000)).toBe(true)
   expect(isDue(late, 7_999)).toBe(false)
@@ -213,17 +213,17 @@ test('failures and changes are reported, repeated successes are not', () => {
   const start = watched({ retries: 2 })
   const well = probe(start, OK)
 
-  expect(isNews(start.health, well.health)).toBe(true)
-  expect(isNews(well.health, probe(well, OK).health)).toBe(false)
-  expect(isNews(well.health, probe(well, BAD).health)).toBe(true)
+  expect(shouldReport(start.health, well.health)).toBe(true)
+  expect(shouldReport(well.health, probe(well, OK).health)).toBe(false)
+  expect(shouldReport(well.health, probe(well, BAD).health)).toBe(true)
   const early = watched({ startPeriodMs: 60_000 })
-  expect(isNews(early.health, probe(early, BAD).health)).toBe(true)
+  expect(shouldReport(early.health, probe(early, BAD).health)).toBe(true)
 })
 
 test('managers get only the beginning of long outputs', () => {
   const long = { startMs: 1, endMs: 2, exitCode: 1, output: 'x'.repeat(4_096) }
 
-  expect(toTold({ ...emptyHealth, results: [long] }).results).toEqual([
+  expect(toReported({ ...emptyHealth, results: [long] }).results).toEqual([
     { ...long, output: 'x'.repeat(512) },
   ])
 })

@@ -30,11 +30,11 @@ const RESULTS_MAX = 5
  * The output of a health check is truncated to this many characters before it is reported to the
  * managers or written to disk.
  */
-const TOLD_OUTPUT_LENGTH_MAX = 512
+const REPORTED_OUTPUT_LENGTH_MAX = 512
 /** Recorded instead of an exit code if the check timed out or could not be run. */
 const NO_EXIT_CODE = -1
 
-export type Watch = {
+export type HealthMonitor = {
   /** The settings of the health check, with all defaults filled in. */
   readonly check: Healthcheck
   readonly health: Health
@@ -42,7 +42,7 @@ export type Watch = {
    * When the next health check is due. Undefined until the agent first sees the container running.
    */
   readonly schedule: Schedule | undefined
-  readonly probe: Underway | undefined
+  readonly probe: RunningProbe | undefined
 }
 
 /**
@@ -51,7 +51,7 @@ export type Watch = {
  */
 type Schedule = { readonly startedMs: number; readonly nextMs: number }
 
-type Underway = {
+type RunningProbe = {
   readonly id: number
   /**
    * When the health check started, in milliseconds. `startedMs` uses the monotonic clock, and
@@ -104,7 +104,7 @@ export function findCheck(
  * Creates the state for the health checks of a container. `health` is the container's last known
  * health.
  */
-export function newWatch(check: Healthcheck, health: Health = emptyHealth): Watch {
+export function newHealthMonitor(check: Healthcheck, health: Health = emptyHealth): HealthMonitor {
   return { check, health, schedule: undefined, probe: undefined }
 }
 
@@ -112,46 +112,46 @@ export function newWatch(check: Healthcheck, health: Health = emptyHealth): Watc
  * Schedules the first health check after the container or the daemon starts. The check is due one
  * interval from now.
  */
-export function schedule(watch: Watch, startedWallMs: number, now: Now): Watch {
+export function schedule(watch: HealthMonitor, startedWallMs: number, now: Now): HealthMonitor {
   const startedMs = now.nowMs - Math.max(0, now.wallMs - startedWallMs)
-  return rest({ ...watch, schedule: { startedMs, nextMs: now.nowMs } }, now.nowMs)
+  return scheduleNext({ ...watch, schedule: { startedMs, nextMs: now.nowMs } }, now.nowMs)
 }
 
-export function isDue({ schedule: times, probe }: Watch, nowMs: number): boolean {
+export function isDue({ schedule: times, probe }: HealthMonitor, nowMs: number): boolean {
   return times !== undefined && probe === undefined && nowMs >= times.nextMs
 }
 
-export function beginProbe(watch: Watch, id: number, now: Now): Watch {
+export function beginProbe(watch: HealthMonitor, id: number, now: Now): HealthMonitor {
   const { nowMs: startedMs, wallMs: startedWallMs } = now
   return { ...watch, probe: { id, startedMs, startedWallMs, isCancelled: false } }
 }
 
 /** Marks the running health check as cancelled, so that its result will not count. */
-export function cancelProbe(watch: Watch): Watch {
+export function cancelProbe(watch: HealthMonitor): HealthMonitor {
   const { probe } = watch
   return probe === undefined ? watch : { ...watch, probe: { ...probe, isCancelled: true } }
 }
 
 /** Evaluates the result of the running check and schedules the next one. */
-export function endProbe(watch: Watch, result: ProbeResult, now: Now): Watch {
+export function endProbe(watch: HealthMonitor, result: ProbeResult, now: Now): HealthMonitor {
   const { probe, check, health } = watch
-  const idle: Watch = { ...watch, probe: undefined }
+  const idle: HealthMonitor = { ...watch, probe: undefined }
   // If the container runtime was unavailable, the failed check says nothing about the container's
   // health.
   const isAway = result.kind === 'failed' && result.error.retriable
-  if (probe === undefined || probe.isCancelled || isAway) return rest(idle, now.nowMs)
+  if (probe === undefined || probe.isCancelled || isAway) return scheduleNext(idle, now.nowMs)
   const { exitCode, output } = describe(result, check)
   const { startedWallMs: startMs } = probe
   const newest: HealthResult = { startMs, endMs: now.wallMs, exitCode, output }
   const results = [...health.results, newest].slice(-RESULTS_MAX)
-  const judged = exitCode === 0 ? HEALTHY : judgeFailure(watch, probe.startedMs)
-  return rest({ ...idle, health: { ...health, ...judged, results } }, now.nowMs)
+  const judged = exitCode === 0 ? HEALTHY : countFailure(watch, probe.startedMs)
+  return scheduleNext({ ...idle, health: { ...health, ...judged, results } }, now.nowMs)
 }
 
 const HEALTHY: Pick<Health, 'state' | 'failingStreak'> = { state: 'healthy', failingStreak: 0 }
 
-function judgeFailure(
-  { check, health, schedule: times }: Watch,
+function countFailure(
+  { check, health, schedule: times }: HealthMonitor,
   probedMs: number,
 ): Pick<Health, 'state' | 'failingStreak'> {
   const { state, failingStreak } = health
@@ -165,7 +165,7 @@ function judgeFailure(
  * Schedules the next check for one interval from now. While the container is starting, the start
  * interval is used instead, and the check is due no later than the end of the start period.
  */
-function rest(watch: Watch, nowMs: number): Watch {
+function scheduleNext(watch: HealthMonitor, nowMs: number): HealthMonitor {
   const { check, health, schedule: times } = watch
   if (times === undefined) return watch
   const leftMs = check.startPeriodMs - (nowMs - times.startedMs)
@@ -197,17 +197,17 @@ function describe(
  * Whether the new health should be reported to the managers. A successful check is not reported if
  * the container was already healthy.
  */
-export function isNews(before: Health, after: Health): boolean {
+export function shouldReport(before: Health, after: Health): boolean {
   if (before.state !== after.state || before.failingStreak !== after.failingStreak) return true
   const newest = after.results.at(-1)
   return newest !== undefined && newest.exitCode !== 0 && newest !== before.results.at(-1)
 }
 
 /** Returns the health status to report to the managers, with each check's output truncated. */
-export function toTold(health: Health): Health {
+export function toReported(health: Health): Health {
   const results = health.results.map((result) => ({
     ...result,
-    output: result.output.slice(0, TOLD_OUTPUT_LENGTH_MAX),
+    output: result.output.slice(0, REPORTED_OUTPUT_LENGTH_MAX),
   }))
   return { ...health, results }
 }

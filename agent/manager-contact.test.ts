@@ -24,7 +24,7 @@ test('an answer before the first set counts after the set', () => {
   contact.answered(1, false)
   const before = contact.ageMs(4_000)
 
-  contact.told()
+  contact.synced()
 
   expect([before, contact.ageMs(4_000)]).toEqual([Number.POSITIVE_INFINITY, 3_000])
 })
@@ -48,7 +48,7 @@ test('a pending answer is dropped with its session, and the next set counts from
   contact.restart(2_000)
   const before = contact.ageMs(4_000)
 
-  contact.told()
+  contact.synced()
 
   expect([before, contact.ageMs(4_000)]).toEqual([Number.POSITIVE_INFINITY, 2_000])
 })

@@ -20,7 +20,7 @@ const WAITING_MAX = 16
  * To reduce disk writes, the agent saves the time of its last manager contact only about this many
  * times per disconnect timeout (`stop_after_ms`). The shortest timeout of all local tasks applies.
  */
-const SAVED_PART = 6
+const SAVE_LAG_DIVISOR = 6
 
 export class ManagerContact {
   readonly #bootId: string
@@ -86,14 +86,14 @@ export class ManagerContact {
     this.#sent.delete(sequence)
     if (sentMs === undefined) return
     this.#pendingMs = Math.max(this.#pendingMs ?? sentMs, sentMs)
-    if (isTold) this.told()
+    if (isTold) this.synced()
   }
 
   /**
    * Records that the node has received its current task list in this session. From now on, each
    * answered heartbeat updates the time of the last contact with the managers.
    */
-  told(): void {
+  synced(): void {
     if (this.#pendingMs === undefined) return
     this.#lastMs = Math.max(this.#lastMs ?? this.#pendingMs, this.#pendingMs)
     this.#pendingMs = undefined
@@ -117,7 +117,9 @@ export class ManagerContact {
    */
   isStale(stopAfterMs: number): boolean {
     if (this.#lastMs === undefined) return false
-    return this.#savedMs === undefined || this.#lastMs - this.#savedMs >= stopAfterMs / SAVED_PART
+    return (
+      this.#savedMs === undefined || this.#lastMs - this.#savedMs >= stopAfterMs / SAVE_LAG_DIVISOR
+    )
   }
 
   /**

@@ -29,10 +29,10 @@ const FORMER_MAX = 16
  */
 const FORMER_AFTER_MS = 20_000
 
-type Known = { readonly manager: ManagerAddress; weight: number }
+type WeightedManager = { readonly manager: ManagerAddress; weight: number }
 
 export class Managers {
-  #known: readonly Known[] = []
+  #known: readonly WeightedManager[] = []
   /**
    * Addresses of nodes that used to be managers. The agent tries them in this order, and only if no
    * current manager answers.
@@ -74,7 +74,7 @@ export class Managers {
     if (managers.length === 0) return
     const weights = new Map(this.#known.map(({ manager, weight }) => [manager.addr, weight]))
     const before = this.list()
-    this.#known = byAddress(managers)
+    this.#known = dedupeByAddress(managers)
       .slice(0, MANAGERS_MAX)
       .map((manager) => ({ manager, weight: weights.get(manager.addr) ?? START_WEIGHT }))
     this.addFormer(before)
@@ -92,7 +92,7 @@ export class Managers {
    * manager answers.
    */
   addFormer(managers: readonly ManagerAddress[]): void {
-    this.#former = byAddress([...managers, ...this.#former])
+    this.#former = dedupeByAddress([...managers, ...this.#former])
       .filter(({ addr }) => !this.#isKnown(addr))
       .slice(0, FORMER_MAX)
   }
@@ -102,7 +102,7 @@ export class Managers {
    * is the time at which the attempt or session ended.
    */
   observe(addr: string, outcome: 'good' | 'bad', nowMs: number): void {
-    this.#note(addr, outcome, nowMs)
+    this.#recordAttempt(addr, outcome, nowMs)
     for (const known of this.#known)
       if (known.manager.addr === addr)
         known.weight = (known.weight + (outcome === 'good' ? GOOD_WEIGHT : BAD_WEIGHT)) / 2
@@ -120,7 +120,7 @@ export class Managers {
       ({ manager: { addr } }) => addr !== this.#failedAddr && !this.#failed.has(addr),
     )
     if (others.length === 0 && this.#isFormerNext()) return this.#former[0]
-    return draw(others.length > 0 ? others : this.#known, random)
+    return chooseWeighted(others.length > 0 ? others : this.#known, random)
   }
 
   #isKnown(addr: string): boolean {
@@ -132,7 +132,7 @@ export class Managers {
     return haveFailed && this.#isFormerDue && this.#former.length > 0
   }
 
-  #note(addr: string, outcome: 'good' | 'bad', nowMs: number): void {
+  #recordAttempt(addr: string, outcome: 'good' | 'bad', nowMs: number): void {
     this.#failedAddr = outcome === 'bad' ? addr : undefined
     if (outcome === 'good') {
       this.#failed = new Set()
@@ -144,7 +144,7 @@ export class Managers {
     this.#failingSinceMs ??= nowMs
     this.#failed = new Set([...this.#failed, addr])
     const wasFormer = this.#former.some((manager) => manager.addr === addr)
-    if (wasFormer) this.#turnFormer(addr)
+    if (wasFormer) this.#rotateFormer(addr)
     const haveFailed = this.#known.every(({ manager }) => this.#failed.has(manager.addr))
     this.#isRoundOver = haveFailed && (wasFormer || !this.#isFormerNext())
     if (!this.#isRoundOver) return
@@ -152,7 +152,7 @@ export class Managers {
     this.#isFormerDue = nowMs - this.#failingSinceMs >= FORMER_AFTER_MS
   }
 
-  #turnFormer(addr: string): void {
+  #rotateFormer(addr: string): void {
     const [turned, others] = [
       this.#former.filter((manager) => manager.addr === addr),
       this.#former.filter((manager) => manager.addr !== addr),
@@ -162,7 +162,7 @@ export class Managers {
 }
 
 /** Removes duplicate addresses, and keeps the first entry for each address. */
-function byAddress(managers: readonly ManagerAddress[]): readonly ManagerAddress[] {
+function dedupeByAddress(managers: readonly ManagerAddress[]): readonly ManagerAddress[] {
   const addrs = new Set<string>()
   return managers.filter(({ addr }) => !addrs.has(addr) && addrs.add(addr))
 }
@@ -171,7 +171,10 @@ function byAddress(managers: readonly ManagerAddress[]): readonly ManagerAddress
  * Chooses one of the managers at random. Managers with a higher weight are chosen more often.
  * Returns undefined for an empty list.
  */
-function draw(candidates: readonly Known[], random: Random): ManagerAddress | undefined {
+function chooseWeighted(
+  candidates: readonly WeightedManager[],
+  random: Random,
+): ManagerAddress | undefined {
   // Weighted random choice. The same offset is added to all weights, so that each is at least 1.
   // That way, even a manager that has often failed is tried now and then.
   const chances = candidates.map(({ weight }) => Math.round(weight) - BAD_WEIGHT + 1)

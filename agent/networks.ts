@@ -11,14 +11,14 @@ import type { Network, Task } from '../proto/gen/objects.ts'
 import { type LinkOptions, parseLinkOptions } from '../proto/link-options.ts'
 import type { NetworkTable } from '../proto/network-table.ts'
 import { changeTable } from './network/network-table.ts'
-import type { ToldNetworks } from './runtime/runtime.ts'
+import type { DesiredNetworks } from './runtime/runtime.ts'
 
 /**
  * A request to update the networks that are configured in the kernel. The field `told` holds the
  * new set of networks. The field `mark` is the sequence number of the manager's message that caused
  * the update.
  */
-export type NetworkNews = { readonly told: ToldNetworks; readonly mark: AssignmentMark }
+export type NetworkUpdate = { readonly told: DesiredNetworks; readonly mark: AssignmentMark }
 
 export class Networks {
   readonly #nodeId: string
@@ -27,7 +27,7 @@ export class Networks {
    * The version of the latest network change that is still waiting to be passed on to the kernel.
    * Undefined if no change is waiting.
    */
-  #news: AssignmentMark | undefined
+  #pendingMark: AssignmentMark | undefined
 
   constructor(nodeId: string) {
     this.#nodeId = nodeId
@@ -43,7 +43,7 @@ export class Networks {
       tables.set(id, changeTable(tables.get(id), change))
     }
     this.#tables = tables
-    this.#news = mark
+    this.#pendingMark = mark
   }
 
   list(): readonly Network[] {
@@ -53,7 +53,7 @@ export class Networks {
   /** Removes all networks when the node leaves the cluster. */
   leave(): void {
     this.#tables = new Map()
-    this.#news = ZERO_MARK
+    this.#pendingMark = ZERO_MARK
   }
 
   /**
@@ -61,10 +61,10 @@ export class Networks {
    * sent no network change since the last call. Adding a task always counts as a change to the
    * task's networks. `tasks` supplies each task's DNS servers and interface options.
    */
-  take(tasks: () => Iterable<Task>): NetworkNews | undefined {
-    const mark = this.#news
+  take(tasks: () => Iterable<Task>): NetworkUpdate | undefined {
+    const mark = this.#pendingMark
     if (mark === undefined) return undefined
-    this.#news = undefined
+    this.#pendingMark = undefined
     const nameServers = new Map<string, readonly string[]>()
     const linkOptions = new Map<string, ReadonlyMap<string, LinkOptions>>()
     for (const { id, networks, spec } of tasks()) {

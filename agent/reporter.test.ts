@@ -10,12 +10,12 @@ function status(state: TaskState): TaskStatus {
 
 test('a batch contains the newest status of each task, and the next one waits for the acknowledgement', () => {
   const reporter = new Reporter()
-  reporter.note('t1', status('preparing'))
-  reporter.note('t1', status('ready'))
-  reporter.note('t2', status('running'))
+  reporter.enqueue('t1', status('preparing'))
+  reporter.enqueue('t1', status('ready'))
+  reporter.enqueue('t2', status('running'))
 
   const first = reporter.take(0, 2_000)
-  reporter.note('t1', status('starting'))
+  reporter.enqueue('t1', status('starting'))
   const early = reporter.take(1_999, 2_000)
   reporter.acknowledge(1)
   const second = reporter.take(1_999, 2_000)
@@ -33,7 +33,7 @@ test('a batch contains the newest status of each task, and the next one waits fo
 
 test('a batch that is not acknowledged in time or in this session is sent again', () => {
   const reporter = new Reporter()
-  reporter.note('t1', status('running'))
+  reporter.enqueue('t1', status('running'))
   reporter.take(0, 2_000)
 
   const late = reporter.take(2_000, 2_000)
@@ -48,12 +48,12 @@ test('a batch that is not acknowledged in time or in this session is sent again'
 test('a status that is queued again during its transfer is sent again', () => {
   const reporter = new Reporter()
   const running = status('running')
-  reporter.note('t1', running)
+  reporter.enqueue('t1', running)
   reporter.take(0, 2_000)
 
   // Queue the status again. The managers ignored the first report because the task was not yet
   // assigned to this node.
-  reporter.note('t1', running)
+  reporter.enqueue('t1', running)
   reporter.acknowledge(1)
   const again = reporter.take(1, 2_000)
   reporter.acknowledge(2)
@@ -64,8 +64,8 @@ test('a status that is queued again during its transfer is sent again', () => {
 
 test('nothing is sent when all is acknowledged or forgotten', () => {
   const reporter = new Reporter()
-  reporter.note('t1', status('running'))
-  reporter.note('t2', status('running'))
+  reporter.enqueue('t1', status('running'))
+  reporter.enqueue('t2', status('running'))
   reporter.forget('t2')
   reporter.take(0, 2_000)
 
@@ -77,7 +77,7 @@ test('nothing is sent when all is acknowledged or forgotten', () => {
 
 test('a batch has a limited size, and the rest follows', () => {
   const reporter = new Reporter()
-  for (let at = 0; at < BATCH_UPDATES_MAX + 1; at++) reporter.note(`t${at}`, status('running'))
+  for (let at = 0; at < BATCH_UPDATES_MAX + 1; at++) reporter.enqueue(`t${at}`, status('running'))
 
   const first = reporter.take(0, 2_000)
   reporter.acknowledge(1)

@@ -32,7 +32,7 @@ export class Reporter {
    * Queues a task's status, replacing any older queued status for that task. The status is sent
    * even if an identical one was sent before, because the managers may have lost it.
    */
-  note(taskId: string, status: TaskStatus): void {
+  enqueue(taskId: string, status: TaskStatus): void {
     this.#sent?.statuses.delete(taskId)
     this.#waiting.set(taskId, status)
   }

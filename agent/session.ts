@@ -207,9 +207,9 @@ export class Session {
    */
   tick(nowMs: number, isWanted: boolean): void {
     const stoodMs = nowMs - this.#nowMs - GAP_MAX_MS
-    if (stoodMs > 0) this.#forgive(stoodMs)
+    if (stoodMs > 0) this.#extendDeadlines(stoodMs)
     this.#nowMs = nowMs
-    this.#complain(isWanted)
+    this.#logIfNoManager(isWanted)
     const state = this.#state
     switch (state.kind) {
       case 'idle':
@@ -220,10 +220,10 @@ export class Session {
         break
       case 'hello':
         if (nowMs - state.sinceMs >= START_TIMEOUT_MS) this.#leave('not registered in time')
-        else this.#beat(state.stream)
+        else this.#tickHeartbeat(state.stream)
         break
       case 'running':
-        this.#beat(state.stream)
+        this.#tickHeartbeat(state.stream)
         break
       case 'closing':
         if (nowMs >= state.untilMs) this.#hangUp(state.id)
@@ -255,7 +255,7 @@ export class Session {
     }
     this.#state = { kind: 'hello', stream, sinceMs: this.#nowMs }
     this.#push(stream, { kind: 'hello', hello })
-    this.#beat(stream)
+    this.#tickHeartbeat(stream)
     return true
   }
 
@@ -277,13 +277,14 @@ export class Session {
     // Ignore unknown message types, which a manager with a newer version may send.
     if (body === undefined) return undefined
     if (body.kind === 'start') this.#start(state.stream, body.start.heartbeatPeriodMs)
-    if (body.kind === 'heartbeatAck') answer(state.stream, body.heartbeatAck.sequence, this.#nowMs)
+    if (body.kind === 'heartbeatAck')
+      recordAck(state.stream, body.heartbeatAck.sequence, this.#nowMs)
     if (body.kind === 'heartbeatHeld') {
-      hold(state.stream, body.heartbeatHeld.sequence, this.#nowMs)
+      recordHeld(state.stream, body.heartbeatHeld.sequence, this.#nowMs)
       return undefined
     }
     if (this.#state.kind === 'running') {
-      this.#praise(state.stream)
+      this.#markGood(state.stream)
       return body
     }
     // Accept the list of managers even before the session has started. A manager that cannot start
@@ -331,7 +332,7 @@ export class Session {
    * Logs an error if the agent has not reached any manager for a long time. The log may be the only
    * place where an operator can see this.
    */
-  #complain(isWanted: boolean): void {
+  #logIfNoManager(isWanted: boolean): void {
     if (!isWanted || this.#state.kind === 'running') this.#lostMs = this.#nowMs + LOST_MS
     if (this.#nowMs < this.#lostMs) return
     this.#lostMs = this.#nowMs + LOST_AGAIN_MS
@@ -345,7 +346,7 @@ export class Session {
    * Extends the session's deadlines by the time that this process was suspended. The manager might
    * have replied during that time, so the agent must not treat the manager as unresponsive.
    */
-  #forgive(stoodMs: number): void {
+  #extendDeadlines(stoodMs: number): void {
     const state = this.#state
     if (state.kind === 'hello' || state.kind === 'running') {
       state.stream.heardMs += stoodMs
@@ -382,13 +383,13 @@ export class Session {
    * enough, because an overloaded manager may accept a session and then fail to serve it. Agents
    * would keep returning to that manager and make its overload worse.
    */
-  #praise(stream: Stream): void {
+  #markGood(stream: Stream): void {
     if (stream.isPraised || stream.answeredSequence === 0) return
     stream.isPraised = true
     this.#managers.observe(stream.manager.addr, 'good', this.#nowMs)
   }
 
-  #beat(stream: Stream): void {
+  #tickHeartbeat(stream: Stream): void {
     if (this.#nowMs - stream.heardMs >= SILENT_PERIODS * this.#periodMs) {
       this.#leave('no answer for two heartbeat periods')
       return
@@ -441,7 +442,7 @@ export class Session {
  * Records a heartbeat reply from the leader, relayed by the connected manager. Duplicate and late
  * replies are ignored, because they do not prove that the connected manager is still alive.
  */
-function answer(stream: Stream, sequence: number, nowMs: number): void {
+function recordAck(stream: Stream, sequence: number, nowMs: number): void {
   if (sequence <= stream.answeredSequence || sequence > stream.sequence) return
   stream.answeredSequence = sequence
   stream.heardMs = nowMs
@@ -452,7 +453,7 @@ function answer(stream: Stream, sequence: number, nowMs: number): void {
  * Records that the connected manager has received a heartbeat but has no answer from the leader
  * yet. This proves that the manager is alive, but not that it can reach the leader.
  */
-function hold(stream: Stream, sequence: number, nowMs: number): void {
+function recordHeld(stream: Stream, sequence: number, nowMs: number): void {
   if (sequence <= stream.heldSequence || sequence > stream.sequence) return
   stream.heldSequence = sequence
   stream.heardMs = nowMs

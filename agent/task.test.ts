@@ -6,7 +6,7 @@ import { emptyTaskStatus, type Task } from '../proto/gen/objects.ts'
 import { emptyHealthcheck, emptyResourceRequirements, emptyTaskSpec } from '../proto/gen/specs.ts'
 import { emptyResources, type TaskState, TaskStateNumber } from '../proto/gen/types.ts'
 import { task } from '../test/build.ts'
-import { beginProbe, schedule, type Watch } from './health.ts'
+import { beginProbe, type HealthMonitor, schedule } from './health.ts'
 import type { Container, Exit } from './runtime/runtime.ts'
 import {
   adopt,
@@ -14,8 +14,7 @@ import {
   cancel,
   fail,
   forget,
-  isAtRest,
-  isWatched,
+  isSteady,
   mustBeDurable,
   newRecord,
   observeExit,
@@ -23,6 +22,7 @@ import {
   planStep,
   reassign,
   restore,
+  shouldProbe,
   succeed,
   type TaskRecord,
   toKnown,
@@ -90,14 +90,14 @@ test.each(EVERY.flatMap((state) => EVERY.map((desired) => ({ state, desired })))
     const limited = task({ desiredState: desired, spec: { disconnect: { stopAfterMs: 9 } } })
     const record = at(state, desired)
 
-    if (isAtRest(record)) expect(planStep(record, Number.MAX_SAFE_INTEGER)).toBeUndefined()
+    if (isSteady(record)) expect(planStep(record, Number.MAX_SAFE_INTEGER)).toBeUndefined()
     for (const busy of [
       begin(record, 1, 'stop'),
       forget(record),
       fail(begin(record, 1, 'start'), BROKEN, 2),
       { ...record, task: limited },
     ])
-      expect(isAtRest(busy)).toBe(false)
+      expect(isSteady(busy)).toBe(false)
   },
 )
 
@@ -108,9 +108,9 @@ test('a running task needs no steps, unless it has health checks', () => {
   const started = (of: Task): TaskRecord =>
     succeed(begin(walk(newRecord(of, container('created'), 1)).record, 2, 'start'), STARTED, 3)
 
-  expect(isAtRest(at('running'))).toBe(true)
-  expect(isAtRest(started(task()))).toBe(true)
-  expect(isAtRest({ ...at('running'), watch: started(checked).watch })).toBe(false)
+  expect(isSteady(at('running'))).toBe(true)
+  expect(isSteady(started(task()))).toBe(true)
+  expect(isSteady({ ...at('running'), watch: started(checked).watch })).toBe(false)
 })
 
 test('a task goes from accepted to complete with Swarm’s words', () => {
@@ -488,7 +488,7 @@ function checked(record: TaskRecord, exitCode: number): TaskRecord {
 
 const NOW = { nowMs: 10, wallMs: 10 }
 
-function watchOf({ watch }: TaskRecord): Watch {
+function watchOf({ watch }: TaskRecord): HealthMonitor {
   if (watch === undefined) throw new Error('it is watched')
   return watch
 }
@@ -639,10 +639,10 @@ test('an agent without its state considers a running task healthy', () => {
 test('the health of an ending task is not checked', () => {
   const up = checked(started(), 0)
 
-  expect(isWatched(up)).toBe(true)
-  expect(isWatched(forget(up))).toBe(false)
-  expect(isWatched(reassign(up, { ...up.task, desiredState: 'shutdown' }, 9))).toBe(false)
-  expect(isWatched(begin(up, 4, 'stop'))).toBe(false)
-  expect(isWatched(observeExit(up, anExit(), 9))).toBe(false)
-  expect(isWatched(at('running'))).toBe(false)
+  expect(shouldProbe(up)).toBe(true)
+  expect(shouldProbe(forget(up))).toBe(false)
+  expect(shouldProbe(reassign(up, { ...up.task, desiredState: 'shutdown' }, 9))).toBe(false)
+  expect(shouldProbe(begin(up, 4, 'stop'))).toBe(false)
+  expect(shouldProbe(observeExit(up, anExit(), 9))).toBe(false)
+  expect(shouldProbe(at('running'))).toBe(false)
 })

@@ -30,12 +30,12 @@ import { compareTaskState, isTerminal, isWanted } from '../proto/task-state.ts'
 import {
   endProbe,
   findCheck,
-  isNews,
+  type HealthMonitor,
   type Now,
-  newWatch,
+  newHealthMonitor,
   type ProbeResult,
-  toTold,
-  type Watch,
+  shouldReport,
+  toReported,
 } from './health.ts'
 import type { Container, Contents, Exit, PullProgress, Started } from './runtime/runtime.ts'
 
@@ -60,7 +60,7 @@ export type TaskRecord = {
    * The call to the container runtime that is in progress, such as pulling the image. Undefined if
    * there is none.
    */
-  readonly operation: Underway | undefined
+  readonly operation: RunningOperation | undefined
   /**
    * A container exit that arrived while a runtime call for the task was in progress. The agent
    * defers processing it until the call returns.
@@ -77,7 +77,7 @@ export type TaskRecord = {
    * The state of the container's health checks. Undefined if the container has no health check or
    * was not started.
    */
-  readonly watch: Watch | undefined
+  readonly watch: HealthMonitor | undefined
 }
 
 type Ending = {
@@ -94,7 +94,7 @@ type Ending = {
   readonly isFenced?: boolean
 }
 
-type Underway = {
+type RunningOperation = {
   readonly id: number
   readonly kind: OperationKind
   readonly isCancelled: boolean
@@ -145,7 +145,7 @@ export function newRecord(
   // lost its saved state. It then adopts the managers' status.
   const status = wasStarted(told.state)
     ? told
-    : becoming(emptyTaskStatus, { state: 'accepted', wallMs })
+    : nextStatus(emptyTaskStatus, { state: 'accepted', wallMs })
   return adopt({ ...NEW_RECORD, task, status }, container, wallMs)
 }
 
@@ -210,17 +210,17 @@ export function planStep(record: TaskRecord, wallMs: number): Step | undefined {
     case 'ready':
       return compareTaskState(desired, 'running') < 0
         ? undefined
-        : { kind: 'become', record: become(record, { state: 'starting', wallMs }) }
+        : { kind: 'become', record: transition(record, { state: 'starting', wallMs }) }
     case 'starting':
       if (record.container !== 'running') return { kind: 'operate', operation: 'start' }
       // A task with a health check counts as running only after its first successful check.
       return record.watch === undefined
-        ? { kind: 'settle', record: become(record, { state: 'running', wallMs }) }
+        ? { kind: 'settle', record: transition(record, { state: 'running', wallMs }) }
         : undefined
     case 'running':
       return undefined
     default:
-      return { kind: 'become', record: become(record, { state: 'preparing', wallMs }) }
+      return { kind: 'become', record: transition(record, { state: 'preparing', wallMs }) }
   }
 }
 
@@ -230,7 +230,7 @@ export function planStep(record: TaskRecord, wallMs: number): Step | undefined {
  * or a disconnect timeout. That timeout stops the task if the managers are unreachable for too
  * long.
  */
-export function isAtRest(record: TaskRecord): boolean {
+export function isSteady(record: TaskRecord): boolean {
   const { task, status, operation, ending, isForgotten, watch } = record
   const isBusy = operation !== undefined || ending !== undefined || watch !== undefined
   const isMeantToRun = !isForgotten && isWanted(task.desiredState) && getStopAfterMs(task) === 0
@@ -238,7 +238,7 @@ export function isAtRest(record: TaskRecord): boolean {
 }
 
 /** Whether the task should run but its container has not been started yet. */
-export function isToStart(record: TaskRecord): boolean {
+export function needsStart(record: TaskRecord): boolean {
   const { task, status, container, operation, isForgotten } = record
   const isBegun = container === 'running' || operation?.kind === 'start'
   const isBefore = compareTaskState(status.state, 'starting') <= 0
@@ -303,7 +303,7 @@ function planAfterEnd(record: TaskRecord): Step | undefined {
 function planShutdown(record: TaskRecord, wallMs: number): Step {
   return wasStarted(record.status.state)
     ? { kind: 'become', record: { ...record, ending: { state: 'shutdown', error: '' } } }
-    : { kind: 'become', record: become(record, { state: 'shutdown', wallMs }) }
+    : { kind: 'become', record: transition(record, { state: 'shutdown', wallMs }) }
 }
 
 /** Records that an operation (a call to the container runtime) was started for the task. */
@@ -331,7 +331,7 @@ export function refuse(record: TaskRecord, error: string, wallMs: number): TaskR
   const isNew = container === 'none' && !wasStarted(status.state)
   if (operation !== undefined || ending !== undefined || !(isNew || isPrepared)) return undefined
   if (isForgotten || !isWanted(task.desiredState)) return undefined
-  return become(record, { state: 'rejected', error, wallMs })
+  return transition(record, { state: 'rejected', error, wallMs })
 }
 
 export function cancel(record: TaskRecord): TaskRecord {
@@ -359,7 +359,7 @@ export function succeed(
   const kind = record.operation?.kind
   switch (kind) {
     case 'prepare':
-      return become({ ...idle, container: 'created' }, { state: 'ready', wallMs })
+      return transition({ ...idle, container: 'created' }, { state: 'ready', wallMs })
     case 'start':
       return settleExit(afterStart(idle, started, wallMs), wallMs)
     case 'stop':
@@ -392,10 +392,10 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
       // The update then stops waiting and handles the failure.
       const isInVain = idle.task.madeByUpdate && wallMs - failingSinceMs >= PREPARE_MAX_MS
       if (!error.retriable || isInVain)
-        return become(idle, { state: 'rejected', error: error.message, wallMs })
+        return transition(idle, { state: 'rejected', error: error.message, wallMs })
       return idle.status.error === error.message
         ? idle
-        : become(idle, { state: 'preparing', error: error.message, wallMs })
+        : transition(idle, { state: 'preparing', error: error.message, wallMs })
     }
     case 'start':
       // The container might be running even though the start call failed, so stop it before
@@ -449,7 +449,7 @@ export function adopt(
   const found: TaskRecord = { ...record, container: container?.state ?? 'none' }
   if (isTerminal(record.status.state)) return found
   if (container?.state === 'running')
-    return isFailing(record) ? found : heed(afterStart(found, container, wallMs))
+    return isFailing(record) ? found : failIfUnhealthy(afterStart(found, container, wallMs))
   if (container?.state === 'exited') {
     const exit = container.exit ?? lostExit(record.task.id, wallMs)
     const started = afterStart(found, container, wallMs)
@@ -458,14 +458,14 @@ export function adopt(
   if (wasStarted(record.status.state) || isFailing(record)) return failUnseen(found, wallMs)
   if (record.status.state !== 'ready' || container !== undefined) return found
   // The prepared container no longer exists, so the task is prepared again.
-  return become(found, { state: 'preparing', wallMs })
+  return transition(found, { state: 'preparing', wallMs })
 }
 
 /**
  * Whether to run the container's health check. Checks run only while the container is running and
  * is supposed to keep running.
  */
-export function isWatched(record: TaskRecord): boolean {
+export function shouldProbe(record: TaskRecord): boolean {
   return (
     record.watch !== undefined &&
     record.container === 'running' &&
@@ -481,17 +481,17 @@ export function observeProbe(record: TaskRecord, result: ProbeResult, now: Now):
   if (record.watch === undefined) return record
   const watch = endProbe(record.watch, result, now)
   const seen: TaskRecord = { ...record, watch }
-  if (!isNews(record.watch.health, watch.health)) return seen
-  const told = { ...seen, status: { ...seen.status, health: toTold(watch.health) } }
+  if (!shouldReport(record.watch.health, watch.health)) return seen
+  const told = { ...seen, status: { ...seen.status, health: toReported(watch.health) } }
   const isUp = watch.health.state === 'healthy' && told.status.state === 'starting'
-  return heed(isUp ? become(told, { state: 'running', wallMs: now.wallMs }) : told)
+  return failIfUnhealthy(isUp ? transition(told, { state: 'running', wallMs: now.wallMs }) : told)
 }
 
 /**
  * If the container is unhealthy, sets the record's `ending` to `failed`. The agent will then stop
  * the container and report the task as failed. Otherwise returns the record unchanged.
  */
-function heed(record: TaskRecord): TaskRecord {
+function failIfUnhealthy(record: TaskRecord): TaskRecord {
   return isUnhealthy(record) ? { ...record, ending: { state: 'failed', error: '' } } : record
 }
 
@@ -515,7 +515,7 @@ export function reassign(record: TaskRecord, task: Task, wallMs: number): TaskRe
     ...record,
     task,
     isForgotten: false,
-    ending: isSpared(record, task) ? undefined : record.ending,
+    ending: canCancelShutdown(record, task) ? undefined : record.ending,
     failures: isTurned ? 0 : record.failures,
   }
   if (isTerminal(record.status.state)) return assigned
@@ -532,7 +532,7 @@ export function reassign(record: TaskRecord, task: Task, wallMs: number): TaskRe
  * again. This can happen if the managers lose their latest changes, including the order to shut
  * down. It is too late to cancel once the agent has begun to stop the container.
  */
-function isSpared({ ending, operation, container }: TaskRecord, task: Task): boolean {
+function canCancelShutdown({ ending, operation, container }: TaskRecord, task: Task): boolean {
   const isUntouched = operation === undefined && container === 'running'
   return ending?.state === 'shutdown' && isUntouched && isWanted(task.desiredState)
 }
@@ -544,7 +544,7 @@ function isSpared({ ending, operation, container }: TaskRecord, task: Task): boo
 function failUnseen(record: TaskRecord, wallMs: number): TaskRecord {
   if (record.container === 'none') {
     const gone: Ending = { state: 'failed', error: 'task: its container is gone', unseen: true }
-    return become({ ...record, ending: undefined }, { ...(record.ending ?? gone), wallMs })
+    return transition({ ...record, ending: undefined }, { ...(record.ending ?? gone), wallMs })
   }
   // The start was interrupted, so the container might still come up. Stop it before failing the
   // task.
@@ -590,7 +590,8 @@ function afterStart(record: TaskRecord, started: Started | undefined, wallMs: nu
     ...record,
     container: record.exit === undefined ? 'running' : 'exited',
   }
-  const running = check === undefined ? asRunning(found, wallMs) : asWatched(found, check, wallMs)
+  const running =
+    check === undefined ? asRunning(found, wallMs) : withHealthMonitor(found, check, wallMs)
   if (started === undefined || isTerminal(record.status.state)) return running
   const { containerId, pid, hostPorts, networks = [] } = started
   // A container adopted after a daemon restart keeps its original start time.
@@ -609,7 +610,7 @@ function afterStart(record: TaskRecord, started: Started | undefined, wallMs: nu
 function asRunning(record: TaskRecord, wallMs: number): TaskRecord {
   const { state } = record.status
   if (state === 'running' || (state === 'starting' && isOnNetworks(record))) return record
-  return become(record, { state: 'running', wallMs })
+  return transition(record, { state: 'running', wallMs })
 }
 
 function isOnNetworks({ task }: TaskRecord): boolean {
@@ -621,7 +622,7 @@ function isOnNetworks({ task }: TaskRecord): boolean {
  * drain. The managers have removed the task from load balancing. However, each node keeps sending
  * connections to the task until that node has applied the change.
  */
-export function isToDrain(record: TaskRecord): boolean {
+export function mustDrain(record: TaskRecord): boolean {
   const { container, ending, status } = record
   const isAsked = ending?.state === 'shutdown'
   return isAsked && container === 'running' && status.state === 'running' && isOnNetworks(record)
@@ -632,16 +633,16 @@ export function isToDrain(record: TaskRecord): boolean {
  * state. The task stays `starting` until it is healthy. After a daemon restart, the task keeps its
  * earlier health check results.
  */
-function asWatched(record: TaskRecord, check: Healthcheck, wallMs: number): TaskRecord {
+function withHealthMonitor(record: TaskRecord, check: Healthcheck, wallMs: number): TaskRecord {
   const { state, container, health: told = emptyHealth } = record.status
   const health: Health =
     state === 'running' && told.state === 'starting' ? { ...told, state: 'healthy' } : told
-  const watched = { ...record, watch: newWatch(check, health) }
+  const watched = { ...record, watch: newHealthMonitor(check, health) }
   if (state === 'running') return watched
   // The health check's start period begins at the container's start time. If that time is unknown,
   // the period begins now.
   const since = container === undefined ? wallMs : record.status.timestampMs
-  return become(watched, { state: 'starting', wallMs: since })
+  return transition(watched, { state: 'starting', wallMs: since })
 }
 
 function afterStop(record: TaskRecord, wallMs: number): TaskRecord {
@@ -650,7 +651,7 @@ function afterStop(record: TaskRecord, wallMs: number): TaskRecord {
   if (ending === undefined) return stopped
   const isOwnFault = ending.state === 'failed' && ending.isFenced !== true && isUnhealthy(record)
   const error = isOwnFault ? unhealthy(exit, record) : ending.error
-  return become(withExitCode(stopped, exit), { ...ending, error, wallMs })
+  return transition(withExitCode(stopped, exit), { ...ending, error, wallMs })
 }
 
 /**
@@ -666,7 +667,7 @@ function settleExit(record: TaskRecord, wallMs: number): TaskRecord {
   const error = isUnhealthy(record) && !isFencing(record) ? unhealthy(exit, record) : found
   const isUnwanted = record.isForgotten || !isWanted(record.task.desiredState)
   const state = isUnwanted ? 'shutdown' : error === '' ? 'complete' : 'failed'
-  return become(withExitCode(ended, exit), {
+  return transition(withExitCode(ended, exit), {
     state,
     error: isUnwanted ? '' : error,
     wallMs,
@@ -741,7 +742,7 @@ const MESSAGES: Readonly<Partial<Record<TaskState, string>>> = {
   shutdown: 'shutdown',
 }
 
-type Becoming = {
+type Transition = {
   readonly state: TaskState
   readonly error?: string
   readonly unseen?: boolean
@@ -753,14 +754,14 @@ type Becoming = {
  * Returns the record with a new status. If the task already has a final state, its status does not
  * change.
  */
-function become(record: TaskRecord, to: Becoming): TaskRecord {
+function transition(record: TaskRecord, to: Transition): TaskRecord {
   if (isTerminal(record.status.state)) return record
-  return { ...record, status: becoming(record.status, to) }
+  return { ...record, status: nextStatus(record.status, to) }
 }
 
-function becoming(
+function nextStatus(
   status: TaskStatus,
-  { state, error, unseen, isFenced, wallMs }: Becoming,
+  { state, error, unseen, isFenced, wallMs }: Transition,
 ): TaskStatus {
   return {
     ...status,

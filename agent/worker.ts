@@ -37,13 +37,12 @@ import {
   forget,
   getStopAfterMs,
   hasRun,
-  isAtRest,
   isCutOff,
   isFencing,
-  isToDrain,
-  isToStart,
-  isWatched,
+  isSteady,
   mustBeDurable,
+  mustDrain,
+  needsStart,
   newRecord,
   type Operation,
   type OperationKind,
@@ -56,6 +55,7 @@ import {
   reassign,
   refuse,
   restore,
+  shouldProbe,
   succeed,
   type TaskRecord,
 } from './task.ts'
@@ -184,7 +184,7 @@ export class Worker {
    * true when the agent accepts the first task list from the managers, or when the node leaves the
    * cluster.
    */
-  #isReleased = false
+  #mayStartOrStop = false
   #isLeaving = false
   /**
    * The IDs of the tasks that were removed because the node is leaving the cluster. If the daemon
@@ -297,17 +297,17 @@ export class Worker {
    */
   accept(message: Assignments, wallMs: number): Verdict {
     assert(this.#isAdopted, 'sets come after the containers')
-    const verdict = this.#judge(message)
+    const verdict = this.#checkOrder(message)
     if (verdict !== 'accepted') return verdict
     if (!this.#dependencies.areComplete(message)) return 'gap'
     this.#dependencies.accept(message)
     this.#mark = message.mark ?? ZERO_MARK
     this.#durable.touch()
     for (const task of message.updates) this.#assign(task, wallMs)
-    if (message.full) this.#keepOnly(message, wallMs)
+    if (message.full) this.#removeUnassigned(message, wallMs)
     else for (const taskId of message.removedIds) this.#forget(taskId)
     this.#isSynced = true
-    this.#isReleased = true
+    this.#mayStartOrStop = true
     return verdict
   }
 
@@ -322,7 +322,7 @@ export class Worker {
 
   /** Removes all tasks because the node is leaving the cluster. */
   leave(wallMs: number): void {
-    this.#isReleased = true
+    this.#mayStartOrStop = true
     this.#isLeaving = true
     for (const taskId of this.#entries.keys()) this.#forget(taskId)
     this.#removeLeftovers(wallMs)
@@ -422,12 +422,12 @@ export class Worker {
       // after startup, before the agent has connected to a manager. The task's time limit may have
       // expired while the daemon was down.
       if (isCutOff(entry.record, contactAgeMs)) this.#fence(entry, effects, now)
-      else if (this.#isReleased) {
+      else if (this.#mayStartOrStop) {
         this.#proceed(entry, effects, now)
         this.#probe(entry, effects, now)
       }
       this.#report(entry, effects)
-      entry.restsAs = isAtRest(entry.record) ? entry.record : undefined
+      entry.restsAs = isSteady(entry.record) ? entry.record : undefined
     }
     this.#dependencies.release(() => this.#listWaiting())
     return effects
@@ -435,10 +435,10 @@ export class Worker {
 
   /** Returns the tasks that should run but whose container has not been started yet. */
   *#listWaiting(): Iterable<Task> {
-    for (const { record } of this.#entries.values()) if (isToStart(record)) yield record.task
+    for (const { record } of this.#entries.values()) if (needsStart(record)) yield record.task
   }
 
-  #judge(message: Assignments): Verdict {
+  #checkOrder(message: Assignments): Verdict {
     const order = compareMarks(message.mark ?? ZERO_MARK, this.#mark)
     if (message.full) return order < 0 ? 'stale' : 'accepted'
     if (!this.#isSynced) return 'gap'
@@ -471,7 +471,7 @@ export class Worker {
     if (order > 0 || (order === 0 && !isOfSameContainer(told, status))) entry.reported = undefined
   }
 
-  #keepOnly(message: Assignments, wallMs: number): void {
+  #removeUnassigned(message: Assignments, wallMs: number): void {
     const assigned = new Set(message.updates.map((task) => task.id))
     for (const taskId of this.#entries.keys()) if (!assigned.has(taskId)) this.#forget(taskId)
     this.#removeLeftovers(wallMs)
@@ -565,7 +565,7 @@ export class Worker {
     const { record } = entry
     const { watch } = record
     if (watch === undefined) return
-    if (!isWatched(record)) {
+    if (!shouldProbe(record)) {
       if (watch.probe === undefined || watch.probe.isCancelled) return
       effects.push({ kind: 'cancel', id: watch.probe.id })
       entry.record = { ...record, watch: cancelProbe(watch) }
@@ -585,7 +585,7 @@ export class Worker {
     const mayBeUnsaved = isClearing && this.#durable.isBlocked
     if (!mayBeUnsaved && !this.#durable.isDurable(entry.version)) return false
     if (entry.record.failures > 0 && nowMs < entry.retryMs) return false
-    if (entry.record.failures === 0 && isToDrain(entry.record) && !this.#hasDrained(entry, nowMs))
+    if (entry.record.failures === 0 && mustDrain(entry.record) && !this.#hasDrained(entry, nowMs))
       return false
     return operation !== 'prepare' || this.#preparing < PREPARING_MAX
   }

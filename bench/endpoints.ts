@@ -9,7 +9,7 @@
 import type { ChildProcess } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { parseArgs } from 'node:util'
-import { isContainers, mustTsswarm, waitFor } from '../deploy/quickstart/cluster.ts'
+import { mustTsswarm, usesContainers, waitFor } from '../deploy/quickstart/cluster.ts'
 import { type Cluster, openCluster, segmentOf } from '../test/e2e/cluster.ts'
 import { inNamespace, outputIn } from '../test/e2e/namespaces.ts'
 import { printFigures } from './report.ts'
@@ -31,7 +31,7 @@ export async function run(args: readonly string[]): Promise<void> {
     args: [...args],
     options: { rounds: { type: 'string', default: '3' } },
   })
-  if (!isContainers) throw new Error('containers need root on Linux')
+  if (!usesContainers) throw new Error('containers need root on Linux')
   const cluster = await openCluster(CLUSTER, { hosts: 2, managers: 1 })
   const watched: Watched[] = []
   try {

@@ -12,13 +12,13 @@ import { parseArgs } from 'node:util'
 import { callApi } from '../deploy/quickstart/api.ts'
 import {
   type Host,
-  isContainers,
   newState,
   removeAll,
   type State,
   sleep,
   startDaemon,
   stopDaemon,
+  usesContainers,
   waitFor,
 } from '../deploy/quickstart/cluster.ts'
 import { setLink } from '../deploy/quickstart/hosts.ts'
@@ -54,7 +54,7 @@ export async function run(args: readonly string[]): Promise<void> {
   const nice = Number(values.nice)
   const folder = newBenchFolder('failover')
   const place = { folder, net: { prefix: 'tsbf', number: 93 } }
-  const state = isContainers
+  const state = usesContainers
     ? newState(place, {
         hosts: MANAGERS,
         managers: MANAGERS,
@@ -62,7 +62,7 @@ export async function run(args: readonly string[]): Promise<void> {
       })
     : await startLoopback(folder, MANAGERS)
   try {
-    if (isContainers) {
+    if (usesContainers) {
       await Promise.all(state.hosts.map((host) => startDaemon(state, host)))
       await form(state)
     }
@@ -81,8 +81,8 @@ export async function run(args: readonly string[]): Promise<void> {
     }
     const rounds = { state, acknowledged, nice }
     const kills = await measure(death, Number(values.kills), rounds)
-    const cuts = isContainers ? await measure(cut, Number(values.cuts), rounds) : []
-    const stalls = isContainers ? await measure(stall, Number(values.stalls), rounds) : []
+    const cuts = usesContainers ? await measure(cut, Number(values.cuts), rounds) : []
+    const stalls = usesContainers ? await measure(stall, Number(values.stalls), rounds) : []
     const missing = await countMissing(state, acknowledged)
     printFigures('from the loss of the leader to the next write', [
       { name: 'daemon killed', unit: 'ms', samples: kills },
@@ -92,10 +92,10 @@ export async function run(args: readonly string[]): Promise<void> {
         : [{ name: 'main thread stalled', unit: 'ms', samples: stalls }]),
     ])
     process.stdout.write(`${acknowledged.length} writes acknowledged, ${missing} missing\n`)
-    if (!isContainers) process.stdout.write('skipped cuts and stalls: they need root on Linux\n')
+    if (!usesContainers) process.stdout.write('skipped cuts and stalls: they need root on Linux\n')
     if (missing > 0) process.exitCode = 1
   } finally {
-    if (isContainers) removeAll(place)
+    if (usesContainers) removeAll(place)
     else stopLoopback(state)
   }
 }

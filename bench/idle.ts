@@ -9,13 +9,13 @@ import { readFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
 import {
   type Host,
-  isContainers,
   newState,
   removeAll,
   type State,
   sleep,
   startDaemon,
   TSSWARM,
+  usesContainers,
 } from '../deploy/quickstart/cluster.ts'
 import { findProcesses } from '../deploy/quickstart/processes.ts'
 import { form, newBenchFolder, startLoopback, stopLoopback } from './cluster/loopback.ts'
@@ -35,11 +35,11 @@ export async function run(args: readonly string[]): Promise<void> {
   })
   const folder = newBenchFolder('idle')
   const place = { folder, net: { prefix: 'tsbi', number: 95 } }
-  const state = isContainers
+  const state = usesContainers
     ? newState(place, { hosts: MANAGERS, managers: MANAGERS })
     : await startLoopback(folder, MANAGERS)
   try {
-    if (isContainers) {
+    if (usesContainers) {
       await Promise.all(state.hosts.map((host) => startDaemon(state, host)))
       await form(state)
     }
@@ -55,7 +55,7 @@ export async function run(args: readonly string[]): Promise<void> {
       { name: 'tsswarm node ls', unit: 'ms', samples: lists },
     ])
   } finally {
-    if (isContainers) removeAll(place)
+    if (usesContainers) removeAll(place)
     else stopLoopback(state)
   }
 }

@@ -13,7 +13,7 @@ import { writeFileSync } from 'node:fs'
 import { cpus } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { type Host, isContainers, waitFor } from '../deploy/quickstart/cluster.ts'
+import { type Host, usesContainers, waitFor } from '../deploy/quickstart/cluster.ts'
 import { buildImage, busyboxLayer, imageFile, pushImage } from '../deploy/quickstart/image.ts'
 import { type Cluster, openCluster } from '../test/e2e/cluster.ts'
 
@@ -33,7 +33,7 @@ export async function run(args: readonly string[]): Promise<void> {
       link: { type: 'string', default: '1000' },
     },
   })
-  if (!isContainers) throw new Error('containers need root on Linux')
+  if (!usesContainers) throw new Error('containers need root on Linux')
   const bytes = Number(values.size) * 1e6
   const pull = { image: newImage(bytes), bytes, link: `${values.link}mbit` }
   const alone = await measure('off', pull)

@@ -17,13 +17,13 @@ import { callApi } from '../deploy/quickstart/api.ts'
 import {
   type Host,
   IMAGE,
-  isContainers,
   newState,
-  type QuickstartPlace,
+  type QuickstartLocation,
   removeAll,
   sleep,
   startDaemon,
   stopDaemon,
+  usesContainers,
   waitFor,
 } from '../deploy/quickstart/cluster.ts'
 import { kill } from '../deploy/quickstart/processes.ts'
@@ -53,8 +53,8 @@ export async function run(args: readonly string[]): Promise<void> {
       every: { type: 'string', default: '5000' },
     },
   })
-  if (!isContainers) throw new Error('containers need root on Linux')
-  const place: QuickstartPlace = {
+  if (!usesContainers) throw new Error('containers need root on Linux')
+  const place: QuickstartLocation = {
     folder: newBenchFolder('keeper'),
     net: { prefix: 'tsbk', number: 97 },
   }

@@ -16,14 +16,14 @@ import { callApi } from '../deploy/quickstart/api.ts'
 import {
   type Host,
   IMAGE,
-  isContainers,
   mustTsswarm,
   newState,
-  type QuickstartPlace,
+  type QuickstartLocation,
   removeAll,
   sleep,
   startDaemon,
   TSSWARM,
+  usesContainers,
   waitFor,
 } from '../deploy/quickstart/cluster.ts'
 import { findProcesses } from '../deploy/quickstart/processes.ts'
@@ -78,8 +78,8 @@ export async function run(args: readonly string[]): Promise<void> {
       nice: { type: 'string', default: '0' },
     },
   })
-  if (!isContainers) throw new Error('containers need root on Linux')
-  const place: QuickstartPlace = {
+  if (!usesContainers) throw new Error('containers need root on Linux')
+  const place: QuickstartLocation = {
     folder: newBenchFolder('logs'),
     net: { prefix: 'tsbl', number: 95 },
   }

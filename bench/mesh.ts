@@ -9,7 +9,7 @@
  * Set an option to 0 to skip its phase. The benchmark needs root on Linux, and python3.
  */
 import { parseArgs } from 'node:util'
-import { isContainers, mustTsswarm, sleep, waitFor } from '../deploy/quickstart/cluster.ts'
+import { mustTsswarm, sleep, usesContainers, waitFor } from '../deploy/quickstart/cluster.ts'
 import { newSeededRandom, type Random } from '../lib/random.ts'
 import { asJson, asList, type Cluster, IMAGE, openCluster, placesOf } from '../test/e2e/cluster.ts'
 import { call, endServers, hold, outputIn, serve } from '../test/e2e/namespaces.ts'
@@ -42,7 +42,7 @@ export async function run(args: readonly string[]): Promise<void> {
       seconds: { type: 'string', default: '60' },
     },
   })
-  if (!isContainers) throw new Error('containers need root on Linux')
+  if (!usesContainers) throw new Error('containers need root on Linux')
   const cluster = await openCluster(CLUSTER, { hosts: 5, managers: 3 })
   try {
     const [changes, rate, seconds] = [values.changes, values.rate, values.seconds].map(Number)

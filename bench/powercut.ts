@@ -10,7 +10,7 @@
  * root on Linux. Option: `--rounds N`.
  */
 import { parseArgs } from 'node:util'
-import { isContainers, mustTsswarm, waitFor } from '../deploy/quickstart/cluster.ts'
+import { mustTsswarm, usesContainers, waitFor } from '../deploy/quickstart/cluster.ts'
 import { asList, type Cluster, openCluster, segmentOf, type TaskView } from '../test/e2e/cluster.ts'
 import { outputIn } from '../test/e2e/namespaces.ts'
 import { printFigures } from './report.ts'
@@ -27,7 +27,7 @@ export async function run(args: readonly string[]): Promise<void> {
     args: [...args],
     options: { rounds: { type: 'string', default: '3' } },
   })
-  if (!isContainers) throw new Error('containers need root on Linux')
+  if (!usesContainers) throw new Error('containers need root on Linux')
   const cluster = await openCluster(CLUSTER, { hosts: 4, managers: 3 })
   try {
     await mustTsswarm(cluster.host(1), 'network', 'create', NETWORK)

@@ -13,7 +13,7 @@ import { randomBytes } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs, promisify } from 'node:util'
-import { isContainers, sleep } from '../deploy/quickstart/cluster.ts'
+import { sleep, usesContainers } from '../deploy/quickstart/cluster.ts'
 import { buildImage, busyboxLayer, imageFile, pushImage } from '../deploy/quickstart/image.ts'
 import { type ImageHost, openImageHost } from '../test/e2e/image-host.ts'
 import { raisePriority } from './cluster/priority.ts'
@@ -44,7 +44,7 @@ export async function run(args: readonly string[]): Promise<void> {
     process.stdout.write(String(await push(pushTo, Number(values.mb), Number(values.layers))))
     return
   }
-  if (!isContainers) throw new Error('containers need root on Linux')
+  if (!usesContainers) throw new Error('containers need root on Linux')
   const nice = Number(values.nice)
   const host = await openImageHost()
   try {

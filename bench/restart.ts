@@ -7,7 +7,7 @@
  * benchmark needs root on Linux. Options: `--term SECONDS --kill SECONDS`.
  */
 import { parseArgs } from 'node:util'
-import { isContainers, sleep } from '../deploy/quickstart/cluster.ts'
+import { sleep, usesContainers } from '../deploy/quickstart/cluster.ts'
 import { type Cluster, openCluster } from '../test/e2e/cluster.ts'
 import { printFigures } from './report.ts'
 
@@ -22,7 +22,7 @@ export async function run(args: readonly string[]): Promise<void> {
       kill: { type: 'string', default: '6' },
     },
   })
-  if (!isContainers) throw new Error('containers need root on Linux')
+  if (!usesContainers) throw new Error('containers need root on Linux')
   const cluster = await openCluster(CLUSTER, { hosts: 4, managers: 3 })
   try {
     await cluster.createService(cluster.host(1), { name: 'web', replicas: REPLICAS })

@@ -9,11 +9,11 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs, promisify } from 'node:util'
 import {
-  isContainers,
   newState,
-  type QuickstartPlace,
+  type QuickstartLocation,
   removeAll,
   startDaemon,
+  usesContainers,
 } from '../deploy/quickstart/cluster.ts'
 import { defined } from '../lib/assert.ts'
 import { Engines, newImageArchive } from '../test/docker/engines.ts'
@@ -42,8 +42,8 @@ export async function run(args: readonly string[]): Promise<void> {
     args: [...args],
     options: { runs: { type: 'string', default: '20' }, builds: { type: 'string', default: '5' } },
   })
-  if (!isContainers) throw new Error('containers need root on Linux')
-  const place: QuickstartPlace = {
+  if (!usesContainers) throw new Error('containers need root on Linux')
+  const place: QuickstartLocation = {
     folder: newBenchFolder('standalone'),
     net: { prefix: 'tsbd', number: 91 },
   }

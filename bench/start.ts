@@ -9,13 +9,13 @@ import { callApi } from '../deploy/quickstart/api.ts'
 import {
   type Host,
   IMAGE,
-  isContainers,
   mustTsswarm,
   newState,
-  type QuickstartPlace,
+  type QuickstartLocation,
   removeAll,
   sleep,
   startDaemon,
+  usesContainers,
   waitFor,
 } from '../deploy/quickstart/cluster.ts'
 import { findProcesses } from '../deploy/quickstart/processes.ts'
@@ -40,8 +40,8 @@ export async function run(args: readonly string[]): Promise<void> {
       nice: { type: 'string', default: '0' },
     },
   })
-  if (!isContainers) throw new Error('containers need root on Linux')
-  const place: QuickstartPlace = {
+  if (!usesContainers) throw new Error('containers need root on Linux')
+  const place: QuickstartLocation = {
     folder: newBenchFolder('start'),
     net: { prefix: 'tsbs', number: 91 },
   }

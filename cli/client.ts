@@ -103,7 +103,7 @@ export class Client {
    * Registers the name that the user typed for an object, so that later daemon errors show this
    * name instead of the object's ID.
    */
-  nameInErrors(id: string, name: string): void {
+  setDisplayName(id: string, name: string): void {
     this.#names.set(id, name)
   }
 
@@ -286,7 +286,7 @@ export class Client {
       )
     const said = textAt(parseJson(text), 'message') || text.trim() || `HTTP status ${status}`
     const hint = said.includes('TLS connections only') ? ': set TSSWARM_TOKEN or --tlscert' : ''
-    let message = nameOwnCommands(said) + hint
+    let message = rewriteDockerCommands(said) + hint
     for (const [id, name] of this.#names) message = message.replaceAll(id, name)
     return new SwarmError(
       CODES.get(status) ?? 'unknown',
@@ -332,7 +332,7 @@ const UPDATE_ATTEMPTS_MAX = 5
 /**
  * Calls `update`, which does a read-modify-write of an object, and retries on a version conflict.
  */
-export async function untilInSequence<T>(update: () => Promise<T>): Promise<T> {
+export async function retryOnConflict<T>(update: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt += 1) {
     try {
       return await update()
@@ -436,6 +436,6 @@ const SHARED_COMMANDS =
  * Replaces `docker` commands in a daemon message with their `tsswarm` equivalents. The daemon's
  * messages mention `docker` because it also serves Docker clients.
  */
-export function nameOwnCommands(message: string): string {
+export function rewriteDockerCommands(message: string): string {
   return message.replaceAll(SHARED_COMMANDS, '$1tsswarm ')
 }

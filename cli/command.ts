@@ -103,7 +103,7 @@ export type Invocation = {
   readonly client: Client
 }
 
-export type Given = Pick<Invocation, 'args' | 'flags'>
+export type CommandInput = Pick<Invocation, 'args' | 'flags'>
 
 /** The values of a command's flags, by long name without dashes. */
 export type Flags = {
@@ -133,7 +133,7 @@ export function nameOfFlag(flags: string): string {
 export function addCommand(
   parent: Command,
   spec: CommandSpec,
-  start: (spec: CommandSpec, given: Given) => Promise<void>,
+  start: (spec: CommandSpec, given: CommandInput) => Promise<void>,
 ): void {
   const command = parent.command(spec.name).summary(spec.summary).description(spec.summary)
   if (spec.args !== '') command.arguments(spec.args)
@@ -153,7 +153,7 @@ function addFlag(command: Command, { flags, help, isList }: FlagSpec): void {
   const option = new Option(flags, help)
   if (isList) option.argParser((value: string, before: unknown) => [...asTexts(before), value])
   command.addOption(option)
-  // Register a hidden `--no-flag` form for each boolean flag. `spellSwitches` needs this form,
+  // Register a hidden `--no-flag` form for each boolean flag. `normalizeSwitches` needs this form,
   // because it rewrites the user's `--flag=false` to `--no-flag`.
   if (option.isBoolean() && !option.negate)
     command.addOption(new Option(`--no-${nameOfFlag(flags)}`).hideHelp())
@@ -209,12 +209,12 @@ function asTexts(value: unknown): readonly string[] {
  * and `--flag=false` becomes `--no-flag`. Arguments after `--` are left unchanged, and so is the
  * command line for a container.
  */
-export function spellSwitches(command: Command, args: readonly string[]): readonly string[] {
+export function normalizeSwitches(command: Command, args: readonly string[]): readonly string[] {
   const spelt: string[] = []
   for (const [position, arg] of args.entries()) {
     if (arg === '--') return [...spelt, ...args.slice(position)]
     const before = args[position - 1]
-    const isValue = before !== undefined && takesNext(command, before) && spelt.length > 0
+    const isValue = before !== undefined && takesValue(command, before) && spelt.length > 0
     if (isValue) {
       spelt.push(arg)
       continue
@@ -224,15 +224,15 @@ export function spellSwitches(command: Command, args: readonly string[]): readon
         (sub) => sub.name() === arg || sub.aliases().includes(arg),
       )
       const rest = args.slice(position + 1)
-      if (child !== undefined) return [...spelt, arg, ...spellSwitches(child, rest)]
+      if (child !== undefined) return [...spelt, arg, ...normalizeSwitches(child, rest)]
       if (isPassThrough(command)) return [...spelt, arg, ...rest]
     }
-    spelt.push(spellSwitch(command, arg))
+    spelt.push(normalizeSwitch(command, arg))
   }
   return spelt
 }
 
-function spellSwitch(command: Command, arg: string): string {
+function normalizeSwitch(command: Command, arg: string): string {
   const match = /^--([a-z0-9-]+)=(.*)$/.exec(arg)
   const [, name, value] = match ?? []
   const option = command.options.find(({ long }) => long === `--${name}`)
@@ -242,7 +242,7 @@ function spellSwitch(command: Command, arg: string): string {
   throw usageError(`invalid argument "${value}" for "--${name}": use true or false`)
 }
 
-function takesNext(command: Command, arg: string): boolean {
+function takesValue(command: Command, arg: string): boolean {
   return command.options.some(
     (option) => option.required && (option.long === arg || option.short === arg),
   )

@@ -9,14 +9,14 @@ import type { FlagSpec, Flags, World } from './command.ts'
 
 export const YES_FLAG: FlagSpec = { flags: '-y, --yes', help: 'Do not ask for confirmation' }
 
-type Deed = {
+type Confirmation = {
   /** The command that needs confirmation, for example `volume prune`. */
   readonly command: string
   readonly warning: string
 }
 
 /** Asks for confirmation, unless `--force` was given. Throws if the user does not confirm. */
-export async function confirm(world: World, flags: Flags, deed: Deed): Promise<void> {
+export async function confirm(world: World, flags: Flags, deed: Confirmation): Promise<void> {
   if (flags.has('force')) return
   if (!world.isStdinTty)
     throw new Error(
@@ -29,7 +29,11 @@ export async function confirm(world: World, flags: Flags, deed: Deed): Promise<v
  * Asks for confirmation in a command whose Docker equivalent does not ask. The prompt is skipped if
  * `--yes` was given or there is no terminal.
  */
-export async function confirmLoss(world: World, flags: Flags, deed: Deed): Promise<void> {
+export async function confirmIfInteractive(
+  world: World,
+  flags: Flags,
+  deed: Confirmation,
+): Promise<void> {
   if (world.isStdinTty && !flags.has('yes')) await ask(world, deed)
 }
 
@@ -54,7 +58,7 @@ export async function listPresent(
 }
 
 /** Prompts on stderr, because stdout may be piped to another program. */
-async function ask(world: World, { command, warning }: Deed): Promise<void> {
+async function ask(world: World, { command, warning }: Confirmation): Promise<void> {
   const question = `WARNING! ${warning}\nAre you sure you want to continue? [y/N] `
   await world.writeBytes('stderr', Buffer.from(question))
   for await (const chunk of world.stdin) {

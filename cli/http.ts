@@ -40,7 +40,7 @@ export async function exchange(socket: Duplex, request: HttpRequest): Promise<Ht
       const { status, headers } = await readHead(source)
       // Informational replies (status 1xx) are skipped, because the final reply follows them.
       if (status >= 200)
-        return { status, headers, body: untilEnd(socket, bodyOf(source, status, headers)) }
+        return { status, headers, body: readThenClose(socket, bodyOf(source, status, headers)) }
     }
   } catch (error) {
     socket.destroy()
@@ -60,7 +60,7 @@ export async function upgrade(socket: Duplex, request: HttpRequest): Promise<Htt
   try {
     const { status, headers: given } = await readHead(source)
     const body = status === 101 ? source.rest() : bodyOf(source, status, given)
-    return { status, headers: given, body: untilEnd(socket, body) }
+    return { status, headers: given, body: readThenClose(socket, body) }
   } catch (error) {
     socket.destroy()
     throw error
@@ -154,7 +154,7 @@ async function* readChunks(source: ByteSource): AsyncGenerator<Buffer> {
 }
 
 /** Yields the body and closes the connection afterwards, even if the reader stops early. */
-async function* untilEnd(socket: Duplex, body: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+async function* readThenClose(socket: Duplex, body: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   try {
     yield* body
   } finally {
@@ -199,14 +199,14 @@ class ByteSource {
       const part = this.#pending
       this.#pending = Buffer.alloc(0)
       if (part.length > 0) yield part
-    } while (await this.#more())
+    } while (await this.#readMore())
   }
 
   async #require(): Promise<void> {
-    if (!(await this.#more())) throw new Error('the connection ended before the answer did')
+    if (!(await this.#readMore())) throw new Error('the connection ended before the answer did')
   }
 
-  async #more(): Promise<boolean> {
+  async #readMore(): Promise<boolean> {
     const { value, done } = await this.#chunks.next()
     if (done) return false
     this.#pending = this.#pending.length === 0 ? value : Buffer.concat([this.#pending, value])

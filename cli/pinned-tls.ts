@@ -17,7 +17,7 @@ export async function connectPinned(
 ): Promise<TLSSocket> {
   const socket = connect({ ...options, rejectUnauthorized: false })
   await once(socket, 'secureConnect')
-  if (isServerOf(socket.getPeerX509Certificate(), fingerprint)) return socket
+  if (isTrustedServer(socket.getPeerX509Certificate(), fingerprint)) return socket
   socket.destroy()
   throw new SwarmError(
     'unauthenticated',
@@ -30,7 +30,7 @@ export async function connectPinned(
  * name is not checked, because the CA issues server certificates only to managers. The key usage is
  * checked, because the same CA also issues client certificates to users.
  */
-function isServerOf(certificate: X509Certificate | undefined, fingerprint: string): boolean {
+function isTrustedServer(certificate: X509Certificate | undefined, fingerprint: string): boolean {
   const ca = certificate?.issuerCertificate
   if (certificate === undefined || ca === undefined) return false
   return (

@@ -7,12 +7,12 @@ import manifest from '../package.json' with { type: 'json' }
 import { Client, findEndpoint, parseConsistency } from './client.ts'
 import {
   addCommand,
+  type CommandInput,
   type CommandSpec,
   type Entry,
-  type Given,
   type Loaded,
   messageOf,
-  spellSwitches,
+  normalizeSwitches,
   type World,
 } from './command.ts'
 import { ENTRIES, loadEntry } from './command-list.ts'
@@ -23,7 +23,7 @@ import { exitCodeOf, USAGE_EXIT_CODE } from './usage-error.ts'
 /** Runs the command line and returns the exit code. Errors are printed, never thrown. */
 export async function run(args: readonly string[], given: World): Promise<number> {
   const world = withoutControls(given)
-  const asked = spellHelp(args)
+  const asked = normalizeHelp(args)
   let path = 'tsswarm'
   let spec: CommandSpec | undefined
   try {
@@ -32,7 +32,7 @@ export async function run(args: readonly string[], given: World): Promise<number
     if (found !== undefined)
       path = ['tsswarm', found.entry.name, ...(found.isGroup && spec ? [spec.name] : [])].join(' ')
     const program = newProgram(found, world)
-    await program.parseAsync([...spellSwitches(program, asked)], { from: 'user' })
+    await program.parseAsync([...normalizeSwitches(program, asked)], { from: 'user' })
     return 0
   } catch (error) {
     return await report(error, { world, path, spec, isJson: asked.includes('--json') })
@@ -53,7 +53,7 @@ function withoutControls(world: World): World {
 /**
  * Converts `help service create` to `service create --help`, and an empty command line to `--help`.
  */
-function spellHelp(args: readonly string[]): readonly string[] {
+function normalizeHelp(args: readonly string[]): readonly string[] {
   if (args.length === 0) return ['--help']
   return args[0] === 'help' ? [...args.slice(1), '--help'] : args
 }
@@ -112,7 +112,7 @@ function newProgram(found: Loaded | undefined, world: World): Command {
     for (const spec of loaded?.commands ?? []) addCommand(group, spec, start)
   }
 
-  async function start(spec: CommandSpec, given: Given): Promise<void> {
+  async function start(spec: CommandSpec, given: CommandInput): Promise<void> {
     const client = new Client(
       findEndpoint(
         {

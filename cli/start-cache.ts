@@ -40,7 +40,7 @@ const CLOCK_LAG_MS = 10
  * Cleanup deletes a cache folder only if it has been unused for this many milliseconds. A process
  * that is just starting might still need a recently used folder.
  */
-const KEPT_MS = 3_600_000
+const RETENTION_MS = 3_600_000
 
 /**
  * A file in the start-up cache, which holds tsswarm's TypeScript sources converted to JavaScript.
@@ -59,7 +59,7 @@ export function stripSources(root: string): readonly StrippedFile[] {
       .map((path) => `${folder}/${path}`),
   )
   const stripped = sources.sort().map((path) => ({
-    path: endingJs(path),
+    path: toJsPath(path),
     text: stripFile(root, path),
   }))
   const dashboard = readdirSync(join(root, 'ui'), { recursive: true, encoding: 'utf8' })
@@ -126,14 +126,14 @@ function publish(scratch: string, generation: string): void {
     renameSync(scratch, generation)
   } catch (error) {
     rmSync(scratch, { recursive: true })
-    if (!isTaken(error)) throw error
+    if (!isExistsError(error)) throw error
     // Touch the cache folder, because cleanup uses its mtime to tell when it was last used.
     const now = new Date()
     utimesSync(generation, now, now)
   }
 }
 
-function isTaken(error: unknown): boolean {
+function isExistsError(error: unknown): boolean {
   const code = error instanceof Error && 'code' in error ? error.code : ''
   return code === 'ENOTEMPTY' || code === 'EEXIST'
 }
@@ -152,7 +152,7 @@ function removeUnused(cache: string, kept: readonly string[], nowMs: number): vo
     const path = join(cache, name)
     if (kept.includes(name) || name === 'current' || commands.includes(path)) continue
     const modifiedMs = statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? nowMs
-    if (nowMs - modifiedMs > KEPT_MS) rmSync(path, { recursive: true, force: true })
+    if (nowMs - modifiedMs > RETENTION_MS) rmSync(path, { recursive: true, force: true })
   }
 }
 
@@ -182,7 +182,7 @@ function writeTo(path: string, text: string): void {
   writeFileSync(path, text)
 }
 
-function endingJs(path: string): string {
+function toJsPath(path: string): string {
   return path.replace(/\.ts$/, '.js')
 }
 

@@ -191,7 +191,7 @@ export function formatPorts(ports: readonly Json[]): string {
   return ports
     .filter((port) => numberAt(port, 'PublishedPort') !== 0)
     .map((port) => {
-      const { host, protocol } = placeOf(port)
+      const { host, protocol } = bindingOf(port)
       return `${host}:${numberAt(port, 'PublishedPort')}->${numberAt(port, 'TargetPort')}/${protocol}`
     })
     .join(',')
@@ -205,7 +205,7 @@ export function formatPortRanges(ports: readonly Json[]): string {
   const ranges: PortRange[] = []
   const sorted = ports
     .map((port) => ({
-      ...placeOf(port),
+      ...bindingOf(port),
       published: numberAt(port, 'PublishedPort'),
       target: numberAt(port, 'TargetPort'),
     }))
@@ -238,7 +238,7 @@ type PortRange = {
   length: number
 }
 
-function placeOf(port: Json): { readonly host: string; readonly protocol: string } {
+function bindingOf(port: Json): { readonly host: string; readonly protocol: string } {
   const place = textAt(port, 'Address') || textAt(port, 'Interface') || '*'
   return {
     host: place.includes(':') ? `[${place}]` : place,

@@ -9,14 +9,14 @@
 import type { CommandSpec, Loaded } from './command.ts'
 import { loadAll } from './command-list.ts'
 
-const ON_NETWORKS = "services are put on networks: see 'tsswarm service update --network-add'"
+const NETWORK_HINT = "services are put on networks: see 'tsswarm service update --network-add'"
 /**
  * Docker's swarm commands that this version does not support, with the reason. docs/cli.md lists
  * them.
  */
 export const REFUSED_COMMANDS: Readonly<Record<string, string>> = {
-  'network connect': ON_NETWORKS,
-  'network disconnect': ON_NETWORKS,
+  'network connect': NETWORK_HINT,
+  'network disconnect': NETWORK_HINT,
   'volume update': 'there are no cluster volumes (CSI)',
 }
 

@@ -40,7 +40,7 @@ const FOLDERS = ['deploy/systemd', 'deploy/host', 'deploy/monitoring']
  * Matches library files that are left out of the release archive, because only developers, editors
  * and debuggers need them.
  */
-const LEFT_OUT =
+const EXCLUDED =
   /^(?:tests?|benchmarks?|bench|examples?|\.github)\/|\.test\.[cm]?js$|\.(?:[cm]?ts|map|md|markdown|tsbuildinfo)$/
 /**
  * Matches type-only packages. They are left out of the release even if a library lists them as
@@ -102,7 +102,7 @@ function fieldOf(value: unknown, key: string): object | boolean | undefined {
  */
 function copyLibrary(path: string, target: string): void {
   for (const entry of readdirSync(join(ROOT, path), { recursive: true, encoding: 'utf8' })) {
-    if (/(?:^|\/)node_modules(?:\/|$)/.test(entry) || LEFT_OUT.test(entry)) continue
+    if (/(?:^|\/)node_modules(?:\/|$)/.test(entry) || EXCLUDED.test(entry)) continue
     if (statSync(join(ROOT, path, entry)).isFile()) copy(join(path, entry), join(target, entry))
   }
 }

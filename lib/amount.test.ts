@@ -6,8 +6,8 @@ import {
   findDuration,
   findNanoCpus,
   formatBytes,
+  formatDiskSize,
   formatDuration,
-  formatSpace,
 } from './amount.ts'
 
 test.each<[string, number | undefined]>([
@@ -55,8 +55,8 @@ test('formatBytes() shows four digits', () => {
   ])
 })
 
-test('formatSpace() counts in thousands', () => {
-  expect([0, 4_096, 1_234_567_890].map(formatSpace)).toEqual(['0B', '4.096kB', '1.235GB'])
+test('formatDiskSize() counts in thousands', () => {
+  expect([0, 4_096, 1_234_567_890].map(formatDiskSize)).toEqual(['0B', '4.096kB', '1.235GB'])
 })
 
 test.each([

@@ -87,7 +87,7 @@ export function formatBytes(bytes: number): string {
 }
 
 /** Formats disk space like Docker, with four significant digits and decimal units: `4.096kB`. */
-export function formatSpace(bytes: number): string {
+export function formatDiskSize(bytes: number): string {
   return formatAmount(bytes, 1000, ['B', 'kB', 'MB', 'GB', 'TB', 'PB'])
 }
 

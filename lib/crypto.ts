@@ -22,7 +22,7 @@ export const NONCE_BYTES = 12
  */
 export const TAG_BYTES = 16
 
-const NOTHING = new Uint8Array(0)
+const EMPTY_BYTES = new Uint8Array(0)
 
 export function sha256(bytes: Uint8Array): Uint8Array {
   return plain(hash('sha256', bytes, 'buffer'))
@@ -72,7 +72,7 @@ export function seal(
 ): Uint8Array {
   assertSizes(key, options.nonce)
   const cipher = createCipheriv('aes-256-gcm', key, options.nonce)
-  cipher.setAAD(options.associated ?? NOTHING)
+  cipher.setAAD(options.associated ?? EMPTY_BYTES)
   const sealed = new Uint8Array(plaintext.length + TAG_BYTES)
   sealed.set(cipher.update(plaintext))
   cipher.final()
@@ -93,7 +93,7 @@ export function open(
   if (sealed.length < TAG_BYTES) return undefined
   const textLength = sealed.length - TAG_BYTES
   const decipher = createDecipheriv('aes-256-gcm', key, options.nonce)
-  decipher.setAAD(options.associated ?? NOTHING)
+  decipher.setAAD(options.associated ?? EMPTY_BYTES)
   decipher.setAuthTag(sealed.subarray(textLength))
   const plaintext = plain(decipher.update(sealed.subarray(0, textLength)))
   try {

@@ -8,11 +8,11 @@
  */
 const CAPACITY_MIN = 16
 /**
- * The hash table keeps between `PLACES_MIN` and `PLACES_MAX` times as many slots as values. The
+ * The hash table keeps between `SLOTS_PER_VALUE_MIN` and `SLOTS_PER_VALUE_MAX` times as many slots as values. The
  * minimum keeps probe sequences short, and the maximum limits memory usage.
  */
-const PLACES_MIN = 2
-const PLACES_MAX = 16
+const SLOTS_PER_VALUE_MIN = 2
+const SLOTS_PER_VALUE_MAX = 16
 /**
  * Only this many characters at the end of an id are hashed. That is enough for the random ids from
  * `id.ts`. Other strings work too, but may collide more often.
@@ -30,7 +30,7 @@ export class IdTable<V> {
    * a value's home slot to its actual slot are occupied.
    */
   #hashes = new Int32Array(CAPACITY_MIN)
-  #values: (V | undefined)[] = newPlaces(CAPACITY_MIN)
+  #values: (V | undefined)[] = newSlots(CAPACITY_MIN)
 
   /** `idOf` returns the id of a value. The id must not change while the value is in the table. */
   constructor(idOf: (value: V) => string) {
@@ -54,7 +54,8 @@ export class IdTable<V> {
       this.#hashes[at] = hashOf(id)
     }
     this.#values[at] = value
-    if (this.#size * PLACES_MIN > this.#hashes.length) this.#resize(2 * this.#hashes.length)
+    if (this.#size * SLOTS_PER_VALUE_MIN > this.#hashes.length)
+      this.#resize(2 * this.#hashes.length)
   }
 
   delete(id: string): void {
@@ -76,7 +77,7 @@ export class IdTable<V> {
     }
     hashes[gap] = FREE
     this.#values[gap] = undefined
-    if (this.#size * PLACES_MAX < hashes.length && hashes.length > CAPACITY_MIN)
+    if (this.#size * SLOTS_PER_VALUE_MAX < hashes.length && hashes.length > CAPACITY_MIN)
       this.#resize(hashes.length / 2)
   }
 
@@ -96,7 +97,7 @@ export class IdTable<V> {
     const hashes = this.#hashes
     const values = this.#values
     this.#hashes = new Int32Array(capacity)
-    this.#values = newPlaces(capacity)
+    this.#values = newSlots(capacity)
     for (let from = 0; from < hashes.length; from++) {
       const hash = hashes[from] ?? FREE
       if (hash === FREE) continue
@@ -108,7 +109,7 @@ export class IdTable<V> {
   }
 }
 
-function newPlaces<V>(count: number): (V | undefined)[] {
+function newSlots<V>(count: number): (V | undefined)[] {
   return new Array<V | undefined>(count)
 }
 

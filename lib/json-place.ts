@@ -44,7 +44,7 @@ export function findCount(place: JsonPlace): number | undefined {
 }
 
 /** Returns the JSON value as a string. Throws an error if it is not one of `words`. */
-export function wordOf<const V extends string>(place: JsonPlace, words: readonly V[]): V {
+export function choiceOf<const V extends string>(place: JsonPlace, words: readonly V[]): V {
   const text = textOf(place)
   const word = words.find((each) => each === text)
   if (word !== undefined) return word

@@ -12,7 +12,7 @@ const SPACE = /[ \t\r\n]*/y
 /** The tokens that may come next in the JSON text. */
 type Next = 'value' | 'value or ]' | 'name' | 'name or }' | ':' | ', or end'
 
-type Fault = { readonly at: number; readonly reason: string }
+type SyntaxIssue = { readonly at: number; readonly reason: string }
 
 /**
  * Parses the text. If it is invalid, the error names the file, the line, the column and the reason.
@@ -21,7 +21,7 @@ export function parseJsonText(text: string, name: string): unknown {
   try {
     return JSON.parse(text)
   } catch (cause) {
-    const { at, reason } = findFault(text)
+    const { at, reason } = findSyntaxIssue(text)
     const before = text.slice(0, at).split('\n')
     const column = (before.at(-1)?.length ?? 0) + 1
     throw new SwarmError(
@@ -32,7 +32,7 @@ export function parseJsonText(text: string, name: string): unknown {
   }
 }
 
-function findFault(text: string): Fault {
+function findSyntaxIssue(text: string): SyntaxIssue {
   const open: string[] = []
   let next: Next = 'value'
   for (let at = skipSpace(text, 0); ; at = skipSpace(text, at)) {
@@ -40,7 +40,7 @@ function findFault(text: string): Fault {
     TOKEN.lastIndex = at
     const token = TOKEN.exec(text)?.[0]
     if (token === undefined) return { at, reason: describeCharacter(text.slice(at, at + 2)) }
-    const after = follow(token, next, open)
+    const after = nextState(token, next, open)
     if (after === undefined) return { at, reason: describeToken(token, next) }
     next = after
     at += token.length
@@ -51,7 +51,7 @@ function findFault(text: string): Fault {
  * Advances the JSON parser by one token. `next` says which tokens are allowed here. Returns which
  * tokens are allowed after `token`, or undefined if `token` itself is not allowed.
  */
-function follow(token: string, next: Next, open: string[]): Next | undefined {
+function nextState(token: string, next: Next, open: string[]): Next | undefined {
   const isEnd = token === '}' || token === ']'
   if (isEnd) {
     const opener = token === '}' ? '{' : '['

@@ -15,7 +15,7 @@ export const GAP_MAX_MS = 1_000
 
 export class LivedTime {
   #livedMs: number
-  #lookedMs: number
+  #lastReadMs: number
 
   /**
    * Starts the clock at `nowMs`, the current monotonic time. From then on, the clock does not count
@@ -23,7 +23,7 @@ export class LivedTime {
    */
   constructor(nowMs: number) {
     this.#livedMs = nowMs
-    this.#lookedMs = nowMs
+    this.#lastReadMs = nowMs
   }
 
   /**
@@ -31,8 +31,8 @@ export class LivedTime {
    * is the current monotonic time.
    */
   at(nowMs: number): number {
-    this.#livedMs += Math.min(nowMs - this.#lookedMs, GAP_MAX_MS)
-    this.#lookedMs = nowMs
+    this.#livedMs += Math.min(nowMs - this.#lastReadMs, GAP_MAX_MS)
+    this.#lastReadMs = nowMs
     return this.#livedMs
   }
 }

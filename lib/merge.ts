@@ -102,14 +102,14 @@ function mergeRecords(
   const merged: Record<string, unknown> = {}
   for (const name of new Set([...Object.keys(theirs), ...Object.keys(mine)])) {
     const [left, right] = [mine[name], theirs[name]]
-    const former = base === undefined ? [left, right].find(isNothing) : base[name]
+    const former = base === undefined ? [left, right].find(isEmpty) : base[name]
     const sides = { base: former, mine: left, theirs: right }
     merged[name] = mergeValue(sides, path === '' ? name : `${path}.${name}`, keyOf)
   }
   return merged
 }
 
-function isNothing(value: unknown): boolean {
+function isEmpty(value: unknown): boolean {
   if (value instanceof Map) return value.size === 0
   return Array.isArray(value) ? value.length === 0 : !value
 }

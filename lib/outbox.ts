@@ -8,7 +8,7 @@ import { assert } from './assert.ts'
 export class Outbox<T> {
   #waiting: T[] = []
   /** The last batch returned by `ready`, until the caller acknowledges it with `advance`. */
-  #given: readonly T[] | undefined
+  #inFlight: readonly T[] | undefined
 
   push(effect: T): void {
     this.#waiting.push(effect)
@@ -20,10 +20,10 @@ export class Outbox<T> {
    * with `advance`.
    */
   ready(): readonly T[] | undefined {
-    if (this.#given !== undefined || this.#waiting.length === 0) return undefined
-    this.#given = this.#waiting
+    if (this.#inFlight !== undefined || this.#waiting.length === 0) return undefined
+    this.#inFlight = this.#waiting
     this.#waiting = []
-    return this.#given
+    return this.#inFlight
   }
 
   /**
@@ -31,7 +31,7 @@ export class Outbox<T> {
    * `ready` does not return the next batch until this is called.
    */
   advance(batch: readonly T[]): void {
-    assert(batch === this.#given, 'only the batch that was given can be done')
-    this.#given = undefined
+    assert(batch === this.#inFlight, 'only the batch that was given can be done')
+    this.#inFlight = undefined
   }
 }

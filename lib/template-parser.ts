@@ -75,7 +75,7 @@ class Parser {
   parse(): readonly TemplateNode[] {
     const { nodes, end } = this.#parseNodes()
     if (end !== undefined)
-      throw this.#fault(end.at, 'this is only allowed inside if, range or with')
+      throw this.#syntaxError(end.at, 'this is only allowed inside if, range or with')
     return nodes
   }
 
@@ -104,7 +104,7 @@ class Parser {
     const { names, pipe } = this.#parseHeader(header, at)
     const body = this.#parseNodes()
     const otherwise = this.#parseElse(body)
-    if (otherwise.end === undefined) throw this.#fault(at, `this ${kind} has no {{end}}`)
+    if (otherwise.end === undefined) throw this.#syntaxError(at, `this ${kind} has no {{end}}`)
     this.#depth -= 1
     return { kind, names, pipe, body: body.nodes, otherwise: otherwise.nodes }
   }
@@ -117,26 +117,26 @@ class Parser {
     if (end === undefined) return { nodes: [], end }
     const [first, second, ...rest] = end.tokens
     if (keywordOf(first) === 'end') {
-      if (second !== undefined) throw this.#fault(second.at, 'unexpected text after end')
+      if (second !== undefined) throw this.#syntaxError(second.at, 'unexpected text after end')
       return { nodes: [], end }
     }
     if (second === undefined) {
       const otherwise = this.#parseNodes()
       const last = otherwise.end
       if (last !== undefined && keywordOf(last.tokens[0]) !== 'end')
-        throw this.#fault(last.at, 'a second else')
+        throw this.#syntaxError(last.at, 'a second else')
       return otherwise
     }
     const kind = keywordOf(second)
     if (kind !== 'if' && kind !== 'with')
-      throw this.#fault(second.at, 'only if and with may follow else')
+      throw this.#syntaxError(second.at, 'only if and with may follow else')
     return { nodes: [this.#parseBlock(kind, end, rest)], end }
   }
 
   #parseAction({ tokens, at }: Action): TemplateNode {
     const { names, pipe } = this.#parseHeader(tokens, at)
     const [name, second] = names
-    if (second !== undefined) throw this.#fault(at, 'two variables are set outside of range')
+    if (second !== undefined) throw this.#syntaxError(at, 'two variables are set outside of range')
     return name === undefined ? { kind: 'output', pipe } : { kind: 'assign', name, pipe }
   }
 
@@ -148,11 +148,11 @@ class Parser {
     const assign = tokens.findIndex((token) => isSign(token, ':='))
     const names = tokens.slice(0, Math.max(0, assign)).filter((token) => !isSign(token, ','))
     const strange = names.find(({ kind }) => kind !== 'variable')
-    if (strange !== undefined) throw this.#fault(strange.at, 'only a variable can be set')
+    if (strange !== undefined) throw this.#syntaxError(strange.at, 'only a variable can be set')
     const reader = { tokens, position: assign + 1, at }
     const pipe = this.#readPipe(reader)
     const rest = tokens[reader.position]
-    if (rest !== undefined) throw this.#fault(rest.at, 'unexpected )')
+    if (rest !== undefined) throw this.#syntaxError(rest.at, 'unexpected )')
     return { names: names.map(({ text }) => text), pipe }
   }
 
@@ -169,7 +169,7 @@ class Parser {
       else calls.at(-1)?.push({ at: token.at, ...this.#readOperand(reader, token) })
     }
     const end = reader.tokens[reader.position]?.at ?? reader.at
-    if (calls.some((call) => call.length === 0)) throw this.#fault(end, 'missing value')
+    if (calls.some((call) => call.length === 0)) throw this.#syntaxError(end, 'missing value')
     return calls
   }
 
@@ -186,10 +186,11 @@ class Parser {
       case 'word':
         return readWord(token.text)
       case 'sign': {
-        if (token.text !== '(') throw this.#fault(token.at, `unexpected ${token.text}`)
+        if (token.text !== '(') throw this.#syntaxError(token.at, `unexpected ${token.text}`)
         this.#enter(token.at)
         const pipe = this.#readPipe(reader)
-        if (reader.tokens[reader.position] === undefined) throw this.#fault(token.at, 'missing )')
+        if (reader.tokens[reader.position] === undefined)
+          throw this.#syntaxError(token.at, 'missing )')
         reader.position += 1
         this.#depth -= 1
         return { kind: 'group', pipe, fields: readFields(reader) }
@@ -202,10 +203,10 @@ class Parser {
   #enter(at: number): void {
     this.#depth += 1
     if (this.#depth > DEPTH_MAX)
-      throw this.#fault(at, `more than ${DEPTH_MAX} nested blocks and parentheses`)
+      throw this.#syntaxError(at, `more than ${DEPTH_MAX} nested blocks and parentheses`)
   }
 
-  #fault(at: number, reason: string): Error {
+  #syntaxError(at: number, reason: string): Error {
     return templateError(this.#source, at, reason)
   }
 }

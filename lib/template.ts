@@ -58,7 +58,7 @@ type Scope = {
   /** Whether an unknown field causes an error instead of printing as `<no value>`. */
   readonly isStrict: boolean
   readonly functions: Functions
-  readonly work: Work
+  readonly work: Budget
 }
 
 type Functions = Readonly<Record<string, Builtin>>
@@ -67,7 +67,7 @@ type Functions = Readonly<Record<string, Builtin>>
  * budget. If the result can be larger than the arguments, the function must deduct the result's
  * size from `work` before it builds the result.
  */
-type Builtin = (args: readonly TemplateValue[], work: Work) => TemplateValue
+type Builtin = (args: readonly TemplateValue[], work: Budget) => TemplateValue
 
 export type TemplateOptions = {
   /**
@@ -114,7 +114,7 @@ export function compileTemplate(
     // To limit time and memory, every character that the template reads or prints is charged to a
     // budget. Raise the budget by the template's length, so that even a long template can print its
     // literal text once.
-    const work = new Work(source.length + Math.min(workMax, account?.left ?? workMax))
+    const work = new Budget(source.length + Math.min(workMax, account?.left ?? workMax))
     const variables = new Map([['$', value]])
     try {
       return render(nodes, { dot: value, variables, outer: undefined, isStrict, functions, work })
@@ -131,7 +131,7 @@ export function compileTemplate(
  * Tracks one evaluation's remaining budget, which limits its time and memory, and its current
  * position in the template.
  */
-class Work {
+class Budget {
   #left: number
   spent = 0
   at = 0
@@ -143,7 +143,7 @@ class Work {
   spend(amount: number): void {
     this.spent += amount
     this.#left -= amount
-    if (this.#left < 0) throw fault('the template takes too much time or memory')
+    if (this.#left < 0) throw evaluationError('the template takes too much time or memory')
   }
 
   /**
@@ -158,7 +158,7 @@ class Work {
         this.spend(ITEM_COST)
         this.spendValue(item)
       }
-    else if (isMap(value) || isMembers(value))
+    else if (isMap(value) || isTemplateObject(value))
       for (const [key, member] of isMap(value) ? value : Object.entries(value)) {
         this.spend(ITEM_COST + key.length)
         this.spendValue(member)
@@ -167,7 +167,7 @@ class Work {
   }
 }
 
-function fault(reason: string): SwarmError {
+function evaluationError(reason: string): SwarmError {
   return new SwarmError('invalid-argument', reason)
 }
 
@@ -188,14 +188,14 @@ function render(nodes: readonly TemplateNode[], scope: Scope): string {
       output += formatValue(value)
     } else if (node.kind === 'assign') scope.variables.set(node.name, evaluate(node.pipe, scope))
     else if (node.kind === 'range') output += renderRange(node, scope)
-    else output += renderChoice(node, scope)
+    else output += renderConditional(node, scope)
   }
   return output
 }
 
 type Block = Extract<TemplateNode, { readonly body: unknown }>
 
-function renderChoice(node: Block, scope: Scope): string {
+function renderConditional(node: Block, scope: Scope): string {
   const value = evaluate(node.pipe, scope)
   const [name] = node.names
   const inner = innerScope(scope, name === undefined ? [] : [[name, value]])
@@ -229,7 +229,7 @@ function innerScope(outer: Scope, variables: readonly (readonly [string, Templat
 function findVariable(name: string, from: Scope): TemplateValue {
   for (let scope: Scope | undefined = from; scope !== undefined; scope = scope.outer)
     if (scope.variables.has(name)) return scope.variables.get(name)
-  throw fault('undefined variable')
+  throw evaluationError('undefined variable')
 }
 
 function evaluate(pipe: Pipe, scope: Scope): TemplateValue {
@@ -248,7 +248,7 @@ function evaluateCall(
   if (first.kind === 'function') return callFunction(first, args, scope)
   const value = evaluateOperand(first, scope)
   if (typeof value === 'function') return value(...args)
-  if (args.length > 0) throw fault('a value was given arguments')
+  if (args.length > 0) throw evaluationError('a value was given arguments')
   return value
 }
 
@@ -263,8 +263,8 @@ function callFunction(
 ): TemplateValue {
   const call = findFunction(name, functions)
   work.at = at
-  if (call === undefined) throw fault('there is no such function')
-  if (SELECTING.has(name)) return call(args, work)
+  if (call === undefined) throw evaluationError('there is no such function')
+  if (UNMETERED.has(name)) return call(args, work)
   for (const value of args) work.spendValue(value)
   const result = call(args, work)
   work.spendValue(result)
@@ -294,9 +294,9 @@ function followFields(from: TemplateValue, fields: readonly string[], scope: Sco
   let value = from
   for (const name of fields) {
     if (isMap(value)) value = value.get(name)
-    else if (isMembers(value) && Object.hasOwn(value, name)) value = value[name]
-    else if (scope.isStrict && isMembers(value))
-      throw fault(
+    else if (isTemplateObject(value) && Object.hasOwn(value, name)) value = value[name]
+    else if (scope.isStrict && isTemplateObject(value))
+      throw evaluationError(
         `there is no such field, use one of ${Object.keys(value)
           .map((known) => `.${known}`)
           .join(' ')}`,
@@ -337,9 +337,9 @@ const FUNCTIONS: Functions = {
  * are exempt, because they allocate almost nothing. Each returns an argument, part of an argument,
  * or a small value.
  */
-const SELECTING: ReadonlySet<string> = new Set(['and', 'index', 'len', 'not', 'or'])
+const UNMETERED: ReadonlySet<string> = new Set(['and', 'index', 'len', 'not', 'or'])
 
-function split(text: string, separator: string, work: Work): readonly string[] {
+function split(text: string, separator: string, work: Budget): readonly string[] {
   let count = separator === '' ? text.length : 1
   if (separator !== '')
     for (let at = text.indexOf(separator); at >= 0; at = text.indexOf(separator, at)) {
@@ -350,12 +350,12 @@ function split(text: string, separator: string, work: Work): readonly string[] {
   return text.split(separator)
 }
 
-function join(items: readonly TemplateValue[], separator: string, work: Work): string {
+function join(items: readonly TemplateValue[], separator: string, work: Budget): string {
   work.spend(items.length * separator.length)
   return items.map(formatValue).join(separator)
 }
 
-function truncate(text: string, length: number, work: Work): string {
+function truncate(text: string, length: number, work: Budget): string {
   if (text.length <= length) return text
   work.spend(ITEM_COST * text.length)
   return [...text].slice(0, length).join('')
@@ -364,7 +364,7 @@ function truncate(text: string, length: number, work: Work): string {
 function blanks(count: TemplateValue): string {
   const width = Number(count)
   if (width >= 0 && width <= WIDTH_MAX) return ' '.repeat(width)
-  throw fault(`a field can be at most ${WIDTH_MAX} wide`)
+  throw evaluationError(`a field can be at most ${WIDTH_MAX} wide`)
 }
 
 function findFunction(name: string, functions: Functions): Builtin | undefined {
@@ -400,12 +400,12 @@ function checkFunctions(
 export function formatValue(value: TemplateValue): string {
   if (value === undefined || value === null) return '<no value>'
   if (isList(value)) return `[${value.map(formatValue).join(' ')}]`
-  if (!isMembers(value) && !isMap(value)) return String(value)
+  if (!isTemplateObject(value) && !isMap(value)) return String(value)
   const members = entriesOf(value).sort(([a], [b]) => (a < b ? -1 : 1))
   return `map[${members.map(([key, member]) => `${key}:${formatValue(member)}`).join(' ')}]`
 }
 
-function printf(format: string, values: readonly TemplateValue[], work: Work): string {
+function printf(format: string, values: readonly TemplateValue[], work: Budget): string {
   let next = 0
   return format.replaceAll(
     /%(-?)(\d*)(?:\.(\d+))?([%svdqt])/g,
@@ -415,7 +415,8 @@ function printf(format: string, values: readonly TemplateValue[], work: Work): s
       next += 1
       const cut = precision === undefined ? value : value.slice(0, Number(precision))
       const text = verb === 'q' ? JSON.stringify(cut) : cut
-      if (Number(width) > WIDTH_MAX) throw fault(`a field can be at most ${WIDTH_MAX} wide`)
+      if (Number(width) > WIDTH_MAX)
+        throw evaluationError(`a field can be at most ${WIDTH_MAX} wide`)
       work.spend(text.length + Number(width))
       return left === '-' ? text.padEnd(Number(width)) : text.padStart(Number(width))
     },
@@ -423,7 +424,7 @@ function printf(format: string, values: readonly TemplateValue[], work: Work): s
 }
 
 function isTruthy(value: TemplateValue): boolean {
-  if (isList(value) || isMembers(value) || isMap(value)) return countItems(value) > 0
+  if (isList(value) || isTemplateObject(value) || isMap(value)) return countItems(value) > 0
   return Boolean(value)
 }
 
@@ -440,7 +441,9 @@ function compare(left: TemplateValue, right: TemplateValue): number {
 function memberOf(value: TemplateValue, key: TemplateValue): TemplateValue {
   if (isList(value)) return value[Number(key)]
   if (isMap(value)) return value.get(String(key))
-  return isMembers(value) && Object.hasOwn(value, String(key)) ? value[String(key)] : undefined
+  return isTemplateObject(value) && Object.hasOwn(value, String(key))
+    ? value[String(key)]
+    : undefined
 }
 
 function itemsOf(value: TemplateValue): readonly TemplateValue[] {
@@ -450,12 +453,12 @@ function itemsOf(value: TemplateValue): readonly TemplateValue[] {
 function countItems(value: TemplateValue): number {
   if (isList(value)) return value.length
   if (isMap(value)) return value.size
-  return isMembers(value) ? Object.keys(value).length : 0
+  return isTemplateObject(value) ? Object.keys(value).length : 0
 }
 
 function entriesOf(value: TemplateValue): (readonly [string, TemplateValue])[] {
   if (isMap(value)) return [...value]
-  return isMembers(value) ? Object.entries(value) : []
+  return isTemplateObject(value) ? Object.entries(value) : []
 }
 
 function isMap(value: TemplateValue): value is ReadonlyMap<string, string> {
@@ -466,6 +469,6 @@ function isList(value: TemplateValue): value is readonly TemplateValue[] {
   return Array.isArray(value)
 }
 
-function isMembers(value: TemplateValue): value is TemplateObject {
+function isTemplateObject(value: TemplateValue): value is TemplateObject {
   return typeof value === 'object' && value !== null && !Array.isArray(value) && !isMap(value)
 }

@@ -22,7 +22,7 @@ const HOPS_MAX = 2
 type Command = Extract<ManagerInput, { readonly kind: 'command' }>
 
 /** This manager's knowledge of the other managers and the current leader. */
-export type Reach = {
+export type RoutingState = {
   readonly raftId: number
   readonly members: readonly Member[]
   /**
@@ -81,7 +81,7 @@ export class AgentCalls {
    * Carries out the actions that the dispatcher has requested since the last call. Returns false if
    * there are none.
    */
-  run(reach: Reach, carryOut: (effect: AgentEffect) => void): boolean {
+  run(reach: RoutingState, carryOut: (effect: AgentEffect) => void): boolean {
     const outputs = this.#dispatcher.ready()
     if (outputs === undefined) return false
     for (const output of outputs) {
@@ -142,7 +142,7 @@ export class AgentCalls {
     return command && { kind: 'command-answer', id: command.id, isDelivered }
   }
 
-  #translate(output: DispatcherOutput, reach: Reach): AgentEffect | undefined {
+  #translate(output: DispatcherOutput, reach: RoutingState): AgentEffect | undefined {
     switch (output.kind) {
       case 'send':
       case 'close':
@@ -160,7 +160,7 @@ export class AgentCalls {
 
   #relay(
     { id, request }: Extract<DispatcherOutput, { readonly kind: 'relay' }>,
-    { leadership, leader, view }: Reach,
+    { leadership, leader, view }: RoutingState,
   ): AgentEffect | undefined {
     if (leadership === undefined && leader !== undefined)
       return { kind: 'relay', id, to: leader, request }
@@ -171,7 +171,7 @@ export class AgentCalls {
 
   #commandTried(
     { id, isDelivered }: Extract<DispatcherOutput, { readonly kind: 'command-done' }>,
-    reach: Reach,
+    reach: RoutingState,
   ): AgentEffect | undefined {
     const command = this.#commands.get(id)
     if (command === undefined) return undefined
@@ -187,7 +187,7 @@ export class AgentCalls {
  * forwards it to the manager that holds the target node's session. Returns undefined if there is no
  * such manager, or if the command has reached its hop limit.
  */
-function findNextHop(command: Command, reach: Reach): Member | undefined {
+function findNextHop(command: Command, reach: RoutingState): Member | undefined {
   if (command.hops >= HOPS_MAX) return undefined
   if (reach.leadership === undefined) return reach.leader
   const holder = reach.leadership.findHolder(command.nodeId)

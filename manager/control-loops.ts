@@ -85,7 +85,7 @@ export class ControlLoops {
   }
 
   isDue(now: number): boolean {
-    return this.#loops.some((state) => hasReason(state, now))
+    return this.#loops.some((state) => hasWork(state, now))
   }
 
   /**
@@ -109,7 +109,7 @@ export class ControlLoops {
    * including one that has already run.
    */
   runNext(options: RunOptions): LoopRun | undefined {
-    const state = this.#loops.find((candidate) => hasReason(candidate, options.now))
+    const state = this.#loops.find((candidate) => hasWork(candidate, options.now))
     return state && run(state, options)
   }
 
@@ -120,7 +120,7 @@ export class ControlLoops {
    */
   *complete(options: RunOptions): Generator<LoopRun, void, undefined> {
     for (const state of this.#loops)
-      if (state.loop.completes === true && !state.all && hasReason(state, options.now))
+      if (state.loop.completes === true && !state.all && hasWork(state, options.now))
         yield run(state, options)
   }
 }
@@ -133,7 +133,7 @@ function run(state: LoopState, options: RunOptions): LoopRun {
   return { name: state.loop.name, outcome }
 }
 
-function hasReason(state: LoopState, now: number): boolean {
+function hasWork(state: LoopState, now: number): boolean {
   return state.all || state.ids.size > 0 || (state.nextMs !== undefined && state.nextMs <= now)
 }
 

@@ -31,7 +31,7 @@ test('all others are asked once for each index, but only if this manager knows i
 })
 
 test('a manager that is asked answers and asks all others too', () => {
-  const [effect, ...asks] = newWatch().asked(5, 7, follower)
+  const [effect, ...asks] = newWatch().handleRequest(5, 7, follower)
 
   expect(effect).toEqual({ kind: 'digest-answer', id: 5, digest: OWN })
   expect(asks).toHaveLength(2)
@@ -42,7 +42,7 @@ test('a manager that differs from a majority ends, and a leader first has time t
     const watch = newWatch()
     watch.suspect(7, situation)
     const effects = [2, 3].flatMap((raftId) => watch.answer({ raftId, index: 7 }, OTHER, situation))
-    const at = [1_000, 2_999, 3_000].map((nowMs) => watch.takeEnd(nowMs) !== undefined)
+    const at = [1_000, 2_999, 3_000].map((nowMs) => watch.takeExitReason(nowMs) !== undefined)
     return { effects, at }
   })
 
@@ -60,5 +60,8 @@ test('a manager that agrees with a majority continues, and so do all if there is
   undecided.answer({ raftId: 2, index: 7 }, OTHER, follower)
   undecided.answer({ raftId: 3, index: 7 }, undefined, follower)
 
-  expect([right.takeEnd(9_999), undecided.takeEnd(9_999)]).toEqual([undefined, undefined])
+  expect([right.takeExitReason(9_999), undecided.takeExitReason(9_999)]).toEqual([
+    undefined,
+    undefined,
+  ])
 })

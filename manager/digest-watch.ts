@@ -50,7 +50,7 @@ export class DigestWatch {
    * The monotonic time at which this manager must exit, because its state differs from the
    * majority's. Undefined if no exit is scheduled.
    */
-  #endMs: number | undefined
+  #exitMs: number | undefined
 
   constructor(log: Log, findDigest: (index: number) => Uint8Array | undefined) {
     this.#log = log
@@ -73,7 +73,7 @@ export class DigestWatch {
       others.map((member) => member.raftId),
     )
     const asks = others.map((to) => ({ kind: 'ask-digest', to, index }) as const)
-    return [...asks, ...this.#judge(situation)]
+    return [...asks, ...this.#checkVerdict(situation)]
   }
 
   /**
@@ -81,7 +81,7 @@ export class DigestWatch {
    * managers' states differ. This manager might be the faulty one, so it also collects the other
    * managers' digests.
    */
-  asked(id: number, index: number, situation: DigestSituation): readonly DigestEffect[] {
+  handleRequest(id: number, index: number, situation: DigestSituation): readonly DigestEffect[] {
     const digest = this.#findDigest(index) ?? NO_BYTES
     return [{ kind: 'digest-answer', id, digest }, ...this.suspect(index, situation)]
   }
@@ -97,16 +97,16 @@ export class DigestWatch {
   ): readonly DigestEffect[] {
     const vote = this.#vote
     vote?.answer(from.raftId, from.index === vote.index ? digest : undefined)
-    return this.#judge(situation)
+    return this.#checkVerdict(situation)
   }
 
   /**
    * Returns the reason that this manager must exit now, or undefined if it can keep running. The
    * reason is returned only once.
    */
-  takeEnd(nowMs: number): string | undefined {
-    if (this.#endMs === undefined || nowMs < this.#endMs) return undefined
-    this.#endMs = undefined
+  takeExitReason(nowMs: number): string | undefined {
+    if (this.#exitMs === undefined || nowMs < this.#exitMs) return undefined
+    this.#exitMs = undefined
     return `the state of this manager differs from a majority's at index ${this.#vote?.index}: remove its directory raft/ and join again`
   }
 
@@ -114,7 +114,7 @@ export class DigestWatch {
    * Checks whether the digests (hashes) received so far show which manager has the wrong state. If
    * the wrong state is this manager's, schedules the process to exit.
    */
-  #judge({ isRaftLeader, nowMs }: DigestSituation): readonly DigestEffect[] {
+  #checkVerdict({ isRaftLeader, nowMs }: DigestSituation): readonly DigestEffect[] {
     const verdict = this.#vote?.verdict()
     if (this.#vote === undefined || verdict === undefined) return []
     const { index } = this.#vote
@@ -126,7 +126,7 @@ export class DigestWatch {
         this.#log.error({ index }, 'the states of managers differ, and no state has a majority')
         return []
       case 'wrong':
-        this.#endMs = nowMs + (isRaftLeader ? HAND_OVER_MS : 0)
+        this.#exitMs = nowMs + (isRaftLeader ? HAND_OVER_MS : 0)
         this.#log.error({ index }, 'the state of this manager is wrong, so it stops')
         return isRaftLeader ? [{ kind: 'hand-over' }] : []
       default:

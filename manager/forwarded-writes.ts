@@ -83,7 +83,7 @@ export class ForwardedWrites {
   finish(id: number, outcome: WriteReply | SwarmError, nowMs: number): PendingWrite | undefined {
     const write = this.#forwarded.get(id)
     this.#forwarded.delete(id)
-    if (write === undefined || !isUntouched(outcome)) return write
+    if (write === undefined || !isSafeToRetry(outcome)) return write
     this.#waiting.push({ ...write, retryMs: nowMs + FORWARD_RETRY_MS })
     return undefined
   }
@@ -115,6 +115,6 @@ export class ForwardedWrites {
  * Returns whether the leader reports that it did not process the write. Only then is it safe to
  * retry.
  */
-function isUntouched(outcome: WriteReply | SwarmError): boolean {
+function isSafeToRetry(outcome: WriteReply | SwarmError): boolean {
   return outcome instanceof SwarmError && outcome.code === 'unavailable' && outcome.retriable
 }

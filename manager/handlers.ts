@@ -49,14 +49,14 @@ import { newUpdateReconciler } from './orchestrator/update.ts'
 import { Scheduler } from './scheduler/scheduler.ts'
 import type { Handled, HandlerContext } from './store/handler.ts'
 import type { View } from './store/view.ts'
-import { refuseUnspoken } from './versions.ts'
+import { refuseUnsupported } from './versions.ts'
 
 /**
  * Returns the changes and the reply for a request. Throws a SwarmError if the request is refused.
  */
 export function handleWrite(view: View, request: WriteRequest, context: HandlerContext): Handled {
   const { body } = request
-  const unspoken = refuseUnspoken(view, request)
+  const unspoken = refuseUnsupported(view, request)
   if (unspoken !== undefined) throw unspoken
   switch (body?.kind) {
     case 'serviceCreate':

@@ -73,7 +73,7 @@ export class Leadership {
    * managers cannot connect to the leader to forward heartbeats.
    */
   tick(monotonicMs: number, isReached: boolean): void {
-    this.#nodeStatus.hold(!isReached)
+    this.#nodeStatus.setPaused(!isReached)
     this.#nodeStatus.tick(monotonicMs)
   }
 

@@ -56,7 +56,7 @@ export class LinearizableReads {
    * Reads that are waiting for a quorum to confirm the leader, oldest first. The key is the id that
    * was passed to the consensus thread.
    */
-  #asked = new Map<number, Reader>()
+  #unconfirmed = new Map<number, Reader>()
   /** Confirmed reads that are waiting for the store to reach their ReadIndex. */
   #confirmed: { readonly origin: Origin; readonly index: number }[] = []
   #lastId = 0
@@ -66,10 +66,10 @@ export class LinearizableReads {
    * undefined if too many reads are waiting.
    */
   add(reader: Reader): number | undefined {
-    if (reader.kind === 'caller' && this.#asked.size + this.#confirmed.length >= WAITING_MAX)
+    if (reader.kind === 'caller' && this.#unconfirmed.size + this.#confirmed.length >= WAITING_MAX)
       return undefined
     const id = ++this.#lastId
-    this.#asked.set(id, reader)
+    this.#unconfirmed.set(id, reader)
     return id
   }
 
@@ -79,8 +79,8 @@ export class LinearizableReads {
    * must first wait for the store to reach the log index `index`.
    */
   ready(id: number, index: number): ReadResult | undefined {
-    const reader = this.#asked.get(id)
-    this.#asked.delete(id)
+    const reader = this.#unconfirmed.get(id)
+    this.#unconfirmed.delete(id)
     switch (reader?.kind) {
       case undefined:
         return undefined
@@ -101,8 +101,8 @@ export class LinearizableReads {
    * Returns the failure to report to the requester.
    */
   refused(id: number): ReadResult | undefined {
-    const reader = this.#asked.get(id)
-    this.#asked.delete(id)
+    const reader = this.#unconfirmed.get(id)
+    this.#unconfirmed.delete(id)
     switch (reader?.kind) {
       case undefined:
         return undefined
@@ -137,9 +137,9 @@ export class LinearizableReads {
    */
   stopLeading(): readonly ReadResult[] {
     const refused: ReadResult[] = []
-    for (const [id, reader] of this.#asked) {
+    for (const [id, reader] of this.#unconfirmed) {
       if (reader.kind === 'caller') continue
-      this.#asked.delete(id)
+      this.#unconfirmed.delete(id)
       if (reader.kind === 'outcome') refused.push({ ...reader, outcome: newNotLeader() })
     }
     return refused

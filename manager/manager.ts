@@ -18,7 +18,7 @@ import {
   type WriteRequest,
 } from '../proto/gen/control.ts'
 import type { Member } from '../proto/gen/types.ts'
-import { AgentCalls, type AgentEffect, type Reach } from './agent-calls.ts'
+import { AgentCalls, type AgentEffect, type RoutingState } from './agent-calls.ts'
 import type {
   CommittedEntry,
   ConsensusInput,
@@ -36,7 +36,7 @@ import type {
   ManagerOutput,
   ManagerStatus,
 } from './manager-interface.ts'
-import { type GroupNow, MemberRequests } from './member-requests.ts'
+import { type CurrentGroup, MemberRequests } from './member-requests.ts'
 import { Reachability } from './reachability.ts'
 import {
   newDiskFull,
@@ -50,7 +50,7 @@ import { Replica } from './replica.ts'
 import type { Change } from './store/change.ts'
 import type { View } from './store/view.ts'
 import type { WatchFeed } from './store/watch.ts'
-import { refuseUnspoken } from './versions.ts'
+import { refuseUnsupported } from './versions.ts'
 import type { WriterEffect } from './writer.ts'
 
 export class Manager {
@@ -64,7 +64,7 @@ export class Manager {
   readonly #digestWatch: DigestWatch
   readonly #reachability: Reachability
   /** Whether a quorum of managers can reach this one, as last reported to the consensus thread. */
-  #isReached = true
+  #isReachable = true
   #outputs: ManagerOutput[] = []
 
   #members: readonly MemberState[] = []
@@ -127,12 +127,12 @@ export class Manager {
     this.#now = now
     this.#agentCalls.tick(now.monotonicMs)
     this.#watchReachability()
-    this.#leadership?.tick(now.monotonicMs, this.#isReached)
+    this.#leadership?.tick(now.monotonicMs, this.#isReachable)
     for (const { origin } of this.#writes.takeExpired(now.monotonicMs))
       this.#answer(origin, newNoLeader())
     this.#forwardWrites()
     this.#emitIfAny(this.#replica.saveSnapshot(now.isOver))
-    const reason = this.#digestWatch.takeEnd(now.monotonicMs)
+    const reason = this.#digestWatch.takeExitReason(now.monotonicMs)
     if (reason !== undefined) this.#emit({ kind: 'fatal', reason })
   }
 
@@ -168,10 +168,12 @@ export class Manager {
         this.#emitIfAny(this.#agentCalls.commandDone(input.id, input.isDelivered))
         break
       case 'digest-asked':
-        this.#digestEffects(this.#digestWatch.asked(input.id, input.index, this.#reach()))
+        this.#digestEffects(
+          this.#digestWatch.handleRequest(input.id, input.index, this.#routingState()),
+        )
         break
       case 'digest-done':
-        this.#digestEffects(this.#digestWatch.answer(input, input.digest, this.#reach()))
+        this.#digestEffects(this.#digestWatch.answer(input, input.digest, this.#routingState()))
         break
       case 'probed':
         this.#reachability.note(input.raftId)
@@ -208,7 +210,7 @@ export class Manager {
    */
   #pump(): void {
     do this.#runLeadership()
-    while (this.#agentCalls.run(this.#reach(), (effect) => this.#agentEffect(effect)))
+    while (this.#agentCalls.run(this.#routingState(), (effect) => this.#agentEffect(effect)))
   }
 
   #emit(output: ManagerOutput): void {
@@ -246,7 +248,7 @@ export class Manager {
       case 'members':
         this.#members = event.members
         this.#leadership?.noteMembers()
-        this.#tellSessionsOfLeader()
+        this.#notifyLeaderChange()
         break
       case 'members-changed':
         this.#memberJoined(event.id)
@@ -271,7 +273,7 @@ export class Manager {
     this.#term = event.term
     this.#leaderId = event.leader
     this.#isRaftLeader = event.role === 'leader'
-    this.#tellSessionsOfLeader()
+    this.#notifyLeaderChange()
     this.#forwardWrites()
   }
 
@@ -280,7 +282,7 @@ export class Manager {
    * leader's address. If the leader or this manager has only just joined, the address can be
    * unknown even though the leader's Raft id is known.
    */
-  #tellSessionsOfLeader(): void {
+  #notifyLeaderChange(): void {
     const isKnown = this.#isRaftLeader || this.#findLeader() !== undefined
     this.#agentCalls.step({ kind: 'leader', term: this.#term, isKnown })
   }
@@ -291,10 +293,10 @@ export class Manager {
       const applied = this.#replica.apply(entry)
       changes.push(...applied.changes)
       if (applied.differsAt !== undefined)
-        this.#digestEffects(this.#digestWatch.suspect(applied.differsAt, this.#reach()))
+        this.#digestEffects(this.#digestWatch.suspect(applied.differsAt, this.#routingState()))
       if (entry.data.length > 0) this.#leadership?.writer.committed(entry.index)
       const isOwn = this.#isRaftLeader && entry.term === this.#term
-      if (isOwn && this.#leadership === undefined) this.#lead()
+      if (isOwn && this.#leadership === undefined) this.#startLeading()
     }
     this.#appliedChanges(changes, false)
   }
@@ -318,7 +320,7 @@ export class Manager {
 
   // ── Leadership ─────────────────────────────────────────────────────────────────────────────
 
-  #lead(): void {
+  #startLeading(): void {
     assert(this.#leadership === undefined, 'a manager leads once a term')
     const { random, log, handle, loops } = this.#config
     this.#leadership = new Leadership({
@@ -374,7 +376,7 @@ export class Manager {
     } else if (this.#leadership === undefined) {
       // The leader might run an older version, which would accept the request but ignore any newer
       // fields. So if the request uses such fields, refuse it here instead of forwarding it.
-      const unspoken = refuseUnspoken(this.view(), request)
+      const unspoken = refuseUnsupported(this.view(), request)
       if (unspoken === undefined) this.#queueWrite(origin, request)
       else this.#answer(origin, unspoken)
       this.#forwardWrites()
@@ -438,9 +440,9 @@ export class Manager {
     if (this.#reachability.tick(this.#now.monotonicMs, cluster?.clusterVersion ?? 0))
       for (const member of this.#members)
         if (member.raftId !== this.#config.raftId) this.#emit({ kind: 'probe', to: member })
-    const isReached = this.#reachability.isReached(this.#members)
-    if (isReached === this.#isReached) return
-    this.#isReached = isReached
+    const isReached = this.#reachability.isReachable(this.#members)
+    if (isReached === this.#isReachable) return
+    this.#isReachable = isReached
     this.#toConsensus({ kind: 'reached', isReached })
     if (isReached) this.#config.log.info({}, 'the other managers reach this one again')
     else
@@ -454,18 +456,18 @@ export class Manager {
 
   #memberJoin(origin: Origin, body: MemberJoin, caller: Caller): void {
     const { random } = this.#config
-    const situation = { ...this.#groupNow(), view: this.#replica.view(), caller, random }
+    const situation = { ...this.#groupState(), view: this.#replica.view(), caller, random }
     const effect = this.#memberRequests.join(origin, body, situation)
     if (effect.kind === 'change-members') this.#toConsensus(effect)
     else this.#askForRead(effect)
   }
 
-  #groupNow(): GroupNow {
+  #groupState(): CurrentGroup {
     return { index: this.#replica.view().index, members: this.#members }
   }
 
   #memberJoined(id: number): void {
-    const answer = this.#memberRequests.joined(id, this.#groupNow())
+    const answer = this.#memberRequests.joined(id, this.#groupState())
     if (answer !== undefined) this.#answer(answer.origin, answer.outcome)
   }
 
@@ -532,7 +534,7 @@ export class Manager {
 
   // ── Sessions ───────────────────────────────────────────────────────────────────────────────
 
-  #reach(): Reach & DigestSituation {
+  #routingState(): RoutingState & DigestSituation {
     return {
       raftId: this.#config.raftId,
       nowMs: this.#now.monotonicMs,

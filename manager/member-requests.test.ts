@@ -3,13 +3,13 @@ import { expect, test } from 'vitest'
 import { newSeededRandom } from '../lib/random.ts'
 import { node, storeWith } from '../test/build.ts'
 import type { Origin } from './forwarded-writes.ts'
-import { type JoinSituation, type MemberChange, MemberRequests } from './member-requests.ts'
+import { type JoinContext, type MemberChange, MemberRequests } from './member-requests.ts'
 
 const ORIGIN: Origin = { from: 'shell', id: 9 }
 const JOIN = { nodeId: 'n2', raftAddr: 'n2:7946', addr: 'n2:2377', raftId: 0 }
 const nodes = ['n1', 'n2'].map((id) => node({ id, spec: { role: 'manager' } }))
 const first = { raftId: 1, nodeId: 'n1', raftAddr: 'n1:7946', addr: 'n1:2377', isConnected: true }
-const situation: JoinSituation = {
+const situation: JoinContext = {
   index: 4,
   members: [first],
   view: storeWith({ nodes }).view(),

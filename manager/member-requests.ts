@@ -41,9 +41,9 @@ export type MemberAnswer = {
 }
 
 /** The current members of the Raft group, and the log index that the store has reached. */
-export type GroupNow = { readonly index: number; readonly members: readonly JoinedMember[] }
+export type CurrentGroup = { readonly index: number; readonly members: readonly JoinedMember[] }
 
-export type JoinSituation = GroupNow & {
+export type JoinContext = CurrentGroup & {
   readonly view: View
   readonly caller: Caller
   readonly random: Random
@@ -73,7 +73,7 @@ export class MemberRequests {
   join(
     origin: Origin,
     request: MemberJoin,
-    situation: JoinSituation,
+    situation: JoinContext,
   ): MemberChange | ({ readonly kind: 'outcome' } & MemberAnswer) {
     try {
       // A node can have only one pending join request. Two concurrent requests could add it to the
@@ -96,7 +96,7 @@ export class MemberRequests {
    * Called when a membership change is applied. Returns the answer for the joining node, or
    * undefined if the change was not for a join.
    */
-  joined(id: number, group: GroupNow): MemberAnswer | undefined {
+  joined(id: number, group: CurrentGroup): MemberAnswer | undefined {
     const joining = this.#take(id)
     return joining && { origin: joining.origin, outcome: newJoinReply(joining.member, group) }
   }
@@ -154,7 +154,7 @@ function newJoinUnderWay(nodeId: string): SwarmError {
  * Returns the reply to a join request. The caller passes undefined as `member` if the node tried to
  * rejoin with a Raft id that has been removed from the group.
  */
-function newJoinReply(member: Member | undefined, { index, members }: GroupNow): WriteReply {
+function newJoinReply(member: Member | undefined, { index, members }: CurrentGroup): WriteReply {
   if (member === undefined) return { ...emptyWriteReply, index, members }
   const others = members.filter((known) => known.raftId !== member.raftId)
   return { ...emptyWriteReply, index, member, members: [...others, member] }

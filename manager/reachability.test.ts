@@ -21,16 +21,16 @@ class Story {
       this.#nowMs += 100
       if (this.reachability.tick(this.#nowMs, this.clusterVersion)) this.probes += 1
       for (const raftId of probing) this.reachability.note(raftId)
-      this.reachability.isReached(this.members)
+      this.reachability.isReachable(this.members)
     }
-    return this.reachability.isReached(this.members)
+    return this.reachability.isReachable(this.members)
   }
 
   /** Simulates suspending this manager's process. */
   standStill(durationMs: number): boolean {
     this.#nowMs += durationMs
     this.reachability.tick(this.#nowMs, this.clusterVersion)
-    return this.reachability.isReached(this.members)
+    return this.reachability.isReachable(this.members)
   }
 }
 

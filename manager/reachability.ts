@@ -69,7 +69,7 @@ export class Reachability {
   }
 
   /** Returns whether a quorum of voters, counting this manager itself, can reach this manager. */
-  isReached(members: Members): boolean {
+  isReachable(members: Members): boolean {
     const voters = members.filter(({ isVoter }) => isVoter).map(({ raftId }) => raftId)
     for (const raftId of this.#probedMs.keys())
       if (!voters.includes(raftId)) this.#probedMs.delete(raftId)

@@ -7,7 +7,7 @@
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
 import { CLUSTER_VERSION } from './model/cluster-version.ts'
-import { findUnspoken, refuseNewPart, type Spec } from './model/spec-versions.ts'
+import { findUnsupported, refuseNewFeature, type Spec } from './model/spec-versions.ts'
 import type { Outcome, Round } from './store/round.ts'
 import type { View } from './store/view.ts'
 
@@ -57,13 +57,13 @@ export function findDowngrade(view: View, version: number = CLUSTER_VERSION): st
  * Returns an error if the request contains something that other managers of this cluster might not
  * support yet (see `model/spec-versions.ts`).
  */
-export function refuseUnspoken(view: View, { body }: WriteRequest): SwarmError | undefined {
-  if (isAboutStacks(body)) return refuseNewPart(view, { name: 'tsswarm stack', since: 3 })
-  if (isAboutAccess(body)) return refuseNewPart(view, { name: 'access control', since: 3 })
+export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmError | undefined {
+  if (isAboutStacks(body)) return refuseNewFeature(view, { name: 'tsswarm stack', since: 3 })
+  if (isAboutAccess(body)) return refuseNewFeature(view, { name: 'access control', since: 3 })
   if (body?.kind === 'servicePause')
-    return refuseNewPart(view, { name: 'pausing an update', since: 3 })
+    return refuseNewFeature(view, { name: 'pausing an update', since: 3 })
   const spec = findSpec(body)
-  return spec && findUnspoken(view, spec)
+  return spec && findUnsupported(view, spec)
 }
 
 function isAboutStacks(body: WriteRequest['body']): boolean {

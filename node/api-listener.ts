@@ -18,7 +18,7 @@ import { TlsGate } from './io/tls-gate.ts'
  * Only a limited number of TLS handshakes run at once. After this time, a slow handshake no longer
  * counts toward that limit. The time is generous, because API clients can be slow or far away.
  */
-const TURN_MS = 1_000
+const HANDSHAKE_SLOT_MS = 1_000
 
 export function listenerOf(
   address: string,
@@ -29,7 +29,7 @@ export function listenerOf(
   const { log } = issuer
   const { host, port } = parseAddress(address.slice(address.indexOf('://') + 3), 2376)
   const newGate = (server: Server): TlsGate =>
-    new TlsGate({ server, names: undefined, turnMs: TURN_MS, log })
+    new TlsGate({ server, names: undefined, turnMs: HANDSHAKE_SLOT_MS, log })
   const files = config.apiTls
   if (files === undefined || address.startsWith('https://')) {
     const names = [...config.apiNames, ...(['0.0.0.0', '::'].includes(host) ? [] : [host])]

@@ -29,7 +29,7 @@ import type { Delivery } from '../manager/store/watch.ts'
 import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'
 import type { NetworkChange } from '../proto/gen/dispatcher.ts'
 import type { Health, Network, Task } from '../proto/gen/objects.ts'
-import type { ContainerPlace, LocalImages, LocalVolumes } from '../proto/node-stores.ts'
+import type { ContainerHostInfo, LocalImages, LocalVolumes } from '../proto/node-stores.ts'
 import { isStandaloneId } from '../proto/standalone-id.ts'
 import { parseAddress } from './address.ts'
 import { ContainerStreams } from './agent/container-streams.ts'
@@ -144,7 +144,7 @@ const noStandalone: StandaloneContainers = {
   update: refuseStandalone,
   remove: refuseStandalone,
   wait: refuseStandalone,
-  visit: refuseStandalone,
+  waitForStart: refuseStandalone,
   listNetworks: () => [],
   createNetwork: () => {
     throw new SwarmError('unimplemented', 'there are no networks with the runtime "process"')
@@ -259,7 +259,7 @@ export class NodeBackend implements Backend {
     return this.#options.node.agent?.listContainers() ?? []
   }
 
-  findPlace(containerId: string): ContainerPlace | undefined {
+  findPlace(containerId: string): ContainerHostInfo | undefined {
     return this.#options.runtime.findPlace?.(containerId)
   }
 
@@ -270,9 +270,9 @@ export class NodeBackend implements Backend {
   async openContainer(nodeId: string): Promise<ContainerStream> {
     const { agent, identity } = this.#options.node
     const isHere = nodeId === (identity?.claims.nodeId ?? '')
-    const streams = isHere ? (agent?.streams ?? this.#ownStreams()) : undefined
+    const streams = isHere ? (agent?.streams ?? this.#newLocalStreams()) : undefined
     if (streams === undefined) return this.#manager().streams.open(nodeId)
-    const stream = streams.openHere()
+    const stream = streams.openLocal()
     return {
       signal: stream.signal,
       send: (message) => stream.send(message),
@@ -285,7 +285,7 @@ export class NodeBackend implements Backend {
     return forecastTasks(view, serviceIds)
   }
 
-  tellNetworks(view: View): (nodeId: string) => readonly NetworkChange[] {
+  expectedNetworks(view: View): (nodeId: string) => readonly NetworkChange[] {
     return expectedNetworks(view)
   }
 
@@ -310,7 +310,7 @@ export class NodeBackend implements Backend {
    * Creates the handler for container streams, such as exec and attach. This handler is used while
    * the node is not in a swarm, because there is then no agent to handle the streams.
    */
-  #ownStreams(): ContainerStreams {
+  #newLocalStreams(): ContainerStreams {
     const { runtime, config, log } = this.#options
     const dial = (): never => {
       throw new SwarmError('failed-precondition', NOT_IN_SWARM)

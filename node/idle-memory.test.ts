@@ -28,7 +28,7 @@ function countGivenBack(
     atMs += 100_000
     cpuMs += more
     left = undefined
-    memory.look((): MemoryReading => {
+    memory.check((): MemoryReading => {
       const heldBytes = (left === undefined ? held : used + left) * MIB
       return { atMs, cpuMs, heldBytes, usedBytes: used * MIB }
     })

@@ -11,14 +11,14 @@ import { systemClock } from './io/clock.ts'
 
 const MIB = 2 ** 20
 /** How often the daemon checks its memory use. */
-const LOOK_MS = 5_000
+const CHECK_INTERVAL_MS = 5_000
 /**
  * The daemon counts as idle if it used less than this fraction of a CPU since the last check. A
  * manager in an idle cluster uses about 2%.
  */
-const QUIET_SHARE = 0.1
+const IDLE_CPU_SHARE = 0.1
 /** The daemon must be idle for this many consecutive checks before it releases memory to the OS. */
-const QUIET_LOOKS = 2
+const IDLE_CHECKS_MIN = 2
 const USED_MAX_BYTES = 64 * MIB
 /**
  * Memory is released to the OS only if the unused part of the heap has grown by at least this many
@@ -29,7 +29,7 @@ const SPARE_MIN_BYTES = 8 * MIB
  * The minimum interval between two forced garbage collections, each of which briefly pauses the
  * daemon.
  */
-const GIVE_EVERY_MS = 300_000
+const RELEASE_INTERVAL_MS = 300_000
 
 export type MemoryReading = {
   /** The total CPU time used by the main thread. */
@@ -44,37 +44,37 @@ export type MemoryReading = {
 }
 
 export class IdleMemory {
-  readonly #giveBack: () => void
+  readonly #release: () => void
   #last: MemoryReading | undefined
-  #quietLooks = 0
+  #idleChecks = 0
   /** The heap size after memory was last released to the OS. */
-  #left: MemoryReading | undefined
+  #afterRelease: MemoryReading | undefined
 
   constructor(giveBack: () => void) {
-    this.#giveBack = giveBack
+    this.#release = giveBack
   }
 
-  look(read: () => MemoryReading): void {
+  check(read: () => MemoryReading): void {
     const reading = read()
-    this.#quietLooks = isQuiet(this.#last, reading) ? this.#quietLooks + 1 : 0
+    this.#idleChecks = isIdle(this.#last, reading) ? this.#idleChecks + 1 : 0
     this.#last = reading
-    if (this.#quietLooks < QUIET_LOOKS || !this.#isWorthIt(reading)) return
-    this.#giveBack()
-    this.#left = read()
-    this.#last = this.#left
+    if (this.#idleChecks < IDLE_CHECKS_MIN || !this.#shouldRelease(reading)) return
+    this.#release()
+    this.#afterRelease = read()
+    this.#last = this.#afterRelease
   }
 
-  #isWorthIt(reading: MemoryReading): boolean {
-    const left = this.#left
-    if (left !== undefined && reading.atMs - left.atMs < GIVE_EVERY_MS) return false
+  #shouldRelease(reading: MemoryReading): boolean {
+    const left = this.#afterRelease
+    if (left !== undefined && reading.atMs - left.atMs < RELEASE_INTERVAL_MS) return false
     const leftBytes = left === undefined ? 0 : getSpareBytes(left)
     const isSmall = reading.usedBytes <= USED_MAX_BYTES
     return isSmall && getSpareBytes(reading) >= leftBytes + SPARE_MIN_BYTES
   }
 }
 
-function isQuiet(last: MemoryReading | undefined, { cpuMs, atMs }: MemoryReading): boolean {
-  return last !== undefined && cpuMs - last.cpuMs < (atMs - last.atMs) * QUIET_SHARE
+function isIdle(last: MemoryReading | undefined, { cpuMs, atMs }: MemoryReading): boolean {
+  return last !== undefined && cpuMs - last.cpuMs < (atMs - last.atMs) * IDLE_CPU_SHARE
 }
 
 function getSpareBytes({ heldBytes, usedBytes }: MemoryReading): number {
@@ -98,5 +98,5 @@ export function watchIdleMemory(): void {
     const atMs = systemClock.monotonicMs()
     return { atMs, cpuMs: (user + system) / 1_000, heldBytes, usedBytes }
   }
-  setInterval(() => memory.look(read), LOOK_MS).unref()
+  setInterval(() => memory.check(read), CHECK_INTERVAL_MS).unref()
 }

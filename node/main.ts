@@ -24,7 +24,7 @@ import { systemClock } from './io/clock.ts'
 import { isDiskFull } from './io/disk-space.ts'
 import { lazyApiSigner, lazySigner } from './io/lazy-signer.ts'
 import { newLog } from './io/log.ts'
-import { holdStateDirectory } from './io/state-lock.ts'
+import { lockStateDirectory } from './io/state-lock.ts'
 import { MainLoop, ROUND_MS } from './main-loop.ts'
 import { Node } from './node.ts'
 import { describeNode, findApiSocket, offered, openRuntime } from './runtime.ts'
@@ -34,11 +34,11 @@ import { VERSION } from './version.ts'
 /** How often the daemon sends the node's current description to the cluster. */
 const DESCRIBE_MS = 20_000
 /** The interval at which the daemon checks whether the disk is full. */
-const DISK_LOOK_MS = 2_000
+const DISK_CHECK_MS = 2_000
 
 async function main(config: Config, log: Log): Promise<void> {
   mkdirSync(config.stateDirectory, { recursive: true, mode: 0o700 })
-  await holdStateDirectory(config.stateDirectory)
+  await lockStateDirectory(config.stateDirectory)
   const progress = new SharedArrayBuffer(4)
   let isStopping = false
   const fatal = (error: unknown): void => {
@@ -164,7 +164,7 @@ function watchDisk(folder: string, onChange: () => void): void {
       // report the problem.
       () => undefined,
     )
-  }, DISK_LOOK_MS)
+  }, DISK_CHECK_MS)
 }
 
 /**

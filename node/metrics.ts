@@ -5,7 +5,7 @@
 
 import { countTasks } from '../manager/api/http/service-status.ts'
 import { toLoad, type UsageHistory } from '../manager/api/usage-history.ts'
-import { getLifetimeMs, type Life } from '../manager/ca/certificate-life.ts'
+import { getLifetimeMs, type Validity } from '../manager/ca/certificate-life.ts'
 import { nameOfNode } from '../manager/model/node.ts'
 import { STACK_LABEL } from '../manager/model/stacks.ts'
 import type { View } from '../manager/store/view.ts'
@@ -19,7 +19,7 @@ export type MetricsSource = {
   readonly nodeId: string
   readonly clusterId: string
   /** The validity period of the node's certificate. Undefined outside a swarm. */
-  readonly certificate: Life | undefined
+  readonly certificate: Validity | undefined
   readonly manager:
     | { readonly shell: ManagerSource; readonly usage: { readonly history: UsageHistory } }
     | undefined

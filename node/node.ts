@@ -41,7 +41,7 @@ import type { ManagerRole } from './manager/manager-role.ts'
 import { resolveAdvertise, resolveDataPath } from './membership/advertise.ts'
 import { createCluster } from './membership/cluster-creation.ts'
 import { GroupMember, raftAddrOf } from './membership/group-member.ts'
-import { requestCertificate, sayLeave } from './membership/join.ts'
+import { notifyLeave, requestCertificate } from './membership/join.ts'
 import { LocalManager, type Watcher } from './membership/local-manager.ts'
 import { listManagersToAsk } from './membership/managers-to-ask.ts'
 import { listRebuildSources } from './membership/rebuild.ts'
@@ -60,12 +60,12 @@ const REMOVED =
  * The expected downtime that the daemon announces to the cluster when it stops. The node's tasks
  * are rescheduled only if the daemon stays down longer than this.
  */
-const RETURN_MS = 60_000
+const EXPECTED_DOWNTIME_MS = 60_000
 /**
  * How often the node checks whether its certificate needs renewal, and retries a failed role
  * change.
  */
-const LOOK_MS = 1_000
+const CHECK_INTERVAL_MS = 1_000
 /** The listen address that Docker clients send when the user specifies none. */
 const LISTEN_DEFAULT = '0.0.0.0:2377'
 /** How long `init` and `join` wait for the agent to connect to a manager. */
@@ -110,13 +110,13 @@ export class Node {
   #agent: AgentShell | undefined
   #images: ImageExchange | undefined
   #state: NodeState = 'inactive'
-  #lookTimer: NodeJS.Timeout | undefined
+  #checkTimer: NodeJS.Timeout | undefined
   #isRemoved = false
   /**
    * Resolves once the starting node knows whether it belongs to a cluster. `init` and `join` wait
    * for it.
    */
-  readonly #looked: PromiseWithResolvers<void> = Promise.withResolvers()
+  readonly #membershipKnown: PromiseWithResolvers<void> = Promise.withResolvers()
 
   constructor(options: NodeOptions) {
     const { config, loop, log, signer, progress, onFatal } = options
@@ -126,7 +126,7 @@ export class Node {
     this.#vault = new KeyVault(stateDirectory)
     this.#identity = new OwnIdentity({
       ...{ stateDirectory, vault: this.#vault, signer, loop, log },
-      onSaved: (claims) => this.#roles.certified(claims),
+      onSaved: (claims) => this.#roles.setCertificate(claims),
       onRenewed: () => this.#identityRenewed(),
     })
     this.#member = new GroupMember({
@@ -185,15 +185,15 @@ export class Node {
   /** Starts the node, and reconnects to its cluster if it belongs to one. */
   async start(): Promise<void> {
     const { log } = this.#options
-    this.#lookTimer = setInterval(() => {
-      this.#roles.look(this.#state === 'active').catch((error: unknown) => {
+    this.#checkTimer = setInterval(() => {
+      this.#roles.reconcile(this.#state === 'active').catch((error: unknown) => {
         log.warn({ error: String(error) }, 'could not update the role or certificate, trying again')
       })
       if (this.#state === 'active') void this.#images?.open()
-    }, LOOK_MS)
+    }, CHECK_INTERVAL_MS)
     if (hasIdentity(this.#vault) && this.#vault.isLocked) {
       this.#state = 'locked'
-      this.#looked.resolve()
+      this.#membershipKnown.resolve()
       log.warn(
         { remedy: 'give the unlock key of the swarm: tsswarm swarm unlock' },
         'this manager is locked',
@@ -209,13 +209,13 @@ export class Node {
     const identity = this.#identity.load()
     if (this.#member.isRebuildWanted) listRebuildSources(identity)
     if (identity !== undefined) this.#state = 'pending'
-    this.#looked.resolve()
+    this.#membershipKnown.resolve()
     if (identity === undefined) return
     this.#roles.relocate()
     if (this.#manager.isShutOut && !this.#member.isRebuildWanted) {
       log.error({ reason: this.error }, 'this node does not run its manager')
     } else if (identity.claims.role === 'manager') {
-      await this.#manager.start(identity).catch(this.#goOnLate)
+      await this.#manager.start(identity).catch(this.#tolerateSlowStart)
       if (this.#isInitUnfinished()) {
         log.warn({}, 'cleaning up after an interrupted init')
         await this.#abandon()
@@ -232,7 +232,7 @@ export class Node {
 
   /** Decrypts a locked manager's secrets with the unlock key, and then starts the manager. */
   async unlock(key: Uint8Array): Promise<void> {
-    await this.#looked.promise
+    await this.#membershipKnown.promise
     if (this.#state !== 'locked') throw new SwarmError('already-exists', 'swarm is not locked')
     if (!this.#vault.unlock(key)) throw new SwarmError('unauthenticated', 'invalid key provided')
     try {
@@ -247,7 +247,7 @@ export class Node {
 
   /** Creates a cluster with this node as its only manager. Returns the node's id. */
   async init(request: InitRequest): Promise<string> {
-    await this.#looked.promise
+    await this.#membershipKnown.promise
     const { identity } = this
     if (request.forceNewCluster && identity !== undefined)
       return this.#forceNewCluster(identity, request)
@@ -296,7 +296,7 @@ export class Node {
   }
 
   async join(request: JoinRequest): Promise<void> {
-    await this.#looked.promise
+    await this.#membershipKnown.promise
     this.#refuseIfMember()
     const remoteAddrs = request.remoteAddrs.map(parseManagerAddress)
     const record = this.#newRecord(request, remoteAddrs)
@@ -336,7 +336,7 @@ export class Node {
     try {
       if (identity.claims.role === 'manager')
         await this.#manager.start(identity).catch((error: unknown) => {
-          this.#goOnLate(error)
+          this.#tolerateSlowStart(error)
           late = error
         })
       await this.#startAgent()
@@ -344,7 +344,7 @@ export class Node {
       await this.#untilSession()
     } catch (error) {
       await this.#manager.demote()
-      await sayLeave(identity.record.managers, transportOf(identity)).catch(() => undefined)
+      await notifyLeave(identity.record.managers, transportOf(identity)).catch(() => undefined)
       await this.#abandon()
       throw error
     }
@@ -355,7 +355,7 @@ export class Node {
    * Handles an error from starting the manager. If the manager is merely slow to catch up with the
    * cluster state, this logs a warning and leaves it running. Other errors are rethrown.
    */
-  #goOnLate = (error: unknown): void => {
+  #tolerateSlowStart = (error: unknown): void => {
     if (this.manager === undefined) throw error
     this.#options.log.warn({ error: String(error) }, 'this manager has not caught up yet')
   }
@@ -377,7 +377,7 @@ export class Node {
    * log is preserved. Returns the node's id.
    */
   async #forceNewCluster(identity: Identity, request: InitRequest): Promise<string> {
-    this.#refuseToForce(identity)
+    this.#checkCanForce(identity)
     await this.#roles.exclusively(async () => {
       const { advertiseAddr, listenAddr } = identity.record
       const addr =
@@ -395,7 +395,7 @@ export class Node {
    * Refuses `force-new-cluster` while the cluster still has a leader. With a quorum, unwanted
    * managers can be removed in the normal way.
    */
-  #refuseToForce({ claims, record }: Identity): void {
+  #checkCanForce({ claims, record }: Identity): void {
     if (this.#manager.isShutOut) throw new SwarmError('failed-precondition', this.error)
     if (claims.role !== 'manager' || record.raftId === 0)
       throw new SwarmError('unavailable', 'This node is not participating as a swarm manager')
@@ -453,7 +453,7 @@ export class Node {
     const managers = this.#managersToAsk(identity).filter((addr) => addr !== own)
     await this.#manager.demote()
     const asked = managers.length > 0 ? managers : [own]
-    await sayLeave(asked, transportOf(identity)).catch((error: unknown) => {
+    await notifyLeave(asked, transportOf(identity)).catch((error: unknown) => {
       this.#options.log.warn(
         { error: String(error) },
         'the managers were not informed that this node is leaving',
@@ -485,11 +485,11 @@ export class Node {
    *   immediately.
    */
   async stop(): Promise<void> {
-    clearInterval(this.#lookTimer)
+    clearInterval(this.#checkTimer)
     const { isHostShuttingDown, listStandalone, runtime, log } = this.#options
     const isGoing = await isHostShuttingDown()
     await this.manager?.handOver()
-    await this.#agent?.stop(isGoing ? 0 : RETURN_MS)
+    await this.#agent?.stop(isGoing ? 0 : EXPECTED_DOWNTIME_MS)
     await this.manager?.close()
     await this.#images?.close()
     const running = [...(this.#agent?.listRunning() ?? []), ...listStandalone()]
@@ -582,7 +582,7 @@ export class Node {
       })),
       onNodeChange: (change) => {
         this.#identity.trust(change.trustRootPem)
-        this.#roles.wanted(change)
+        this.#roles.setDesired(change)
       },
       onRemoved: () => {
         if (!this.#isRemoved) log.error({ reason: REMOVED }, 'this node was removed')

@@ -43,7 +43,7 @@ export type OpenedRuntime = {
  * How often the daemon repairs the node's network setup, in case other programs have removed parts
  * of it.
  */
-const MEND_MS = 10_000
+const REPAIR_INTERVAL_MS = 10_000
 /** The maximum number of images from `docker load` that the node reports to the managers. */
 const LOADED_IMAGES_MAX = 64
 
@@ -91,10 +91,10 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
   const containers = await runtime.list()
   await host.retain(new Set(containers.map((container) => container.taskId)))
   setInterval(() => {
-    host.mendNetwork().catch((error: unknown) => {
+    host.repairNetwork().catch((error: unknown) => {
       log.warn({ error: String(error) }, 'could not repair the task network')
     })
-  }, MEND_MS).unref()
+  }, REPAIR_INTERVAL_MS).unref()
   const networks = host.configNetworks
   const clean = async (): Promise<void> => {
     const ids = (await runtime.list()).map(({ taskId }) => taskId)

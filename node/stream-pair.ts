@@ -4,7 +4,7 @@
  * is bounded.
  */
 import type { ClientStream } from '../proto/rpc.ts'
-import { CALL_OVER } from '../proto/rpc-stream.ts'
+import { CALL_ENDED } from '../proto/rpc-stream.ts'
 
 const WAITING_MAX = 16
 
@@ -32,31 +32,31 @@ function newEnd<In, Out>(
     send: (message) => outgoing.push(message),
     trySend: (message) => outgoing.tryPush(message),
     end: () => outgoing.end(),
-    cancel: () => over.abort(CALL_OVER),
+    cancel: () => over.abort(CALL_ENDED),
     [Symbol.asyncIterator]: () => incoming.read(),
   }
 }
 
 class Queue<T> {
-  readonly #over: AbortSignal
+  readonly #signal: AbortSignal
   readonly #waiting: T[] = []
   #isEnded = false
   #wake: (() => void)[] = []
 
   constructor(over: AbortSignal) {
-    this.#over = over
+    this.#signal = over
     over.addEventListener('abort', () => this.#changed(), { once: true })
   }
 
   async push(message: T): Promise<void> {
-    if (this.#isEnded || this.#over.aborted) throw CALL_OVER
+    if (this.#isEnded || this.#signal.aborted) throw CALL_ENDED
     this.#waiting.push(message)
     this.#changed()
-    while (this.#waiting.length >= WAITING_MAX && !this.#over.aborted) await this.#change()
+    while (this.#waiting.length >= WAITING_MAX && !this.#signal.aborted) await this.#change()
   }
 
   tryPush(message: T): boolean {
-    if (this.#isEnded || this.#over.aborted || this.#waiting.length >= WAITING_MAX) return false
+    if (this.#isEnded || this.#signal.aborted || this.#waiting.length >= WAITING_MAX) return false
     this.#waiting.push(message)
     this.#changed()
     return true
@@ -74,7 +74,7 @@ class Queue<T> {
       if (message !== undefined) {
         this.#changed()
         yield message
-      } else if (this.#isEnded || this.#over.aborted) return
+      } else if (this.#isEnded || this.#signal.aborted) return
       else await this.#change()
     }
   }

@@ -7,7 +7,7 @@
 import { SwarmError } from '../lib/errors.ts'
 import type { IpamConfig } from './gen/specs.ts'
 
-export type WantedConfigNetwork = {
+export type ConfigNetworkSpec = {
   readonly name: string
   readonly labels: ReadonlyMap<string, string>
   readonly options: ReadonlyMap<string, string>
@@ -15,7 +15,7 @@ export type WantedConfigNetwork = {
   readonly ipam: IpamConfig
 }
 
-export type ConfigNetwork = WantedConfigNetwork & {
+export type ConfigNetwork = ConfigNetworkSpec & {
   readonly id: string
   readonly createdMs: number
 }

@@ -121,7 +121,7 @@ export const TAKEN_TYPES: ReadonlySet<string> = new Set(
  * Names that generated code cannot use for local variables, because they are keywords or already in
  * use.
  */
-const TAKEN_LOCALS: ReadonlySet<string> = new Set(
+const RESERVED_LOCALS: ReadonlySet<string> = new Set(
   (
     'arguments await break case catch class const continue debugger default delete do else enum ' +
     'eval export extends false finally for function if implements import in instanceof interface ' +
@@ -284,7 +284,7 @@ function emitField(field: Field, message: string): FieldText {
     case 'map':
       return emitMap(field, scalarElement(field.shape.key), element)
     case 'choice':
-      return emitChoice(field, field.shape.oneof, element)
+      return emitOneofField(field, field.shape.oneof, element)
     default:
       return field.shape satisfies never
   }
@@ -315,7 +315,7 @@ function emitSingle(field: Field, element: Element, optional: boolean): FieldTex
  * Generates the code for a field of a oneof. All fields of a oneof share one property and one local
  * variable.
  */
-function emitChoice(field: Field, oneof: Oneof, element: Element): FieldText {
+function emitOneofField(field: Field, oneof: Oneof, element: Element): FieldText {
   const { name: member, comment, choices } = oneof
   const local = localOf(member)
   const tag = tagOf(field, element.wire)
@@ -421,7 +421,7 @@ function elementOf(type: ValueType): Element {
     case 'scalar':
       return scalarElement(type.name)
     case 'enum':
-      return calledElement((value) => `int32(${type.name}Number[${value}])`, {
+      return singleCallElement((value) => `int32(${type.name}Number[${value}])`, {
         wire: SCALARS.int32.wire,
         type: type.name,
         empty: `'${type.zero}'`,
@@ -437,11 +437,11 @@ function elementOf(type: ValueType): Element {
 
 function scalarElement(name: ScalarName): Element {
   const write = (value: string): string => `${name}(${value})`
-  return calledElement(write, { ...SCALARS[name], read: `reader.${name}()` })
+  return singleCallElement(write, { ...SCALARS[name], read: `reader.${name}()` })
 }
 
 /** Builds the code templates for writing and reading a scalar or an enum. */
-function calledElement(
+function singleCallElement(
   write: (value: string) => string,
   rest: Scalar & Pick<Element, 'read'>,
 ): Element {
@@ -537,7 +537,7 @@ function tagOf(field: Field, wire: number): number {
 }
 
 function localOf(name: string): string {
-  return TAKEN_LOCALS.has(name) ? `${name}_` : name
+  return RESERVED_LOCALS.has(name) ? `${name}_` : name
 }
 
 function lowerFirst(name: string): string {

@@ -30,7 +30,7 @@ export function isPathKey({ publicKey, port, generation }: PathKey): boolean {
  * Returns the node's IPv6 address inside the WireGuard tunnels, in the notation that the kernel
  * prints. It contains 96 bits of a hash of the node's id, so collisions are practically impossible.
  */
-export function pathAddressOf(nodeId: string): string {
+export function tunnelAddressOf(nodeId: string): string {
   const digest = sha256(new TextEncoder().encode(nodeId)).subarray(0, HASH_BYTES)
   const groups = Array.from({ length: HASH_BYTES / 2 }, (_, at) => {
     const group = (digest[2 * at] ?? 0) * 256 + (digest[2 * at + 1] ?? 0)

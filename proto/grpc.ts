@@ -21,7 +21,7 @@ import type {
   Handlers,
   ServiceOptions,
 } from './rpc.ts'
-import { CALL_OVER, RpcStream } from './rpc-stream.ts'
+import { CALL_ENDED, RpcStream } from './rpc-stream.ts'
 import type { Method, Service } from './wire.ts'
 
 const MESSAGE_BYTES_MAX = 4 * 1024 * 1024
@@ -109,11 +109,11 @@ grpc.setLogVerbosity(grpc.logVerbosity.NONE)
 // Works around a connection leak in grpc-js 1.14.7. After a refused connection, the library waits
 // for a backoff period and then reconnects. It does so even if the channel was closed in the
 // meantime. This patch skips the reconnect for closed channels.
-const tryAgain: unknown = Reflect.get(Subchannel.prototype, 'handleBackoffTimer')
-assert(typeof tryAgain === 'function', 'grpc-js tries again as it did')
+const onBackoffTimer: unknown = Reflect.get(Subchannel.prototype, 'handleBackoffTimer')
+assert(typeof onBackoffTimer === 'function', 'grpc-js tries again as it did')
 Reflect.set(Subchannel.prototype, 'handleBackoffTimer', function (this: Subchannel): void {
   const holders: unknown = Reflect.get(this, 'refcount')
-  if (holders !== 0) Reflect.apply(tryAgain, this, [])
+  if (holders !== 0) Reflect.apply(onBackoffTimer, this, [])
 })
 
 /** A gRPC method handler whose message types are not known statically. */
@@ -184,7 +184,7 @@ export function addService<S extends Service>(
             method.path,
             (call: StreamCall) => void serveStream(served, call),
             toBuffer,
-            same,
+            passThrough,
             'bidi',
           )
         : server.native.register(
@@ -192,21 +192,21 @@ export function addService<S extends Service>(
             (call: UnaryCall, reply: grpc.sendUnaryData<Uint8Array>) =>
               void serveUnary(served, call, reply),
             toBuffer,
-            same,
+            passThrough,
             'unary',
           )
     assert(added, 'no method is added twice', { path: method.path })
   }
 }
 
-interface Served {
+interface ServedMethod {
   readonly method: AnyMethod
   readonly handler: AnyHandler
   readonly options: ServiceOptions
 }
 
 async function serveUnary(
-  served: Served,
+  served: ServedMethod,
   call: UnaryCall,
   reply: grpc.sendUnaryData<Uint8Array>,
 ): Promise<void> {
@@ -224,7 +224,7 @@ async function serveUnary(
   reply(null, response)
 }
 
-async function serveStream(served: Served, call: StreamCall): Promise<void> {
+async function serveStream(served: ServedMethod, call: StreamCall): Promise<void> {
   const { method, handler, options } = served
   const context = newCallContext(call)
   const stream = new RpcStream<unknown, unknown>({
@@ -232,7 +232,7 @@ async function serveStream(served: Served, call: StreamCall): Promise<void> {
     signal: context.signal,
     encode: (value) => method.encodeResponse(value),
     decode: (bytes) => method.decodeRequest(bytes),
-    failure: async () => (context.signal.aborted ? CALL_OVER : undefined),
+    failure: async () => (context.signal.aborted ? CALL_ENDED : undefined),
     cancel: () => call.destroy(),
   })
   try {
@@ -247,7 +247,7 @@ async function serveStream(served: Served, call: StreamCall): Promise<void> {
 
 function newCallContext(call: UnaryCall | StreamCall): CallContext {
   const controller = new AbortController()
-  call.on('cancelled', () => controller.abort(CALL_OVER))
+  call.on('cancelled', () => controller.abort(CALL_ENDED))
   return {
     peerAddress: call.getPeer(),
     certificate: call.getAuthContext().sslPeerCertificate?.raw,
@@ -342,7 +342,7 @@ function requestUnary(
     const call = client.makeUnaryRequest(
       method.path,
       toBuffer,
-      same,
+      passThrough,
       method.encodeRequest(request),
       toMetadata(options.metadata),
       toNativeCallOptions(options),
@@ -378,7 +378,7 @@ function openStream(
   const call = client.makeBidiStreamRequest(
     method.path,
     toBuffer,
-    same,
+    passThrough,
     toMetadata(options.metadata),
     toNativeCallOptions(options),
   )
@@ -388,7 +388,7 @@ function openStream(
     call.on('status', (status: grpc.StatusObject) => {
       const error = status.code === grpc.status.OK ? undefined : toSwarmError(status)
       options.signal?.removeEventListener('abort', cancel)
-      controller.abort(error ?? CALL_OVER)
+      controller.abort(error ?? CALL_ENDED)
       resolve(error)
     })
   })
@@ -410,7 +410,7 @@ function openStream(
  * Converts an error to a gRPC status. The caller gets the full text of a SwarmError. Any other
  * error is a bug. It is passed to `onError`, and the caller only gets `internal error`.
  */
-function toStatus(error: unknown, { method, options }: Served): Partial<grpc.StatusObject> {
+function toStatus(error: unknown, { method, options }: ServedMethod): Partial<grpc.StatusObject> {
   if (error instanceof SwarmError && error.code !== 'ok') {
     const metadata = new grpc.Metadata()
     if (error.retriable) metadata.set(RETRIABLE_KEY, 'true')
@@ -579,6 +579,6 @@ function toBuffer(bytes: Uint8Array): Buffer {
  * The identity function. It is passed to grpc-js as both encoder and decoder, so that this file
  * sees the raw bytes and can refuse a call before decoding it.
  */
-function same(bytes: Buffer): Buffer {
+function passThrough(bytes: Buffer): Buffer {
   return bytes
 }

@@ -6,7 +6,13 @@
  */
 import { SwarmError } from '../lib/errors.ts'
 import { parseReference } from '../lib/image-reference.ts'
-import { type ImageName, isImageId, listMeant, type NodeImage, UNNAMED } from './node-image.ts'
+import {
+  type ImageName,
+  isImageId,
+  listMatchingNames,
+  type NodeImage,
+  UNNAMED,
+} from './node-image.ts'
 
 const SHORT_ID_LENGTH = 12
 
@@ -21,7 +27,9 @@ export function planRemoval(
   { force }: { readonly force: boolean },
 ): readonly ImageName[] {
   const isById = isImageId(image, reference)
-  const meant = isById ? image.names : withDigestNames(image, listMeant(image.names, reference))
+  const meant = isById
+    ? image.names
+    : withDigestNames(image, listMatchingNames(image.names, reference))
   // tsswarm stores an untagged image under a hidden placeholder name, which remains if the image is
   // tagged later. Remove the placeholder together with the last visible name.
   const isLast = image.names.every((name) => meant.includes(name) || isHidden(name))

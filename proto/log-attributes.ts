@@ -31,7 +31,7 @@ const SHORT_ID_LENGTH = 12
  * count toward the limit.
  */
 const WORK_MAX = 50_000
-const NOWHERE: LogOrigin = {
+const SAMPLE_ORIGIN: LogOrigin = {
   ...{ containerId: 'ID', containerName: 'NAME', imageId: 'sha256:ID', imageName: 'IMAGE' },
   ...{ command: 'COMMAND', createdMs: 0, hostname: 'HOST', env: [], labels: new Map() },
 }
@@ -49,7 +49,7 @@ export function checkAttributes(options: Options, field: string): void {
       throw new SwarmError('invalid-argument', `${field}.${option}: ${cause.message}`, { cause })
     }
   }
-  check('tag', () => formatTag(options, NOWHERE, ''))
+  check('tag', () => formatTag(options, SAMPLE_ORIGIN, ''))
   check('labels-regex', compileLinear)
   check('env-regex', compileLinear)
 }
@@ -80,9 +80,10 @@ export function listAttributes(
     }),
   )
   return new Map(
-    [...choose(labels, options, 'labels'), ...choose(variables, options, 'env')].map(
-      ([name, value]) => [rename(name), value],
-    ),
+    [
+      ...selectAttributes(labels, options, 'labels'),
+      ...selectAttributes(variables, options, 'env'),
+    ].map(([name, value]) => [rename(name), value]),
   )
 }
 
@@ -90,7 +91,7 @@ export function shortId(id: string): string {
   return id.slice(id.indexOf(':') + 1).slice(0, SHORT_ID_LENGTH)
 }
 
-function choose(
+function selectAttributes(
   from: ReadonlyMap<string, string>,
   options: Options,
   option: 'labels' | 'env',

@@ -2,7 +2,7 @@
  * Tests how Docker's log driver options limit the retained output, and which options are refused.
  */
 import { expect, test } from 'vitest'
-import { findYoungPart, LOG_LIMITS, parseLogDriver } from './log-driver.ts'
+import { findNewerFeature, LOG_LIMITS, parseLogDriver } from './log-driver.ts'
 
 const driver = (name: string, options: Readonly<Record<string, string>> = {}) => ({
   name,
@@ -88,8 +88,8 @@ test.each([
 })
 
 test('agents of the first version with log drivers know only sizes of files', () => {
-  expect(findYoungPart(driver('local', { 'max-size': '1m', 'max-file': '3' }))).toBeUndefined()
-  expect(findYoungPart(driver('json-file', { tag: 'x' }))).toBe('log option tag')
-  expect(findYoungPart(driver('', { 'max-size': '10k' }))).toBe('log option max-size below 150k')
-  expect(findYoungPart(driver('none'))).toBe('log driver none')
+  expect(findNewerFeature(driver('local', { 'max-size': '1m', 'max-file': '3' }))).toBeUndefined()
+  expect(findNewerFeature(driver('json-file', { tag: 'x' }))).toBe('log option tag')
+  expect(findNewerFeature(driver('', { 'max-size': '10k' }))).toBe('log option max-size below 150k')
+  expect(findNewerFeature(driver('none'))).toBe('log driver none')
 })

@@ -24,11 +24,11 @@ const NO_LOGS: LogLimits = { fileBytes: 0, fileCount: 1 }
 /**
  * The number of log files that each driver keeps if the user sets `max-size` but not `max-file`.
  */
-const OWN_FILES: ReadonlyMap<string, number> = new Map([
+const FILE_COUNT_BY_DRIVER: ReadonlyMap<string, number> = new Map([
   ['', 1],
   ['json-file', 1],
 ])
-const SERVER_FILES = 5
+const FILE_COUNT_DEFAULT = 5
 const ATTRIBUTE_OPTIONS = ['tag', 'labels', 'labels-regex', 'env', 'env-regex']
 const FILE_OPTIONS = ['max-size', 'max-file', 'compress']
 /** The options shared by all log drivers except `none`. */
@@ -61,8 +61,8 @@ const ALTERNATIVES: ReadonlyMap<string, string> = new Map([
   ['etwlogs', 'it is for Windows, use journald or syslog'],
 ])
 /** The log drivers that agents of older releases (cluster version 2) support. */
-const FIRST_DRIVERS = ['', 'json-file', 'local']
-const FIRST_OPTIONS = ['max-size', 'max-file']
+const LEGACY_DRIVERS = ['', 'json-file', 'local']
+const LEGACY_OPTIONS = ['max-size', 'max-file']
 
 /**
  * The smallest allowed `max-size` of a log file, in bytes. A lower setting is raised to this value.
@@ -125,9 +125,9 @@ export function isCompressed({ name, options }: LogDriver): boolean {
  * Checks whether older agents (cluster version 2) support this log configuration. Returns undefined
  * if they do. Otherwise returns the unsupported part, as `log driver NAME` or `log option NAME`.
  */
-export function findYoungPart({ name, options }: LogDriver): string | undefined {
-  if (!FIRST_DRIVERS.includes(name)) return `log driver ${name}`
-  const option = [...options.keys()].find((key) => !FIRST_OPTIONS.includes(key))
+export function findNewerFeature({ name, options }: LogDriver): string | undefined {
+  if (!LEGACY_DRIVERS.includes(name)) return `log driver ${name}`
+  const option = [...options.keys()].find((key) => !LEGACY_OPTIONS.includes(key))
   if (option !== undefined) return `log option ${option}`
   const isSmall = readBytes(options.get('max-size') ?? '') < SIZE_MIN
   return isSmall ? 'log option max-size below 150k' : undefined
@@ -178,7 +178,9 @@ function readLimits(
       ? LOG_LIMITS.fileBytes
       : Math.max(SIZE_MIN, parseSize(size, `${field}max-size`))
   const defaultFiles =
-    size === undefined ? LOG_LIMITS.fileCount : (OWN_FILES.get(name) ?? SERVER_FILES)
+    size === undefined
+      ? LOG_LIMITS.fileCount
+      : (FILE_COUNT_BY_DRIVER.get(name) ?? FILE_COUNT_DEFAULT)
   const fileCount = files === undefined ? defaultFiles : parseFiles(files, `${field}max-file`)
   if (fileCount === 1 && isTrue(options.get(`${prefix}compress`) ?? 'false'))
     throw refusal(

@@ -235,14 +235,14 @@ export function getNodeImage(images: readonly NodeImage[], text: string): NodeIm
 export function isImageId({ id, names }: NodeImage, text: string): boolean {
   const hex = ID.exec(text)?.[1]
   if (hex === undefined || !id.startsWith(`sha256:${hex}`)) return false
-  return hex.length === ID_LENGTH || listMeant(names, text).length === 0
+  return hex.length === ID_LENGTH || listMatchingNames(names, text).length === 0
 }
 
 /**
  * Returns the entries of `names` that match the image reference `text`. The repository must always
  * match. In addition, the digest must match if `text` has one, and the tag must match otherwise.
  */
-export function listMeant(names: readonly ImageName[], text: string): readonly ImageName[] {
+export function listMatchingNames(names: readonly ImageName[], text: string): readonly ImageName[] {
   const reference = parseReference(text)
   const full = formatReference(reference)
   if (reference.digest === undefined) return names.filter(({ name }) => name === full)
@@ -258,7 +258,10 @@ export function listMeant(names: readonly ImageName[], text: string): readonly I
  * tag matches all tags in the repository. An image referenced by id or digest is saved without a
  * name. Throws a `not-found` SwarmError if no image matches.
  */
-export function listSaved(images: readonly NodeImage[], text: string): readonly SavedImage[] {
+export function listImagesToSave(
+  images: readonly NodeImage[],
+  text: string,
+): readonly SavedImage[] {
   if (text.lastIndexOf(':') <= text.lastIndexOf('/') && ID.exec(text)?.[1]?.length !== ID_LENGTH) {
     const { registry, repository } = parseReference(text)
     const tagged = images.flatMap((image) => {
@@ -270,7 +273,7 @@ export function listSaved(images: readonly NodeImage[], text: string): readonly 
   }
   const image = getNodeImage(images, text)
   if (isImageId(image, text) || text.includes('@')) return [{ image, names: [] }]
-  return [{ image, names: listMeant(image.names, text).map(({ name }) => name) }]
+  return [{ image, names: listMatchingNames(image.names, text).map(({ name }) => name) }]
 }
 
 export function sizeOf({ layers }: Pick<NodeImage, 'layers'>): number {
@@ -278,5 +281,5 @@ export function sizeOf({ layers }: Pick<NodeImage, 'layers'>): number {
 }
 
 function findNamed(images: readonly NodeImage[], text: string): NodeImage | undefined {
-  return images.find(({ names }) => listMeant(names, text).length > 0)
+  return images.find(({ names }) => listMatchingNames(names, text).length > 0)
 }

@@ -15,7 +15,7 @@ import type {
   ResolvedImage,
   SearchRequest,
 } from './node-image.ts'
-import type { Volume, WantedVolume } from './volume-options.ts'
+import type { Volume, VolumeRequest } from './volume-options.ts'
 
 /**
  * The operations on a node's volumes. When they refuse a request, they use Docker's error messages.
@@ -27,7 +27,7 @@ export interface LocalVolumes {
    * Returns the named volume, creating it if necessary. Throws if the volume exists with different
    * options.
    */
-  create(wanted: WantedVolume): Promise<Volume>
+  create(wanted: VolumeRequest): Promise<Volume>
   /** Removes the volume. Throws if any container uses it, even a stopped one. */
   remove(name: string): Promise<void>
   /** Returns the size of the volume's own files on disk, in bytes. */
@@ -107,7 +107,7 @@ export interface LocalImages {
 }
 
 /** Container details that only its own node knows. The managers do not have them. */
-export type ContainerPlace = {
+export type ContainerHostInfo = {
   /**
    * The container's IP address on the default network, which links the container to its host. Empty
    * if the container has no such link.

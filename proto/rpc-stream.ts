@@ -13,7 +13,7 @@ import type { ClientStream } from './rpc.ts'
  */
 const WINDOW_BYTES = 262_144
 
-export const CALL_OVER: SwarmError = new SwarmError('cancelled', 'the call is over')
+export const CALL_ENDED: SwarmError = new SwarmError('cancelled', 'the call is over')
 
 /** A Node.js object stream that carries one byte array per gRPC message. */
 interface Transport {
@@ -51,7 +51,7 @@ export class RpcStream<In, Out> implements ClientStream<In, Out> {
   }
 
   async send(message: Out): Promise<void> {
-    if (!this.#isOpen()) throw this.signal.aborted ? this.signal.reason : CALL_OVER
+    if (!this.#isOpen()) throw this.signal.aborted ? this.signal.reason : CALL_ENDED
     this.#write(message)
     if (this.#waitingBytes < WINDOW_BYTES) return
     await new Promise<void>((resolve, reject) => this.#waiters.push({ resolve, reject }))

@@ -7,13 +7,13 @@
  */
 import { SwarmError } from '../lib/errors.ts'
 import {
+  choiceOf,
   findCount,
   type JsonPlace,
   listOf,
   membersOf,
   refuse,
   textOf,
-  wordOf,
 } from '../lib/json-place.ts'
 
 export type SeccompProfile = {
@@ -108,9 +108,9 @@ export function parseSeccompProfile(text: string): SeccompProfile {
   if (architectures.length > 0 && archMap.length > 0)
     throw refuse(at('archMap'), 'use either architectures or archMap, not both')
   return {
-    defaultAction: wordOf(at('defaultAction'), ACTIONS),
+    defaultAction: choiceOf(at('defaultAction'), ACTIONS),
     defaultErrnoRet: findCount(at('defaultErrnoRet')),
-    flags: listOf(at('flags'), (place) => wordOf(place, FLAGS)),
+    flags: listOf(at('flags'), (place) => choiceOf(place, FLAGS)),
     ...{ architectures, archMap },
     syscalls: listOf(at('syscalls'), parseCalls),
   }
@@ -136,7 +136,7 @@ function parseCalls(place: JsonPlace): SeccompCalls {
   if (name !== '' && names.length > 1) throw refuse(at('name'), 'use either name or names')
   return {
     names,
-    action: wordOf(at('action'), ACTIONS),
+    action: choiceOf(at('action'), ACTIONS),
     errnoRet: findCount(at('errnoRet')),
     args: listOf(at('args'), parseArg),
     includes: parseFilter(at('includes')),
@@ -152,7 +152,7 @@ function parseArg(place: JsonPlace): SeccompArg {
     index,
     value: findCount(at('value')) ?? 0,
     valueTwo: findCount(at('valueTwo')) ?? 0,
-    op: wordOf(at('op'), OPERATORS),
+    op: choiceOf(at('op'), OPERATORS),
   }
 }
 

@@ -10,13 +10,13 @@ import { SwarmError } from '../lib/errors.ts'
 export const ANONYMOUS_LABEL = 'com.docker.volume.anonymous'
 export const VOLUME_NAME: RegExp = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/
 
-export type WantedVolume = {
+export type VolumeRequest = {
   readonly name: string
   readonly labels: ReadonlyMap<string, string>
   readonly options: ReadonlyMap<string, string>
 }
 
-export type Volume = WantedVolume & {
+export type Volume = VolumeRequest & {
   /** The path of the volume's files on the node. */
   readonly mountpoint: string
   readonly createdMs: number
@@ -35,7 +35,7 @@ export type VolumeDevice = {
 }
 
 /** For each option, the other options that it requires. */
-const NEEDS: ReadonlyMap<string, readonly string[]> = new Map([
+const REQUIRED_OPTIONS: ReadonlyMap<string, readonly string[]> = new Map([
   ['device', ['type']],
   ['type', ['device']],
   ['o', ['device', 'type']],
@@ -47,7 +47,7 @@ const NEEDS: ReadonlyMap<string, readonly string[]> = new Map([
  */
 export function findVolumeDevice(options: ReadonlyMap<string, string>): VolumeDevice | undefined {
   for (const [name, value] of options) {
-    const needs = NEEDS.get(name)
+    const needs = REQUIRED_OPTIONS.get(name)
     if (name === 'size') throw refusal('quota size requested but no quota support')
     if (needs === undefined) throw refusal(`invalid option: "${name}"`)
     if (value.includes('\0')) throw refusal(`invalid option: "${name}" contains a zero byte`)
@@ -64,7 +64,7 @@ export function findVolumeDevice(options: ReadonlyMap<string, string>): VolumeDe
  * Validates a volume's name and options before any node tries to create the volume. If they are
  * invalid, throws an `invalid-argument` SwarmError with Docker's message.
  */
-export function checkVolume({ name, options }: WantedVolume): void {
+export function checkVolume({ name, options }: VolumeRequest): void {
   if (!VOLUME_NAME.test(name))
     throw refusal(
       `create ${name}: "${name}" includes invalid characters for a local volume name, only "[a-zA-Z0-9][a-zA-Z0-9_.-]" are allowed. If you intended to pass a host directory, use absolute path`,

@@ -72,7 +72,7 @@ type Bytes = { readonly buf: Uint8Array; readonly start: number; readonly end: n
  * An entry in the decoder's cache. When the decoder meets `bytes` again, it returns `value` instead
  * of decoding them.
  */
-type Kept<T> = { readonly bytes: Uint8Array; readonly depth: number; readonly value: T }
+type CacheEntry<T> = { readonly bytes: Uint8Array; readonly depth: number; readonly value: T }
 
 /**
  * A cache for a protobuf field that often has the same value in many messages. For example, all
@@ -84,7 +84,7 @@ export class Shared<T> {
    * Recently decoded messages, indexed by the hash of their bytes. The decoder reuses them for
    * equal input.
    */
-  readonly #kept: (Kept<T> | undefined)[] = new Array(SHARED_SLOTS).fill(undefined)
+  readonly #entries: (CacheEntry<T> | undefined)[] = new Array(SHARED_SLOTS).fill(undefined)
   #written: T | undefined
   /**
    * The bytes of the most recently encoded message, with their length prefix. They are cached only
@@ -94,7 +94,7 @@ export class Shared<T> {
 
   /** Returns the cached message for `bytes`, or undefined if there is none. */
   find(bytes: Bytes, depth: number): T | undefined {
-    const kept = this.#kept[hashOf(bytes) % SHARED_SLOTS]
+    const kept = this.#entries[hashOf(bytes) % SHARED_SLOTS]
     // Require the same nesting depth, so that a cache hit cannot bypass the decoder's depth limit.
     // Bytes that were accepted at one depth might exceed the limit at a greater depth.
     return kept?.depth === depth && isEqual(kept.bytes, bytes) ? kept.value : undefined
@@ -106,7 +106,7 @@ export class Shared<T> {
   keep(bytes: Bytes, depth: number, value: T): void {
     const { buf, start, end } = bytes
     if (end - start > SHARED_BYTES_MAX) return
-    this.#kept[hashOf(bytes) % SHARED_SLOTS] = { bytes: buf.slice(start, end), depth, value }
+    this.#entries[hashOf(bytes) % SHARED_SLOTS] = { bytes: buf.slice(start, end), depth, value }
   }
 
   /**
@@ -382,12 +382,12 @@ export class Reader {
 
   int64(): number {
     this.#readHalves()
-    return safe(this.#high * 0x1_0000_0000 + (this.#low >>> 0))
+    return checkSafeInteger(this.#high * 0x1_0000_0000 + (this.#low >>> 0))
   }
 
   uint64(): number {
     this.#readHalves()
-    return safe((this.#high >>> 0) * 0x1_0000_0000 + (this.#low >>> 0))
+    return checkSafeInteger((this.#high >>> 0) * 0x1_0000_0000 + (this.#low >>> 0))
   }
 
   float(): number {
@@ -453,7 +453,10 @@ export function encode<T>(value: T, write: (value: T, writer: Writer) => void): 
  * Encodes `value` and returns the bytes without copying them. The next message overwrites them, so
  * the caller must use them immediately.
  */
-export function encodePassing<T>(value: T, write: (value: T, writer: Writer) => void): Uint8Array {
+export function encodeTransient<T>(
+  value: T,
+  write: (value: T, writer: Writer) => void,
+): Uint8Array {
   if (scratch.reset() > SCRATCH_BYTES_MAX) scratch = new Writer()
   write(value, scratch)
   return scratch.written()
@@ -501,7 +504,7 @@ export function sortedEntries<K extends string | number, V>(
 // Throws if a decoded 64-bit integer is too large for a JavaScript number to hold exactly. Decoding
 // may already have rounded the value. The check still works, because a number beyond 2^53 never
 // rounds to a safe integer.
-function safe(value: number): number {
+function checkSafeInteger(value: number): number {
   if (!Number.isSafeInteger(value)) throw new RangeError(`64-bit integer ${value} is beyond 2^53`)
   return value
 }

@@ -52,7 +52,7 @@ import {
   type RootCa,
   type Task,
 } from '../proto/gen/objects.ts'
-import type { ContainerPlace } from '../proto/node-stores.ts'
+import type { ContainerHostInfo } from '../proto/node-stores.ts'
 import { isTerminal } from '../proto/task-state.ts'
 import { applyTo, cluster, node, storeWith, type World } from './build.ts'
 import { TestConfigNetworks } from './config-networks.ts'
@@ -126,7 +126,7 @@ export class TestBackend implements Backend {
   readonly usageHistory: UsageHistory = new UsageHistory()
   usageNowMs = 0
   readonly volumes: TestVolumes = new TestVolumes()
-  readonly places: Map<string, ContainerPlace> = new Map()
+  readonly places: Map<string, ContainerHostInfo> = new Map()
   readonly images: TestImages = new TestImages()
   readonly networks: TestConfigNetworks = new TestConfigNetworks()
   /** Simulates the runtime for standalone containers, which belong to no service. */
@@ -163,7 +163,7 @@ export class TestBackend implements Backend {
     return tasks.filter(({ status }) => status?.container !== undefined)
   }
 
-  findPlace(containerId: string): ContainerPlace | undefined {
+  findPlace(containerId: string): ContainerHostInfo | undefined {
     return this.places.get(containerId)
   }
 
@@ -187,7 +187,7 @@ export class TestBackend implements Backend {
     return forecastTasks(view, serviceIds)
   }
 
-  tellNetworks(view: View): ReturnType<Backend['tellNetworks']> {
+  expectedNetworks(view: View): ReturnType<Backend['expectedNetworks']> {
     return expectedNetworks(view)
   }
 

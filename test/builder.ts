@@ -99,7 +99,10 @@ export class TestBuilding implements ImageBuilding, ImageBuild {
     return image
   }
 
-  async look<T>(_image: BuildImage | undefined, use: (root: string) => Promise<T>): Promise<T> {
+  async withImageRoot<T>(
+    _image: BuildImage | undefined,
+    use: (root: string) => Promise<T>,
+  ): Promise<T> {
     return use(this.#folder)
   }
 

@@ -1,7 +1,7 @@
 /** Keeps a node's config-only networks in memory, for tests of the HTTP API and its clients. */
 import { SwarmError } from '../lib/errors.ts'
 import type { LocalNetworks } from '../manager/api/backend.ts'
-import type { ConfigNetwork, WantedConfigNetwork } from '../proto/config-network.ts'
+import type { ConfigNetwork, ConfigNetworkSpec } from '../proto/config-network.ts'
 
 export class TestConfigNetworks implements LocalNetworks {
   readonly known: Map<string, ConfigNetwork> = new Map()
@@ -10,7 +10,7 @@ export class TestConfigNetworks implements LocalNetworks {
     return [...this.known.values()]
   }
 
-  create(wanted: WantedConfigNetwork): ConfigNetwork {
+  create(wanted: ConfigNetworkSpec): ConfigNetwork {
     const id = String(this.known.size + 1).padStart(64, 'c')
     const network = { ...wanted, id, createdMs: 1_700_000_000_000 }
     this.known.set(id, network)

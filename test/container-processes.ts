@@ -4,7 +4,11 @@
  */
 import { open } from 'node:fs/promises'
 import { posix } from 'node:path'
-import { type Found, O_PATH, openInRoot } from '../agent/runtime/containerd/files/open-in-root.ts'
+import {
+  O_PATH,
+  type OpenedFile,
+  openInRoot,
+} from '../agent/runtime/containerd/files/open-in-root.ts'
 import { pack, packContents } from '../agent/runtime/containerd/files/pack.ts'
 import { unpack } from '../agent/runtime/containerd/files/unpack.ts'
 import type {
@@ -12,7 +16,7 @@ import type {
   ContainerInspection,
   Diagnosis,
   Exec,
-  FileTaker,
+  FileReceiver,
   FileWriting,
   OutputPiece,
   RuntimeDescription,
@@ -174,7 +178,7 @@ class TestInspection implements ContainerInspection {
     return this.#find(path, async (_found, stat) => stat)
   }
 
-  readFiles(_taskId: string, path: string, take: FileTaker): Promise<void> {
+  readFiles(_taskId: string, path: string, take: FileReceiver): Promise<void> {
     return this.#find(path, async (found, stat) => {
       await take.found(stat)
       for await (const data of pack(found.handle, { ...found, name: stat.name }))
@@ -182,7 +186,7 @@ class TestInspection implements ContainerInspection {
     })
   }
 
-  async exportFiles(_taskId: string, take: FileTaker['data']): Promise<void> {
+  async exportFiles(_taskId: string, take: FileReceiver['data']): Promise<void> {
     await using folder = await open(this.#root, O_PATH)
     for await (const data of packContents(folder)) await take(data)
   }
@@ -233,7 +237,7 @@ class TestInspection implements ContainerInspection {
     return { titles: ['PID', 'CMD'], processes: [{ cells: ['7', `httpd ${psArgs}`.trim()] }] }
   }
 
-  async #find<T>(path: string, use: (found: Found, stat: FileStat) => Promise<T>): Promise<T> {
+  async #find<T>(path: string, use: (found: OpenedFile, stat: FileStat) => Promise<T>): Promise<T> {
     const found = await openInRoot(this.#root, path, { isLastFollowed: false })
     try {
       const { size, mode, mtimeMs } = await found.handle.stat()
@@ -299,7 +303,7 @@ export class TestContainers {
    * the manager's end of the stream.
    */
   open(): ContainerStream {
-    const stream = this.streams.openHere()
+    const stream = this.streams.openLocal()
     return {
       signal: stream.signal,
       send: (message) => stream.send(message),

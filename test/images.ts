@@ -13,7 +13,7 @@ import {
   type ImageDetails,
   type ImageName,
   type ImportRequest,
-  listSaved,
+  listImagesToSave,
   type NodeImage,
   type PullEvent,
   type PullRequest,
@@ -109,7 +109,7 @@ export class TestImages implements LocalImages {
 
   /** Returns a fake archive that contains only the image names. */
   async save(references: readonly string[]): Promise<AsyncIterable<Uint8Array>> {
-    const saved = references.flatMap((reference) => listSaved(this.known, reference))
+    const saved = references.flatMap((reference) => listImagesToSave(this.known, reference))
     const names = saved.flatMap((each) => (each.names.length === 0 ? [each.image.id] : each.names))
     return Readable.from([Buffer.from(names.join(' '))])
   }

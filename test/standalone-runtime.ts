@@ -17,7 +17,7 @@ import {
   NodeStandalone,
   type StandaloneContainersOptions,
 } from '../node/standalone/standalone-containers.ts'
-import { SwarmPlaces } from '../node/standalone/swarm-places.ts'
+import { SwarmAttachments } from '../node/standalone/swarm-attachments.ts'
 import {
   decodeNetwork,
   encodeNetwork,
@@ -156,7 +156,7 @@ export function newTestStandalone(
   networkFiles: RecordFiles<Network> = newNetworkFiles(),
 ): NodeStandalone {
   return new NodeStandalone({
-    ...{ runtime: runtime.calls(), files, log: silentLog, places: new SwarmPlaces(runtime) },
+    ...{ runtime: runtime.calls(), files, log: silentLog, places: new SwarmAttachments(runtime) },
     removeVolume: async () => undefined,
     bridges: new Bridges({ runtime, files: networkFiles }),
   })

@@ -4,7 +4,7 @@
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { LocalVolumes } from '../proto/node-stores.ts'
-import { checkVolume, type Volume, type WantedVolume } from '../proto/volume-options.ts'
+import { checkVolume, type Volume, type VolumeRequest } from '../proto/volume-options.ts'
 
 export class TestVolumes implements LocalVolumes {
   readonly known: Map<string, Volume> = new Map()
@@ -19,7 +19,7 @@ export class TestVolumes implements LocalVolumes {
     return volume
   }
 
-  async create(wanted: WantedVolume): Promise<Volume> {
+  async create(wanted: VolumeRequest): Promise<Volume> {
     const { name } = wanted
     checkVolume(wanted)
     const mountpoint = `/var/lib/tsswarm/volumes/named/${name}/_data`

@@ -39,11 +39,7 @@ export function tryRun(argv: readonly string[], input = ''): RunCommand {
  * Returns a command that sets sysctls in a network namespace. The sysctls are given as paths below
  * /proc/sys/net.
  */
-export function runSettings(
-  namespace: string,
-  value: string,
-  paths: readonly string[],
-): RunCommand {
+export function runSysctls(namespace: string, value: string, paths: readonly string[]): RunCommand {
   return run(
     [...inNamespace(namespace), 'tee', ...paths.map((path) => `/proc/sys/net/${path}`)],
     value,
@@ -54,7 +50,7 @@ export function runSettings(
  * Returns a command that runs a tool such as `ip` in batch mode, with one change per input line. If
  * a line fails, the tool continues with the next one.
  */
-export function runLines(argv: readonly string[], lines: readonly string[]): RunCommand {
+export function runBatch(argv: readonly string[], lines: readonly string[]): RunCommand {
   return run([...argv, '-force', '-batch', '-'], joinLines(lines))
 }
 

@@ -19,7 +19,7 @@ import {
   type NetworkCommand,
   type RunCommand,
   run,
-  runLines,
+  runBatch,
   tryRun,
 } from './command.ts'
 import type { LinkChange, MarkChange, NetworkChange, SegmentLinkChange } from './diff.ts'
@@ -114,7 +114,7 @@ function setForwarding(value: string): NetworkCommand {
  * link. If one command fails, for example because a link name is taken, the rest still run.
  */
 export function formatHostSides(changes: readonly LinkChange[]): RunCommand {
-  return runLines(
+  return runBatch(
     ['ip'],
     changes.flatMap(({ link, namespace, hasNamespace, place, address, gateway, mtu, settings }) => {
       const { taskMac: derived, hostMac } = macsOf(address)
@@ -151,7 +151,7 @@ export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
     ...(place === 0 && !isStandaloneId(change.taskId)
       ? []
       : [`route add ${RESOLVER_ADDRESS}/32 dev ${taskLink} src ${address} table local`]),
-    ...formatWayOut(change, taskLink),
+    ...formatDefaultRoute(change, taskLink),
   ]
   return [
     ...(lans.length === 0
@@ -167,7 +167,7 @@ export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
  * default route. A task on a macvlan network already has a default route on that network. Such a
  * task gets a second routing table instead, which is used only for replies on its published ports.
  */
-function formatWayOut(change: LinkChange, taskLink: string): readonly string[] {
+function formatDefaultRoute(change: LinkChange, taskLink: string): readonly string[] {
   const { address, gateway, isConfined, lans } = change
   const route = `default via ${gateway} dev ${taskLink} src ${address}`
   // A task that has only internal networks must not reach the outside, so it gets no default route.
@@ -183,7 +183,7 @@ function formatWayOut(change: LinkChange, taskLink: string): readonly string[] {
  * that creation was interrupted.
  */
 export function formatMarks(changes: readonly (LinkChange | MarkChange)[]): RunCommand {
-  return runLines(
+  return runBatch(
     ['ip'],
     changes.map((change) => `link set ${change.link} alias ${formatMark(change)}`),
   )

@@ -28,7 +28,7 @@ export function listTouched(changes: readonly NetworkChange[]): ReadonlySet<stri
  * from the kernel. The parameter `changed` is the state that the agent has configured. If the agent
  * changed an object while the kernel was being read, `changed` takes precedence for that object.
  */
-export function joinKnown(
+export function mergeKnown(
   read: KnownNetwork,
   changed: KnownNetwork,
   { hash, touched }: { readonly hash: string; readonly touched: ReadonlySet<string> },

@@ -281,7 +281,7 @@ export function diffNetwork(known: KnownNetwork, plan: NetworkPlan): readonly Ne
  * failed in a namespace, the nftables rules there might be wrong. The result marks those rules as
  * unknown, so that the next update rewrites them.
  */
-export function knowPlan(
+export function toKnownNetwork(
   plan: NetworkPlan,
   failed: readonly { readonly change: NetworkChange }[] = [],
 ): KnownNetwork {
@@ -398,8 +398,8 @@ function diffEndpoints(
 ): readonly EndpointsChange[] {
   const change: EndpointsChange = {
     ...{ kind: 'set-endpoints', namespace },
-    forwards: lackingIn(before?.forwards, forwards),
-    neighbours: lackingIn(before?.neighbours, neighbours),
+    forwards: changedEntries(before?.forwards, forwards),
+    neighbours: changedEntries(before?.neighbours, neighbours),
     removedForwards: new Map([...(before?.forwards ?? [])].filter(([mac]) => !forwards.has(mac))),
     removedNeighbours: [...(before?.neighbours.keys() ?? [])].filter(
       (each) => !neighbours.has(each),
@@ -413,7 +413,7 @@ function diffEndpoints(
   return size === 0 ? [] : [change]
 }
 
-function lackingIn(
+function changedEntries(
   before: ReadonlyMap<string, string> | undefined,
   wanted: ReadonlyMap<string, string>,
 ): ReadonlyMap<string, string> {

@@ -3,7 +3,7 @@
  * keys at different times, but there must always be a link whose keys both nodes know.
  */
 import { expect, test } from 'vitest'
-import { pathAddressOf } from '../../proto/encryption.ts'
+import { tunnelAddressOf } from '../../proto/encryption.ts'
 import { emptyEndpoint } from '../../proto/gen/dispatcher.ts'
 import type { PathKey } from '../../proto/gen/objects.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
@@ -13,7 +13,7 @@ import {
   choosePathPort,
   type FoundPaths,
   formatPathChanges,
-  isMoving,
+  isRotatingKeys,
   listIdleLinks,
   type PathLink,
   type Paths,
@@ -21,7 +21,7 @@ import {
 } from './encryption.ts'
 
 const HASH = 'abc1234'
-const OTHER = pathAddressOf('n2')
+const OTHER = tunnelAddressOf('n2')
 
 function keyOf(generation: number): PathKey {
   return { publicKey: `key${generation}`, port: 51_820 + (generation % 2), generation }
@@ -34,7 +34,7 @@ function keyOf(generation: number): PathKey {
 function paths(generation: number, generations: readonly number[], nodeAddr = '192.0.2.2'): Paths {
   const keys = generations.map(keyOf)
   return {
-    ...{ address: pathAddressOf('n1'), generation, mtu: 1_440 },
+    ...{ address: tunnelAddressOf('n1'), generation, mtu: 1_440 },
     nodes: new Map([[OTHER, { nodeAddr, keys }]]),
   }
 }
@@ -100,14 +100,14 @@ test('a route moves to new keys after their handshake, and the old link is remov
   const before = found([link(1, true), link(2, false)], 'w1')
 
   expect(formatPathChanges(HASH, before, wanted)).toEqual([])
-  expect(isMoving(before, wanted)).toBe(true)
+  expect(isRotatingKeys(before, wanted)).toBe(true)
   expect(listIdleLinks(before, wanted)).toEqual([])
 
   const met = found([link(1, true), link(2, true)], 'w1')
   expect(textOf(formatPathChanges(HASH, met, wanted))).toContain(
     `route replace ${OTHER}/128 dev w0`,
   )
-  expect(isMoving(met, wanted)).toBe(false)
+  expect(isRotatingKeys(met, wanted)).toBe(false)
   expect(listIdleLinks(met, wanted)).toEqual([link(1, true)])
 })
 

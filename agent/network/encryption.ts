@@ -7,7 +7,7 @@
  * route to a peer switches to the new interface once that interface has exchanged packets with the
  * peer. The old interface is removed only when no route uses it, so no packet is lost.
  */
-import { isEncrypted, pathAddressOf } from '../../proto/encryption.ts'
+import { isEncrypted, tunnelAddressOf } from '../../proto/encryption.ts'
 import type { PathKey } from '../../proto/gen/objects.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 import {
@@ -16,7 +16,7 @@ import {
   type NetworkCommand,
   type RunCommand,
   run,
-  runLines,
+  runBatch,
   tryRun,
 } from './command.ts'
 import { pathLinkName, pathsName } from './names.ts'
@@ -95,9 +95,9 @@ export function planPaths(tables: readonly NetworkTable[], nodeId: string): Path
   for (const { endpoints } of encrypted)
     for (const { path, nodeAddr } of endpoints.values())
       if (path !== undefined && path.nodeId !== nodeId)
-        nodes.set(pathAddressOf(path.nodeId), { nodeAddr, keys: path.keys })
+        nodes.set(tunnelAddressOf(path.nodeId), { nodeAddr, keys: path.keys })
   return {
-    address: pathAddressOf(nodeId),
+    address: tunnelAddressOf(nodeId),
     generation: Math.max(...encrypted.map(({ network }) => network.keyGeneration)),
     mtu: Math.max(...encrypted.map(({ network }) => network.mtu)) + VXLAN_BYTES,
     nodes,
@@ -195,7 +195,7 @@ export function formatPathChanges(
   ]
   return [
     ...found.links.flatMap((link) => formatPeers(namespace, link, listPeers(link, nodes))),
-    ...(lines.length === 0 ? [] : [runLines(['ip', '-6', '-n', namespace], lines)]),
+    ...(lines.length === 0 ? [] : [runBatch(['ip', '-6', '-n', namespace], lines)]),
   ]
 }
 
@@ -212,7 +212,7 @@ export function listIdleLinks(
  * Whether a key rotation is still in progress. This is true while the route to any node still uses
  * a WireGuard link with an older key.
  */
-export function isMoving(found: FoundPaths, { nodes, generation }: Paths): boolean {
+export function isRotatingKeys(found: FoundPaths, { nodes, generation }: Paths): boolean {
   const last = found.links.find((link) => link.generation === generation)
   if (last === undefined || found.links.length === 1) return false
   return [...planRoutes(found, nodes).values()].some((name) => name !== last.name)

@@ -14,7 +14,7 @@ import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { Network, NetworkAddress } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
-import { joinLines, type NetworkCommand, run, runSettings, tryRun } from './command.ts'
+import { joinLines, type NetworkCommand, run, runSysctls, tryRun } from './command.ts'
 import { NAMESPACE_TABLE } from './names.ts'
 import { formatChain, formatHook, formatSet, type NftTable, newNftTable } from './nft-table.ts'
 import type { PublishedPort } from './published.ts'
@@ -140,8 +140,8 @@ export function newSandboxTable(ports: readonly IngressPort[]): NftTable {
 export function openSandbox(namespace: string, gateway: string): readonly NetworkCommand[] {
   const rule = ['fwmark', String(MARK), 'lookup', String(ROUTES)]
   return [
-    runSettings(namespace, '1', ['ipv4/ip_forward']),
-    runSettings(
+    runSysctls(namespace, '1', ['ipv4/ip_forward']),
+    runSysctls(
       namespace,
       '0',
       ['all', OUTSIDE, INSIDE].map((link) => `ipv4/conf/${link}/rp_filter`),

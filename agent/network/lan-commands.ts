@@ -16,7 +16,7 @@ import {
   joinLines,
   type NetworkCommand,
   run,
-  runSettings,
+  runSysctls,
   tryRun,
 } from './command.ts'
 import type { LanLinkChange } from './diff.ts'
@@ -54,9 +54,7 @@ export function addLanLink(change: LanLinkChange): readonly NetworkCommand[] {
     ]),
     // Other machines might have cached a different MAC for the container's IP address. `arp_notify`
     // makes the new interface announce the MAC that the user chose.
-    ...(settings?.macAddress
-      ? [runSettings(namespace, '1', [`ipv4/conf/${name}/arp_notify`])]
-      : []),
+    ...(settings?.macAddress ? [runSysctls(namespace, '1', [`ipv4/conf/${name}/arp_notify`])] : []),
     run(
       ['ip', '-n', namespace, '-batch', '-'],
       joinLines([

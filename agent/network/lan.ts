@@ -64,7 +64,10 @@ export function hasParent(linkNames: readonly string[], parent: string): boolean
  * network created on this node with `--config-only`, and may have changed since the link was
  * created.
  */
-export function isMadeFrom({ options, ipam }: ConfigNetwork, { lan, addresses }: LanLink): boolean {
+export function matchesConfig(
+  { options, ipam }: ConfigNetwork,
+  { lan, addresses }: LanLink,
+): boolean {
   const subnet = getSubnet(ipam.subnet)
   const address = findAddress(addresses[0]?.split('/')[0] ?? '')
   return (
@@ -89,7 +92,7 @@ export function newLanLink(
   const others = taken.others.filter(({ lan }) => lan.parent === options.parent)
   const kept = [gateway, ...ipam.auxiliary.values()]
   const used = new Set([
-    ...others.flatMap(({ addresses }) => addresses.map(withoutLength)),
+    ...others.flatMap(({ addresses }) => addresses.map(withoutPrefixLength)),
     ...kept,
   ])
   const address = findFree(subnet, ipam.range, { used, last: taken.last })
@@ -113,13 +116,13 @@ function findFree(
   { used, last }: { readonly used: ReadonlySet<string>; readonly last: string | undefined },
 ): string | undefined {
   const part = range === '' ? subnet : getSubnet(range)
-  const offset = placeIn(subnet, part.address.value)
+  const offset = offsetIn(subnet, part.address.value)
   const first = Math.max(offset, 1)
   const end = Math.min(offset + 2 ** (32 - part.prefixLength), 2 ** (32 - subnet.prefixLength) - 1)
   const count = end - first
   const known = findAddress(last ?? '')
   const isInPart = known !== undefined && isInSubnet(known, part)
-  const start = isInPart ? placeIn(subnet, known.value) + 1 : first
+  const start = isInPart ? offsetIn(subnet, known.value) + 1 : first
   for (let step = 0; step < count; step++) {
     const address = formatAddress(addressAt(subnet, first + ((start - first + step) % count)))
     if (!used.has(address)) return address
@@ -127,7 +130,7 @@ function findFree(
   return undefined
 }
 
-function placeIn({ address }: Subnet, value: bigint): number {
+function offsetIn({ address }: Subnet, value: bigint): number {
   return Number(value - address.value)
 }
 
@@ -135,6 +138,6 @@ function getSubnet(text: string): Subnet {
   return defined(findSubnet(text), `"${text}" is a subnet`)
 }
 
-function withoutLength(address: string): string {
+function withoutPrefixLength(address: string): string {
   return address.split('/')[0] ?? ''
 }

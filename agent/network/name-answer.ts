@@ -7,7 +7,7 @@
  */
 import { type Address, findAddress, findSubnet, isInSubnet, type Subnet } from '../../lib/cidr.ts'
 import type { Random } from '../../lib/random.ts'
-import type { Asker, NameTable, NetworkNames, ServiceNames, TaskNames } from './name-table.ts'
+import type { DnsClient, NameTable, NetworkNames, ServiceNames, TaskNames } from './name-table.ts'
 
 export type Question = {
   /** The queried name, without the trailing dot. It may be in any letter case. */
@@ -37,7 +37,7 @@ export type NameAnswer =
 /** The DNS names of tasks and services (a `NameTable`), indexed for fast lookups. */
 export type Names = {
   /** The tasks that can send DNS queries, keyed by the source address of their queries. */
-  readonly askers: ReadonlyMap<string, Asker>
+  readonly askers: ReadonlyMap<string, DnsClient>
   /** The networks of this node's tasks, by network id. */
   readonly networks: ReadonlyMap<string, NamedNetwork>
 }
@@ -64,7 +64,7 @@ type Found = { readonly network: NamedNetwork; readonly name: string }
  * Only this many addresses at the start of a DNS answer are shuffled. Further addresses would not
  * fit in a UDP reply anyway.
  */
-const DRAWN_MAX = 80
+const SHUFFLED_MAX = 80
 /**
  * Matches `tasks.SERVICE` and `started.SERVICE`. The first name resolves to the addresses of the
  * service's tasks that accept connections. The second one includes all tasks that have started.
@@ -86,7 +86,7 @@ export function newNames(table: NameTable): Names {
  */
 export function answerName(
   names: Names,
-  asker: Asker,
+  asker: DnsClient,
   question: Question,
   random: Random,
 ): NameAnswer {
@@ -105,7 +105,7 @@ export function answerName(
 
 function answerHost(
   networks: readonly NamedNetwork[],
-  asker: Asker,
+  asker: DnsClient,
   name: string,
   type: Question['type'],
 ): NameAnswer | undefined {
@@ -128,7 +128,7 @@ function answerHost(
  */
 function answerTasks(
   networks: readonly NamedNetwork[],
-  asker: Asker,
+  asker: DnsClient,
   name: string,
   type: Question['type'],
 ): NameAnswer | undefined {
@@ -151,7 +151,7 @@ function answerTasks(
  */
 function answerService(
   networks: readonly NamedNetwork[],
-  asker: Asker,
+  asker: DnsClient,
   name: string,
   type: Question['type'],
 ): NameAnswer | undefined {
@@ -183,7 +183,7 @@ function answerReverse(
   name: string,
   type: Question['type'],
 ): NameAnswer | undefined {
-  const address = findReversed(name)
+  const address = parseReverseName(name)
   if (address === undefined) return undefined
   const network = networks.find(({ subnets }) =>
     subnets.some((subnet) => isInSubnet(address, subnet)),
@@ -201,7 +201,7 @@ function answerReverse(
  */
 function findOwnFirst(
   networks: readonly NamedNetwork[],
-  { stack }: Asker,
+  { stack }: DnsClient,
   name: string,
   kind: 'addresses' | 'services',
 ): Found | undefined {
@@ -292,7 +292,7 @@ function fullName([first = '']: readonly string[], network: string): string {
 }
 
 /** Extracts the address from a reverse DNS query (`4.3.2.1.in-addr.arpa`, or the IPv6 form). */
-function findReversed(name: string): Address | undefined {
+function parseReverseName(name: string): Address | undefined {
   const v4 = /^([0-9.]+)\.in-addr\.arpa$/.exec(name)?.[1]
   if (v4 !== undefined) return findAddress(v4.split('.').reverse().join('.'))
   const v6 = /^((?:[0-9a-f]\.){32})ip6\.arpa$/.exec(name)?.[1]
@@ -315,7 +315,7 @@ function addressKey({ bits, value }: Address): string {
  */
 function shuffle<T>(list: readonly T[], random: Random): readonly T[] {
   const mixed = [...list]
-  for (let place = 0; place < Math.min(DRAWN_MAX, mixed.length - 1); place++) {
+  for (let place = 0; place < Math.min(SHUFFLED_MAX, mixed.length - 1); place++) {
     const drawn = place + random.integer(mixed.length - place)
     mixed.splice(place, 0, ...mixed.splice(drawn, 1))
   }

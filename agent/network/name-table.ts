@@ -10,14 +10,14 @@ import type { NetworkTable } from '../../proto/network-table.ts'
 
 export type NameTable = {
   readonly networks: readonly NetworkNames[]
-  readonly askers: readonly Asker[]
+  readonly askers: readonly DnsClient[]
 }
 
 /**
  * A task that sends DNS queries. The resolver identifies the task by `address`, the source address
  * of its queries. The address belongs to the task's veth pair with the host, and cannot be spoofed.
  */
-export type Asker = {
+export type DnsClient = {
   readonly address: string
   /**
    * Ids of the task's networks, in DNS lookup order. If a name exists on several networks, the
@@ -81,7 +81,7 @@ export type TaskNames = {
   readonly isStarted: boolean
 }
 
-export type NamedTask = Pick<Asker, 'links'> & {
+export type NamedTask = Pick<DnsClient, 'links'> & {
   readonly id: string
   /** The task's address on the veth pair that connects the task to the host. */
   readonly address: string
@@ -105,7 +105,7 @@ export function planNames(tables: readonly NetworkTable[], tasks: readonly Named
   const specs = new Map(tables.map(({ network }) => [network.id, network.spec]))
   const ports = collectPorts(tables)
   return {
-    networks: tables.map((table) => nameNetwork(table, ports)),
+    networks: tables.map((table) => toNetworkNames(table, ports)),
     askers: tasks.map(({ id, address, networkIds, nameServers, links = [] }) => ({
       ...{ address, ...findService(tables, id) },
       networkIds: [
@@ -122,13 +122,13 @@ export function planNames(tables: readonly NetworkTable[], tasks: readonly Named
 function findService(
   tables: readonly NetworkTable[],
   taskId: string,
-): Pick<Asker, 'serviceId' | 'stack'> {
+): Pick<DnsClient, 'serviceId' | 'stack'> {
   const on = tables.find(({ endpoints }) => endpoints.has(taskId))
   const serviceId = on?.endpoints.get(taskId)?.serviceId ?? ''
   return { serviceId, stack: on?.services.get(serviceId)?.stack ?? '' }
 }
 
-function nameNetwork(
+function toNetworkNames(
   { network, services, endpoints }: NetworkTable,
   ports: ReadonlyMap<string, readonly NamedPort[]>,
 ): NetworkNames {

@@ -11,11 +11,11 @@ import { formatChange, formatHostSides, formatMarks, formatTaskSide } from './co
 import {
   diffNetwork,
   type KnownNetwork,
-  knowPlan,
   type LinkChange,
   type NetworkChange,
   removeNetwork,
   type SegmentLinkChange,
+  toKnownNetwork,
 } from './diff.ts'
 import { type NetworkInput, type NetworkPlan, planNetwork, type TaskLink } from './plan.ts'
 import type { PublishedPort } from './published.ts'
@@ -50,7 +50,7 @@ function plan(changes: Partial<NetworkInput> = {}): NetworkPlan {
 
 /** The state of a kernel that has no tsswarm objects. */
 const nothing: KnownNetwork = {
-  ...knowPlan(plan()),
+  ...toKnownNetwork(plan()),
   ...{ hostTable: '', gateway: '', last: undefined },
 }
 
@@ -67,7 +67,7 @@ test('an applied plan needs no changes, whatever the order of its parts', () => 
   const parts = { links: [link('t1', 2), link('t2', 3)], ports: [port(80), port(53, 'udp')] }
   const turned = { links: parts.links.toReversed(), ports: parts.ports.toReversed() }
 
-  const changes = diffNetwork(knowPlan(plan(parts)), plan(turned))
+  const changes = diffNetwork(toKnownNetwork(plan(parts)), plan(turned))
 
   expect(changes).toEqual([])
 })
@@ -80,7 +80,7 @@ test('applying the changes one by one leads from any set of links to any other',
       const wanted = after.map((last) => link(`t${last}`, last))
       const present = new Set(links.map((each) => each.taskId))
 
-      for (const change of diffNetwork(knowPlan(plan({ links })), plan({ links: wanted }))) {
+      for (const change of diffNetwork(toKnownNetwork(plan({ links })), plan({ links: wanted }))) {
         if (change.kind === 'remove-link') present.delete(change.namespace.slice(-2))
         if (change.kind === 'add-link') present.add(change.taskId)
       }
@@ -93,7 +93,7 @@ test('applying the changes one by one leads from any set of links to any other',
 test('an address passes from one task to another: removed before it is added', () => {
   const before = { links: [link('old', 2)] }
 
-  const changes = diffNetwork(knowPlan(plan(before)), plan({ links: [link('new', 2)] }))
+  const changes = diffNetwork(toKnownNetwork(plan(before)), plan({ links: [link('new', 2)] }))
 
   expect(changes).toMatchObject([
     { kind: 'remove-link', link: 'tsabc1234-2', namespace: 'ts-abc1234-old' },
@@ -105,7 +105,7 @@ test('a published port changes the table only; a UDP one flushes its entries', (
   const links = [link('t1', 2)]
 
   const changes = diffNetwork(
-    knowPlan(plan({ links })),
+    toKnownNetwork(plan({ links })),
     plan({ links, ports: [port(8080), port(5353, 'udp')] }),
   )
 
@@ -130,7 +130,7 @@ test.each<[string, Partial<PublishedPort>, Partial<PublishedPort>, Partial<Netwo
   const ports = (part: Partial<PublishedPort>) => [publishedPort({ protocol: 'udp', ...part })]
 
   const changes = diffNetwork(
-    knowPlan(plan({ ports: ports(before) })),
+    toKnownNetwork(plan({ ports: ports(before) })),
     plan({ ports: ports(after) }),
   )
 
@@ -140,7 +140,7 @@ test.each<[string, Partial<PublishedPort>, Partial<PublishedPort>, Partial<Netwo
 test('rules in Docker’s chain are added when they are needed, and removed again', () => {
   const inTheWay = plan({ droppingFirewalls: ['docker'] })
 
-  expect(diffNetwork(knowPlan(plan()), inTheWay)).toEqual([
+  expect(diffNetwork(toKnownNetwork(plan()), inTheWay)).toEqual([
     {
       ...{ kind: 'set-firewall-rules', firewall: 'docker' },
       ...{ linkPrefix: 'tsabc1234-', isWanted: true },

@@ -30,7 +30,7 @@ const GATEWAY_INDEX = 1
  * of that range for its own networks, Compose's manual uses 172.28.0.0/16 in its examples, and AWS
  * uses 172.31.0.0/16.
  */
-const SEARCHED = [
+const SEARCH_RANGES = [
   '172.29.0.0/16',
   '172.30.0.0/16',
   '172.24.0.0/14',
@@ -44,7 +44,7 @@ const SEARCHED = [
  * subnets that are in use.
  */
 export function choosePool(routes: readonly string[]): string {
-  for (const searched of SEARCHED) {
+  for (const searched of SEARCH_RANGES) {
     const range = getSubnet(searched)
     for (let index = 0; index < 2 ** (32 - range.prefixLength); index += POOL_SIZE) {
       const pool = formatSubnet({
@@ -63,7 +63,7 @@ export function choosePool(routes: readonly string[]): string {
 export function isFree(pool: string, routes: readonly string[]): boolean {
   return !routes.some((route) => {
     const subnet = findSubnet(route)
-    return subnet !== undefined && takes(subnet, getSubnet(pool))
+    return subnet !== undefined && overlapsPool(subnet, getSubnet(pool))
   })
 }
 
@@ -119,6 +119,6 @@ function getSubnet(text: string): Subnet {
  * Whether a route's subnet overlaps the address pool. A default route does not count, because it
  * overlaps everything.
  */
-function takes(subnet: Subnet, pool: Subnet): boolean {
+function overlapsPool(subnet: Subnet, pool: Subnet): boolean {
   return subnet.prefixLength > 0 && overlaps(subnet, pool)
 }

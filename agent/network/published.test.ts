@@ -5,10 +5,10 @@
 import { expect, test } from 'vitest'
 import { publishedPort } from '../../test/build.ts'
 import {
-  findOpenOn,
-  formatLeads,
+  findListenAddresses,
+  formatDnatRules,
   formatPublishedMap,
-  formatRefusals,
+  formatRejectRules,
   type PublishedPort,
 } from './published.ts'
 
@@ -28,8 +28,8 @@ test.each<[string, Partial<PublishedPort>, readonly string[] | undefined]>([
   ['sctp', { hostInterface: 'eth1', protocol: 'sctp' }, ['192.0.2.7', '192.0.2.8']],
   ['sctp on lo', { hostInterface: 'lo', protocol: 'sctp' }, []],
   ['known callers', { hostInterface: 'eth1', preserveSource: true }, ['192.0.2.7', '192.0.2.8']],
-])('findOpenOn(): %s', (_name, part, expected) => {
-  expect(findOpenOn(publishedPort(part), links, '172.28.0.1')).toEqual(expected)
+])('findListenAddresses(): %s', (_name, part, expected) => {
+  expect(findListenAddresses(publishedPort(part), links, '172.28.0.1')).toEqual(expected)
 })
 
 test.each<[string, Partial<PublishedPort>, readonly string[]]>([
@@ -53,7 +53,7 @@ test.each<[string, Partial<PublishedPort>, readonly string[]]>([
 ])('a port has a rule of its own or stands in the map: %s', (_name, part, expected) => {
   const port = publishedPort(part)
 
-  expect(formatLeads([port])).toEqual(expected)
+  expect(formatDnatRules([port])).toEqual(expected)
   expect(formatPublishedMap([port])).toBe(
     part.backends === undefined && part.openOn === undefined
       ? '    elements = {\n      tcp . 8080 : 172.28.0.2 . 80\n    }\n'
@@ -71,5 +71,5 @@ test.each<[Partial<PublishedPort>, readonly string[]]>([
   ],
   [{ preserveSource: true, openOn: [] }, []],
 ])('only clients whose address would be lost are refused: %j', (part, expected) => {
-  expect(formatRefusals([publishedPort(part)])).toEqual(expected)
+  expect(formatRejectRules([publishedPort(part)])).toEqual(expected)
 })

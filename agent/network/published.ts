@@ -50,7 +50,7 @@ export type PublishedPort = {
  * are left out for ports that cannot use the proxy: SCTP ports, and ports that must preserve the
  * client's address.
  */
-export function findOpenOn(
+export function findListenAddresses(
   port: Omit<PublishedPort, 'openOn'>,
   linkAddresses: ReadonlyMap<string, readonly string[]>,
   gateway: string,
@@ -67,7 +67,7 @@ export function findOpenOn(
         })
   const isLed = protocol === 'sctp' || preserveSource
   return [...new Set(found)]
-    .filter((text) => text !== gateway && !(isLed && isPassedOn(text)))
+    .filter((text) => text !== gateway && !(isLed && needsProxy(text)))
     .sort()
 }
 
@@ -91,7 +91,7 @@ export function formatPublishedMap(ports: readonly PublishedPort[]): string {
  * Returns DNAT rules for the published ports that have several backends or are open only on certain
  * addresses. A single nftables map handles all other ports.
  */
-export function formatLeads(ports: readonly PublishedPort[]): readonly string[] {
+export function formatDnatRules(ports: readonly PublishedPort[]): readonly string[] {
   return ports
     .filter((port) => !isPlain(port) && port.backends.length > 0)
     .flatMap((port) => {
@@ -108,7 +108,7 @@ export function formatLeads(ports: readonly PublishedPort[]): readonly string[] 
  * DNAT has not forwarded. Connections from the host itself are exempt, as long as a task serves the
  * port.
  */
-export function formatRefusals(ports: readonly PublishedPort[]): readonly string[] {
+export function formatRejectRules(ports: readonly PublishedPort[]): readonly string[] {
   return ports
     .filter((port) => port.preserveSource)
     .flatMap((port) => {
@@ -124,7 +124,7 @@ export function formatRefusals(ports: readonly PublishedPort[]): readonly string
 function matchPort({ protocol, publishedPort, openOn }: PublishedPort): readonly string[] {
   const match = `${protocol} dport ${publishedPort}`
   if (openOn === undefined) return [match]
-  const addresses = formatSet(openOn.filter((address) => !isPassedOn(address)))
+  const addresses = formatSet(openOn.filter((address) => !needsProxy(address)))
   return addresses === undefined ? [] : [`ip daddr ${addresses} ${match}`]
 }
 
@@ -132,7 +132,7 @@ function matchPort({ protocol, publishedPort, openOn }: PublishedPort): readonly
  * Whether the address is a loopback or IPv6 address. nftables cannot forward connections that
  * arrive on such an address. The keeper (a helper process) proxies these connections instead.
  */
-function isPassedOn(address: string): boolean {
+function needsProxy(address: string): boolean {
   return address.includes(':') || address.startsWith('127.')
 }
 

@@ -33,7 +33,7 @@ class Net {
       this.probes += asked.length
       this.nowMs += STEP_MS
       for (const address of asked)
-        if (this.answering.has(address)) this.reachability.noteAnswer(address, this.nowMs)
+        if (this.answering.has(address)) this.reachability.recordReply(address, this.nowMs)
     }
   }
 
@@ -124,7 +124,7 @@ test('1,000 nodes that probe the same node stay within the limits of its kernel'
 
   for (let nowMs = 0; nowMs < 4_000; nowMs += 20) {
     const asking = nodes.filter((node) => node.takeDue(nowMs).length > 0)
-    for (const node of asking) node.noteAnswer(FAR, nowMs)
+    for (const node of asking) node.recordReply(FAR, nowMs)
     counts.push(asking.length)
   }
 

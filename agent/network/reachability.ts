@@ -23,7 +23,7 @@ const PERIOD_MS = 1_000
  */
 const PERIOD_PER_NODE_MS = 1.3
 /** How long to wait for a reply before retrying a probe, in milliseconds. */
-const PATIENCE_MS = 120
+const RETRY_AFTER_MS = 120
 /** A node is considered unreachable after more than this many consecutive unanswered probes. */
 const MISSES_MAX = 4
 
@@ -102,14 +102,14 @@ export class Reachability {
       peer.misses++
       const patienceMs = peer.hasAnswered ? 2 * peer.roundTripMs : 0
       const isLost = peer.misses > MISSES_MAX
-      peer.dueMs = nowMs + (isLost ? this.#periodMs : Math.max(PATIENCE_MS, patienceMs))
+      peer.dueMs = nowMs + (isLost ? this.#periodMs : Math.max(RETRY_AFTER_MS, patienceMs))
       this.#mark(address, isLost && peer.hasAnswered)
       due.push(address)
     }
     return due
   }
 
-  noteAnswer(address: string, nowMs: number): void {
+  recordReply(address: string, nowMs: number): void {
     const peer = this.#peers.get(address)
     if (peer === undefined || peer.misses === 0) return
     peer.roundTripMs = Math.min(peer.roundTripMs, nowMs - peer.askedMs)

@@ -17,8 +17,8 @@ import {
   type NetworkCommand,
   type RunCommand,
   run,
-  runLines,
-  runSettings,
+  runBatch,
+  runSysctls,
   tryRun,
 } from './command.ts'
 import type { EndpointsChange, NetworkChange, SegmentLinkChange } from './diff.ts'
@@ -101,7 +101,7 @@ function setTunnel({
       ...(local === '' ? [] : ['local', local]),
       ...['nolearning', 'proxy'],
     ]),
-    runLines(
+    runBatch(
       ['ip', '-n', namespace],
       [
         `link set ${TUNNEL} addrgenmode none`,
@@ -143,7 +143,7 @@ function setEndpoints(change: EndpointsChange): readonly NetworkCommand[] {
   return steps
     .filter(([, lines]) => lines.length > 0)
     .map(([program, lines, mayFail]) => ({
-      ...runLines([program, '-n', namespace], lines),
+      ...runBatch([program, '-n', namespace], lines),
       mayFail,
     }))
 }
@@ -154,7 +154,7 @@ function setEndpoints(change: EndpointsChange): readonly NetworkCommand[] {
  * namespace.
  */
 export function formatSegmentLinks(changes: readonly SegmentLinkChange[]): RunCommand {
-  return runLines(
+  return runBatch(
     ['ip'],
     changes.map(({ link, segment, namespace, network, mtu }) => {
       const { taskMac, segmentMac } = macsOf(network)
@@ -185,7 +185,7 @@ export function formatSegmentTaskSide(
   })
   const settings = changes.flatMap(({ network }) =>
     (network.options?.sysctls ?? []).map(({ folder, key, value }) => {
-      return runSettings(namespace, value, [`${folder}/${nameOf(network)}/${key}`])
+      return runSysctls(namespace, value, [`${folder}/${nameOf(network)}/${key}`])
     }),
   )
   return [run(['ip', '-n', namespace, '-batch', '-'], joinLines(lines)), ...settings]
@@ -205,7 +205,7 @@ export function formatSegmentSide(
   changes: readonly SegmentLinkChange[],
 ): readonly RunCommand[] {
   return [
-    runLines(
+    runBatch(
       ['ip', '-n', segment],
       changes.flatMap(({ link }) => [
         `link set ${link} addrgenmode none`,
@@ -214,13 +214,13 @@ export function formatSegmentSide(
         `link set ${link} up`,
       ]),
     ),
-    runLines(
+    runBatch(
       ['bridge', '-n', segment],
       changes.map(
         ({ link, network }) => `fdb replace ${macsOf(network).taskMac} dev ${link} master static`,
       ),
     ),
-    runLines(
+    runBatch(
       ['ip', '-n', segment],
       changes.map(({ link, taskId, network }) => {
         const { place, addresses, settings } = network

@@ -8,7 +8,7 @@
  */
 import { sha256 } from '../../lib/crypto.ts'
 import type { IpamConfig } from '../../proto/gen/specs.ts'
-import { inNamespace, type NetworkCommand, run, runLines, runSettings } from './command.ts'
+import { inNamespace, type NetworkCommand, run, runBatch, runSysctls } from './command.ts'
 
 /**
  * One of a network's subnets. `gateway` is the address of the network's bridge in this subnet. An
@@ -45,7 +45,7 @@ const ROUTER_OFF = [
  *   device. That device answers with trusted data from the managers.
  * - VLAN-tagged frames are dropped, because the tag would hide their content from these rules.
  */
-const GUARD = `table bridge tsswarm
+const ANTI_SPOOF_RULES = `table bridge tsswarm
 delete table bridge tsswarm
 table bridge tsswarm {
   chain prerouting {
@@ -102,10 +102,10 @@ function formatSetup(
   return [
     // Ignore failures, because not every kernel has all of these sysctls. The command still sets
     // the ones that exist.
-    { ...runSettings(namespace, '1', ROUTER_ON), mayFail: true },
-    { ...runSettings(namespace, '0', ROUTER_OFF), mayFail: true },
-    run([...inNamespace(namespace), 'nft', '-f', '-'], GUARD),
-    runLines(
+    { ...runSysctls(namespace, '1', ROUTER_ON), mayFail: true },
+    { ...runSysctls(namespace, '0', ROUTER_OFF), mayFail: true },
+    run([...inNamespace(namespace), 'nft', '-f', '-'], ANTI_SPOOF_RULES),
+    runBatch(
       ['ip', '-n', namespace],
       [
         `link set ${BRIDGE} address ${SEGMENT_MAC}`,

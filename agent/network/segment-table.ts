@@ -55,14 +55,14 @@ export function newSegmentTable(
   const served = virtualIps.filter((each) => each.backends.length > 0)
   const body = [
     formatHook('prerouting', 'nat hook prerouting', byFamily(served, 'vmap', goTo)),
-    ...served.map((each) => formatChain(chainName(each), [translation(each)])),
+    ...served.map((each) => formatChain(chainName(each), [formatDnatRule(each)])),
     // A task's connection to a virtual IP can be forwarded back to the same task. The task would
     // drop these packets, because their source address is its own. So replace the source address
     // with the gateway's address.
     formatHook(
       'postrouting',
       'nat hook postrouting',
-      gateways.flatMap((gateway) => hideOwn(served, gateway)),
+      gateways.flatMap((gateway) => formatHairpinSnat(served, gateway)),
     ),
     formatChain('unserved', [
       'type filter hook forward priority filter; policy accept;',
@@ -90,7 +90,7 @@ function byFamily(
   })
 }
 
-function hideOwn(served: readonly VirtualIp[], gateway: string): readonly string[] {
+function formatHairpinSnat(served: readonly VirtualIp[], gateway: string): readonly string[] {
   const family = familyOf(gateway)
   const backends = new Set(served.flatMap((each) => each.backends))
   const own = [...backends].filter((backend) => familyOf(backend) === family).sort()
@@ -104,7 +104,7 @@ function goTo(virtualIp: VirtualIp): string {
   return `${virtualIp.address} : goto ${chainName(virtualIp)}`
 }
 
-function translation({ address, backends }: VirtualIp): string {
+function formatDnatRule({ address, backends }: VirtualIp): string {
   const map = backends.map((backend, at) => `${at} : ${backend}`).join(', ')
   return `dnat ${familyOf(address)} to numgen random mod ${backends.length} map { ${map} }`
 }

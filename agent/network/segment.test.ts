@@ -10,7 +10,7 @@ import type { NetworkTable } from '../../proto/network-table.ts'
 import { network } from '../../test/build.ts'
 import { SimKernel } from '../../test/sim/kernel.ts'
 import { NONE_CLOSED } from './closed-links.ts'
-import { diffNetwork, type KnownNetwork, knowPlan } from './diff.ts'
+import { diffNetwork, type KnownNetwork, toKnownNetwork } from './diff.ts'
 import { planIngress } from './ingress.ts'
 import { type NetworkPlan, planNetwork, type TaskLink } from './plan.ts'
 import { planSegments, type Segment } from './segment.ts'
@@ -60,7 +60,7 @@ function plan(
 }
 
 const nothing: KnownNetwork = {
-  ...knowPlan(plan([], [])),
+  ...toKnownNetwork(plan([], [])),
   ...{ hostTable: '', gateway: '', last: undefined },
 }
 
@@ -156,7 +156,7 @@ test('a segment without a table stays until its last task is gone', () => {
   const untold = plan([], [link(2)], before.segments)
 
   expect(untold.segments).toEqual(before.segments)
-  expect(diffNetwork(knowPlan(before), untold)).toEqual([])
+  expect(diffNetwork(toKnownNetwork(before), untold)).toEqual([])
   expect(plan([], [], before.segments).segments).toEqual([])
 })
 
@@ -185,7 +185,7 @@ test('a task that stops serving is removed from the rules, and UDP clients get a
   const before = plan([table([endpoint(2), first, second])], links)
 
   const changes = diffNetwork(
-    knowPlan(before),
+    toKnownNetwork(before),
     plan([table([endpoint(2), { ...first, serving: false }, second])], links),
   )
 
@@ -240,11 +240,11 @@ test('a standalone container leaves a network while it runs', () => {
   const before = plan(tables, [link(2, ['front', 'back'])])
   const after = plan(tables, [link(2)])
 
-  const removals = diffNetwork(knowPlan(before), after).filter(
+  const removals = diffNetwork(toKnownNetwork(before), after).filter(
     ({ kind }) => kind === 'remove-segment-link',
   )
   expect(removals).toHaveLength(1)
-  expect(diffNetwork(knowPlan(after), after)).toEqual([])
+  expect(diffNetwork(toKnownNetwork(after), after)).toEqual([])
 })
 
 test('only standalone containers on the default network reach each other there', () => {
@@ -287,7 +287,7 @@ test('the result depends only on the last tables and tasks', async () => {
       for (const tasks of worlds) {
         const next = planWorld(tasks, known.segments)
         expect(await kernel.apply(diffNetwork(known, next))).toEqual([])
-        known = knowPlan(next)
+        known = toKnownNetwork(next)
         expect(diffNetwork(known, planWorld(tasks, known.segments))).toEqual([])
 
         const fresh = new SimKernel()

@@ -6,7 +6,7 @@
  * as a router, and its nftables rules translate virtual IPs (`segment-table.ts`).
  */
 import { macOf } from '../../lib/mac.ts'
-import { isEncrypted, pathAddressOf } from '../../proto/encryption.ts'
+import { isEncrypted, tunnelAddressOf } from '../../proto/encryption.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { Network } from '../../proto/gen/objects.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
@@ -122,7 +122,7 @@ function planSegment(
 ): Segment {
   const { network, endpoints, services } = table
   const isSecret = isEncrypted(network)
-  const own = isSecret ? pathAddressOf(input.nodeId) : findOwnAddress(table, known, input)
+  const own = isSecret ? tunnelAddressOf(input.nodeId) : findOwnAddress(table, known, input)
   const local = isSecret ? own : findTunnelAddress(own, input.hostAddresses, known?.tunnel?.local)
   const tunnel = { vni: network.vni, port: input.vxlanPort, local, isEncrypted: isSecret }
   const isSame = known?.source?.table === table && known.source.nodeAddr === own
@@ -153,7 +153,7 @@ function planSegment(
  * the node's WireGuard tunnel address.
  */
 export function findNodeAddr(network: Network, { nodeAddr, path }: Endpoint): string {
-  return isEncrypted(network) ? pathAddressOf(path?.nodeId ?? '') : nodeAddr
+  return isEncrypted(network) ? tunnelAddressOf(path?.nodeId ?? '') : nodeAddr
 }
 
 /**

@@ -20,7 +20,7 @@ import {
   REFUSE,
 } from './nft-table.ts'
 import type { NetworkInput } from './plan.ts'
-import { formatLeads, formatPublishedMap, formatRefusals } from './published.ts'
+import { formatDnatRules, formatPublishedMap, formatRejectRules } from './published.ts'
 
 /**
  * The nftables expression for a packet's VXLAN network id (VNI): 24 bits, at an offset of 96 bits
@@ -62,7 +62,7 @@ export function newHostTable(input: HostTableInput): NftTable {
 
 function formatNat(input: HostTableInput, links: string): readonly string[] {
   const { pool, gateway, ports } = input
-  const leads = formatLeads(ports)
+  const leads = formatDnatRules(ports)
   const forward = (match: string): readonly string[] => [
     `${match} dnat ip to meta l4proto . th dport map @published`,
     ...(leads.length === 0 ? [] : [`${match} jump lead`]),
@@ -73,7 +73,7 @@ function formatNat(input: HostTableInput, links: string): readonly string[] {
 ${formatPublishedMap(ports)}  }
 `,
     formatHook('prerouting', 'nat hook prerouting', [
-      ...leadToResolver(input, links),
+      ...redirectToResolver(input, links),
       ...forward('fib daddr type local'),
     ]),
     // Skip connections whose destination is a loopback address, because the kernel cannot forward
@@ -84,8 +84,8 @@ ${formatPublishedMap(ports)}  }
       forward('ip daddr != 127.0.0.0/8 fib daddr type local'),
     ),
     formatHook('postrouting', 'nat hook postrouting', [
-      ...hideCallers(input),
-      ...keepNeighbours(input),
+      ...masqueradeLanClients(input),
+      ...skipNeighbourSnat(input),
       // A task's connection to a published port can be forwarded to a local task, even to the
       // caller itself. Use the gateway as the source address, so that replies return through the
       // host, which must undo the DNAT.
@@ -97,10 +97,10 @@ ${formatPublishedMap(ports)}  }
 }
 
 function formatFilters(input: HostTableInput, links: string): readonly string[] {
-  const refusals = formatRefusals(input.ports)
+  const refusals = formatRejectRules(input.ports)
   return [
     formatHook('forward', 'filter hook forward', [
-      refuseForging(input),
+      dropVxlanFromTasks(input),
       ...confineForwarded(input),
       `oifname ${links} ct state established,related accept`,
       `oifname ${links} ct status dnat accept`,
@@ -109,7 +109,7 @@ function formatFilters(input: HostTableInput, links: string): readonly string[] 
       ...formatClosedLinks(input.closedLinks),
     ]),
     formatHook('input', 'filter hook input', [
-      refuseForging(input),
+      dropVxlanFromTasks(input),
       ...guardTunnels(input),
       ...confineLocal(input),
       ...refusals,
@@ -122,7 +122,10 @@ function formatFilters(input: HostTableInput, links: string): readonly string[] 
  * Returns rules that redirect the tasks' DNS queries from port 53 of the gateway to the resolver's
  * port. The resolver has its own port because another resolver on the host may use port 53.
  */
-function leadToResolver({ dnsPort, gateway }: HostTableInput, links: string): readonly string[] {
+function redirectToResolver(
+  { dnsPort, gateway }: HostTableInput,
+  links: string,
+): readonly string[] {
   if (dnsPort === undefined) return []
   return ['udp', 'tcp'].map(
     (protocol) =>
@@ -175,7 +178,7 @@ function guardTunnels({ segments, vxlanPort }: HostTableInput): readonly string[
  * Returns the rule that drops VXLAN packets from tasks. Without it, a task could inject forged
  * packets into networks that it is not attached to.
  */
-function refuseForging({ vxlanPort }: HostTableInput): string {
+function dropVxlanFromTasks({ vxlanPort }: HostTableInput): string {
   return `iifname ${ANY_TASK} udp dport ${vxlanPort} drop`
 }
 
@@ -204,7 +207,7 @@ function formatUntracked({ segments, vxlanPort }: HostTableInput): string {
  * through the host. Otherwise the reply could leave through the macvlan link, with a source address
  * that the client does not expect.
  */
-function hideCallers({ links, gateway }: HostTableInput): readonly string[] {
+function masqueradeLanClients({ links, gateway }: HostTableInput): readonly string[] {
   const addresses = formatSet(
     links.filter(({ networks }) => networks.some(isOnLan)).map(({ address }) => address),
   )
@@ -226,7 +229,7 @@ function acceptNeighbours({ links }: HostTableInput): readonly string[] {
  * Returns the rule that skips source NAT if one standalone container connects directly to another
  * on the default network.
  */
-function keepNeighbours({ links }: HostTableInput): readonly string[] {
+function skipNeighbourSnat({ links }: HostTableInput): readonly string[] {
   const neighbours = listNeighbours(links)
   return neighbours === undefined
     ? []

@@ -59,14 +59,14 @@ export function listFiles(
       throw new SwarmError('failed-precondition', `${kind} "${name}" is not in the swarm any more`)
     const { data, isTemplate } = content
     if (!isTemplate) return { target, uid, gid, mode, data }
-    const text = explain(`${kind} "${name}"`, () =>
+    const text = withErrorContext(`${kind} "${name}"`, () =>
       expandContents(decodeLeniently(data), task, host, lookup),
     )
     return { target, uid, gid, mode, data: new TextEncoder().encode(text) }
   })
 }
 
-function explain<T>(what: string, work: () => T): T {
+function withErrorContext<T>(what: string, work: () => T): T {
   try {
     return work()
   } catch (cause) {

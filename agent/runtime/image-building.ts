@@ -34,7 +34,7 @@ export interface ImageBuild {
    * Calls `use` with the path to a read-only mount of the image. If the image has no files, the
    * folder is empty.
    */
-  look<T>(image: BuildImage | undefined, use: (root: string) => Promise<T>): Promise<T>
+  withImageRoot<T>(image: BuildImage | undefined, use: (root: string) => Promise<T>): Promise<T>
   close(): Promise<void>
 }
 

@@ -8,11 +8,11 @@ const BYTES_MAX = 4_096
 export class LimitedOutput {
   readonly #pieces: Uint8Array[] = []
   #sizeBytes = 0
-  #isCut = false
+  #isTruncated = false
 
   push(bytes: Uint8Array): void {
     const kept = bytes.subarray(0, BYTES_MAX - this.#sizeBytes)
-    if (kept.length < bytes.length) this.#isCut = true
+    if (kept.length < bytes.length) this.#isTruncated = true
     if (kept.length === 0) return
     // Copy the data, because the caller reuses its buffer.
     this.#pieces.push(kept.slice())
@@ -22,6 +22,6 @@ export class LimitedOutput {
   /** Returns the output of the health check, with `...` appended if it was truncated. */
   text(): string {
     const text = new TextDecoder().decode(Buffer.concat(this.#pieces))
-    return this.#isCut ? `${text}...` : text
+    return this.#isTruncated ? `${text}...` : text
   }
 }

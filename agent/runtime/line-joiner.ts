@@ -8,11 +8,11 @@ import type { LogPiece } from './log-file.ts'
 
 export class LineJoiner {
   /** The buffered partial line for each output stream. */
-  readonly #begun = new Map<LogPiece['stream'], LogPiece>()
+  readonly #partialLines = new Map<LogPiece['stream'], LogPiece>()
 
   /** True if there are no buffered partial lines. */
   get isEmpty(): boolean {
-    return this.#begun.size === 0
+    return this.#partialLines.size === 0
   }
 
   /**
@@ -20,21 +20,21 @@ export class LineJoiner {
    * earlier chunk. Returns undefined if no line is complete.
    */
   add(piece: LogPiece): LogPiece | undefined {
-    const begun = this.#begun.get(piece.stream)
+    const begun = this.#partialLines.get(piece.stream)
     const text = begun === undefined ? piece.text : concatenate(begun.text, piece.text)
     const unfinished = text.length - (text.lastIndexOf(NEWLINE) + 1)
     const rest = unfinished % LINE_BYTES_MAX
-    if (rest === 0) this.#begun.delete(piece.stream)
+    if (rest === 0) this.#partialLines.delete(piece.stream)
     // Copy the unfinished line, so that it does not keep the whole input buffer in memory.
-    else this.#begun.set(piece.stream, { ...piece, text: text.slice(text.length - rest) })
+    else this.#partialLines.set(piece.stream, { ...piece, text: text.slice(text.length - rest) })
     if (rest === text.length) return undefined
     return { ...piece, text: text.subarray(0, text.length - rest) }
   }
 
   /** Flushes the partial lines of all output streams. Called at the end of the log. */
   end(): readonly LogPiece[] {
-    const begun = [...this.#begun.values()]
-    this.#begun.clear()
+    const begun = [...this.#partialLines.values()]
+    this.#partialLines.clear()
     return begun
   }
 }

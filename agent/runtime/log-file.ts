@@ -16,7 +16,7 @@ import { LINE_BYTES_MAX, NEWLINE } from '../../lib/lines.ts'
 /** The maximum size of a log record's data in bytes, which equals the capacity of a pipe. */
 export const LOG_PIECE_BYTES: number = 64 * 1024
 /** The file name suffix of compressed log files. A log file is compressed when it is full. */
-export const COMPRESSED_END = '.gz'
+export const COMPRESSED_SUFFIX = '.gz'
 /** The size of a log record's header in bytes. `LOG_TAIL_BYTES` is the size of its trailer. */
 export const LOG_HEAD_BYTES = 17
 export const LOG_TAIL_BYTES = 4

@@ -22,7 +22,7 @@ import type { StandaloneOptions } from '../../proto/gen/standalone.ts'
 import type { Platform, PortConfig, Resources } from '../../proto/gen/types.ts'
 import type { LinkOptions } from '../../proto/link-options.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
-import type { ContainerPlace, LocalImages, LocalVolumes } from '../../proto/node-stores.ts'
+import type { ContainerHostInfo, LocalImages, LocalVolumes } from '../../proto/node-stores.ts'
 import type { ImageBuilding } from './image-building.ts'
 import type { ImageSharing } from './image-sharing.ts'
 import type { LogPiece } from './log-file.ts'
@@ -61,7 +61,7 @@ export interface Runtime {
    * Returns the address of a task's container and the host paths of files such as its /etc/hosts.
    * This method is absent if the runtime runs tasks as plain processes.
    */
-  readonly findPlace?: (taskId: string) => ContainerPlace
+  readonly findPlace?: (taskId: string) => ContainerHostInfo
   /**
    * Describes the host. `warnings` lists the features that the host lacks, with advice on how to
    * get each one.
@@ -194,7 +194,7 @@ export interface Networks {
    * configured before the task can be prepared. Throws a SwarmError if any part of the
    * configuration fails.
    */
-  set(told: ToldNetworks): Promise<void>
+  set(told: DesiredNetworks): Promise<void>
   /**
    * Registers `onChange`, which is called when this node's keys for encrypted networks change.
    * `Runtime.describe` returns the new keys, which other nodes need.
@@ -237,7 +237,7 @@ export interface ProbeEnd {
   close(): Promise<void>
 }
 
-export type ToldNetworks = {
+export type DesiredNetworks = {
   /**
    * The tables of all networks that this node needs. Each table lists the tasks and services on one
    * network.
@@ -465,12 +465,12 @@ export interface ContainerInspection {
    * the file or folder. The callback `take.data` then receives the contents as a tar stream. This
    * also works on an exited container.
    */
-  readFiles(taskId: string, path: string, take: FileTaker): Promise<void>
+  readFiles(taskId: string, path: string, take: FileReceiver): Promise<void>
   /**
    * Streams the container's filesystem as a tar archive, without the contents of its mounts. This
    * also works on an exited container.
    */
-  exportFiles(taskId: string, take: FileTaker['data']): Promise<void>
+  exportFiles(taskId: string, take: FileReceiver['data']): Promise<void>
   /**
    * Returns the files that the container has added, changed or removed since its creation, sorted
    * by path.
@@ -494,7 +494,7 @@ export interface ContainerInspection {
 
 export type FileWriting = Omit<WriteFiles, 'taskId'>
 
-export type FileTaker = {
+export type FileReceiver = {
   readonly found: (stat: FileStat) => Promise<void>
   readonly data: (data: Uint8Array) => Promise<void>
 }

@@ -72,7 +72,7 @@ async function addFiles(
 
 async function addText(writer: TarWriter, { name, text }: ExtraFile): Promise<void> {
   const data = Buffer.from(text)
-  const entry = { ...PLAIN, name, sizeBytes: data.length, modifiedMs: 0 }
+  const entry = { ...ENTRY_DEFAULTS, name, sizeBytes: data.length, modifiedMs: 0 }
   await writer.add({ ...entry, kind: 'file', mode: 0o644 }, [data])
 }
 
@@ -88,7 +88,7 @@ type Selection = {
 /**
  * All files in the archive are owned by root, which is also the default owner of files in an image.
  */
-const PLAIN = { uid: 0, gid: 0, target: '', sizeBytes: 0 }
+const ENTRY_DEFAULTS = { uid: 0, gid: 0, target: '', sizeBytes: 0 }
 
 async function packFolder(writer: TarWriter, selection: Selection, folder: string): Promise<void> {
   const { rules, needed, omitted } = selection
@@ -99,7 +99,7 @@ async function packFolder(writer: TarWriter, selection: Selection, folder: strin
     const isOut = rules.excludes(name) && !needed.includes(name)
     const stat = await lstat(path)
     const common = {
-      ...PLAIN,
+      ...ENTRY_DEFAULTS,
       name,
       mode: stat.mode & 0o7777,
       modifiedMs: Math.floor(stat.mtimeMs),

@@ -6,7 +6,7 @@ import { type Json, numberAt, parseJson, textAt } from '../../lib/json.ts'
 import type { CommandSpec, Invocation } from '../command.ts'
 import { readLines } from '../frames.ts'
 import { escapeLine } from '../text/control-characters.ts'
-import { parseCount, parseMoment } from '../text/units.ts'
+import { parseCount, parseTimestamp } from '../text/units.ts'
 
 const HEADINGS = ['TIME', 'NODE', 'USER', 'FROM', 'RESULT', 'ACTION', 'OBJECT']
 const WIDTHS = [20, 10, 10, 15, 10, 28]
@@ -33,7 +33,7 @@ export const auditCommand: CommandSpec = {
 async function showAudit({ flags, world, client }: Invocation): Promise<void> {
   const tail = flags.text('tail')
   const query = {
-    since: parseMoment(flags.text('since'), 'since', world.nowMs()),
+    since: parseTimestamp(flags.text('since'), 'since', world.nowMs()),
     tail: tail === undefined ? undefined : String(parseCount(tail, 'tail')),
     follow: flags.has('follow') ? '1' : undefined,
   }

@@ -13,7 +13,7 @@ import { SCRIPTS } from '../completion/scripts.ts'
 import { nodeName, taskName } from '../task-table.ts'
 import { usageError } from '../usage-error.ts'
 
-const WAIT_MS = 1_000
+const TIMEOUT_MS = 1_000
 
 export const completionCommand: CommandSpec = {
   name: 'completion',
@@ -68,7 +68,7 @@ async function listNames(
   words: readonly string[],
   world: World,
 ): Promise<readonly string[]> {
-  const signal = AbortSignal.timeout(WAIT_MS)
+  const signal = AbortSignal.timeout(TIMEOUT_MS)
   try {
     const given = readHostFlags(words)
     const [host, tlscacert] = [given.get('host'), given.get('tlscacert')]

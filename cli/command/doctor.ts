@@ -16,7 +16,7 @@ import { exitWith } from '../usage-error.ts'
  * The number of reports per node: one about the node itself, and one about its connections to other
  * nodes.
  */
-const PARTS = 2
+const REPORTS_PER_NODE = 2
 
 export const doctorCommand: CommandSpec = {
   name: 'doctor',
@@ -42,7 +42,7 @@ async function examine({ flags, world, client }: Invocation): Promise<void> {
       findings.set(id, [...(findings.get(id) ?? []), ...listAt(line, 'Findings')])
       heard += 1
     }
-    const parts = (nodes?.length ?? 0) * PARTS
+    const parts = (nodes?.length ?? 0) * REPORTS_PER_NODE
     progress(`examining ${nodes?.length ?? 0} nodes: ${Math.min(heard, parts)} of ${parts}`)
   }
   progress('')

@@ -15,10 +15,10 @@ import { type Filters, filterFlag, readFilters } from '../filters.ts'
 import { readLines } from '../frames.ts'
 import { expandEscapes } from '../text/list.ts'
 import { compileTemplate } from '../text/template.ts'
-import { parseMoment } from '../text/units.ts'
+import { parseTimestamp } from '../text/units.ts'
 
 const TYPES = ['config', 'node', 'secret', 'service', 'task']
-const AGAIN_MS = 1_000
+const RETRY_DELAY_MS = 1_000
 /**
  * How long the command keeps trying to reconnect after losing its connection to a manager. An
  * election or a daemon restart normally takes less time.
@@ -50,8 +50,8 @@ async function follow({ flags, world, client }: Invocation): Promise<void> {
   const stop = new AbortController()
   const release = world.onInterrupt(() => stop.abort())
   const filters = encodeFilters(withTypes(readFilters(flags)))
-  const until = parseMoment(flags.text('until'), 'until', world.nowMs())
-  let since = parseMoment(flags.text('since'), 'since', world.nowMs())
+  const until = parseTimestamp(flags.text('until'), 'until', world.nowMs())
+  let since = parseTimestamp(flags.text('since'), 'since', world.nowMs())
   const managers = new Managers(client)
   /**
    * The time at which the command stops trying to reconnect. The initial value 0 is in the past, so
@@ -62,7 +62,7 @@ async function follow({ flags, world, client }: Invocation): Promise<void> {
     while (!stop.signal.aborted) {
       let hasBegun = false
       try {
-        await managers.learn()
+        await managers.discover()
         const chunks = managers.current.stream('/events', {
           query: { since, until, filters },
           signal: stop.signal,
@@ -83,7 +83,7 @@ async function follow({ flags, world, client }: Invocation): Promise<void> {
         if (!isLost || (!hasBegun && world.nowMs() > untilMs)) throw error
       }
       if (hasBegun) untilMs = world.nowMs() + UNAVAILABLE_MAX_MS
-      await world.sleep(AGAIN_MS, stop.signal)
+      await world.sleep(RETRY_DELAY_MS, stop.signal)
       managers.next()
     }
   } finally {
@@ -97,25 +97,25 @@ async function follow({ flags, world, client }: Invocation): Promise<void> {
  */
 class Managers {
   #clients: readonly Client[]
-  #at = 0
+  #index = 0
 
   constructor(client: Client) {
     this.#clients = [client]
   }
 
   get current(): Client {
-    return defined(this.#clients[this.#at % this.#clients.length], 'there is one at least')
+    return defined(this.#clients[this.#index % this.#clients.length], 'there is one at least')
   }
 
   next(): void {
-    this.#at++
+    this.#index++
   }
 
   /**
    * Updates the list of managers to fail over to, by asking the manager that is currently in use.
    * Throws if that request fails.
    */
-  async learn(): Promise<void> {
+  async discover(): Promise<void> {
     const { current } = this
     if (current.at('') === undefined) return
     const info = await current.get('/info')
@@ -125,7 +125,7 @@ class Managers {
     })
     const known = new Map([current, ...others].flatMap((each) => (each ? [[each.host, each]] : [])))
     this.#clients = [...known.values()]
-    this.#at = 0
+    this.#index = 0
   }
 }
 

@@ -5,7 +5,7 @@
  */
 import { createReadStream, statSync } from 'node:fs'
 import { rename, rm, writeFile } from 'node:fs/promises'
-import { formatSpace } from '../../lib/amount.ts'
+import { formatDiskSize } from '../../lib/amount.ts'
 import { listAt, numberAt, setAt, textAt, textsAt } from '../../lib/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import { type CommandSpec, forEachArgument, type Invocation, type World } from '../command.ts'
@@ -19,7 +19,13 @@ import {
   listSwarmImages,
   type SwarmImage,
 } from '../image/swarm-images.ts'
-import { hasTarget, pullQuery, readJsonLines, type Transfer, transfer } from '../image/transfer.ts'
+import {
+  hasTagOrDigest,
+  pullQuery,
+  readJsonLines,
+  type Transfer,
+  transfer,
+} from '../image/transfer.ts'
 import { INSPECT_FORMAT_FLAG, inspect } from '../inspect.ts'
 import { formatAgo, formatTime } from '../text/ago.ts'
 import { FORMAT_FLAG, printListing } from '../text/list.ts'
@@ -100,7 +106,7 @@ function toRows(
     ID: isWhole ? id : id.replace(/^sha256:/, '').slice(0, ID_LENGTH),
     CreatedSince: formatAgo(createdMs, nowMs) || 'N/A',
     CreatedAt: formatTime(createdMs),
-    Size: formatSpace(numberAt(image, 'Size')),
+    Size: formatDiskSize(numberAt(image, 'Size')),
     Nodes: nodes.toSorted(compareNatural).join(', '),
   }
   const digestOf = (repository: string): string =>
@@ -132,7 +138,7 @@ const pullCommand: CommandSpec = {
     const { args, flags, world, client } = invocation
     const [name = ''] = args
     const isAll = flags.has('all-tags')
-    if (isAll && hasTarget(name)) throw usageError('--all-tags needs a name without a tag')
+    if (isAll && hasTagOrDigest(name)) throw usageError('--all-tags needs a name without a tag')
     const query = isAll ? { fromImage: name } : pullQuery(name)
     await transfer(newTransfer(invocation, client), '/images/create', { query, name })
     if (flags.has('quiet')) world.print(name)
@@ -161,7 +167,7 @@ const pushCommand: CommandSpec = {
     const repository = hasTag ? name.slice(0, colon) : name
     const tag = hasTag ? name.slice(colon + 1) : flags.has('all-tags') ? '' : 'latest'
     const wanted = tag === '' ? repository : `${repository}:${tag}`
-    const to = newTransfer(invocation, await findHolder(client, wanted, world))
+    const to = newTransfer(invocation, await findNodeWithImage(client, wanted, world))
     await transfer(to, `/images/${encodeURI(repository)}/push`, { query: { tag }, name })
     if (flags.has('quiet')) world.print(name)
   },
@@ -232,12 +238,12 @@ const saveCommand: CommandSpec = {
     const query = new URLSearchParams(args.map((name): [string, string] => ['names', name]))
     const archive = client.stream(`/images/get?${query}`, {})
     if (path === undefined) for await (const data of archive) await world.writeBytes('stdout', data)
-    else await writeWhole(path, archive)
+    else await writeAtomically(path, archive)
   },
 }
 
 /** Writes a file atomically: if the data stream fails, an existing file stays unchanged. */
-async function writeWhole(path: string, data: AsyncIterable<Uint8Array>): Promise<void> {
+async function writeAtomically(path: string, data: AsyncIterable<Uint8Array>): Promise<void> {
   // A device or a pipe, such as /dev/stdout, must not be replaced with a file.
   if (statSync(path, { throwIfNoEntry: false })?.isFile() === false) return writeFile(path, data)
   const partial = `${path}.partial`
@@ -284,7 +290,7 @@ const pruneCommand: CommandSpec = {
     const reply = await client.post('/images/prune', { query: { filters } })
     if (flags.has('json')) return world.print(JSON.stringify(reply))
     for (const line of formatRemoved(listAt(reply, 'ImagesDeleted'))) world.print(line)
-    world.print(`Total reclaimed space: ${formatSpace(numberAt(reply, 'SpaceReclaimed'))}`)
+    world.print(`Total reclaimed space: ${formatDiskSize(numberAt(reply, 'SpaceReclaimed'))}`)
   },
 }
 
@@ -301,7 +307,7 @@ const tagCommand: CommandSpec = {
 }
 
 /** Returns a client for a node that has the image, preferring the connected node. */
-async function findHolder(client: Client, name: string, world: World): Promise<Client> {
+async function findNodeWithImage(client: Client, name: string, world: World): Promise<Client> {
   const filters = encodeFilters({ reference: [name] })
   const hasIt = async (each: Client): Promise<boolean> =>
     (await listSwarmImages(world, [{ name: '', client: each }], { filters })).some(({ image }) =>

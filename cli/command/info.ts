@@ -4,7 +4,7 @@
  */
 import { formatBytes, formatDuration } from '../../lib/amount.ts'
 import { at, flagAt, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json.ts'
-import { nameOwnCommands } from '../client.ts'
+import { rewriteDockerCommands } from '../client.ts'
 import type { CommandSpec } from '../command.ts'
 import { formatLines, type Line } from '../pretty/lines.ts'
 import { compileTemplate } from '../text/template.ts'
@@ -56,7 +56,7 @@ function swarmLines(swarm: Json): readonly Line[] {
   const managers = listAt(swarm, 'RemoteManagers').map((manager) => textAt(manager, 'Addr'))
   return [
     ['NodeID', textAt(swarm, 'NodeID')],
-    ['Error', nameOwnCommands(textAt(swarm, 'Error'))],
+    ['Error', rewriteDockerCommands(textAt(swarm, 'Error'))],
     ['Is Manager', String(isManager)],
     ['ClusterID', textAt(cluster, 'ID')],
     ['Managers', isManager ? String(numberAt(swarm, 'Managers')) : ''],

@@ -12,7 +12,7 @@ import {
   objectAt,
   textAt,
 } from '../../lib/json.ts'
-import { type Client, encodeFilters, untilInSequence } from '../client.ts'
+import { type Client, encodeFilters, retryOnConflict } from '../client.ts'
 import { type CommandSpec, forEachArgument } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
@@ -287,7 +287,7 @@ function updateNode(
   ref: string,
   edit: (spec: JsonObject) => JsonObject | undefined,
 ): Promise<{ readonly id: string; readonly isChanged: boolean }> {
-  return untilInSequence(async () => {
+  return retryOnConflict(async () => {
     const node = await getNode(client, ref)
     const id = textAt(node, 'ID')
     const spec = edit(objectAt(node, 'Spec'))

@@ -4,9 +4,9 @@
  */
 
 import { labelsAt, listAt, numberAt, objectAt, textAt, timeAt } from '../../lib/json.ts'
-import { encodeFilters, untilInSequence } from '../client.ts'
+import { encodeFilters, retryOnConflict } from '../client.ts'
 import { type CommandSpec, forEachArgument, type World } from '../command.ts'
-import { confirmLoss, listPresent, YES_FLAG } from '../confirm.ts'
+import { confirmIfInteractive, listPresent, YES_FLAG } from '../confirm.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { editLabels, parseLabels } from '../service/label.ts'
@@ -108,7 +108,7 @@ function updateCommand(kind: Kind): CommandSpec {
       if (file === undefined && labels.add.length + labels.remove.length === 0)
         throw usageError(`nothing to change: name a file, - for standard input, or a label`)
       const data = file === undefined ? undefined : await readData(world, file)
-      const id = await untilInSequence(async () => {
+      const id = await retryOnConflict(async () => {
         const object = await client.get(`/${kind}s/${encodeURIComponent(ref)}`)
         const spec = objectAt(object, 'Spec')
         const templating = driver === undefined ? spec['Templating'] : { Name: driver }
@@ -213,7 +213,7 @@ function rmCommand(kind: Kind): CommandSpec {
       const lost =
         kind === 'secret' && world.isStdinTty ? await listPresent(client, '/secrets', args) : []
       if (lost.length > 0)
-        await confirmLoss(world, flags, {
+        await confirmIfInteractive(world, flags, {
           command: 'secret rm',
           warning: `Nobody can read ${lost.join(', ')} again after this.`,
         })

@@ -4,7 +4,7 @@
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { at, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json.ts'
-import { type Client, encodeFilters, untilInSequence } from '../client.ts'
+import { type Client, encodeFilters, retryOnConflict } from '../client.ts'
 import {
   type CommandSpec,
   type Flags,
@@ -80,7 +80,7 @@ const updateCommand: CommandSpec = {
   run: async ({ args, flags, world, client }) => {
     const ref = args[0] ?? ''
     if (flags.has('rollback')) {
-      refuseBesideRollback(flags)
+      checkRollbackFlags(flags)
       await rollBack({ flags, world, client }, ref)
       return
     }
@@ -405,7 +405,7 @@ export const serviceCommands: readonly CommandSpec[] = [
  * Throws a usage error if `--rollback` is combined with other flags, as Docker does. Flags that
  * only control waiting, such as `--detach`, are allowed.
  */
-function refuseBesideRollback(flags: Flags): void {
+function checkRollbackFlags(flags: Flags): void {
   const others = UPDATE_FLAGS.filter((flag) => flag.flags !== '--rollback')
     .filter((flag) => !WAIT_FLAGS.includes(flag))
     .map((flag) => nameOfFlag(flag.flags))
@@ -489,7 +489,7 @@ function updateService(
   edit: Edit,
   rollback: 'none' | 'previous' = 'none',
 ): Promise<{ readonly id: string; readonly reply: Json }> {
-  return untilInSequence(async () => {
+  return retryOnConflict(async () => {
     const service = await getService(client, ref)
     const id = textAt(service, 'ID')
     const { spec, headers } = await edit(at(service, 'Spec'))

@@ -5,7 +5,7 @@
 import { sha256 } from '../../lib/crypto.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json, listAt, numberAt, objectAt, textAt } from '../../lib/json.ts'
-import { type Client, untilInSequence } from '../client.ts'
+import { type Client, retryOnConflict } from '../client.ts'
 import type { CommandSpec, Flags, World } from '../command.ts'
 import { formatBar } from '../service/task-progress.ts'
 import { newDisplay } from '../service/wait.ts'
@@ -14,7 +14,7 @@ import { parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { EXTERNAL_CA_FLAG, readExternalCas } from './external-ca.ts'
 
-const LOOK_MS = 200
+const POLL_INTERVAL_MS = 200
 /** These flags are valid only together with `--rotate`. */
 const ROTATION_FLAGS = ['ca-cert', 'ca-key', 'external-ca', 'cert-expiry', 'detach', 'quiet']
 
@@ -68,7 +68,7 @@ async function rotateRoot(client: Client, flags: Flags): Promise<void> {
   if (certificate !== undefined && key === undefined && externalCas === undefined)
     throw usageError('--ca-cert needs --ca-key or --external-ca to sign certificates')
   const expiry = flags.text('cert-expiry')
-  await untilInSequence(async () => {
+  await retryOnConflict(async () => {
     const swarm = await client.get('/swarm')
     const spec = objectAt(swarm, 'Spec')
     const before = objectAt(spec, 'CAConfig')
@@ -101,7 +101,7 @@ async function waitForNodes(world: World, client: Client, isQuiet: boolean): Pro
       const progress = progressOf(swarm, listAt(nodes))
       show(progress.lines)
       if (progress.isDone) return true
-      await world.sleep(LOOK_MS, interrupted.signal)
+      await world.sleep(POLL_INTERVAL_MS, interrupted.signal)
     }
     world.print(
       'The rotation continues in the background, and ends when every node has renewed its certificate:\n' +

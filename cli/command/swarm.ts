@@ -16,9 +16,9 @@ import {
   textsAt,
 } from '../../lib/json.ts'
 import { decodeLeniently } from '../../lib/text-file.ts'
-import { type Client, untilInSequence } from '../client.ts'
+import { type Client, retryOnConflict } from '../client.ts'
 import { type CommandSpec, type FlagSpec, type Flags, nameOfFlag, type World } from '../command.ts'
-import { confirmLoss, YES_FLAG } from '../confirm.ts'
+import { confirmIfInteractive, YES_FLAG } from '../confirm.ts'
 import { applyLogDriver } from '../service/log-driver.ts'
 import { parseChoice, parseCount, parseDuration, parseInteger } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -114,7 +114,7 @@ export const initCommand: CommandSpec = {
           : { ...networkBody(flags), Spec: withSettings({}, flags) }),
       },
     })
-    if (!isForced) await warnOfSite(client, world, flags)
+    if (!isForced) await warnOfSubnetOverlap(client, world, flags)
     if (flags.has('json')) {
       world.print(JSON.stringify({ NodeID: nodeId }))
       return
@@ -133,7 +133,7 @@ export const initCommand: CommandSpec = {
  * - The ingress network's subnet overlaps one of the host's routes.
  * - The managers chose a non-default subnet to avoid such an overlap.
  */
-async function warnOfSite(client: Client, world: World, flags: Flags): Promise<void> {
+async function warnOfSubnetOverlap(client: Client, world: World, flags: Flags): Promise<void> {
   const ingress = await client.get('/networks/ingress').catch(() => undefined)
   const subnet = textAt(listAt(ingress, 'IPAM', 'Config')[0], 'Subnet')
   const [overlap] = textsAt(ingress, 'Warnings')
@@ -215,7 +215,7 @@ export const leaveCommand: CommandSpec = {
   examples: ['tsswarm leave', 'tsswarm leave --force'],
   run: async ({ flags, world, client }) => {
     if (flags.has('force') && world.isStdinTty && (await isLastManager(client)))
-      await confirmLoss(world, flags, {
+      await confirmIfInteractive(world, flags, {
         command: 'leave',
         warning:
           'This node is the last manager: all services, secrets and settings of the swarm go with it.',
@@ -393,15 +393,15 @@ function addressBody(flags: Flags): JsonObject {
 function withSettings(spec: JsonObject, flags: Flags): JsonObject {
   const given = {
     Orchestration: {
-      TaskHistoryRetentionLimit: parsed(flags, 'task-history-limit', parseInteger),
+      TaskHistoryRetentionLimit: readNumberFlag(flags, 'task-history-limit', parseInteger),
     },
     Raft: {
-      SnapshotInterval: parsed(flags, 'snapshot-interval', parseCount),
-      KeepOldSnapshots: parsed(flags, 'max-snapshots', parseCount),
+      SnapshotInterval: readNumberFlag(flags, 'snapshot-interval', parseCount),
+      KeepOldSnapshots: readNumberFlag(flags, 'max-snapshots', parseCount),
     },
-    Dispatcher: { HeartbeatPeriod: parsed(flags, 'dispatcher-heartbeat', parseDuration) },
+    Dispatcher: { HeartbeatPeriod: readNumberFlag(flags, 'dispatcher-heartbeat', parseDuration) },
     CAConfig: {
-      NodeCertExpiry: parsed(flags, 'cert-expiry', parseDuration),
+      NodeCertExpiry: readNumberFlag(flags, 'cert-expiry', parseDuration),
       ExternalCAs: readExternalCas(flags),
     },
     EncryptionConfig: {
@@ -416,7 +416,7 @@ function withSettings(spec: JsonObject, flags: Flags): JsonObject {
   return objectAt(applyLogDriver(settings, flags, 'TaskDefaults'))
 }
 
-function parsed(
+function readNumberFlag(
   flags: Flags,
   name: string,
   parse: (text: string, flag: string) => number,
@@ -440,7 +440,7 @@ function updateSwarm(
     readonly rotate: Role | 'unlock-key' | undefined
   },
 ): Promise<void> {
-  return untilInSequence(async () => {
+  return retryOnConflict(async () => {
     const swarm = await client.get('/swarm')
     await client.post('/swarm/update', {
       query: {

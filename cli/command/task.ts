@@ -10,8 +10,8 @@ import { postEach } from '../container/change-state.ts'
 import { readEnv } from '../service/label.ts'
 import { attach } from '../task/attach.ts'
 import { copy } from '../task/copy.ts'
+import { findContainer, newResizer, relayStdio } from '../task/relay-stdio.ts'
 import { listProcesses, showUsage } from '../task/usage.ts'
-import { findContainer, resizeAt, visit } from '../task/visit.ts'
 import { NO_TRUNC_FLAG } from '../text/list.ts'
 import { exitWith, usageError } from '../usage-error.ts'
 
@@ -82,7 +82,7 @@ async function exec({ args, flags, world, client }: Invocation): Promise<void> {
     client.post(`/tsswarm/v1${path}/kill`, { query }).catch(() => connection.socket.destroy())
   })
   try {
-    await visit(world, connection, { hasInput, isTerminal, resize: resizeAt(client, path) })
+    await relayStdio(world, connection, { hasInput, isTerminal, resize: newResizer(client, path) })
   } finally {
     release()
   }

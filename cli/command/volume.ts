@@ -3,11 +3,11 @@
  * messages. Docker's flags for cluster volumes are refused with an error that names the flag.
  */
 
-import { formatSpace } from '../../lib/amount.ts'
+import { formatDiskSize } from '../../lib/amount.ts'
 import { labelsAt, listAt, numberAt, textAt } from '../../lib/json.ts'
 import { encodeFilters } from '../client.ts'
 import { type CommandSpec, forEachArgument } from '../command.ts'
-import { confirm, confirmLoss, listPresent, YES_FLAG } from '../confirm.ts'
+import { confirm, confirmIfInteractive, listPresent, YES_FLAG } from '../confirm.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { parseLabels } from '../service/label.ts'
@@ -139,7 +139,7 @@ const rmCommand: CommandSpec = {
     const lost = world.isStdinTty ? await listPresent(client, '/volumes', args) : []
     if (lost.length > 0) {
       const warning = `This will remove all data in ${lost.join(', ')}.`
-      await confirmLoss(world, flags, { command: 'volume rm', warning })
+      await confirmIfInteractive(world, flags, { command: 'volume rm', warning })
     }
     await forEachArgument(args, async (ref) => {
       const query = flags.has('force') ? { force: '1' } : {}
@@ -174,7 +174,7 @@ const pruneCommand: CommandSpec = {
     if (flags.has('json')) return world.print(JSON.stringify(reply))
     const deleted = listAt(reply, 'VolumesDeleted')
     if (deleted.length > 0) world.print(`Deleted Volumes:\n${deleted.join('\n')}\n`)
-    world.print(`Total reclaimed space: ${formatSpace(numberAt(reply, 'SpaceReclaimed'))}`)
+    world.print(`Total reclaimed space: ${formatDiskSize(numberAt(reply, 'SpaceReclaimed'))}`)
   },
 }
 

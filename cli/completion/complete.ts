@@ -103,7 +103,7 @@ async function findCandidates(
   }
   const [name, ...rest] = before.slice(place)
   if (name === undefined)
-    return only(
+    return withoutFiles(
       current.startsWith('-')
         ? HOST_OPTIONS.map(([flags, help]) => ({ text: longOf(flags), help }))
         : sources.tree.map(({ entry }) => ({ text: entry.name, help: entry.summary })),
@@ -111,37 +111,37 @@ async function findCandidates(
   const loaded = sources.tree.find(({ entry }) => entry.name === name)
   if (loaded === undefined) return NOTHING
   const [first] = loaded.commands
-  if (!loaded.isGroup && first !== undefined) return ofCommand(first, rest, current, sources)
+  if (!loaded.isGroup && first !== undefined) return completeCommand(first, rest, current, sources)
   const [verb, ...given] = rest
   if (verb === undefined)
-    return only(loaded.commands.map((spec) => ({ text: spec.name, help: spec.summary })))
+    return withoutFiles(loaded.commands.map((spec) => ({ text: spec.name, help: spec.summary })))
   const spec = loaded.commands.find((each) => each.name === verb || each.aliases?.includes(verb))
-  return spec === undefined ? NOTHING : ofCommand(spec, given, current, sources)
+  return spec === undefined ? NOTHING : completeCommand(spec, given, current, sources)
 }
 
-async function ofCommand(
+async function completeCommand(
   spec: CommandSpec,
   given: readonly string[],
   current: string,
   sources: Sources,
 ): Promise<Completion> {
-  const { operands, flags, open } = readGiven(spec, given)
+  const { operands, flags, open } = parseTypedWords(spec, given)
   if (open !== undefined) return valuesOf(longOf(open.flags).slice(2), open.flags, sources)
   if (spec.isPassThrough && operands.length > 0) return { candidates: [], hasFiles: true }
   if (current.startsWith('-'))
-    return only(
+    return withoutFiles(
       [...spec.flags, JSON_FLAG, { flags: '--help', help: 'Show help' }]
         .filter((flag) => flag.isList || !flags.has(flag))
         .map((flag) => ({ text: longOf(flag.flags), help: flag.help })),
     )
-  return ofArgument(spec, operands, sources)
+  return completeArgument(spec, operands, sources)
 }
 
 /**
  * Parses the words before the one that is being completed. If the user is typing the value of a
  * flag, `open` in the result names that flag.
  */
-function readGiven(
+function parseTypedWords(
   spec: CommandSpec,
   given: readonly string[],
 ): {
@@ -168,7 +168,7 @@ function readGiven(
  * Returns the suggestions for the next argument. They depend on the argument's placeholder in the
  * usage line, such as `<service...>`, `<worker|manager>` or `[file]`.
  */
-async function ofArgument(
+async function completeArgument(
   { args }: CommandSpec,
   operands: readonly string[],
   sources: Sources,
@@ -200,10 +200,10 @@ async function valuesOf(name: string, flags: string, { listNames }: Sources): Pr
     return { candidates: [], hasFiles: true }
   const kind = FLAG_NAMES[name]
   const texts = kind === undefined ? (FLAG_VALUES[name] ?? []) : await listNames(kind)
-  return only(texts.map((text) => ({ text, help: '' })))
+  return withoutFiles(texts.map((text) => ({ text, help: '' })))
 }
 
-function only(candidates: readonly Candidate[]): Completion {
+function withoutFiles(candidates: readonly Candidate[]): Completion {
   return { candidates, hasFiles: false }
 }
 

@@ -2,7 +2,7 @@
 import { SwarmError } from '../../lib/errors.ts'
 import type { Client, Query } from '../client.ts'
 import { forEachArgument, type Invocation } from '../command.ts'
-import { findContainer } from '../task/visit.ts'
+import { findContainer } from '../task/relay-stdio.ts'
 
 const NOT_MODIFIED = 304
 

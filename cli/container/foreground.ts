@@ -9,7 +9,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { numberAt, parseJson, textAt } from '../../lib/json.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
-import { forwardSignals, resizeAt, visit } from '../task/visit.ts'
+import { forwardSignals, newResizer, relayStdio } from '../task/relay-stdio.ts'
 import { exitWith } from '../usage-error.ts'
 import { postChange } from './change-state.ts'
 
@@ -53,14 +53,14 @@ export async function startInForeground(
     const condition = isRemoved ? 'removed' : 'next-exit'
     const { exitCode } = await beginWait(client, path, { condition, signal: left.signal })
     await postChange(client, `${path}/start`, {})
-    const resize = resizeAt(client, path)
+    const resize = newResizer(client, path)
     // The container may have exited already, leaving no terminal to resize.
     if (isTerminal && world.terminal !== undefined)
       await resize(world.terminal.size()).catch(() => undefined)
     const onInput = (data: Uint8Array): void => {
       if (keys?.pass(data).isDetached === true) left.abort()
     }
-    await visit(world, connection, { hasInput, isTerminal, resize, onInput })
+    await relayStdio(world, connection, { hasInput, isTerminal, resize, onInput })
     if ((await exitCode) !== 0) throw exitWith(await exitCode)
   } catch (error) {
     if (!left.signal.aborted) throw error

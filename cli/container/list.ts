@@ -1,5 +1,5 @@
 /** `tsswarm ps` lists a node's standalone containers and tasks, with Docker's columns. */
-import { formatSpace } from '../../lib/amount.ts'
+import { formatDiskSize } from '../../lib/amount.ts'
 import { type Json, labelsAt, listAt, numberAt, objectAt, textAt, textsAt } from '../../lib/json.ts'
 import { encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
@@ -61,7 +61,7 @@ function toRow(
   const command = textAt(container, 'Command')
   const createdMs = numberAt(container, 'Created') * 1_000
   const labels = labelsAt(container, 'Labels')
-  const written = formatSpace(numberAt(container, 'SizeRw'))
+  const written = formatDiskSize(numberAt(container, 'SizeRw'))
   const total = numberAt(container, 'SizeRootFs')
   return {
     ID: isWhole ? id : shortId(id),
@@ -75,7 +75,7 @@ function toRow(
     Names: textsAt(container, 'Names')
       .map((name) => name.replace(/^\//, ''))
       .join(','),
-    Size: total === 0 ? written : `${written} (virtual ${formatSpace(total)})`,
+    Size: total === 0 ? written : `${written} (virtual ${formatDiskSize(total)})`,
     Labels: [...labels].map(([name, value]) => `${name}=${value}`).join(','),
     Label: (name) => labels.get(String(name)) ?? '',
     Mounts: listAt(container, 'Mounts')

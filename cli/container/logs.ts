@@ -2,8 +2,8 @@
 import { flagAt } from '../../lib/json.ts'
 import type { Invocation } from '../command.ts'
 import { readFrames, readLines, STDOUT } from '../frames.ts'
-import { findContainer } from '../task/visit.ts'
-import { parseMoment } from '../text/units.ts'
+import { findContainer } from '../task/relay-stdio.ts'
+import { parseTimestamp } from '../text/units.ts'
 
 export async function printContainerLogs({
   args,
@@ -16,8 +16,8 @@ export async function printContainerLogs({
     details: flags.has('details') ? '1' : undefined,
     follow: flags.has('follow') ? '1' : undefined,
     timestamps: flags.has('timestamps') ? '1' : undefined,
-    since: parseMoment(flags.text('since'), 'since', world.nowMs()),
-    until: parseMoment(flags.text('until'), 'until', world.nowMs()),
+    since: parseTimestamp(flags.text('since'), 'since', world.nowMs()),
+    until: parseTimestamp(flags.text('until'), 'until', world.nowMs()),
   }
   const path = `/containers/${encodeURIComponent(await findContainer(client, args[0] ?? ''))}`
   const isTerminal = flagAt(await client.get(`${path}/json`), 'Config', 'Tty')

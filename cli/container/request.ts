@@ -84,9 +84,9 @@ const HOST_SWITCHES: readonly Field[] = [
  * The API does not accept `systempaths=unconfined` as a security option. The CLI translates this
  * option to empty `MaskedPaths` and `ReadonlyPaths` lists.
  */
-const UNPROTECTED = 'systempaths=unconfined'
+const UNCONFINED_PATHS = 'systempaths=unconfined'
 
-export type Wanted = {
+export type ContainerOptions = {
   /** The image, followed by the command and its arguments. */
   readonly args: readonly string[]
   readonly flags: Flags
@@ -99,7 +99,12 @@ export type Wanted = {
  * Returns the body of the request that creates a container. Throws a usage error if a flag has an
  * invalid value.
  */
-export function newContainerRequest({ args, flags, environment, isDetached }: Wanted): JsonObject {
+export function newContainerRequest({
+  args,
+  flags,
+  environment,
+  isDetached,
+}: ContainerOptions): JsonObject {
   const [image = '', ...command] = args
   const env = readEnv({ files: flags.list('env-file'), entries: flags.list('env'), environment })
   const bindings = readBindings(flags)
@@ -121,7 +126,7 @@ export function newContainerRequest({ args, flags, environment, isDetached }: Wa
         ...readFields(HOST_VALUES, (field) => readValue(flags, field)),
         ...readFields(HOST_LISTS, (field) => readList(flags, field)),
         ...readFields(HOST_SWITCHES, ([flag]) => flags.choice(flag)),
-        SecurityOpt: security.filter((text) => text !== UNPROTECTED).map(withSeccompProfile),
+        SecurityOpt: security.filter((text) => text !== UNCONFINED_PATHS).map(withSeccompProfile),
         Annotations: parseLabels(flags.list('annotation'), 'annotation'),
         NetworkMode: networks[0],
         PortBindings: bindings,
@@ -133,7 +138,7 @@ export function newContainerRequest({ args, flags, environment, isDetached }: Wa
           Config: parseLabels(flags.list('log-opt'), 'log-opt'),
         }),
       }),
-      ...(security.includes(UNPROTECTED) && { MaskedPaths: [], ReadonlyPaths: [] }),
+      ...(security.includes(UNCONFINED_PATHS) && { MaskedPaths: [], ReadonlyPaths: [] }),
     },
     NetworkingConfig: withoutEmpty({ EndpointsConfig: readEndpoints(flags, networks) }),
   })

@@ -19,7 +19,7 @@ export type SwarmImage = {
 /** A swarm node and an API client whose requests go to that node. */
 export type ImageNode = { readonly name: string; readonly client: Client }
 
-const AT_ONCE = 16
+const BATCH_SIZE = 16
 
 /**
  * Returns the nodes that an image command applies to: all ready nodes when connected to a manager,
@@ -50,8 +50,8 @@ export async function listSwarmImages(
   query: Query,
 ): Promise<readonly SwarmImage[]> {
   const found = new Map<string, SwarmImage>()
-  for (let from = 0; from < nodes.length; from += AT_ONCE) {
-    const some = nodes.slice(from, from + AT_ONCE)
+  for (let from = 0; from < nodes.length; from += BATCH_SIZE) {
+    const some = nodes.slice(from, from + BATCH_SIZE)
     const lists = await Promise.all(
       some.map(async ({ name, client }) => {
         try {

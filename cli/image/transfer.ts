@@ -14,7 +14,7 @@ export type Transfer = {
 }
 
 /** Whether the image's name contains a tag or a digest. */
-export function hasTarget(name: string): boolean {
+export function hasTagOrDigest(name: string): boolean {
   return name.includes('@') || name.lastIndexOf(':') > name.lastIndexOf('/')
 }
 
@@ -23,7 +23,7 @@ export function hasTarget(name: string): boolean {
  * the daemon would otherwise pull all tags.
  */
 export function pullQuery(name: string): Query {
-  return { fromImage: name, tag: hasTarget(name) ? undefined : 'latest' }
+  return { fromImage: name, tag: hasTagOrDigest(name) ? undefined : 'latest' }
 }
 
 /**

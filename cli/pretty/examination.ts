@@ -18,7 +18,7 @@ export type ExaminedNode = {
  * Each result in the `tsswarm doctor` report names the check that produced it. This placeholder
  * name marks results that are only side effects of an unreachable node.
  */
-const CONSEQUENCE = ''
+const SIDE_EFFECT_CHECK = ''
 
 const NOTES: ReadonlyMap<string, string> = new Map([
   ['worker', 'This node is a worker: ask a manager to have the whole swarm examined.'],
@@ -43,9 +43,11 @@ export function formatExamination(examined: readonly ExaminedNode[], paint: Pain
     )
     return findings.length === 0 ? [] : [format({ id: '', name: 'swarm', role: 'none', findings })]
   }
-  const own = nodes.map((node) => ({ ...node, findings: node.findings.filter(isOfNode) }))
+  const own = nodes.map((node) => ({ ...node, findings: node.findings.filter(isNodeFinding) }))
   const hosts = own.toSorted(
-    (a, b) => Number(isSilent(b)) - Number(isSilent(a)) || countProblems([b]) - countProblems([a]),
+    (a, b) =>
+      Number(isUnreachable(b)) - Number(isUnreachable(a)) ||
+      countProblems([b]) - countProblems([a]),
   )
   return [
     ...swarm('quorum'),
@@ -64,7 +66,7 @@ export function formatExamination(examined: readonly ExaminedNode[], paint: Pain
  * count as separate problems.
  */
 function groupByCause(nodes: readonly ExaminedNode[]): readonly ExaminedNode[] {
-  const silent = new Set(nodes.filter(isSilent).map(({ id }) => id))
+  const silent = new Set(nodes.filter(isUnreachable).map(({ id }) => id))
   const isExplained = (finding: Json): boolean => silent.has(textAt(finding, 'CauseID'))
   return nodes.map((node) => {
     const consequences = nodes.flatMap(({ name, findings }) =>
@@ -72,8 +74,8 @@ function groupByCause(nodes: readonly ExaminedNode[]): readonly ExaminedNode[] {
         .filter((each) => textAt(each, 'CauseID') === node.id && isExplained(each))
         .map((each) => ({
           ...objectAt(each),
-          ...{ Check: CONSEQUENCE, Result: 'follows', Advice: '' },
-          Message: `${isOfNode(each) ? `${name}: ` : ''}${textAt(each, 'Message')}`,
+          ...{ Check: SIDE_EFFECT_CHECK, Result: 'follows', Advice: '' },
+          Message: `${isNodeFinding(each) ? `${name}: ` : ''}${textAt(each, 'Message')}`,
         })),
     )
     const own = node.findings.filter((each) => !isExplained(each))
@@ -84,7 +86,7 @@ function groupByCause(nodes: readonly ExaminedNode[]): readonly ExaminedNode[] {
 /**
  * Whether the node failed to respond to `tsswarm doctor` and therefore has no findings of its own.
  */
-function isSilent({ findings }: ExaminedNode): boolean {
+function isUnreachable({ findings }: ExaminedNode): boolean {
   return findings.some((each) => checkOf(each) === 'node' && isProblem(each))
 }
 
@@ -92,7 +94,7 @@ function isSilent({ findings }: ExaminedNode): boolean {
  * Returns true if a check result concerns a single node, and false if it concerns the whole swarm.
  * The API lists swarm-wide results among the results of the manager that ran the checks.
  */
-function isOfNode(finding: Json): boolean {
+function isNodeFinding(finding: Json): boolean {
   return !['quorum', 'subnets', 'services'].includes(checkOf(finding))
 }
 
@@ -118,7 +120,7 @@ function formatNode({ name, role, findings }: ExaminedNode, paint: Paint): strin
     ...(fine.length === 0 ? [] : [`  ${label('ok')}${paint(fine.map(checkOf).join(', '))}`]),
     ...others.flatMap((each) => {
       const advice = textAt(each, 'Advice')
-      const prefix = checkOf(each) === CONSEQUENCE ? '' : `${checkOf(each)}: `
+      const prefix = checkOf(each) === SIDE_EFFECT_CHECK ? '' : `${checkOf(each)}: `
       return [
         `  ${label(textAt(each, 'Result'))}${paint(`${prefix}${textAt(each, 'Message')}`)}`,
         ...(advice === '' ? [] : [`           ${paint(advice)}`]),

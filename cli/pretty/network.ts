@@ -21,14 +21,14 @@ export function formatNetwork(network: Json): string {
     ['Warnings', textsAt(network, 'Warnings').join('; ')],
   ])
   const nodes = listAt(network, 'Nodes')
-  return nodes.length === 0 ? lines : `${lines}\n\n${formatHolders(nodes)}`
+  return nodes.length === 0 ? lines : `${lines}\n\n${formatNodeStates(nodes)}`
 }
 
 /**
  * Formats the network's actual state on each node, such as endpoints and virtual IPs, and marks
  * where it differs from the managers' state.
  */
-function formatHolders(nodes: readonly Json[]): string {
+function formatNodeStates(nodes: readonly Json[]): string {
   const rows = nodes.flatMap((node) => {
     const name = textAt(node, 'Name')
     const state = textAt(node, 'State')

@@ -5,21 +5,21 @@
  * `progress.ts` formats the messages.
  */
 import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
-import type { Sight } from './progress.ts'
+import type { PollResult } from './progress.ts'
 import { desiredOf, LIVE_STATES, labelOfNode, stateOf } from './task-progress.ts'
 
 /** The command stops waiting for the service if a slot's tasks keep failing for this long. */
-const FAILING_MS = 15_000
+const FAILING_TIMEOUT_MS = 15_000
 /**
  * If a failed task is not replaced within this time, the command assumes that no replacement will
  * come.
  */
-const OVER_MS = 1_500
+const SUCCESSOR_TIMEOUT_MS = 1_500
 /**
  * The command gives up waiting for the service if a task cannot start for this long. The limit is
  * generous, because a task may first have to wait until stopping tasks free their resources.
  */
-const STUCK_MS = 30_000
+const STUCK_TIMEOUT_MS = 30_000
 
 type Failures = {
   readonly ids: ReadonlySet<string>
@@ -55,7 +55,7 @@ export const noAttempts: Attempts = {
 }
 
 /** Returns the task's slot, or its node if the task has no slot. */
-export function placeOf(task: Json): string {
+export function slotKeyOf(task: Json): string {
   return String(numberAt(task, 'Slot') || textAt(task, 'NodeID'))
 }
 
@@ -65,14 +65,14 @@ export function placeOf(task: Json): string {
  */
 export function observeAttempts(
   before: Attempts,
-  { service, tasks, nowMs }: Sight,
+  { service, tasks, nowMs }: PollResult,
   isDone: (task: Json) => boolean,
 ): Attempts {
   const ended = tasks.filter((task) => hasFailed(task) && !isDone(task))
   const earlier = before.earlier ?? new Set(ended.map(idOf))
   const failures = new Map(before.failures)
   for (const task of ended) {
-    const place = placeOf(task)
+    const place = slotKeyOf(task)
     const known = failures.get(place)
     if (earlier.has(idOf(task)) || known?.ids.has(idOf(task)) === true) continue
     failures.set(place, {
@@ -81,13 +81,15 @@ export function observeAttempts(
       sinceMs: known?.sinceMs ?? nowMs,
     })
   }
-  const alive = new Set(tasks.filter((task) => !isOver(task) || isDone(task)).map(placeOf))
-  const over = isEndless(service) ? [] : ended.map(placeOf).filter((place) => !alive.has(place))
+  const alive = new Set(tasks.filter((task) => !isDead(task) || isDone(task)).map(slotKeyOf))
+  const over = restartsForever(service)
+    ? []
+    : ended.map(slotKeyOf).filter((place) => !alive.has(place))
   return {
     earlier,
     failures,
-    overSinceMs: since(before.overSinceMs, over, nowMs),
-    stuckSinceMs: since(before.stuckSinceMs, tasks.filter(isStuck).map(idOf), nowMs),
+    overSinceMs: trackFirstSeen(before.overSinceMs, over, nowMs),
+    stuckSinceMs: trackFirstSeen(before.stuckSinceMs, tasks.filter(isStuck).map(idOf), nowMs),
   }
 }
 
@@ -95,17 +97,17 @@ export function observeAttempts(
  * Returns why the service will never reach its desired state, or undefined if waiting still makes
  * sense. Task failures during an update are ignored, because the update has its own failure action.
  */
-export function findHopeless(
+export function findGiveUpReason(
   { failures, overSinceMs, stuckSinceMs }: Attempts,
   { nowMs, isUpdating }: { readonly nowMs: number; readonly isUpdating: boolean },
 ): string | undefined {
-  if ([...stuckSinceMs.values()].some((sinceMs) => nowMs - sinceMs >= STUCK_MS))
+  if ([...stuckSinceMs.values()].some((sinceMs) => nowMs - sinceMs >= STUCK_TIMEOUT_MS))
     return 'a task cannot start, and the swarm keeps trying in the background'
   if (isUpdating) return undefined
-  if ([...overSinceMs.values()].some((sinceMs) => nowMs - sinceMs >= OVER_MS))
+  if ([...overSinceMs.values()].some((sinceMs) => nowMs - sinceMs >= SUCCESSOR_TIMEOUT_MS))
     return 'a task has failed, and the restart policy allows no further attempt'
   for (const { ids, sinceMs } of failures.values())
-    if (ids.size > 1 && nowMs - sinceMs >= FAILING_MS)
+    if (ids.size > 1 && nowMs - sinceMs >= FAILING_TIMEOUT_MS)
       return `a task has failed ${ids.size} times in a row, and the swarm keeps trying in the background`
   return undefined
 }
@@ -137,7 +139,7 @@ export function findLastError(tasks: readonly Json[], nodes: readonly Json[]): s
   return name === '' ? `: ${errorOf(last)}` : ` on ${name}: ${errorOf(last)}`
 }
 
-function since(
+function trackFirstSeen(
   before: ReadonlyMap<string, number>,
   present: Iterable<string>,
   nowMs: number,
@@ -149,7 +151,7 @@ function since(
  * Returns whether the restart policy allows unlimited restarts. If so, every failed task is
  * eventually replaced, so the CLI keeps waiting even if a replacement is late.
  */
-function isEndless(service: Json): boolean {
+function restartsForever(service: Json): boolean {
   const restart = at(service, 'Spec', 'TaskTemplate', 'RestartPolicy')
   return textAt(restart, 'Condition') !== 'none' && numberAt(restart, 'MaxAttempts') === 0
 }
@@ -167,7 +169,7 @@ function isStuck(task: Json): boolean {
 }
 
 /** Whether the task has ended and will not be started again. */
-function isOver(task: Json): boolean {
+function isDead(task: Json): boolean {
   return !LIVE_STATES.includes(stateOf(task)) && !isWanted(task)
 }
 

@@ -10,7 +10,7 @@ import { usageError } from '../usage-error.ts'
 import { parseLabels } from './label.ts'
 
 const CONTAINER = ['TaskTemplate', 'ContainerSpec']
-const WORDS = [
+const LIST_FLAGS = [
   ['dns', ['DNSConfig', 'Nameservers']],
   ['dns-search', ['DNSConfig', 'Search']],
   ['dns-option', ['DNSConfig', 'Options']],
@@ -30,13 +30,15 @@ export function applyHostOptions(spec: Json, flags: Flags, how: 'create' | 'upda
     const path = [...CONTAINER, ...member]
     changed = setAt(changed, path, change(path, add, remove))
   }
-  for (const [name, member] of WORDS)
+  for (const [name, member] of LIST_FLAGS)
     edit(name, member, (path, add, remove) => [
       ...new Set([...textsAt(changed, ...path).filter((word) => !remove.includes(word)), ...add]),
     ])
   edit('host', ['Hosts'], (path, add, remove) => [
     ...new Set([
-      ...textsAt(changed, ...path).filter((line) => !remove.some((host) => isOfHost(line, host))),
+      ...textsAt(changed, ...path).filter(
+        (line) => !remove.some((host) => matchesHost(line, host)),
+      ),
       ...add.map(parseHost),
     ]),
   ])
@@ -89,7 +91,7 @@ function parseHost(text: string): string {
 }
 
 /** Whether an /etc/hosts line matches `host`, which is a name with an optional address. */
-function isOfHost(line: string, host: string): boolean {
+function matchesHost(line: string, host: string): boolean {
   const [address = '', ...names] = line.split(/\s+/)
   return names.some((name) => host === name || host === `${name}:${address}`)
 }

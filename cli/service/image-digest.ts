@@ -29,7 +29,7 @@ export async function pinImage(
 ): Promise<Json> {
   const image = textAt(spec, ...IMAGE)
   if (image.includes('@')) return spec
-  const found = await ask(client, image, headers).catch((error: unknown) => {
+  const found = await fetchDistribution(client, image, headers).catch((error: unknown) => {
     // An error without an HTTP status means that the daemon is unreachable. Creating or updating
     // the service would fail too, so the error is thrown instead of being printed as a warning.
     if (!(error instanceof SwarmError) || error.facts['status'] === undefined) throw error
@@ -54,7 +54,7 @@ export async function pinImage(
   return setAt(setAt(spec, IMAGE, `${tagged}@${digest}`), PLATFORMS, platforms)
 }
 
-function ask(
+function fetchDistribution(
   client: Client,
   image: string,
   headers: Readonly<Record<string, string>>,

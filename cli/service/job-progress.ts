@@ -6,7 +6,7 @@
  * has failed and will not be retried.
  */
 import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
-import type { Progress, Sight, Watch } from './progress.ts'
+import type { PollResult, Progress, WatchState } from './progress.ts'
 import {
   BARS_MAX,
   describeTask,
@@ -21,7 +21,7 @@ import {
  * If an incomplete job has no active task for this many milliseconds, the command assumes that no
  * retry is coming and reports the job as failed.
  */
-const STUCK_MS = 5_000
+const STUCK_TIMEOUT_MS = 5_000
 
 const STATES = [...LIVE_STATES, 'complete']
 
@@ -30,12 +30,15 @@ const STATES = [...LIVE_STATES, 'complete']
  * `watch` carries the state from earlier polls. This function uses `watch.convergedAtMs` to store
  * the time since which the job has had no active task.
  */
-export function jobProgressOf(watch: Watch, { service, tasks, nodes, nowMs }: Sight): Progress {
+export function jobProgressOf(
+  watch: WatchState,
+  { service, tasks, nodes, nowMs }: PollResult,
+): Progress {
   const iteration = numberAt(service, 'JobStatus', 'JobIteration', 'Index')
   const present = tasks.filter((task) => numberAt(task, 'JobIteration', 'Index') === iteration)
-  const holders = newestByPlace(present)
+  const holders = newestBySlot(present)
   const done = present.filter((task) => stateOf(task) === 'complete').length
-  const active = present.filter(isAtWork).length
+  const active = present.filter(isInProgress).length
   const job = at(service, 'Spec', 'Mode', 'ReplicatedJob')
   const total = job === undefined ? holders.size : numberAt(job, 'TotalCompletions')
   const most = job === undefined ? total - done : numberAt(job, 'MaxConcurrent')
@@ -58,14 +61,14 @@ export function jobProgressOf(watch: Watch, { service, tasks, nodes, nowMs }: Si
   // time.
   const idleSinceMs = active > 0 ? undefined : watch.convergedAtMs || nowMs
   const next = { ...watch, convergedAtMs: idleSinceMs }
-  if (!isKnown || idleSinceMs === undefined || nowMs - idleSinceMs < STUCK_MS)
+  if (!isKnown || idleSinceMs === undefined || nowMs - idleSinceMs < STUCK_TIMEOUT_MS)
     return { watch: next, lines, end: undefined }
   const message = `job failed: ${done} out of ${total} complete, and no attempt is left`
   return { watch: next, lines, end: { kind: 'failed', message } }
 }
 
 /** Whether a job's task is unfinished. This includes a retry that is waiting to start. */
-function isAtWork(task: Json): boolean {
+function isInProgress(task: Json): boolean {
   const isOver = ['complete', 'shutdown', 'failed', 'rejected', 'orphaned', 'remove'].includes(
     stateOf(task),
   )
@@ -73,10 +76,10 @@ function isAtWork(task: Json): boolean {
 }
 
 /** Returns the newest task for each slot or node, in order of first appearance. */
-function newestByPlace(tasks: readonly Json[]): ReadonlyMap<string, Json> {
+function newestBySlot(tasks: readonly Json[]): ReadonlyMap<string, Json> {
   const newest = new Map<string, Json>()
   for (const task of tasks) {
-    const place = placeOf(task)
+    const place = slotKeyOf(task)
     const other = newest.get(place)
     if (other === undefined || textAt(task, 'CreatedAt') > textAt(other, 'CreatedAt'))
       newest.set(place, task)
@@ -84,7 +87,7 @@ function newestByPlace(tasks: readonly Json[]): ReadonlyMap<string, Json> {
   return new Map([...newest].sort(([, a], [, b]) => numberAt(a, 'Slot') - numberAt(b, 'Slot')))
 }
 
-function placeOf(task: Json): string {
+function slotKeyOf(task: Json): string {
   return at(task, 'Slot') === undefined ? textAt(task, 'NodeID') : String(numberAt(task, 'Slot'))
 }
 

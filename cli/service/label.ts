@@ -60,7 +60,7 @@ function readEnvFile(path: string, warn?: (line: string) => void): readonly stri
       if (key === '') throw usageError(`${place} has no variable name before the "="`)
       if (/\s/.test(key))
         throw usageError(`${place}: the variable name "${key}" contains a space or tab`)
-      const surprise = findSurprise(value ?? '')
+      const surprise = findUnstrippedPart(value ?? '')
       if (surprise !== undefined)
         warn?.(`WARNING: ${place}: the value of ${key} includes ${surprise}, as in Docker`)
       return [line]
@@ -72,7 +72,7 @@ function readEnvFile(path: string, warn?: (line: string) => void): readonly stri
  * would strip these, but `--env-file` keeps them. Returns a description of what it found, such as
  * "its quotes", or undefined if it found nothing.
  */
-function findSurprise(value: string): string | undefined {
+function findUnstrippedPart(value: string): string | undefined {
   if (/^(["']).*\1$/.test(value)) return 'its quotes'
   if (/\s#/.test(value)) return 'the text from "#" on'
   return value === value.trim() ? undefined : 'the spaces at its start or end'

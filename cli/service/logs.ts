@@ -10,7 +10,7 @@ import { readFrames, readLines, STDERR } from '../frames.ts'
 import { fetchNames, type Names, taskName } from '../task-table.ts'
 import { escapeControls, escapeLine } from '../text/control-characters.ts'
 import { shortId } from '../text/table.ts'
-import { parseMoment } from '../text/units.ts'
+import { parseTimestamp } from '../text/units.ts'
 
 const SYSTEM_ERROR = 3
 const NODE_KEY = 'com.docker.swarm.node.id'
@@ -33,8 +33,8 @@ export async function printLogs({ args, flags, world, client }: Invocation): Pro
         details: isRaw ? undefined : '1',
         follow: flags.has('follow') ? '1' : undefined,
         timestamps: flags.has('timestamps') ? '1' : undefined,
-        since: parseMoment(flags.text('since'), 'since', world.nowMs()),
-        until: parseMoment(flags.text('until'), 'until', world.nowMs()),
+        since: parseTimestamp(flags.text('since'), 'since', world.nowMs()),
+        until: parseTimestamp(flags.text('until'), 'until', world.nowMs()),
         tail: flags.text('tail') ?? 'all',
       },
       signal: stop.signal,

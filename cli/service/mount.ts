@@ -35,7 +35,7 @@ const REFUSED = ['consistency', 'image-subpath']
 /** The `--mount` keys that can be given without a value. */
 const SWITCHES = ['readonly', 'volume-nocopy', 'bind-nonrecursive', 'bind-create-src']
 /** Maps `bind-recursive` values to API fields. */
-const DEPTHS: Readonly<Record<string, JsonObject>> = {
+const RECURSIVE_MODES: Readonly<Record<string, JsonObject>> = {
   enabled: {},
   disabled: { NonRecursive: true },
   writable: { ReadOnlyNonRecursive: true },
@@ -115,7 +115,7 @@ function typeOptions(values: ReadonlyMap<string, string>, text: string, flag: st
 function bindOptions(values: ReadonlyMap<string, string>, flag: string): JsonObject {
   const propagation = values.get('bind-propagation')
   const depth = values.get('bind-recursive') ?? 'enabled'
-  parseChoice(depth, `${flag} bind-recursive`, Object.keys(DEPTHS))
+  parseChoice(depth, `${flag} bind-recursive`, Object.keys(RECURSIVE_MODES))
   const needs = (other: string): never => {
     throw usageError(
       `option 'bind-recursive=${depth}' requires '${other}' to be specified in conjunction`,
@@ -128,7 +128,7 @@ function bindOptions(values: ReadonlyMap<string, string>, flag: string): JsonObj
     Propagation: propagation && parseChoice(propagation, `${flag} bind-propagation`, PROPAGATIONS),
     NonRecursive: readSwitch(values, 'bind-nonrecursive') || undefined,
     CreateMountpoint: readSwitch(values, 'bind-create-src') || undefined,
-    ...DEPTHS[depth],
+    ...RECURSIVE_MODES[depth],
   }
 }
 

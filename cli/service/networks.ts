@@ -13,7 +13,7 @@ import { parseLabels } from './label.ts'
 
 const PATH = ['TaskTemplate', 'Networks']
 
-type Wanted = {
+type NetworkFlag = {
   readonly name: string
   readonly aliases: readonly string[]
   readonly addresses: readonly string[]
@@ -40,7 +40,7 @@ export async function applyNetworks(
   return setAt(spec, PATH, [...kept, ...added])
 }
 
-function parseNetwork(text: string, flag: string): Wanted {
+function parseNetwork(text: string, flag: string): NetworkFlag {
   if (!text.includes('=')) return { name: text, aliases: [], addresses: [], options: {} }
   const fields = parseFields(text, flag)
   const listOf = (key: string): readonly string[] =>
@@ -58,7 +58,7 @@ function parseNetwork(text: string, flag: string): Wanted {
 
 async function toAttachment(
   client: Client,
-  { name, aliases, addresses, options }: Wanted,
+  { name, aliases, addresses, options }: NetworkFlag,
 ): Promise<JsonObject> {
   return compact({
     Target: await findId(client, name),

@@ -88,12 +88,12 @@ type ListFlag = {
  * For example, if `flag` is `affinity`, `service update` takes the values from `--affinity-add` and
  * `--affinity-rm`.
  */
-type Given = (flag: string) => {
+type ReadListEdits = (flag: string) => {
   readonly add: readonly string[]
   readonly remove: readonly string[]
 }
 
-function listOf(flags: Flags, verb: Verb): Given {
+function listOf(flags: Flags, verb: Verb): ReadListEdits {
   return (flag) =>
     verb === 'create'
       ? { add: flags.list(flag), remove: [] }
@@ -104,7 +104,7 @@ function listOf(flags: Flags, verb: Verb): Given {
  * Applies the user's flags to a list in the service's spec, removals first. A new item replaces an
  * existing item with the same key.
  */
-function editList(spec: Json, given: Given, list: ListFlag): Json {
+function editList(spec: Json, given: ReadListEdits, list: ListFlag): Json {
   const { flag, path, parse, keyOf } = list
   const { add, remove } = given(flag)
   const added = add.map((text) => parse(text, flag))

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest'
 import type { Json } from '../../lib/json.ts'
-import { newWatch, type Progress, progressOf, type Watch } from './progress.ts'
+import { newWatch, type Progress, progressOf, type WatchState } from './progress.ts'
 
 const NODES: readonly Json[] = [
   { ID: 'n1', Status: { State: 'ready' }, Description: { Hostname: 'h1' } },
@@ -32,7 +32,7 @@ function task(
 function play(
   service: Json,
   scenes: readonly (readonly Json[])[],
-  from: Partial<Watch> = {},
+  from: Partial<WatchState> = {},
 ): Progress {
   let progress: Progress = { watch: { ...newWatch, ...from }, lines: new Map(), end: undefined }
   for (const [second, tasks] of scenes.entries()) {

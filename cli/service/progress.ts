@@ -10,7 +10,7 @@ import { ellipsis } from '../text/table.ts'
 import {
   type Attempts,
   describeFailures,
-  findHopeless,
+  findGiveUpReason,
   noAttempts,
   observeAttempts,
 } from './attempts.ts'
@@ -35,7 +35,7 @@ const END_STATES = ['complete', 'shutdown', 'failed', 'rejected']
 const STATES = [...LIVE_STATES, ...END_STATES]
 
 /** The service, its tasks and its nodes, as returned by one poll of the API. */
-export type Sight = {
+export type PollResult = {
   readonly service: Json
   /** The tasks that were created from the service's current spec. */
   readonly tasks: readonly Json[]
@@ -44,7 +44,7 @@ export type Sight = {
 }
 
 /** The state that the command keeps between two polls of the service. */
-export type Watch = {
+export type WatchState = {
   /**
    * When the service converged, meaning that all of its tasks were running. Undefined while any
    * task is not running.
@@ -63,7 +63,7 @@ export type Watch = {
 }
 
 export type Progress = {
-  readonly watch: Watch
+  readonly watch: WatchState
   /**
    * The lines to show, in display order. Each line has a key, so that a changed line replaces its
    * earlier version.
@@ -75,7 +75,7 @@ export type Progress = {
     | undefined
 }
 
-export const newWatch: Watch = {
+export const newWatch: WatchState = {
   convergedAtMs: undefined,
   places: new Map(),
   wantsRollback: false,
@@ -86,7 +86,7 @@ export const newWatch: Watch = {
  * Returns the progress of a service after a poll of the API. `watch` carries the state from earlier
  * polls. `ref` is the name or ID that the user typed.
  */
-export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
+export function progressOf(watch: WatchState, sight: PollResult, ref: string): Progress {
   const waits = describeWaits(sight.service)
   const status = textAt(sight.service, 'UpdateStatus', 'State')
   if (waits !== '' && status !== 'paused')
@@ -106,7 +106,13 @@ export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
   // Once the CLI has seen the status `updating`, it assumes that any later rollback is automatic.
   // An automatic rollback means that the update failed.
   const wantsRollback = watch.wantsRollback && status !== 'updating'
-  const next: Watch = { ...watch, attempts, convergedAtMs, wantsRollback, places: count.places }
+  const next: WatchState = {
+    ...watch,
+    attempts,
+    convergedAtMs,
+    wantsRollback,
+    places: count.places,
+  }
   const lines = new Map(count.lines)
   const reason = textAt(sight.service, 'UpdateStatus', 'Message')
   if (status.startsWith('rollback_')) lines.set('rollback', `rollback: ${reason}`)
@@ -123,7 +129,7 @@ export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
     return converged(next, lines, ref)
   if (convergedAtMs === undefined) {
     if (watch.convergedAtMs !== undefined) lines.set('verify', 'verify: Detected task failure')
-    const reason = findHopeless(attempts, { nowMs: sight.nowMs, isUpdating })
+    const reason = findGiveUpReason(attempts, { nowMs: sight.nowMs, isUpdating })
     if (reason === undefined) return { watch: next, lines, end: undefined }
     return { watch: next, lines, end: { kind: 'failed', message: `${nameOf(sight)}: ${reason}` } }
   }
@@ -134,11 +140,11 @@ export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
   return { watch: next, lines, end: undefined }
 }
 
-function nameOf({ service }: Sight): string {
+function nameOf({ service }: PollResult): string {
   return `service ${textAt(service, 'Spec', 'Name')} does not run`
 }
 
-function converged(watch: Watch, lines: ReadonlyMap<string, string>, ref: string): Progress {
+function converged(watch: WatchState, lines: ReadonlyMap<string, string>, ref: string): Progress {
   return {
     watch,
     lines: new Map([...lines, ['verify', `verify: Service ${ref} converged`]]),
@@ -157,7 +163,7 @@ type Count = {
   readonly places: ReadonlyMap<string, number>
 }
 
-function countTasks(watch: Watch, sight: Sight): Count {
+function countTasks(watch: WatchState, sight: PollResult): Count {
   const { service, tasks } = sight
   const active = new Set(
     sight.nodes
@@ -165,7 +171,7 @@ function countTasks(watch: Watch, sight: Sight): Count {
       .map((node) => textAt(node, 'ID')),
   )
   const isGlobal = at(service, 'Spec', 'Mode', 'Global') !== undefined
-  const holders = holdersOf(
+  const holders = pickTaskPerSlot(
     tasks.filter((task) => textAt(task, 'NodeID') === '' || active.has(textAt(task, 'NodeID'))),
     isGlobal,
   )
@@ -192,13 +198,13 @@ function countTasks(watch: Watch, sight: Sight): Count {
 }
 
 /** Chooses the one task to display for each slot, or for each node if the service is global. */
-function holdersOf(tasks: readonly Json[], isGlobal: boolean): ReadonlyMap<string, Json> {
+function pickTaskPerSlot(tasks: readonly Json[], isGlobal: boolean): ReadonlyMap<string, Json> {
   const holders = new Map<string, Json>()
   for (const task of tasks) {
     if (!STATES.includes(desired(task)) || !STATES.includes(state(task))) continue
     const key = isGlobal ? textAt(task, 'NodeID') : String(numberAt(task, 'Slot'))
     const holder = holders.get(key)
-    if (holder === undefined || isAhead(task, holder)) holders.set(key, task)
+    if (holder === undefined || isPreferred(task, holder)) holders.set(key, task)
   }
   return holders
 }
@@ -208,7 +214,7 @@ function holdersOf(tasks: readonly Json[], isGlobal: boolean): ReadonlyMap<strin
  * `holder`. The task that is earlier in its lifecycle wins, so a replacement wins over a task that
  * has ended. Desired states are compared first, and actual states break a tie.
  */
-function isAhead(task: Json, holder: Json): boolean {
+function isPreferred(task: Json, holder: Json): boolean {
   const order = STATES.indexOf(desired(task)) - STATES.indexOf(desired(holder))
   return order !== 0 ? order < 0 : STATES.indexOf(state(task)) < STATES.indexOf(state(holder))
 }

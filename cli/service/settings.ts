@@ -51,7 +51,7 @@ const GROUP_DEFAULTS: readonly (readonly [readonly string[], JsonObject])[] = [
   [ROLLBACK, UPDATE_DEFAULTS],
 ]
 
-function replacementSettings(
+function rolloutSettings(
   prefix: 'update' | 'rollback',
   path: readonly string[],
   failureActions: readonly string[],
@@ -115,8 +115,8 @@ const SETTINGS: readonly Setting[] = [
     path: [...DISCONNECT, 'Keep'],
     parse: oneOf(['replacement', 'original']),
   },
-  ...replacementSettings('update', UPDATE, ['pause', 'continue', 'rollback']),
-  ...replacementSettings('rollback', ROLLBACK, ['pause', 'continue']),
+  ...rolloutSettings('update', UPDATE, ['pause', 'continue', 'rollback']),
+  ...rolloutSettings('rollback', ROLLBACK, ['pause', 'continue']),
 ]
 
 /**

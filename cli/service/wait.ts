@@ -12,17 +12,17 @@ import { canRedraw, newPaint } from '../text/colour.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { findLastError } from './attempts.ts'
 import { listClosedWarnings } from './closed-ports.ts'
-import { newWatch, progressOf, type Sight, type Watch } from './progress.ts'
+import { newWatch, type PollResult, progressOf, type WatchState } from './progress.ts'
 import { colourOfState } from './task-progress.ts'
 
-const LOOK_MS = 200
+const POLL_INTERVAL_MS = 200
 /**
  * How long the command keeps retrying while the daemon is unreachable or there is no leader. An
  * election or a daemon restart normally takes less time.
  */
 const UNAVAILABLE_MAX_MS = 30_000
 
-export type Wait = {
+export type WaitOptions = {
   readonly id: string
   /** The service's name or ID, as the user typed it. */
   readonly ref: string
@@ -38,7 +38,11 @@ export type Wait = {
  * Returns when the service converges or the user interrupts the wait. Throws `failed-precondition`
  * if the update was paused.
  */
-export async function waitForService(world: World, client: Client, wait: Wait): Promise<void> {
+export async function waitForService(
+  world: World,
+  client: Client,
+  wait: WaitOptions,
+): Promise<void> {
   const interrupted = new AbortController()
   const release = world.onInterrupt(() => interrupted.abort())
   const show = wait.isQuiet ? () => undefined : newDisplay(world)
@@ -66,7 +70,7 @@ export async function watchService(
   wait: {
     readonly id: string
     readonly ref: string
-    readonly first: Watch
+    readonly first: WatchState
     readonly show: (lines: ReadonlyMap<string, string>) => void
     readonly signal: AbortSignal
     /**
@@ -78,7 +82,7 @@ export async function watchService(
     readonly findObstacle?: (service: Json) => string | undefined
   },
 ): Promise<{ readonly name: string; readonly hasConverged: boolean }> {
-  const look = newLook(world, client, wait.id)
+  const look = newPoller(world, client, wait.id)
   let name = wait.ref
   for (let watch = wait.first; !wait.signal.aborted; ) {
     const sight = await look()
@@ -94,7 +98,7 @@ export async function watchService(
       if (progress.end !== undefined) return { name, hasConverged: true }
       watch = progress.watch
     }
-    await world.sleep(LOOK_MS, wait.signal)
+    await world.sleep(POLL_INTERVAL_MS, wait.signal)
   }
   return { name, hasConverged: false }
 }
@@ -105,7 +109,7 @@ export async function watchService(
  */
 async function explainFailure(
   client: Client,
-  failure: { readonly id: string; readonly message: string; readonly sight: Sight },
+  failure: { readonly id: string; readonly message: string; readonly sight: PollResult },
 ): Promise<SwarmError> {
   const { id, message, sight } = failure
   const tasks = listAt(await client.get('/tasks', { filters: encodeFilters({ service: [id] }) }))
@@ -123,11 +127,15 @@ async function explainFailure(
  * Returns a function that fetches the service's current state. The function returns undefined while
  * the daemon is unavailable, and throws if the outage lasts too long.
  */
-function newLook(world: World, client: Client, id: string): () => Promise<Sight | undefined> {
+function newPoller(
+  world: World,
+  client: Client,
+  id: string,
+): () => Promise<PollResult | undefined> {
   let seenMs = world.nowMs()
   return async () => {
     try {
-      const sight = await fetchSight(world, client, id)
+      const sight = await pollService(world, client, id)
       seenMs = sight.nowMs
       return sight
     } catch (error) {
@@ -138,7 +146,7 @@ function newLook(world: World, client: Client, id: string): () => Promise<Sight 
   }
 }
 
-async function fetchSight(world: World, client: Client, id: string): Promise<Sight> {
+async function pollService(world: World, client: Client, id: string): Promise<PollResult> {
   const filters = encodeFilters({ service: [id], '_up-to-date': ['true'] })
   const [service, tasks, nodes] = await Promise.all([
     client.get(`/services/${encodeURIComponent(id)}`),
@@ -153,7 +161,7 @@ async function fetchSight(world: World, client: Client, id: string): Promise<Sig
  * with the same key.
  */
 export function newDisplay(world: World): (lines: ReadonlyMap<string, string>) => void {
-  return canRedraw(world) ? newDrawnDisplay(world) : newPlainDisplay(world)
+  return canRedraw(world) ? newTerminalDisplay(world) : newPlainDisplay(world)
 }
 
 function newPlainDisplay(world: World): (lines: ReadonlyMap<string, string>) => void {
@@ -171,7 +179,7 @@ function newPlainDisplay(world: World): (lines: ReadonlyMap<string, string>) => 
   }
 }
 
-function newDrawnDisplay(world: World): (lines: ReadonlyMap<string, string>) => void {
+function newTerminalDisplay(world: World): (lines: ReadonlyMap<string, string>) => void {
   const paint = newPaint(world)
   const lengthMax = (world.columns ?? 0) - 1
   let height = 0

@@ -25,7 +25,7 @@ import { type Invocation, messageOf } from '../command.ts'
 import { transfer } from '../image/transfer.ts'
 import { pinImage } from '../service/image-digest.ts'
 
-type Given = Pick<Invocation, 'flags' | 'world' | 'client'>
+type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
 
 const IMAGE = ['TaskTemplate', 'ContainerSpec', 'Image']
 const PLATFORMS = ['TaskTemplate', 'Placement', 'Platforms']
@@ -46,7 +46,7 @@ export type BuiltImages = {
 
 /** Builds the images whose files or settings have changed. With `isPlan`, it only lists them. */
 export async function buildImages(
-  given: Given,
+  given: CommandContext,
   builds: readonly ServiceBuild[],
   { stack, isPlan }: { readonly stack: string; readonly isPlan: boolean },
 ): Promise<BuiltImages> {
@@ -82,7 +82,7 @@ function locateFiles({ folder, dockerfile, inline, refuse }: ServiceBuild): Cont
   return locateDockerfile(folder, { path })
 }
 
-async function listDeployed({ client }: Given, stack: string): Promise<readonly Json[]> {
+async function listDeployed({ client }: CommandContext, stack: string): Promise<readonly Json[]> {
   try {
     const objects = await client.get(`/tsswarm/v1/stacks/${encodeURIComponent(stack)}`)
     return listAt(objects, 'Services').map((service) => at(service, 'Spec'))
@@ -121,7 +121,11 @@ function planImage({ image }: ServiceBuild, deployed: readonly Json[]): Json {
   return newPin(withDigest(image, PLANNED_DIGEST), at(former, ...PLATFORMS))
 }
 
-async function buildImage(given: Given, build: ServiceBuild, files: ContextFiles): Promise<Json> {
+async function buildImage(
+  given: CommandContext,
+  build: ServiceBuild,
+  files: ContextFiles,
+): Promise<Json> {
   const { flags, world } = given
   const isQuiet = flags.has('quiet') || flags.has('json')
   const query = new URLSearchParams({ dockerfile: files.dockerfile, forcerm: '1' })
@@ -147,7 +151,7 @@ async function buildImage(given: Given, build: ServiceBuild, files: ContextFiles
 }
 
 /** Pushes an image and returns its registry digest. */
-async function push({ world, client }: Given, name: string): Promise<string> {
+async function push({ world, client }: CommandContext, name: string): Promise<string> {
   const { registry, repository, tag } = parseReference(name)
   let digest = ''
   const print = (line: string): void => {
@@ -163,7 +167,7 @@ async function push({ world, client }: Given, name: string): Promise<string> {
  * service's spec would therefore stay the same, and no task would restart.
  */
 async function pinBuilt(
-  given: Given,
+  given: CommandContext,
   { image, refuse }: ServiceBuild,
   pushedDigest: string | undefined,
 ): Promise<Json> {

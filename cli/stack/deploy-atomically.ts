@@ -8,14 +8,14 @@ import { type Invocation, messageOf } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 import { changeStack } from './change-stack.ts'
 
-type Given = Pick<Invocation, 'flags' | 'world' | 'client'>
+type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
 
 /**
  * Deploys the stack and waits for its services. On failure, it rolls back, waits for the rollback
  * to finish, and throws an error with the reason.
  */
 export async function deployAtomically(
-  given: Given,
+  given: CommandContext,
   { stack, send }: { readonly stack: string; readonly send: () => Promise<Json> },
 ): Promise<void> {
   const { flags, world, client } = given

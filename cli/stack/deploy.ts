@@ -29,7 +29,7 @@ import { type BuiltImages, buildImages, PLANNED_DIGEST } from './build-images.ts
 import { changeStack } from './change-stack.ts'
 import { readProject } from './project-flags.ts'
 
-type Given = Pick<Invocation, 'args' | 'flags' | 'world' | 'client'>
+type CommandContext = Pick<Invocation, 'args' | 'flags' | 'world' | 'client'>
 
 const IMAGE = ['TaskTemplate', 'ContainerSpec', 'Image']
 const PLATFORMS = ['TaskTemplate', 'Placement', 'Platforms']
@@ -41,7 +41,7 @@ const BODY_BYTES_MAX = 4_000_000
  * deployment would make.
  */
 export async function deployStack(
-  given: Given,
+  given: CommandContext,
   { isPlan }: { readonly isPlan: boolean },
 ): Promise<void> {
   const { args, flags, world, client } = given
@@ -110,7 +110,7 @@ function expectedRevision(text: string | undefined): number | undefined {
 async function pinServices(
   { Services }: StackObjects,
   built: BuiltImages['pins'],
-  { flags, world, client }: Given,
+  { flags, world, client }: CommandContext,
 ): Promise<readonly Json[]> {
   const choice = parseChoice(flags.text('resolve-image') ?? 'always', 'resolve-image', [
     'always',

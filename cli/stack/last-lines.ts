@@ -8,7 +8,7 @@ import { escapeLine } from '../text/control-characters.ts'
 const LINES_MAX = 10
 const LINE_LENGTH_MAX = 500
 /** The timeout for reading the task's log. It is short, because the task's node may be down. */
-const WAIT_MS = 5_000
+const TIMEOUT_MS = 5_000
 
 /**
  * Returns the last log lines of the most recently failed task. The result is empty if no task has
@@ -23,7 +23,7 @@ export async function readLastLines(client: Client, serviceId: string): Promise<
       .toSorted((a, b) => Date.parse(textAt(b, 'UpdatedAt')) - Date.parse(textAt(a, 'UpdatedAt')))
     if (task === undefined) return []
     const query = { stdout: '1', stderr: '1', tail: String(LINES_MAX) }
-    const signal = AbortSignal.timeout(WAIT_MS)
+    const signal = AbortSignal.timeout(TIMEOUT_MS)
     const chunks = client.stream(`/tasks/${textAt(task, 'ID')}/logs`, { query, signal })
     const read = flagAt(task, 'Spec', 'ContainerSpec', 'TTY') ? readLines : readFrames
     for await (const { data } of read(chunks))

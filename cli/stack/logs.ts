@@ -11,7 +11,7 @@ import { readFrames, readLines, STDERR } from '../frames.ts'
 import { splitDetails } from '../service/logs.ts'
 import { fetchNames, taskName } from '../task-table.ts'
 import { escapeLine } from '../text/control-characters.ts'
-import { parseMoment } from '../text/units.ts'
+import { parseTimestamp } from '../text/units.ts'
 import { exitWith } from '../usage-error.ts'
 import { mergeSorted } from './merge-sorted.ts'
 
@@ -44,8 +44,8 @@ export async function printStackLogs({ args, flags, world, client }: Invocation)
   const query = {
     ...{ stdout: '1', stderr: '1', details: '1', timestamps: '1' },
     follow: flags.has('follow') ? '1' : undefined,
-    since: parseMoment(flags.text('since'), 'since', world.nowMs()),
-    until: parseMoment(flags.text('until'), 'until', world.nowMs()),
+    since: parseTimestamp(flags.text('since'), 'since', world.nowMs()),
+    until: parseTimestamp(flags.text('until'), 'until', world.nowMs()),
     tail: flags.text('tail') ?? 'all',
   }
   const prefixOf = newPrefixes(client, stack)

@@ -15,7 +15,7 @@ const MISSING = ['ENOENT', 'ENOTDIR', 'EISDIR']
 export function newFileReader(stdin: Uint8Array | undefined): FileReader {
   const known = new Map<string, Uint8Array | undefined>([['-', stdin]])
   return (path) => {
-    if (!known.has(path)) known.set(path, readStart(path))
+    if (!known.has(path)) known.set(path, readUpToLimit(path))
     return known.get(path)
   }
 }
@@ -24,7 +24,7 @@ export function newFileReader(stdin: Uint8Array | undefined): FileReader {
  * Returns the file's content, or undefined if the file does not exist. Reading stops just past the
  * size limit, so that the caller can detect a file that is too large.
  */
-function readStart(path: string): Uint8Array | undefined {
+function readUpToLimit(path: string): Uint8Array | undefined {
   let file: number | undefined
   try {
     file = openSync(path, 'r')

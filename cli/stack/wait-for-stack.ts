@@ -7,7 +7,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { at, type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 import type { Client } from '../client.ts'
 import { messageOf, type World } from '../command.ts'
-import { newWatch, type Watch } from '../service/progress.ts'
+import { newWatch, type WatchState } from '../service/progress.ts'
 import { newDisplay, watchService } from '../service/wait.ts'
 import { listAwaitedNames } from '../service/waits.ts'
 import { readLastLines } from './last-lines.ts'
@@ -109,7 +109,7 @@ async function findSettled(client: Client, changes: readonly Json[]): Promise<Re
  * not change the service, this state skips the usual monitoring period. The CLI then stops waiting
  * as soon as all of the service's tasks are running.
  */
-function firstWatch(change: Json): Watch {
+function firstWatch(change: Json): WatchState {
   if (textAt(change, 'Action') !== 'none') return newWatch
   return { ...newWatch, convergedAtMs: 0, wantsRollback: true }
 }

@@ -6,13 +6,13 @@
 import { flagAt, numberAt } from '../../lib/json.ts'
 import type { Invocation } from '../command.ts'
 import { exitWith } from '../usage-error.ts'
-import { findContainer, forwardSignals, resizeAt, visit } from './visit.ts'
+import { findContainer, forwardSignals, newResizer, relayStdio } from './relay-stdio.ts'
 
 /**
  * How long to wait for the exit code after the output ends. The exit code comes from a separate
  * request.
  */
-const EXIT_MS = 2_000
+const EXIT_TIMEOUT_MS = 2_000
 
 export async function attach({ args, flags, world, client }: Invocation): Promise<void> {
   const path = `/containers/${encodeURIComponent(await findContainer(client, args[0] ?? ''))}`
@@ -20,7 +20,7 @@ export async function attach({ args, flags, world, client }: Invocation): Promis
   const isTerminal = flagAt(found, 'Config', 'Tty')
   const hasInput = flagAt(found, 'Config', 'OpenStdin') && !flags.has('no-stdin')
   const over = new AbortController()
-  const resize = resizeAt(client, path)
+  const resize = newResizer(client, path)
   const connection = await client.takeOver(`${path}/attach`, {
     query: {
       ...{ stream: '1', stdout: '1', stderr: '1', stdin: hasInput ? '1' : undefined },
@@ -42,10 +42,12 @@ export async function attach({ args, flags, world, client }: Invocation): Promis
     : world.onInterrupt(leave)
   try {
     if (isTerminal && world.terminal !== undefined) await resize(world.terminal.size())
-    await visit(world, connection, { hasInput, isTerminal, resize }).catch((error: unknown) => {
-      if (!hasLeft) throw error
-    })
-    const exit = await Promise.race([ended, world.sleep(EXIT_MS, over.signal)])
+    await relayStdio(world, connection, { hasInput, isTerminal, resize }).catch(
+      (error: unknown) => {
+        if (!hasLeft) throw error
+      },
+    )
+    const exit = await Promise.race([ended, world.sleep(EXIT_TIMEOUT_MS, over.signal)])
     if (exit === undefined) world.warn('left running')
     else if (numberAt(exit, 'StatusCode') !== 0) throw exitWith(numberAt(exit, 'StatusCode'))
   } finally {

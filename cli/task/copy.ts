@@ -25,16 +25,16 @@ import { readTar, type TarEntry, type TarWriter, writeTar } from '../../lib/tar.
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { usageError } from '../usage-error.ts'
-import { findContainer } from './visit.ts'
+import { findContainer } from './relay-stdio.ts'
 
-type CopyEnd = { readonly task: string | undefined; readonly path: string }
+type CopyLocation = { readonly task: string | undefined; readonly path: string }
 
 const ROOT = { uid: 0, gid: 0 }
 const CHUNK_BYTES = 65_536
 const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = constants
 
 export async function copy({ args, flags, world, client }: Invocation): Promise<void> {
-  const [from, to] = [parseEnd(args[0] ?? ''), parseEnd(args[1] ?? '')]
+  const [from, to] = [parseLocation(args[0] ?? ''), parseLocation(args[1] ?? '')]
   if ((from.task === undefined) === (to.task === undefined))
     throw usageError('one side must be TASK:PATH or CONTAINER:PATH, and the other a local path')
   const isOwnerKept = flags.has('archive')
@@ -46,7 +46,7 @@ export async function copy({ args, flags, world, client }: Invocation): Promise<
     if (to.path === '-') for await (const data of received) await world.writeBytes('stdout', data)
     else {
       const isMerged = isContents(from.path)
-      await unpackHere(received, { path: to.path, isContents: isMerged, isOwnerKept })
+      await unpackLocal(received, { path: to.path, isContents: isMerged, isOwnerKept })
     }
     return
   }
@@ -56,7 +56,7 @@ export async function copy({ args, flags, world, client }: Invocation): Promise<
     await client.upload(target, { query: { path: to.path } }, world.stdin)
     return
   }
-  const isFolder = (await statHere(from.path)).isDirectory()
+  const isFolder = (await statLocal(from.path)).isDirectory()
   const into = await findTarget(client, target, to.path)
   const name = into.name ?? (isContents(from.path) ? '' : basename(resolve(from.path)))
   if (into.isFolderWanted && !isFolder)
@@ -64,12 +64,12 @@ export async function copy({ args, flags, world, client }: Invocation): Promise<
   await client.upload(
     target,
     { query: { path: into.folder } },
-    packHere(from.path, { name, isOwnerKept }),
+    packLocal(from.path, { name, isOwnerKept }),
   )
 }
 
 /** Parses the source or target of a copy: `web.1:/etc/hosts`, `./file` or `-`. */
-function parseEnd(text: string): CopyEnd {
+function parseLocation(text: string): CopyLocation {
   const [, task, path] = /^([^/:]+):(.*)$/s.exec(text) ?? []
   if (task === undefined || text.startsWith('.')) return { task: undefined, path: text }
   if (path === undefined || path === '')
@@ -109,7 +109,7 @@ async function findTarget(client: Client, target: string, path: string): Promise
   }
 }
 
-async function statHere(path: string): ReturnType<typeof stat> {
+async function statLocal(path: string): ReturnType<typeof stat> {
   try {
     return await stat(path)
   } catch (cause) {
@@ -117,13 +117,13 @@ async function statHere(path: string): ReturnType<typeof stat> {
   }
 }
 
-type Packing = { readonly name: string; readonly isOwnerKept: boolean }
+type PackOptions = { readonly name: string; readonly isOwnerKept: boolean }
 
-function packHere(path: string, packing: Packing): AsyncGenerator<Uint8Array> {
+function packLocal(path: string, packing: PackOptions): AsyncGenerator<Uint8Array> {
   return writeTar((writer) => packEntry(path, packing, writer))
 }
 
-async function packEntry(path: string, packing: Packing, writer: TarWriter): Promise<void> {
+async function packEntry(path: string, packing: PackOptions, writer: TarWriter): Promise<void> {
   const { name, isOwnerKept } = packing
   const found = await lstat(path)
   const { uid, gid } = isOwnerKept ? found : ROOT
@@ -142,12 +142,12 @@ async function packEntry(path: string, packing: Packing, writer: TarWriter): Pro
   } else if (found.isFile())
     await writer.add(
       { ...common, kind: 'file', sizeBytes: found.size },
-      readFileHere(path, found.size),
+      readLocalFile(path, found.size),
     )
   else throw new SwarmError('invalid-argument', `${path}: devices and pipes are not copied`)
 }
 
-async function* readFileHere(path: string, sizeBytes: number): AsyncGenerator<Uint8Array> {
+async function* readLocalFile(path: string, sizeBytes: number): AsyncGenerator<Uint8Array> {
   await using file = await open(path)
   for (let left = sizeBytes; left > 0; ) {
     const chunk = new Uint8Array(Math.min(CHUNK_BYTES, left))
@@ -163,7 +163,7 @@ async function* readFileHere(path: string, sizeBytes: number): AsyncGenerator<Ui
  * Extracts an archive to this machine. The archive contains a single file or folder. If `path` is
  * an existing folder, the item is placed inside it. Otherwise the item is saved as `path`.
  */
-async function unpackHere(
+async function unpackLocal(
   chunks: AsyncIterable<Uint8Array>,
   {
     path,
@@ -182,15 +182,15 @@ async function unpackHere(
     return isFolder && !isMerged && top !== '' ? [top, ...rest] : rest
   }
   const base = resolve(path)
-  if (!isFolder) await statHere(dirname(base))
+  if (!isFolder) await statLocal(dirname(base))
   for await (const { entry, data } of readTar(chunks)) {
     const names = place(entry.name)
     const made = join(base, ...names)
     // If the user asked to preserve ownership, apply the archive's owners to new files and folders.
     // Existing folders keep their current owner.
     const isGiven = isOwnerKept && !(entry.kind === 'folder' && existsSync(made))
-    const file = await makeHere(base, names, entry)
-    if (isGiven) await giveTo(made, entry)
+    const file = await createLocalEntry(base, names, entry)
+    if (isGiven) await setOwner(made, entry)
     if (file === undefined) continue
     try {
       for await (const piece of data) await file.appendFile(piece)
@@ -200,7 +200,7 @@ async function unpackHere(
   }
 }
 
-async function giveTo(path: string, { uid, gid }: TarEntry): Promise<void> {
+async function setOwner(path: string, { uid, gid }: TarEntry): Promise<void> {
   try {
     await lchown(path, uid, gid)
   } catch (cause) {
@@ -213,7 +213,7 @@ async function giveTo(path: string, { uid, gid }: TarEntry): Promise<void> {
  * Creates an archive entry (a file, folder or link) under the local folder `base`. For a file, it
  * returns an open handle for writing the data.
  */
-async function makeHere(
+async function createLocalEntry(
   base: string,
   names: readonly string[],
   { kind, mode, target, name }: TarEntry,

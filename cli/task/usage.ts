@@ -9,7 +9,7 @@ import type { Invocation } from '../command.ts'
 import { canRedraw } from '../text/colour.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { printTable, type TableColumn } from '../text/print-table.ts'
-import { findContainer } from './visit.ts'
+import { findContainer } from './relay-stdio.ts'
 
 const HEADINGS = 'NAME\tCPU %\tMEM USAGE / LIMIT\tMEM %\tNET I/O\tBLOCK I/O\tPIDS'
 const COLUMNS: readonly TableColumn[] = [

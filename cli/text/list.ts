@@ -79,7 +79,7 @@ export function printListing(world: World, flags: Flags, listing: Listing): void
     const cells = listing.columns.map(({ cell }) => compileTemplate(cell, { isStrict: true }))
     const body = (world.columns !== undefined && listing.longRows) || listing.rows
     const rows = [listing.headings, ...body].map((row) => {
-      const fields = inOneLine(row)
+      const fields = escapeRow(row)
       return cells.map((template) => template(fields))
     })
     printTable(world, { rows, columns: listing.columns, isFull: flags.has('no-trunc') })
@@ -124,13 +124,13 @@ function printRows(world: World, listing: Listing, source: string): void {
 
 function printTemplateTable(world: World, listing: Listing, source: string): void {
   const template = compileTemplate(source, { isStrict: true })
-  const lines = [listing.headings, ...listing.rows].map((row) => template(inOneLine(row)))
+  const lines = [listing.headings, ...listing.rows].map((row) => template(escapeRow(row)))
   if (source.includes('\n')) throw usageError('--format: a table cannot have newlines')
   world.print(alignColumns(lines))
 }
 
 /** Escapes the row's line breaks and tabs, so that each value stays in one table cell. */
-function inOneLine(row: TemplateObject): TemplateObject {
+function escapeRow(row: TemplateObject): TemplateObject {
   return Object.fromEntries(Object.entries(row).map(([name, value]) => [name, cellOf(value)]))
 }
 

@@ -6,7 +6,7 @@ import type { World } from '../command.ts'
 import { type Colour, newPaint } from './colour.ts'
 import { escapeLine } from './control-characters.ts'
 import { type FitColumn, fitRows, GAP } from './fit.ts'
-import { alignCells, DOCKERS_LAYOUT, widthOf } from './table.ts'
+import { alignCells, DOCKER_LAYOUT, widthOf } from './table.ts'
 
 export type TableColumn = FitColumn & {
   /** Returns a cell's colour, or undefined. The column heading is never coloured. */
@@ -24,7 +24,7 @@ export type Table = {
 }
 
 export function printTable(world: World, { rows, columns, isFull }: Table): void {
-  const plain = alignCells(rows, DOCKERS_LAYOUT)
+  const plain = alignCells(rows, DOCKER_LAYOUT)
   const { columns: columnsMax } = world
   if (columnsMax === undefined) {
     world.print(plain)
@@ -33,7 +33,7 @@ export function printTable(world: World, { rows, columns, isFull }: Table): void
   const safe = rows.map((row) => row.map(escapeLine))
   const isFitting = isFull || plain.split('\n').every((line) => widthOf(line) <= columnsMax)
   const shown = isFitting ? { rows: safe, columns } : fitRows(safe, columns, columnsMax)
-  const layout = isFitting ? DOCKERS_LAYOUT : { padding: GAP, widthMin: 0 }
+  const layout = isFitting ? DOCKER_LAYOUT : { padding: GAP, widthMin: 0 }
   const paint = newPaint(world)
   const text = alignCells(shown.rows, layout, (cell, column, row) =>
     paint(cell, row === 0 ? undefined : shown.columns[column]?.colourOf?.(cell)),

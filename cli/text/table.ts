@@ -7,13 +7,13 @@
 /** The number of spaces between columns, and the minimum width of a column. */
 export type Layout = { readonly padding: number; readonly widthMin: number }
 
-export const DOCKERS_LAYOUT: Layout = { padding: 3, widthMin: 10 }
+export const DOCKER_LAYOUT: Layout = { padding: 3, widthMin: 10 }
 
 /** Aligns the columns and returns the lines as a single string without a trailing newline. */
 export function alignColumns(lines: readonly string[]): string {
   return alignCells(
     lines.map((line) => line.split('\t')),
-    DOCKERS_LAYOUT,
+    DOCKER_LAYOUT,
   )
 }
 

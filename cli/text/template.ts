@@ -10,11 +10,11 @@ import { usageError } from '../usage-error.ts'
 export type { TemplateObject, TemplateValue } from '../../lib/template.ts'
 
 export function compileTemplate(source: string, options: TemplateOptions): Template {
-  const template = explained(() => compile(source, options))
-  return (value) => explained(() => template(value))
+  const template = orUsageError(() => compile(source, options))
+  return (value) => orUsageError(() => template(value))
 }
 
-function explained<T>(work: () => T): T {
+function orUsageError<T>(work: () => T): T {
   try {
     return work()
   } catch (error) {

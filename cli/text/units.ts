@@ -76,7 +76,7 @@ export function parseChoice(text: string, flag: string, choices: readonly string
  * duration before now becomes a Unix timestamp in seconds. Any other value, such as a Unix
  * timestamp or an event ID, is returned unchanged.
  */
-export function parseMoment(
+export function parseTimestamp(
   text: string | undefined,
   flag: string,
   nowMs: number,

@@ -5,7 +5,7 @@
  */
 import { type Agent, request } from 'node:http'
 
-export type ApiAnswer = { readonly status: number; readonly body: unknown }
+export type ApiResponse = { readonly status: number; readonly body: unknown }
 
 export type ApiRequest = {
   readonly socket: string
@@ -23,7 +23,7 @@ const TIMEOUT_MS = 30_000
  * Sends the request and returns the response. Rejects if the daemon is unreachable or the request
  * times out.
  */
-export function callApi(options: ApiRequest): Promise<ApiAnswer> {
+export function callApi(options: ApiRequest): Promise<ApiResponse> {
   const { socket, method = 'GET', path, body, timeoutMs = TIMEOUT_MS, agent } = options
   const text =
     body === undefined ? undefined : typeof body === 'string' ? body : JSON.stringify(body)

@@ -15,20 +15,20 @@ import {
   tsswarm,
   waitFor,
 } from './cluster.ts'
-import { isRunningTask, listAnswers, listTasks, REPLICAS } from './hello.ts'
+import { isRunningTask, listGreetings, listTasks, REPLICAS } from './hello.ts'
 
 /**
  * After a host loses power, its replicas must be replaced on other hosts within this time. The
  * limit allows for five missed heartbeats plus container startup.
  */
-const REPLACED_MS = 20_000
-const BACK_MS = 30_000
+const FAILOVER_TIMEOUT_MS = 20_000
+const RECOVERY_TIMEOUT_MS = 30_000
 
 export async function checkCluster(state: State, step: (text: string) => void): Promise<void> {
   const [first, ...others] = state.hosts
   const last = others.at(-1)
   if (first === undefined || last === undefined) {
-    await listAnswers(state)
+    await listGreetings(state)
     return
   }
   const before = await runningIds(first)
@@ -42,7 +42,7 @@ export async function checkCluster(state: State, step: (text: string) => void): 
 
   if (state.managers >= 3) {
     await stopDaemon(state, first)
-    await waitFor('another leader', BACK_MS, async () =>
+    await waitFor('another leader', RECOVERY_TIMEOUT_MS, async () =>
       (await tsswarm(last, ['node', 'ls', '-q'])).exitCode === 0 ? true : undefined,
     )
     await startDaemon(state, first)
@@ -53,24 +53,24 @@ export async function checkCluster(state: State, step: (text: string) => void): 
 
   if (state.managers < 3 && state.managers === state.hosts.length) return
   cutPower(state, last)
-  await waitFor('the node to be down', REPLACED_MS, async () => {
+  await waitFor('the node to be down', FAILOVER_TIMEOUT_MS, async () => {
     const { stdout } = await tsswarm(first, ['node', 'ls', '--format', '{{.Status}}'])
     return /Down/.test(stdout) ? true : undefined
   })
   step('a host lost power and its node is Down')
   await startDaemon(state, last)
   await waitForNodes(first, state.hosts.length)
-  await waitFor('three running replicas again', BACK_MS, async () =>
+  await waitFor('three running replicas again', RECOVERY_TIMEOUT_MS, async () =>
     (await runningIds(first)).length === REPLICAS ? true : undefined,
   )
-  await listAnswers(state)
+  await listGreetings(state)
   step('the host returned and every replica answers')
   const leftover = await mustTsswarm(first, 'service', 'ls', '--format', '{{.Replicas}}')
   expect(leftover.trim() === `${REPLICAS}/${REPLICAS}`, `service ls shows ${leftover.trim()}`)
 }
 
 async function waitForNodes(host: Host, count: number): Promise<void> {
-  await waitFor(`${count} ready nodes`, BACK_MS, async () => {
+  await waitFor(`${count} ready nodes`, RECOVERY_TIMEOUT_MS, async () => {
     const { stdout } = await tsswarm(host, ['node', 'ls', '--format', '{{.Status}}'])
     const ready = stdout.split('\n').filter((status) => status.trim() === 'Ready')
     return ready.length === count ? true : undefined

@@ -38,7 +38,7 @@ export const IMAGE = 'hello:1'
 /** The port that each replica of the quickstart's service publishes on the host where it runs. */
 export const PORT = 8080
 const STATE_FILE = 'hosts.json'
-const START_MS = 60_000
+const START_TIMEOUT_MS = 60_000
 
 export type Host = {
   readonly name: string
@@ -57,27 +57,27 @@ export type Host = {
 
 export type State = {
   readonly kind: 'containers' | 'processes'
-  readonly place: QuickstartPlace
+  readonly place: QuickstartLocation
   readonly managers: number
   readonly environment?: Readonly<Record<string, string>>
   readonly hosts: Host[]
 }
 
-export const isContainers: boolean = process.platform === 'linux' && process.getuid?.() === 0
+export const usesContainers: boolean = process.platform === 'linux' && process.getuid?.() === 0
 
 /** The folder that holds a cluster's state files, and the network that connects its hosts. */
-export type QuickstartPlace = { readonly folder: string; readonly net: Net }
+export type QuickstartLocation = { readonly folder: string; readonly net: Net }
 
 /**
  * The folder and network of the cluster that `./quickstart` creates. Set TSSWARM_QUICKSTART_DIR to
  * a different folder to run a second cluster.
  */
-export const QUICKSTART: QuickstartPlace = findPlace(process.env['TSSWARM_QUICKSTART_DIR'])
+export const QUICKSTART: QuickstartLocation = locateCluster(process.env['TSSWARM_QUICKSTART_DIR'])
 
-function findPlace(folder: string | undefined): QuickstartPlace {
+function locateCluster(folder: string | undefined): QuickstartLocation {
   if (folder === undefined)
     return {
-      folder: isContainers
+      folder: usesContainers
         ? '/var/lib/tsswarm-quickstart'
         : join(homedir(), '.local/state/tsswarm-quickstart'),
       net: { prefix: 'tsq', number: 77 },
@@ -93,7 +93,7 @@ function findPlace(folder: string | undefined): QuickstartPlace {
 }
 
 /** Returns the cluster's saved state, including its hosts, or undefined if there is no cluster. */
-export function findState(place: QuickstartPlace): State | undefined {
+export function findState(place: QuickstartLocation): State | undefined {
   const path = join(place.folder, STATE_FILE)
   if (!existsSync(path)) return undefined
   return JSON.parse(readFileSync(path, 'utf8'))
@@ -111,45 +111,45 @@ export type Size = {
 }
 
 /** Creates the hosts, but does not start their daemons. */
-export function newState(place: QuickstartPlace, size: Size): State {
+export function newState(place: QuickstartLocation, size: Size): State {
   mkdirSync(place.folder, { recursive: true, mode: 0o700 })
   const hosts = Array.from({ length: size.hosts }, (_, at) => newHost(place, at + 1))
   const state: State = {
-    kind: isContainers ? 'containers' : 'processes',
+    kind: usesContainers ? 'containers' : 'processes',
     place,
     managers: size.managers,
     environment: size.environment ?? {},
     hosts,
   }
   saveState(state)
-  if (isContainers) {
+  if (usesContainers) {
     makeHosts(place.net, hosts)
     buildHello(join(place.folder, 'images'))
   }
   return state
 }
 
-function newHost({ folder, net }: QuickstartPlace, number: number): Host {
+function newHost({ folder, net }: QuickstartLocation, number: number): Host {
   const name = `h${number}`
   const stateDirectory = join(folder, name)
-  const port = (base: number): number => (isContainers ? base : base + 10_000 + number * 10)
-  const address = isContainers ? addressOf(net, number) : '127.0.0.1'
+  const port = (base: number): number => (usesContainers ? base : base + 10_000 + number * 10)
+  const address = usesContainers ? addressOf(net, number) : '127.0.0.1'
   mkdirSync(stateDirectory, { recursive: true, mode: 0o700 })
   return {
     name,
     address,
-    netns: isContainers ? netnsOf(net, name) : '',
+    netns: usesContainers ? netnsOf(net, name) : '',
     pid: 0,
     socket: join(folder, `${name}.sock`),
     stateDirectory: realpathSync(stateDirectory),
     metrics: `${address}:${port(9090)}`,
     flags: [
-      ...['--listen', `${isContainers ? '0.0.0.0' : address}:${port(2377)}`],
-      ...['--raft-listen', `${isContainers ? '0.0.0.0' : address}:${port(7946)}`],
+      ...['--listen', `${usesContainers ? '0.0.0.0' : address}:${port(2377)}`],
+      ...['--raft-listen', `${usesContainers ? '0.0.0.0' : address}:${port(7946)}`],
       ...['--advertise-addr', `${address}:${port(2377)}`],
       ...['--metrics', `${address}:${port(9090)}`],
-      ...['--runtime', isContainers ? 'containerd' : 'process'],
-      ...(isContainers ? ['--images', join(folder, 'images')] : []),
+      ...['--runtime', usesContainers ? 'containerd' : 'process'],
+      ...(usesContainers ? ['--images', join(folder, 'images')] : []),
     ],
   }
 }
@@ -199,7 +199,7 @@ export async function startDaemon(
     ...['--api', `unix://${host.socket}`],
     ...host.flags,
   ]
-  const [command = '', ...args] = host.netns === '' ? daemon : [...entering(host), ...daemon]
+  const [command = '', ...args] = host.netns === '' ? daemon : [...nsenterPrefix(host), ...daemon]
   const child = spawn(command, args, {
     detached: true,
     stdio: ['ignore', output, output],
@@ -209,7 +209,7 @@ export async function startDaemon(
   child.unref()
   host.pid = child.pid ?? 0
   saveState(state)
-  await waitFor(`the daemon of ${host.name}, see ${logFile}`, START_MS, async () => {
+  await waitFor(`the daemon of ${host.name}, see ${logFile}`, START_TIMEOUT_MS, async () => {
     if (!isRunning(host)) throw new Error(`the daemon of ${host.name} ended, see ${logFile}`)
     const answer = await callApi({ socket: host.socket, path: '/_ping' }).catch(() => undefined)
     return answer?.status === 200 ? true : undefined
@@ -220,7 +220,7 @@ export async function startDaemon(
  * Returns the command prefix that runs a program in the host's network namespace, using that host's
  * hostname.
  */
-function entering({ name, netns }: Host): readonly string[] {
+function nsenterPrefix({ name, netns }: Host): readonly string[] {
   const script = 'echo "$0" > /proc/sys/kernel/hostname && exec "$@"'
   return ['nsenter', `--net=/run/netns/${netns}`, 'unshare', '--uts', 'sh', '-c', script, name]
 }
@@ -241,7 +241,7 @@ export async function stopDaemon(state: State, host: Host): Promise<void> {
  * disconnects its network.
  */
 export function cutPower(state: State, host: Host): void {
-  const { hash, folders } = traces(host)
+  const { hash, folders } = locateLeftovers(host)
   if (host.netns !== '') setLink(state.place.net, host.name, false)
   killAll(folders)
   unmountBelow(folders)
@@ -253,10 +253,10 @@ export function cutPower(state: State, host: Host): void {
 }
 
 /** Removes the cluster and everything that it created, except installed packages. */
-export function removeAll(place: QuickstartPlace): void {
+export function removeAll(place: QuickstartLocation): void {
   const state = findState(place)
   for (const host of state?.hosts ?? []) if (state !== undefined) cutPower(state, host)
-  if (isContainers) removeHosts(place.net)
+  if (usesContainers) removeHosts(place.net)
   removeFolder(place.folder)
 }
 
@@ -265,10 +265,13 @@ export function removeAll(place: QuickstartPlace): void {
  * host's state directory and run directory. `hash` appears in the names of the host's cgroups and
  * network links.
  */
-function traces(host: Host): { readonly hash: string; readonly folders: readonly string[] } {
+function locateLeftovers(host: Host): {
+  readonly hash: string
+  readonly folders: readonly string[]
+} {
   const hash = hashOf(host.stateDirectory)
   const own = process.env['XDG_RUNTIME_DIR']
-  const run = isContainers
+  const run = usesContainers
     ? `/run/tsswarm/${hash}`
     : own === undefined || own === ''
       ? join(host.stateDirectory, 'run')
@@ -290,10 +293,14 @@ function hashNumber(path: string): number {
   return hash
 }
 
-export type Answer = { readonly exitCode: number; readonly stdout: string; readonly stderr: string }
+export type CliResult = {
+  readonly exitCode: number
+  readonly stdout: string
+  readonly stderr: string
+}
 
 /** Runs the `tsswarm` command against the host's daemon, as a user would. */
-export async function tsswarm(host: Host, args: readonly string[]): Promise<Answer> {
+export async function tsswarm(host: Host, args: readonly string[]): Promise<CliResult> {
   try {
     const { stdout, stderr } = await promisify(execFile)(TSSWARM, args, {
       env: { ...process.env, TSSWARM_HOST: `unix://${host.socket}` },

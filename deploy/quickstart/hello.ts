@@ -6,7 +6,7 @@
 import { type Host, IMAGE, mustTsswarm, PORT, type State, tsswarm, waitFor } from './cluster.ts'
 
 export const REPLICAS = 3
-const CONVERGE_MS = 60_000
+const CONVERGE_TIMEOUT_MS = 60_000
 
 export type TaskRow = {
   readonly ID: string
@@ -53,16 +53,16 @@ export async function listTasks(host: Host): Promise<readonly TaskRow[]> {
  * replica's HTTP response. If they run as plain processes, the greeting is a line from the
  * replica's log.
  */
-export async function listAnswers(state: State): Promise<readonly string[]> {
+export async function listGreetings(state: State): Promise<readonly string[]> {
   const [first] = state.hosts
   if (first === undefined) return []
-  const tasks = await waitFor(`${REPLICAS} running replicas`, CONVERGE_MS, async () => {
+  const tasks = await waitFor(`${REPLICAS} running replicas`, CONVERGE_TIMEOUT_MS, async () => {
     const running = (await listTasks(first)).filter(isRunningTask)
     return running.length === REPLICAS ? running : undefined
   })
-  return waitFor('an answer from each replica', CONVERGE_MS, async () => {
+  return waitFor('an answer from each replica', CONVERGE_TIMEOUT_MS, async () => {
     const answers = await (state.kind === 'containers'
-      ? Promise.all(tasks.map((task) => ask(state, task)))
+      ? Promise.all(tasks.map((task) => fetchGreeting(state, task)))
       : readLogs(first, tasks))
     const given = answers.filter((answer) => answer !== undefined)
     return given.length === REPLICAS ? given : undefined
@@ -73,7 +73,7 @@ export function isRunningTask(task: TaskRow): boolean {
   return task.CurrentState.startsWith('Running')
 }
 
-async function ask(state: State, task: TaskRow): Promise<string | undefined> {
+async function fetchGreeting(state: State, task: TaskRow): Promise<string | undefined> {
   const host = state.hosts.find(({ name }) => name === task.Node)
   const port = /^\*:(\d+)->/.exec(task.Ports)?.[1]
   if (host === undefined || port === undefined) return undefined

@@ -10,7 +10,6 @@ import {
   cutPower,
   findState,
   type Host,
-  isContainers,
   isRunning,
   mustTsswarm,
   newState,
@@ -19,8 +18,9 @@ import {
   type State,
   startDaemon,
   stopDaemon,
+  usesContainers,
 } from './cluster.ts'
-import { createHello, listAnswers } from './hello.ts'
+import { createHello, listGreetings } from './hello.ts'
 
 const HELP = `Usage: ./quickstart [--hosts N] [--managers M]   form a cluster and run a service on it
        ./quickstart status [--json]              show the hosts and their daemons
@@ -88,20 +88,20 @@ async function up(hosts: number, managers: number): Promise<State> {
       'a cluster is already running: show it with ./quickstart status, or remove it with ./quickstart down',
     )
   if (known !== undefined) removeAll(QUICKSTART)
-  if (!isContainers)
+  if (!usesContainers)
     say('Without root on Linux, the hosts are processes on loopback, without images and isolation.')
   const state = newState(QUICKSTART, { hosts, managers })
   step(`created ${hosts} hosts in ${QUICKSTART.folder}`)
   await Promise.all(state.hosts.map((host) => startDaemon(state, host)))
   step('started a daemon on each host')
-  const first = await form(state)
+  const first = await formCluster(state)
   step(`formed a cluster of ${managers} managers and ${hosts - managers} workers`)
   await createHello(state)
   step('created service hello with three replicas')
   say('')
   await show(first, 'node', 'ls')
   await show(first, 'service', 'ps', 'hello')
-  for (const answer of await listAnswers(state)) say(answer)
+  for (const answer of await listGreetings(state)) say(answer)
   say('')
   say(`Continue with: export TSSWARM_HOST=unix://${first.socket}; cli/tsswarm service ls`)
   say('Remove it with: ./quickstart down')
@@ -112,7 +112,7 @@ async function up(hosts: number, managers: number): Promise<State> {
  * Forms the cluster: runs `init` on the first host, and `join` on the others with the tokens from
  * `join-token`.
  */
-async function form(state: State): Promise<Host> {
+async function formCluster(state: State): Promise<Host> {
   const [first, ...others] = state.hosts
   if (first === undefined) throw new Error('a cluster needs a host')
   await mustTsswarm(first, 'init')

@@ -17,7 +17,7 @@ export function findProcesses(folders: readonly string[]): readonly number[] {
   const all = listProcesses()
   const found = new Set(
     all
-      .filter(({ command }) => folders.some((folder) => namesFolder(command, folder)))
+      .filter(({ command }) => folders.some((folder) => mentionsFolder(command, folder)))
       .map(({ pid }) => pid),
   )
   found.delete(process.pid)
@@ -126,7 +126,7 @@ function listProcesses(): readonly Process[] {
     })
 }
 
-function namesFolder(command: string, folder: string): boolean {
+function mentionsFolder(command: string, folder: string): boolean {
   const at = command.indexOf(folder)
   return at >= 0 && !/[\w-]/.test(command[at + folder.length] ?? ' ')
 }

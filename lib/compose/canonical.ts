@@ -7,7 +7,7 @@ import { namesToMap, toDependencies } from './merge.ts'
 import {
   findNode,
   findText,
-  isNothing,
+  isNull,
   type MapNode,
   type Node,
   newList,
@@ -42,12 +42,12 @@ const LONG_FORMS = newPathTable<Transform>({
   'services.*.extends': (node) => wrapText(node, 'service'),
   'services.*.gpus': toDeviceRequests,
   'services.*.label_file': toList,
-  'services.*.models': namesOrNothing,
-  'services.*.networks': namesOrNothing,
+  'services.*.models': namesToMapOrNull,
+  'services.*.networks': namesToMapOrNull,
   'services.*.ports': toPorts,
   'services.*.secrets.*': (node) => wrapText(node, 'source'),
   'services.*.volumes.*': (node, path) =>
-    node.kind === 'value' && !isNothing(node) ? parseVolume(node, path) : node,
+    node.kind === 'value' && !isNull(node) ? parseVolume(node, path) : node,
 })
 
 const DEFAULTS = newPathTable<Transform>({
@@ -100,11 +100,11 @@ function wrapText(node: Node, name: string): Node {
 }
 
 function toList(node: Node): Node {
-  return node.kind === 'value' && !isNothing(node) ? newList([node], node.place) : node
+  return node.kind === 'value' && !isNull(node) ? newList([node], node.place) : node
 }
 
-function namesOrNothing(node: Node): Node {
-  return isNothing(node) ? node : namesToMap(node)
+function namesToMapOrNull(node: Node): Node {
+  return isNull(node) ? node : namesToMap(node)
 }
 
 /**
@@ -146,7 +146,7 @@ function toKeys(node: Node, path: Path): Node {
 }
 
 function toConditions(node: Node): Node {
-  if (isNothing(node)) return node
+  if (isNull(node)) return node
   const services = toDependencies(node)
   const entries = [...services.entries].map(
     ([name, entry]) =>

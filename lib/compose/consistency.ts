@@ -6,7 +6,7 @@
 import { findCycle } from './dependency-cycle.ts'
 import type { Json, JsonObject, Path } from './node.ts'
 
-export type Checked = {
+export type CheckContext = {
   /** The Compose project in normalized form. Services whose profile is inactive are left out. */
   readonly model: JsonObject
   /** Names of services whose profile is not active. */
@@ -35,7 +35,7 @@ export function entriesAt(
   return typeof found === 'object' && found !== null ? Object.entries(found) : []
 }
 
-export function checkConsistency(checked: Checked): void {
+export function checkConsistency(checked: CheckContext): void {
   const containers = new Map<string, string>()
   for (const [name, service] of entriesAt(checked.model, 'services')) {
     checkImage(name, service, checked)
@@ -58,12 +58,12 @@ export function checkConsistency(checked: Checked): void {
   checkDependencies(checked)
 }
 
-function checkImage(name: string, service: Json, { refuse }: Checked): void {
+function checkImage(name: string, service: Json, { refuse }: CheckContext): void {
   const hasSource = ['image', 'build', 'provider'].some((key) => at(service, key) !== undefined)
   if (!hasSource) throw refuse(['services', name], 'the service needs an image or a build section')
 }
 
-function checkBuild(name: string, service: Json, { model, refuse }: Checked): void {
+function checkBuild(name: string, service: Json, { model, refuse }: CheckContext): void {
   const path = ['services', name, 'build']
   const build = at(service, 'build')
   if (at(build, 'dockerfile') !== undefined && at(build, 'dockerfile_inline') !== undefined)
@@ -88,14 +88,14 @@ function checkSource(
   path: Path,
   section: string,
   reference: Json,
-  { model, refuse }: Pick<Checked, 'model' | 'refuse'>,
+  { model, refuse }: Pick<CheckContext, 'model' | 'refuse'>,
 ): void {
   const source = String(at(reference, 'source') ?? '')
   if (at(model, section, source) === undefined)
     throw refuse(path, `"${source}" is not defined in ${section}`)
 }
 
-function checkReferences(name: string, service: Json, checked: Checked): void {
+function checkReferences(name: string, service: Json, checked: CheckContext): void {
   const { model, refuse } = checked
   const path = ['services', name]
   for (const section of ['networks', 'models'])
@@ -115,7 +115,7 @@ function checkReferences(name: string, service: Json, checked: Checked): void {
       checkSource([...path, 'volumes', index], 'volumes', volume, checked)
 }
 
-function checkScale(name: string, service: Json, { refuse }: Checked): void {
+function checkScale(name: string, service: Json, { refuse }: CheckContext): void {
   const path = ['services', name]
   const scale = at(service, 'scale')
   const replicas = at(service, 'deploy', 'replicas')
@@ -143,7 +143,7 @@ const LIMITS: readonly (readonly [string, ...string[]])[] = [
  * and `deploy.resources.limits.pids`. If the section `deploy.resources.limits` exists but lacks
  * `pids`, that also counts as a mismatch, as in Docker Compose.
  */
-function checkLimits(name: string, service: Json, { refuse }: Checked): void {
+function checkLimits(name: string, service: Json, { refuse }: CheckContext): void {
   for (const [key, section = '', limit = ''] of LIMITS) {
     const value = at(service, key)
     const resources = at(service, 'deploy', 'resources', section)
@@ -155,7 +155,7 @@ function checkLimits(name: string, service: Json, { refuse }: Checked): void {
   }
 }
 
-function checkMounts(name: string, service: Json, { refuse }: Checked): void {
+function checkMounts(name: string, service: Json, { refuse }: CheckContext): void {
   const known = new Set<string>()
   const add = (target: string, path: Path): void => {
     if (known.has(target)) throw refuse(['services', name, ...path], `${target} is mounted twice`)
@@ -167,7 +167,7 @@ function checkMounts(name: string, service: Json, { refuse }: Checked): void {
     add(String(at(mount, 'target') ?? ''), ['volumes', index])
 }
 
-function checkCommands(name: string, service: Json, { refuse }: Checked): void {
+function checkCommands(name: string, service: Json, { refuse }: CheckContext): void {
   const test = at(service, 'healthcheck', 'test', '0')
   if (test !== undefined && !['CMD', 'CMD-SHELL', 'NONE'].includes(String(test)))
     throw refuse(
@@ -181,7 +181,7 @@ function checkCommands(name: string, service: Json, { refuse }: Checked): void {
   }
 }
 
-function checkDependencies({ model, disabled, refuse }: Checked): void {
+function checkDependencies({ model, disabled, refuse }: CheckContext): void {
   const graph = new Map<string, readonly string[]>()
   for (const [name, service] of entriesAt(model, 'services')) {
     const dependencies = entriesAt(service, 'depends_on')

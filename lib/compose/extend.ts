@@ -2,12 +2,12 @@
  * Resolves `extends` by merging each service with its base service. The base may be in the same
  * file or in another one, and may itself extend a service.
  */
-import { applyMarks, mergeNodes } from './merge.ts'
+import { applyMergeTags, mergeNodes } from './merge.ts'
 import {
   entriesOf,
   findNode,
   findText,
-  isNothing,
+  isNull,
   type MapNode,
   type Node,
   type Path,
@@ -16,7 +16,7 @@ import {
 } from './node.ts'
 import { type Folders, toAbsolute } from './resolve-paths.ts'
 
-export type Extending = {
+export type ExtendContext = {
   /** The path of the Compose file being processed. */
   readonly path: string
   /** The base folder for relative paths in this Compose file, and the user's home folder. */
@@ -35,7 +35,7 @@ type Source = {
   readonly done: Map<string, Node>
 }
 
-export function extendServices(file: MapNode, extending: Extending): MapNode {
+export function extendServices(file: MapNode, extending: ExtendContext): MapNode {
   const services = findNode(file, 'services')
   if (services?.kind !== 'map') return file
   const isExtending = [...services.entries.values()].some((each) => findNode(each, 'extends'))
@@ -46,17 +46,17 @@ export function extendServices(file: MapNode, extending: Extending): MapNode {
 }
 
 class Extender {
-  readonly #extending: Extending
+  readonly #context: ExtendContext
   readonly #sources = new Map<string, Source>()
-  readonly #first: Source
+  readonly #rootSource: Source
 
-  constructor(extending: Extending, services: Node) {
-    this.#extending = extending
-    this.#first = { path: extending.path, services, done: new Map() }
+  constructor(extending: ExtendContext, services: Node) {
+    this.#context = extending
+    this.#rootSource = { path: extending.path, services, done: new Map() }
   }
 
   extend(name: string): Node {
-    return this.#extend(name, this.#first, [])
+    return this.#extend(name, this.#rootSource, [])
   }
 
   #extend(name: string, source: Source, chain: readonly string[]): Node {
@@ -85,19 +85,19 @@ class Extender {
       throw refuseNode(reference, path, `the services extend each other in a cycle: ${circle}`)
     }
     const extended = this.#extend(baseName, base, steps)
-    if (isNothing(extended)) return own
-    return mergeNodes(applyMarks(extended), own, ['services', name])
+    if (isNull(extended)) return own
+    return mergeNodes(applyMergeTags(extended), own, ['services', name])
   }
 
   #findSource(reference: Node, path: Path, source: Source): Source {
     const file = findText(findNode(reference, 'file'))
     if (file === undefined) return source
-    const target = toAbsolute(file, this.#extending.folders)
+    const target = toAbsolute(file, this.#context.folders)
     const known = this.#sources.get(target)
     if (known !== undefined) return known
     let services: Node | undefined
     try {
-      services = this.#extending.loadServices(target)
+      services = this.#context.loadServices(target)
     } catch (error) {
       throw error instanceof Error ? refuseNode(reference, path, error.message, error) : error
     }

@@ -17,26 +17,26 @@ import {
   refuseNode,
   withEntry,
 } from './node.ts'
-import { type Loading, readText } from './read-file.ts'
+import { type LoadContext, readText } from './read-file.ts'
 import type { Environment } from './resolve-environment.ts'
 import { toAbsolute } from './resolve-paths.ts'
 import { INCLUDE_SHAPE } from './schema.ts'
 
-export type Including = {
+export type IncludeContext = {
   readonly folder: string
   readonly environment: Environment
   /** The chain of files that include this one, outermost first. */
   readonly includedBy: readonly string[]
 }
 
-type Included = Including & { readonly paths: readonly string[] }
+type Included = IncludeContext & { readonly paths: readonly string[] }
 
 const SECTIONS = ['services', 'volumes', 'networks', 'secrets', 'configs', 'models']
 
 export function addIncludes(
   file: MapNode,
-  including: Including,
-  loading: Loading,
+  including: IncludeContext,
+  loading: LoadContext,
   load: (included: Included) => MapNode,
 ): MapNode {
   const include = findNode(file, 'include')
@@ -53,8 +53,8 @@ export function addIncludes(
 function locate(
   item: Node,
   path: readonly string[],
-  { folder, environment, includedBy }: Including,
-  loading: Loading,
+  { folder, environment, includedBy }: IncludeContext,
+  loading: LoadContext,
 ): Included {
   const from = { folder, home: undefined }
   const paths = textsOf(item.kind === 'map' ? findNode(item, 'path') : item).map((each) =>
@@ -95,7 +95,7 @@ function locate(
 export function readVariables(
   paths: readonly string[],
   environment: Environment,
-  loading: Loading,
+  loading: LoadContext,
 ): Environment {
   const found = new Map<string, string>()
   for (const path of paths) {

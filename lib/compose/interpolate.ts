@@ -18,7 +18,7 @@ export function parseBoolean(text: string): boolean | undefined {
   return TRUE.has(word) ? true : FALSE.has(word) ? false : undefined
 }
 
-function parseWhole(text: string): number | undefined {
+function parseInteger(text: string): number | undefined {
   return /^[-+]?\d+$/.test(text) ? Number(text) : undefined
 }
 
@@ -28,38 +28,38 @@ function parseDecimal(text: string): number | undefined {
 }
 
 const CASTS = newPathTable<Cast>({
-  'services.*.cpu_count': parseWhole,
+  'services.*.cpu_count': parseInteger,
   'services.*.cpu_percent': parseDecimal,
-  'services.*.cpu_period': parseWhole,
-  'services.*.cpu_quota': parseWhole,
-  'services.*.cpu_rt_period': parseWhole,
-  'services.*.cpu_rt_runtime': parseWhole,
-  'services.*.cpu_shares': parseWhole,
+  'services.*.cpu_period': parseInteger,
+  'services.*.cpu_quota': parseInteger,
+  'services.*.cpu_rt_period': parseInteger,
+  'services.*.cpu_rt_runtime': parseInteger,
+  'services.*.cpu_shares': parseInteger,
   'services.*.cpus': parseDecimal,
   'services.*.depends_on.*.required': parseBoolean,
   'services.*.depends_on.*.restart': parseBoolean,
-  'services.*.deploy.placement.max_replicas_per_node': parseWhole,
-  'services.*.deploy.replicas': parseWhole,
-  'services.*.deploy.restart_policy.max_attempts': parseWhole,
+  'services.*.deploy.placement.max_replicas_per_node': parseInteger,
+  'services.*.deploy.replicas': parseInteger,
+  'services.*.deploy.restart_policy.max_attempts': parseInteger,
   'services.*.deploy.rollback_config.max_failure_ratio': parseDecimal,
-  'services.*.deploy.rollback_config.parallelism': parseWhole,
+  'services.*.deploy.rollback_config.parallelism': parseInteger,
   'services.*.deploy.update_config.max_failure_ratio': parseDecimal,
-  'services.*.deploy.update_config.parallelism': parseWhole,
+  'services.*.deploy.update_config.parallelism': parseInteger,
   'services.*.healthcheck.disable': parseBoolean,
-  'services.*.healthcheck.retries': parseWhole,
+  'services.*.healthcheck.retries': parseInteger,
   'services.*.init': parseBoolean,
   'services.*.oom_kill_disable': parseBoolean,
-  'services.*.oom_score_adj': parseWhole,
-  'services.*.pids_limit': parseWhole,
-  'services.*.ports.*.target': parseWhole,
+  'services.*.oom_score_adj': parseInteger,
+  'services.*.pids_limit': parseInteger,
+  'services.*.ports.*.target': parseInteger,
   'services.*.privileged': parseBoolean,
   'services.*.read_only': parseBoolean,
-  'services.*.scale': parseWhole,
+  'services.*.scale': parseInteger,
   'services.*.stdin_open': parseBoolean,
   'services.*.tty': parseBoolean,
-  'services.*.ulimits.*': parseWhole,
-  'services.*.ulimits.*.hard': parseWhole,
-  'services.*.ulimits.*.soft': parseWhole,
+  'services.*.ulimits.*': parseInteger,
+  'services.*.ulimits.*.hard': parseInteger,
+  'services.*.ulimits.*.soft': parseInteger,
   'services.*.volumes.*.read_only': parseBoolean,
   'services.*.volumes.*.volume.nocopy': parseBoolean,
   'networks.*.attachable': parseBoolean,

@@ -9,7 +9,7 @@ import { extendServices } from './extend.ts'
 import { folderOf } from './host-path.ts'
 import { addIncludes } from './include.ts'
 import { interpolate } from './interpolate.ts'
-import { applyMarks, mergeNodes } from './merge.ts'
+import { applyMergeTags, mergeNodes } from './merge.ts'
 import {
   entriesOf,
   findNode,
@@ -19,12 +19,12 @@ import {
   refuseNode,
   withEntry,
 } from './node.ts'
-import { type Loading, newSubstitution, readDocuments } from './read-file.ts'
+import { type LoadContext, newSubstitution, readDocuments } from './read-file.ts'
 import { type Environment, resolveEnvironment } from './resolve-environment.ts'
 import { resolvePaths } from './resolve-paths.ts'
 import { PROJECT_SHAPE } from './schema.ts'
 import { checkSelfContained } from './self-contained.ts'
-import { removeRepeated } from './unique.ts'
+import { removeDuplicates } from './unique.ts'
 import { validateObjects } from './validate.ts'
 
 export type Files = {
@@ -40,7 +40,7 @@ export type Files = {
  * Reads and merges Compose files. In the result, all values are in long form and all paths are
  * absolute.
  */
-export function loadFiles(files: Files, loading: Loading): MapNode {
+export function loadFiles(files: Files, loading: LoadContext): MapNode {
   let project: MapNode = newMap([], { file: files.paths[0] ?? '', line: 1 })
   for (const path of files.paths) project = addFile(project, path, files, loading)
   const complete = addDefaults(project, loading.budget)
@@ -53,7 +53,7 @@ export function loadFiles(files: Files, loading: Loading): MapNode {
   return expectMap(resolveEnvironment(absolute, files.environment))
 }
 
-function addFile(before: MapNode, path: string, files: Files, loading: Loading): MapNode {
+function addFile(before: MapNode, path: string, files: Files, loading: LoadContext): MapNode {
   let project = before
   for (const document of readDocuments(path, loading)) {
     const file = expectMap(interpolate(document, newSubstitution(files.environment, loading)))
@@ -65,7 +65,7 @@ function addFile(before: MapNode, path: string, files: Files, loading: Loading):
       folders: { folder: files.folder, home: loading.home },
       loadServices: (base) => loadServices(base, files.environment, loading),
     })
-    const merged = removeRepeated(applyMarks(mergeNodes(project, extended)))
+    const merged = removeDuplicates(applyMergeTags(mergeNodes(project, extended)))
     PROJECT_SHAPE.check(merged, [])
     project = expectMap(toCanonical(merged, loading.budget))
   }
@@ -76,11 +76,15 @@ function addFile(before: MapNode, path: string, files: Files, loading: Loading):
  * Reads the base services for `extends` from another Compose file. A base service can be
  * incomplete, so it is validated only after it is merged with the service that extends it.
  */
-function loadServices(path: string, environment: Environment, loading: Loading): Node | undefined {
+function loadServices(
+  path: string,
+  environment: Environment,
+  loading: LoadContext,
+): Node | undefined {
   let project: Node | undefined
   for (const document of readDocuments(path, loading)) {
     const file = interpolate(document, newSubstitution(environment, loading))
-    project = toCanonical(removeRepeated(mergeNodes(project, file)), loading.budget)
+    project = toCanonical(removeDuplicates(mergeNodes(project, file)), loading.budget)
   }
   if (project === undefined) return undefined
   const services = newMap(
@@ -97,7 +101,7 @@ function loadServices(path: string, environment: Environment, loading: Loading):
  * Docker ignores it.
  */
 function toCanonical(project: Node, budget: Budget): Node {
-  const long = removeRepeated(toLongForms(project, budget))
+  const long = removeDuplicates(toLongForms(project, budget))
   return long.kind === 'map' ? withEntry(long, 'version', undefined) : long
 }
 

@@ -6,7 +6,7 @@
 import {
   entriesOf,
   findNode,
-  isNothing,
+  isNull,
   type ListNode,
   type MapNode,
   type Node,
@@ -61,8 +61,8 @@ export function mergeNodes(earlier: Node | undefined, later: Node, path: Path = 
   if (earlier === undefined || later.mark !== undefined) return later
   const merger = MERGERS.find(path)
   if (merger !== undefined) return merger(earlier, later, path)
-  if (isNothing(later)) return earlier
-  if (isNothing(earlier) || earlier.kind === 'value') return later
+  if (isNull(later)) return earlier
+  if (isNull(earlier) || earlier.kind === 'value') return later
   if (earlier.kind === 'map' && later.kind === 'map') return mergeMaps(earlier, later, path)
   if (earlier.kind === 'list' && later.kind === 'list')
     return { ...earlier, items: [...earlier.items, ...later.items] }
@@ -70,14 +70,15 @@ export function mergeNodes(earlier: Node | undefined, later: Node, path: Path = 
 }
 
 /** Removes all values with the YAML tag `!reset`, and strips the tags from all other values. */
-export function applyMarks(node: Node): Node {
-  if (node.kind === 'list') return { ...node, mark: undefined, items: node.items.map(applyMarks) }
+export function applyMergeTags(node: Node): Node {
+  if (node.kind === 'list')
+    return { ...node, mark: undefined, items: node.items.map(applyMergeTags) }
   if (node.kind === 'value') return node.mark === undefined ? node : { ...node, mark: undefined }
   const entries = [...node.entries].filter(([, entry]) => entry.mark !== 'reset')
   return {
     ...node,
     mark: undefined,
-    entries: new Map(entries.map(([name, entry]) => [name, applyMarks(entry)])),
+    entries: new Map(entries.map(([name, entry]) => [name, applyMergeTags(entry)])),
   }
 }
 
@@ -122,11 +123,11 @@ function textOf(node: Node): string {
  */
 function listPairs(node: Node): readonly Node[] {
   if (node.kind === 'list') return node.items
-  if (node.kind === 'value') return isNothing(node) ? [] : [node]
+  if (node.kind === 'value') return isNull(node) ? [] : [node]
   return [...node.entries]
     .flatMap(([name, value]) => {
       if (value.mark === 'reset') return []
-      if (isNothing(value)) return [newValue(name, value.place)]
+      if (isNull(value)) return [newValue(name, value.place)]
       const values = value.kind === 'list' ? value.items : [value]
       return values.map((each) => newValue(`${name}=${textOf(each)}`, each.place))
     })
@@ -139,7 +140,7 @@ function mergeBuild(earlier: Node, later: Node, path: Path): Node {
 
 function toBuild(node: Node): MapNode {
   if (node.kind === 'map') return node
-  return newMap(isNothing(node) ? [] : [['context', node]], node.place)
+  return newMap(isNull(node) ? [] : [['context', node]], node.place)
 }
 
 function mergeDependencies(earlier: Node, later: Node, path: Path): Node {
@@ -184,7 +185,7 @@ export function namesToMap(
  * earlier one, because options are specific to a driver.
  */
 function mergeLogging(earlier: Node, later: Node, path: Path): Node {
-  if (isNothing(later)) return earlier
+  if (isNull(later)) return earlier
   if (earlier.kind !== 'map' || later.kind !== 'map') return later
   const [former, driver] = [findNode(earlier, 'driver'), findNode(later, 'driver')]
   const isSame = former === undefined || driver === undefined || textOf(former) === textOf(driver)

@@ -5,15 +5,15 @@
  */
 import { SwarmError } from '../errors.ts'
 
-export type Place = { readonly file: string; readonly line: number }
+export type SourceLocation = { readonly file: string; readonly line: number }
 
 /**
  * The YAML tag `!reset` or `!override`, which controls how a value is merged with earlier Compose
  * files. `reset` removes the earlier value. `override` replaces it instead of merging with it.
  */
-export type Mark = 'reset' | 'override'
+export type MergeTag = 'reset' | 'override'
 
-type Common = { readonly place: Place; readonly mark?: Mark | undefined }
+type Common = { readonly place: SourceLocation; readonly mark?: MergeTag | undefined }
 
 export type MapNode = Common & {
   readonly kind: 'map'
@@ -43,19 +43,22 @@ export type Path = readonly string[]
 export type Json = string | number | boolean | null | readonly Json[] | JsonObject
 export type JsonObject = { readonly [key: string]: Json }
 
-export function newMap(entries: Iterable<readonly [string, Node]>, place: Place): MapNode {
+export function newMap(entries: Iterable<readonly [string, Node]>, place: SourceLocation): MapNode {
   return { kind: 'map', entries: new Map(entries), place }
 }
 
-export function newList(items: readonly Node[], place: Place): ListNode {
+export function newList(items: readonly Node[], place: SourceLocation): ListNode {
   return { kind: 'list', items, place }
 }
 
-export function newValue(value: string | number | boolean | undefined, place: Place): ValueNode {
+export function newValue(
+  value: string | number | boolean | undefined,
+  place: SourceLocation,
+): ValueNode {
   return { kind: 'value', value, text: value === undefined ? '' : String(value), place }
 }
 
-export function isNothing(node: Node | undefined): boolean {
+export function isNull(node: Node | undefined): boolean {
   return node === undefined || (node.kind === 'value' && node.value === undefined)
 }
 
@@ -100,7 +103,7 @@ export function withEntry(map: MapNode, name: string, node: Node | undefined): M
  * Returns the file and line of the value at this path, or of its nearest ancestor if the value does
  * not exist.
  */
-export function placeOf(root: Node, path: Path): Place {
+export function locationOf(root: Node, path: Path): SourceLocation {
   let node: Node = root
   for (const name of path) {
     const next = findNode(node, name)
@@ -119,7 +122,7 @@ export function formatPath(path: Path): string {
 
 /** Returns an error with file, line and key, such as `compose.yaml:7: services.web: …`. */
 export function refuseNode(
-  node: { readonly place: Place },
+  node: { readonly place: SourceLocation },
   path: Path,
   reason: string,
   cause?: unknown,
@@ -128,7 +131,7 @@ export function refuseNode(
   return refuseAt(node.place, `${where}${reason}`, cause)
 }
 
-export function refuseAt(place: Place, reason: string, cause?: unknown): SwarmError {
+export function refuseAt(place: SourceLocation, reason: string, cause?: unknown): SwarmError {
   return new SwarmError('invalid-argument', `${place.file}:${place.line}: ${reason}`, {
     cause,
     facts: place,

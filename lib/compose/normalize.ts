@@ -11,7 +11,7 @@ import {
   entriesOf,
   findNode,
   findText,
-  isNothing,
+  isNull,
   isText,
   itemsOf,
   type MapNode,
@@ -68,7 +68,7 @@ function normalizeBuild(build: MapNode, environment: Environment): MapNode {
   const known = addValues(values, environment)
   // A build argument without a value is left out, so that the default in the Dockerfile applies.
   if (known.kind === 'map') {
-    const kept = [...known.entries].filter(([, value]) => !isNothing(value))
+    const kept = [...known.entries].filter(([, value]) => !isNull(value))
     return withEntry(withFile, 'args', newMap(kept, known.place))
   }
   const items = itemsOf(known).filter((item) => (findText(item) ?? '').includes('='))
@@ -83,7 +83,7 @@ function addValues(variables: Node, environment: Environment): Node {
   if (variables.kind === 'map')
     return (
       mapEntries(variables, (value, name) => {
-        const found = isNothing(value) ? environment.get(name) : undefined
+        const found = isNull(value) ? environment.get(name) : undefined
         return found === undefined ? value : newValue(found, value.place)
       }) ?? variables
     )
@@ -165,7 +165,7 @@ function addHookImages(service: MapNode): MapNode {
 
 function addName(object: Node, key: string, project: string): Node {
   const map = object.kind === 'map' ? object : newMap([], object.place)
-  if (!isNothing(findNode(map, 'name'))) return map
+  if (!isNull(findNode(map, 'name'))) return map
   const external = findNode(map, 'external')
   const isExternal = external?.kind === 'value' && external.text === 'true'
   return withEntry(map, 'name', newValue(isExternal ? key : `${project}_${key}`, map.place))

@@ -19,7 +19,7 @@ import {
 } from 'yaml'
 import { SwarmError } from '../errors.ts'
 import type { Budget } from './budget.ts'
-import { type MapNode, type Mark, type Node, type Place, refuseAt } from './node.ts'
+import { type MapNode, type MergeTag, type Node, refuseAt, type SourceLocation } from './node.ts'
 import { parseScalar } from './scalar.ts'
 
 /** The maximum number of nodes in a YAML document after alias expansion. */
@@ -38,7 +38,7 @@ type Entry = { readonly key: string; readonly node: Node; readonly size: number 
 
 type Sized = { readonly node: Node; readonly size: number }
 
-type Reading = {
+type ParseContext = {
   readonly file: string
   readonly lines: LineCounter
   readonly anchors: Map<string, Sized>
@@ -91,32 +91,32 @@ function explain(code: string, message: string): string {
   return `${message.charAt(0).toLowerCase()}${message.slice(1)}`
 }
 
-function read(source: unknown, above: Place, reading: Reading): Sized {
-  const place = placeOfSource(source, above, reading)
+function read(source: unknown, above: SourceLocation, reading: ParseContext): Sized {
+  const place = locationOfSource(source, above, reading)
   if (isAlias(source)) return readAlias(source, place, reading)
   const sized = readContent(source, place, reading)
   const { anchor, tag }: { anchor?: string; tag?: string } = Object(source)
-  const mark = findMark(tag)
+  const mark = findMergeTag(tag)
   const marked = mark === undefined ? sized : { ...sized, node: { ...sized.node, mark } }
   if (anchor !== undefined) reading.anchors.set(anchor, marked)
   return marked
 }
 
-function readContent(source: unknown, place: Place, reading: Reading): Sized {
+function readContent(source: unknown, place: SourceLocation, reading: ParseContext): Sized {
   if (isMap(source)) return readMap(source, place, reading)
   if (isSeq(source)) return readList(source, place, reading)
   if (isScalar(source)) return { node: readScalar(source, place), size: 1 }
   return { node: { kind: 'value', value: undefined, text: '', place }, size: 1 }
 }
 
-function readAlias(source: Alias, place: Place, { anchors }: Reading): Sized {
+function readAlias(source: Alias, place: SourceLocation, { anchors }: ParseContext): Sized {
   const target = anchors.get(source.source)
   if (target === undefined)
     throw refuseAt(place, `alias *${source.source}: there is no such anchor before this line`)
   return target
 }
 
-function readList(source: YAMLSeq, place: Place, reading: Reading): Sized {
+function readList(source: YAMLSeq, place: SourceLocation, reading: ParseContext): Sized {
   const items: Node[] = []
   let size = 1
   for (const item of source.items) {
@@ -128,13 +128,13 @@ function readList(source: YAMLSeq, place: Place, reading: Reading): Sized {
   return { node: { kind: 'list', items, place }, size }
 }
 
-function readMap(source: YAMLMap, place: Place, reading: Reading): Sized {
+function readMap(source: YAMLMap, place: SourceLocation, reading: ParseContext): Sized {
   const lineOfKey = new Map<string, number>()
   const merged: Entry[] = []
   const entries = new Map<string, Node>()
   let size = 1
   for (const pair of source.items) {
-    const at = placeOfSource(pair.key, place, reading)
+    const at = locationOfSource(pair.key, place, reading)
     const key = readKey(pair.key, at, reading)
     const earlier = lineOfKey.get(key)
     if (earlier !== undefined)
@@ -155,7 +155,7 @@ function readMap(source: YAMLMap, place: Place, reading: Reading): Sized {
  * Returns the entries that a merge key (`<<`) adds. If it refers to several maps, the first one
  * takes precedence.
  */
-function listMerged({ node, size }: Sized, place: Place): readonly Entry[] {
+function listMerged({ node, size }: Sized, place: SourceLocation): readonly Entry[] {
   const maps = node.kind === 'list' ? node.items : [node]
   return maps.flatMap((map) => {
     if (map.kind !== 'map') throw refuseAt(place, 'the merge key << needs a map, or a list of maps')
@@ -163,14 +163,14 @@ function listMerged({ node, size }: Sized, place: Place): readonly Entry[] {
   })
 }
 
-function readKey(source: unknown, place: Place, reading: Reading): string {
+function readKey(source: unknown, place: SourceLocation, reading: ParseContext): string {
   const { node } = read(source, place, reading)
   if (node.kind === 'value' && typeof node.value === 'string') return node.value
   const shown = node.kind === 'value' ? node.text || 'null' : `a ${node.kind}`
   throw refuseAt(place, `the key ${shown} is not text: write it in quotes`)
 }
 
-function readScalar(source: YamlScalar, place: Place): Node {
+function readScalar(source: YamlScalar, place: SourceLocation): Node {
   const text = String(source.value ?? '')
   const kind = /^tag:yaml\.org,2002:(\w+)$/.exec(source.tag ?? '')?.[1]
   if (kind === 'str' || (kind === undefined && source.type !== 'PLAIN'))
@@ -178,17 +178,21 @@ function readScalar(source: YamlScalar, place: Place): Node {
   return { kind: 'value', ...parseScalar(text), place }
 }
 
-function addSize(size: number, more: number, place: Place): number {
+function addSize(size: number, more: number, place: SourceLocation): number {
   const total = size + more
   if (total <= NODES_MAX) return total
   throw refuseAt(place, `too large: more than ${NODES_MAX} values after its aliases are replaced`)
 }
 
-function findMark(tag: string | undefined): Mark | undefined {
+function findMergeTag(tag: string | undefined): MergeTag | undefined {
   return tag === '!reset' ? 'reset' : tag === '!override' ? 'override' : undefined
 }
 
-function placeOfSource(source: unknown, above: Place, { file, lines }: Reading): Place {
+function locationOfSource(
+  source: unknown,
+  above: SourceLocation,
+  { file, lines }: ParseContext,
+): SourceLocation {
   const { range }: { range?: readonly number[] | null } = Object(source)
   const [start] = range ?? []
   return start === undefined ? above : { file, line: lines.linePos(start).line }

@@ -17,16 +17,16 @@ import {
   formatPath,
   type Json,
   type JsonObject,
+  locationOf,
   type MapNode,
   type Node,
   type Path,
-  placeOf,
   refuseAt,
   toJson,
   withEntry,
 } from './node.ts'
 import { normalizeProject } from './normalize.ts'
-import { type FileReader, type Loading, newSubstitution, readDocuments } from './read-file.ts'
+import { type FileReader, type LoadContext, newSubstitution, readDocuments } from './read-file.ts'
 import type { Environment } from './resolve-environment.ts'
 import { PROJECT_SHAPE } from './schema.ts'
 import { addServiceFiles } from './service-files.ts'
@@ -79,7 +79,7 @@ const NAME = /^[a-z0-9][a-z0-9_-]*$/
 const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_-]*$/
 
 export function loadProject(request: ProjectRequest, read: FileReader): Project {
-  const loading: Loading = {
+  const loading: LoadContext = {
     read,
     budget: new Budget(),
     notices: new Set(),
@@ -105,7 +105,7 @@ export type TextRequest = {
  */
 export function loadText({ name, text, budget }: TextRequest): Project {
   const path = '/compose.yaml'
-  const loading: Loading = {
+  const loading: LoadContext = {
     read: (asked) => (asked === path ? new TextEncoder().encode(text) : undefined),
     budget,
     notices: new Set(),
@@ -119,7 +119,7 @@ export function loadText({ name, text, budget }: TextRequest): Project {
   return loadLocated({ ...request, name, isStack: true }, located, loading)
 }
 
-function loadLocated(request: ProjectRequest, located: Located, loading: Loading): Project {
+function loadLocated(request: ProjectRequest, located: Located, loading: LoadContext): Project {
   const { paths, folder, environment } = located
   const name = chooseName({ request, paths, folder, environment }, loading)
   const variables = new Map(environment).set('COMPOSE_PROJECT_NAME', name)
@@ -147,7 +147,7 @@ type Located = {
  * folder's `.env`. If the Compose files are in another folder, that folder's `.env` is read as
  * well.
  */
-function locateProject(request: ProjectRequest, loading: Loading): Located {
+function locateProject(request: ProjectRequest, loading: LoadContext): Located {
   const toPath = (path: string): string =>
     path === '-' || isAbsolute(path) ? path : joinPath(request.folder, path)
   const given = request.files.map(toPath)
@@ -173,7 +173,7 @@ function addVariables(
   request: ProjectRequest,
   folder: string,
   environment: Environment,
-  loading: Loading,
+  loading: LoadContext,
 ): Environment {
   const isDisabled = parseBoolean(environment.get('COMPOSE_DISABLE_ENV_FILE') ?? '') === true
   const usual = isDisabled ? [] : [joinPath(folder, '.env')]
@@ -190,7 +190,11 @@ function joinIfRelative(folder: string, path: string): string {
   return isAbsolute(path) ? path : joinPath(folder, path)
 }
 
-function findFiles(current: string, environment: Environment, loading: Loading): readonly string[] {
+function findFiles(
+  current: string,
+  environment: Environment,
+  loading: LoadContext,
+): readonly string[] {
   const named = environment.get('COMPOSE_FILE')
   if (named !== undefined && named !== '')
     return named.split(environment.get('COMPOSE_PATH_SEPARATOR') || ':')
@@ -213,7 +217,7 @@ function chooseProfiles(request: ProjectRequest, environment: Environment): Read
 
 function chooseName(
   { request, paths, folder, environment }: Located & { readonly request: ProjectRequest },
-  loading: Loading,
+  loading: LoadContext,
 ): string {
   const given = request.name || environment.get('COMPOSE_PROJECT_NAME')
   if (given !== undefined && given !== '') {
@@ -245,7 +249,7 @@ type Source = {
   readonly environment: Environment
 }
 
-function buildModel(project: Source, loading: Loading): Project {
+function buildModel(project: Source, loading: LoadContext): Project {
   const { name, folder, source, profiles, environment } = project
   const services = entriesOf(findNode(source, 'services'))
   const isActive = (service: Node): boolean => {
@@ -262,7 +266,7 @@ function buildModel(project: Source, loading: Loading): Project {
       : source
   const refuse = (path: Path, reason: string): SwarmError => {
     const shown = path.map((part) => (/^\d+$/.test(part) ? `[${part}]` : part))
-    return refuseAt(placeOf(reduced, path), `${formatPath(shown)}: ${reason}`)
+    return refuseAt(locationOf(reduced, path), `${formatPath(shown)}: ${reason}`)
   }
   const printed = PROJECT_SHAPE.print(reduced, []) as JsonObject
   checkConsistency({ model: printed, disabled, refuse })

@@ -15,7 +15,7 @@ import type { Substitution } from './template.ts'
 export type FileReader = (path: string) => Uint8Array | undefined
 
 /** The state shared across all files while a project is loading. */
-export type Loading = {
+export type LoadContext = {
   readonly read: FileReader
   readonly budget: Budget
   /** Warnings about values that the user probably forgot to provide, such as unset variables. */
@@ -39,7 +39,7 @@ export type Loading = {
 const LOAD_COST = 5000
 
 /** Returns the contents of a file. Throws if it does not exist, is too large or is not text. */
-export function readText(path: string, loading: Loading): string {
+export function readText(path: string, loading: LoadContext): string {
   const name = showPath(path, loading.shownFrom)
   const bytes = loading.read(path)
   if (bytes === undefined) throw new SwarmError('not-found', `${name}: there is no such file`)
@@ -52,7 +52,7 @@ export function readText(path: string, loading: Loading): string {
 }
 
 /** Returns the YAML documents in a file. Empty documents are left out. */
-export function readDocuments(path: string, loading: Loading): readonly Node[] {
+export function readDocuments(path: string, loading: LoadContext): readonly Node[] {
   loading.budget.spendText(LOAD_COST)
   const known = loading.parsed.get(path)
   if (known !== undefined) return known
@@ -62,7 +62,7 @@ export function readDocuments(path: string, loading: Loading): readonly Node[] {
   return documents
 }
 
-export function newSubstitution(environment: Environment, loading: Loading): Substitution {
+export function newSubstitution(environment: Environment, loading: LoadContext): Substitution {
   return {
     lookup: (name) => environment.get(name),
     budget: loading.budget,

@@ -9,8 +9,8 @@ export type Scalar = {
   readonly isFraction?: boolean
 }
 
-const WHOLE = /^([-+]?)(?:0[xX]([\da-fA-F]+)|0[oO]?([0-7]+)|0[bB]([01]+)|(0|[1-9]\d*))$/
-const FRACTION = /^[-+]?(?:\.\d+|\d+(?:\.\d*)?)(?:[eE][-+]?\d+)?$/
+const INTEGER = /^([-+]?)(?:0[xX]([\da-fA-F]+)|0[oO]?([0-7]+)|0[bB]([01]+)|(0|[1-9]\d*))$/
+const FLOAT = /^[-+]?(?:\.\d+|\d+(?:\.\d*)?)(?:[eE][-+]?\d+)?$/
 const INFINITE = /^[-+]?\.(?:inf|Inf|INF)$/
 const NOT_A_NUMBER = /^\.(?:nan|NaN|NAN)$/
 const WORDS: ReadonlyMap<string, boolean | undefined> = new Map([
@@ -26,7 +26,7 @@ const WORDS: ReadonlyMap<string, boolean | undefined> = new Map([
   ['False', false],
   ['FALSE', false],
 ])
-const WHOLE_MAX = 2n ** 64n
+const INTEGER_MAX = 2n ** 64n
 
 export function parseScalar(source: string): Scalar {
   if (WORDS.has(source)) {
@@ -38,15 +38,15 @@ export function parseScalar(source: string): Scalar {
   // and the dot all have character codes from 43 to 57.
   if (first > 57 || first < 43) return { value: source, text: source }
   const plain = source.replaceAll('_', '')
-  const whole = findWhole(plain)
+  const whole = findInteger(plain)
   if (whole !== undefined) return { value: Number(whole), text: String(whole) }
-  const fraction = FRACTION.test(plain) ? Number(plain) : findSpecial(source)
+  const fraction = FLOAT.test(plain) ? Number(plain) : findSpecial(source)
   if (fraction === undefined) return { value: source, text: source }
-  return { value: fraction, text: formatFraction(fraction), isFraction: true }
+  return { value: fraction, text: formatFloat(fraction), isFraction: true }
 }
 
-function findWhole(plain: string): bigint | undefined {
-  const [, sign, hexadecimal, octal, binary, decimal] = WHOLE.exec(plain) ?? []
+function findInteger(plain: string): bigint | undefined {
+  const [, sign, hexadecimal, octal, binary, decimal] = INTEGER.exec(plain) ?? []
   const digits =
     hexadecimal !== undefined
       ? `0x${hexadecimal}`
@@ -57,7 +57,7 @@ function findWhole(plain: string): bigint | undefined {
           : decimal
   if (digits === undefined) return undefined
   const size = BigInt(digits)
-  if (size >= WHOLE_MAX) return undefined
+  if (size >= INTEGER_MAX) return undefined
   return sign === '-' ? -size : size
 }
 
@@ -68,7 +68,7 @@ function findSpecial(source: string): number | undefined {
 }
 
 /** Formats a floating-point number as Go prints it: `2.5`, `1e+06`, `+Inf`. */
-export function formatFraction(value: number): string {
+export function formatFloat(value: number): string {
   if (Number.isNaN(value)) return 'NaN'
   if (!Number.isFinite(value)) return value > 0 ? '+Inf' : '-Inf'
   if (value === 0) return '0'

@@ -4,7 +4,6 @@
  * listed here.
  */
 import {
-  always,
   command,
   duration,
   either,
@@ -22,14 +21,15 @@ import {
   text,
   textOrTexts,
   texts,
+  withDefault,
 } from './shape.ts'
 import {
   deviceCount,
   extraHosts,
   fileMode,
   healthTest,
-  keysForBuild,
   providerOptions,
+  sshKeys,
   storageOptions,
   ulimit,
 } from './special-shape.ts'
@@ -78,7 +78,7 @@ const build = object({
   args: pairs({ keepsEmpty: true }),
   provenance: flagText,
   sbom: flagText,
-  ssh: keysForBuild,
+  ssh: sshKeys,
   labels: pairs(),
   cache_from: list(text()),
   cache_to: list(text()),
@@ -113,7 +113,7 @@ const deploy = object({
   labels: pairs(),
   update_config: updateConfig,
   rollback_config: updateConfig,
-  resources: always(
+  resources: withDefault(
     object({
       limits: object({
         cpus: number({ isShort: true }),
@@ -138,7 +138,7 @@ const deploy = object({
     max_attempts: integer({ keepsZero: true }),
     window: duration({ keepsZero: true }),
   }),
-  placement: always(
+  placement: withDefault(
     object({
       constraints: list(text()),
       preferences: list(object({ spread: text() })),
@@ -256,7 +256,7 @@ const watch = list(
       path: text(),
       action: text({ oneOf: ['rebuild', 'sync', 'restart', 'sync+restart', 'sync+exec'] }),
       target: text(),
-      exec: always(object(hookInContainer, { required: ['command'] }), { command: null }),
+      exec: withDefault(object(hookInContainer, { required: ['command'] }), { command: null }),
       include: textOrTexts,
       ignore: textOrTexts,
       initial_sync: flag({ types: ['boolean'], silent: false }),
@@ -271,7 +271,7 @@ const PULL_POLICY =
 const hidden = (shape: Shape): Shape => ({ ...shape, print: () => undefined })
 
 /** tsswarm's extensions to the Compose Specification. */
-const ownKeys = object(
+const extensionKeys = object(
   {
     disconnect: object(
       {
@@ -420,7 +420,7 @@ export const SERVICE_KEYS: Readonly<Record<string, Shape>> = {
   pre_start: list(object(hook)),
   post_start: list(object(hookInContainer, { required: ['command'] })),
   pre_stop: list(object(hookInContainer, { required: ['command'] })),
-  'x-tsswarm': ownKeys,
+  'x-tsswarm': extensionKeys,
 }
 
 const external: Shape = {
@@ -435,7 +435,7 @@ const network = object({
   name: text(),
   driver: text(),
   driver_opts: options(),
-  ipam: always(
+  ipam: withDefault(
     object({
       driver: text(),
       config: list(
@@ -480,7 +480,7 @@ export const PROJECT_SHAPE: Shape = object({
   version: hidden(text()),
   name: text(),
   include: hidden(INCLUDE_SHAPE),
-  services: always(mapOf(object(SERVICE_KEYS), { keepsEmpty: true })),
+  services: withDefault(mapOf(object(SERVICE_KEYS), { keepsEmpty: true })),
   networks: mapOf(optional(network)),
   volumes: mapOf(
     optional(

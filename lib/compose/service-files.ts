@@ -14,7 +14,7 @@ import {
   type Path,
   refuseNode,
 } from './node.ts'
-import { type Loading, readText } from './read-file.ts'
+import { type LoadContext, readText } from './read-file.ts'
 import type { Environment } from './resolve-environment.ts'
 
 export type ServiceSource = {
@@ -26,7 +26,7 @@ export type ServiceSource = {
 export function addServiceFiles(
   service: JsonObject,
   source: ServiceSource,
-  loading: Loading,
+  loading: LoadContext,
 ): JsonObject {
   const variables = readVariableFiles(service, source, loading)
   const labels = readLabelFiles(source, loading)
@@ -45,7 +45,7 @@ function mergeInto(key: string, found: Environment, own: Json | undefined): Json
 function readVariableFiles(
   service: JsonObject,
   { path: servicePath, node, environment }: ServiceSource,
-  loading: Loading,
+  loading: LoadContext,
 ): Environment {
   const own = (service['environment'] ?? {}) as JsonObject
   const found = new Map<string, string>()
@@ -76,7 +76,7 @@ function readVariableFiles(
   return found
 }
 
-function readLabelFiles({ path: service, node }: ServiceSource, loading: Loading): Environment {
+function readLabelFiles({ path: service, node }: ServiceSource, loading: LoadContext): Environment {
   const found = new Map<string, string>()
   for (const [index, file] of itemsOf(findNode(node, 'label_file')).entries()) {
     const path = findText(file) ?? ''

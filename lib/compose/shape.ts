@@ -8,7 +8,7 @@ import { formatDuration } from '../amount.ts'
 import { findNanoseconds, findSize, splitCommand } from './amounts.ts'
 import { parseBoolean } from './interpolate.ts'
 import {
-  isNothing,
+  isNull,
   type Json,
   type MapNode,
   type Node,
@@ -102,7 +102,7 @@ export function flag(
   return {
     check: (node, path) => expectTypes(node, path, types),
     print: (node, path) => {
-      if (isNothing(node)) return undefined
+      if (isNull(node)) return undefined
       const value = parseBoolean(valueText(node))
       if (value === undefined)
         throw refuseNode(node, path, `"${valueText(node)}" is not a boolean: write true or false`)
@@ -138,7 +138,7 @@ export function number(rules: NumberRules = {}): Shape {
         throw refuseNode(node, path, `must be less than or equal to ${max}`)
     },
     print: (node, path) => {
-      if (isNothing(node)) return undefined
+      if (isNull(node)) return undefined
       const isWhole = !types.includes('number')
       const value = Number(valueText(node))
       if (
@@ -179,7 +179,7 @@ export function size(rules: Pick<NumberRules, 'types' | 'min'> = {}): Shape {
   return {
     check: number(rules).check,
     print: (node, path) => {
-      if (isNothing(node)) return undefined
+      if (isNull(node)) return undefined
       const bytes = findSize(valueText(node))
       if (bytes === undefined)
         throw refuseNode(node, path, `invalid size "${valueText(node)}": write 512m or 2g`)
@@ -192,7 +192,7 @@ export function duration({ keepsZero = false }: Pick<NumberRules, 'keepsZero'> =
   return {
     check: (node, path) => expectTypes(node, path, ['string']),
     print: (node, path) => {
-      if (isNothing(node)) return undefined
+      if (isNull(node)) return undefined
       const nanoseconds = findNanoseconds(valueText(node))
       if (nanoseconds === undefined)
         throw refuseNode(node, path, `invalid duration "${valueText(node)}": write 30s or 1m30s`)
@@ -219,7 +219,7 @@ export function list(
       if (isUnique) checkUnique(node.items, path)
     },
     print: (node, path) => {
-      if (node.kind === 'value') return isNothing(node) ? undefined : [valueText(node)]
+      if (node.kind === 'value') return isNull(node) ? undefined : [valueText(node)]
       if (node.kind !== 'list' || node.items.length === 0) return undefined
       return node.items.map((each, index) => item.print(each, [...path, `[${index}]`]) ?? '')
     },
@@ -253,7 +253,7 @@ export function either(shapes: Partial<Readonly<Record<Node['kind'], Shape>>>): 
   return {
     check: (node, path) => {
       const shape = shapes[node.kind]
-      if (shape === undefined || isNothing(node))
+      if (shape === undefined || isNull(node))
         expectTypes(
           node,
           path,
@@ -262,7 +262,7 @@ export function either(shapes: Partial<Readonly<Record<Node['kind'], Shape>>>): 
       shape?.check(node, path)
     },
     print: (node, path) =>
-      isNothing(node) ? undefined : (shapes[node.kind] ?? shapes.list)?.print(node, path),
+      isNull(node) ? undefined : (shapes[node.kind] ?? shapes.list)?.print(node, path),
   }
 }
 
@@ -274,9 +274,9 @@ export function optional(shape: Shape): Shape {
   return {
     ...shape,
     check: (node, path) => {
-      if (!isNothing(node)) shape.check(node, path)
+      if (!isNull(node)) shape.check(node, path)
     },
-    print: (node, path) => (isNothing(node) ? undefined : shape.print(node, path)),
+    print: (node, path) => (isNull(node) ? undefined : shape.print(node, path)),
   }
 }
 
@@ -364,7 +364,7 @@ export function object(
  * Adds a default value to a key's schema. If the Compose file omits the key, the normalized project
  * still contains the key, with the default as its value.
  */
-export function always(shape: Shape, absent: Json = {}): Shape {
+export function withDefault(shape: Shape, absent: Json = {}): Shape {
   return { ...shape, absent }
 }
 
@@ -403,7 +403,7 @@ export function pairs({ keepsEmpty = false, types = PAIR_VALUES }: PairRules = {
       const found = new Map<string, Json>()
       if (node.kind === 'map')
         for (const [name, each] of sortByName(node))
-          found.set(name, isNothing(each) ? empty : valueText(each))
+          found.set(name, isNull(each) ? empty : valueText(each))
       else
         for (const [index, each] of node.items.entries()) {
           const pair = valueText(each)
@@ -441,7 +441,7 @@ export const command: Shape = {
     if (node.kind === 'list') list(text()).check(node, path)
   },
   print: (node, path) => {
-    if (isNothing(node)) return null
+    if (isNull(node)) return null
     if (node.kind === 'list') return node.items.map(valueText)
     const split = splitCommand(valueText(node))
     if ('words' in split) return split.words

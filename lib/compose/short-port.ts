@@ -8,7 +8,7 @@ const PORT_MAX = 65_535
  * One port counts as this many YAML values toward the size limit of a Compose project: one for the
  * port's map, and five for its fields.
  */
-const NODES_OF_PORT = 6
+const NODES_PER_PORT = 6
 const PROTOCOLS = new Set(['tcp', 'udp', 'sctp'])
 
 type Range = { readonly first: number; readonly last: number }
@@ -34,7 +34,7 @@ export function parsePorts(item: ValueNode, path: Path, budget: Budget): readonl
   const count = target.last - target.first
   if (published !== undefined && count > 0 && published.last - published.first !== count)
     throw refuse('the ranges must have the same length')
-  budget.spendNodes((count + 1) * NODES_OF_PORT)
+  budget.spendNodes((count + 1) * NODES_PER_PORT)
   return Array.from({ length: count + 1 }, (_, index) => index)
     .map((index) => ({
       target: target.first + index,

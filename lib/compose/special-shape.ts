@@ -1,5 +1,5 @@
 /** The schemas of Compose keys with special syntax, such as file modes and ulimits. */
-import { findText, isNothing, type Json, type Node, type Path, refuseNode } from './node.ts'
+import { findText, isNull, type Json, type Node, type Path, refuseNode } from './node.ts'
 import { either, integer, list, mapOf, object, pairs, type Shape, text, texts } from './shape.ts'
 
 function valueText(node: Node): string {
@@ -13,7 +13,7 @@ function valueText(node: Node): string {
 export const fileMode: Shape = {
   check: text({ types: ['number', 'string'] }).check,
   print: (node, path) => {
-    if (isNothing(node) || node.kind !== 'value') return undefined
+    if (isNull(node) || node.kind !== 'value') return undefined
     const mode = /^[0-7]+$/.test(node.text) ? Number.parseInt(node.text, 8) : Number.NaN
     const value = typeof node.value === 'number' && !node.isFraction ? node.value : mode
     const isValid = Number.isInteger(value) && value >= 0 && typeof node.value !== 'boolean'
@@ -35,7 +35,7 @@ export const ulimit: Shape = either({
 export const deviceCount: Shape = {
   check: text({ types: ['string', 'integer'] }).check,
   print: (node, path) => {
-    if (isNothing(node)) return undefined
+    if (isNull(node)) return undefined
     const value = valueText(node)
     if (value.toLowerCase() === 'all') return -1
     if (/^-?\d+$/.test(value)) return Number(value) === 0 ? undefined : Number(value)
@@ -47,7 +47,7 @@ export const deviceCount: Shape = {
 export const healthTest: Shape = {
   check: either({ value: text(), list: list(text()) }).check,
   print: (node) => {
-    if (isNothing(node)) return undefined
+    if (isNull(node)) return undefined
     if (node.kind !== 'list') return ['CMD-SHELL', valueText(node)]
     return node.items.length === 0 ? undefined : node.items.map(valueText)
   },
@@ -65,12 +65,12 @@ export const storageOptions: Shape = {
 }
 
 /** SSH keys for a build: a list of `name` or `name=path`. */
-export const keysForBuild: Shape = {
+export const sshKeys: Shape = {
   check: pairs().check,
   print: (node) => {
     if (node.kind !== 'map' || node.entries.size === 0) return undefined
     return [...node.entries]
-      .map(([name, path]) => (isNothing(path) ? name : `${name}=${valueText(path)}`))
+      .map(([name, path]) => (isNull(path) ? name : `${name}=${valueText(path)}`))
       .sort()
   },
 }

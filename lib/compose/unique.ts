@@ -19,9 +19,9 @@ const KEYS = newPathTable<KeyOf>({
   'services.*.build.tags': nameOfPair,
   'services.*.cap_add': nameOfPair,
   'services.*.cap_drop': nameOfPair,
-  'services.*.configs': (item) => placeOfFile(item, ''),
+  'services.*.configs': (item) => targetOfFile(item, ''),
   'services.*.deploy.labels': nameOfPair,
-  'services.*.devices': placeOfDevice,
+  'services.*.devices': targetOfDevice,
   'services.*.dns': nameOfPair,
   'services.*.dns_opt': nameOfPair,
   'services.*.dns_search': nameOfPair,
@@ -34,17 +34,17 @@ const KEYS = newPathTable<KeyOf>({
   'services.*.networks.*.link_local_ips': nameOfPair,
   'services.*.ports': keyOfPort,
   'services.*.profiles': nameOfPair,
-  'services.*.secrets': (item) => placeOfFile(item, '/run/secrets'),
+  'services.*.secrets': (item) => targetOfFile(item, '/run/secrets'),
   'services.*.sysctls': nameOfPair,
   'services.*.tmpfs': nameOfPair,
-  'services.*.volumes': placeOfVolume,
+  'services.*.volumes': targetOfVolume,
 })
 
-export function removeRepeated(node: Node, path: Path = []): Node {
+export function removeDuplicates(node: Node, path: Path = []): Node {
   if (node.kind === 'value') return node
   if (node.kind === 'map') {
     const entries = [...node.entries].map(
-      ([name, entry]) => [name, removeRepeated(entry, [...path, name])] as const,
+      ([name, entry]) => [name, removeDuplicates(entry, [...path, name])] as const,
     )
     return { ...node, entries: new Map(entries) }
   }
@@ -68,7 +68,7 @@ function nameOfPair(item: Node, path: Path): string {
   return equals < 0 ? item.text : item.text.slice(0, equals)
 }
 
-function placeOfFile(item: Node, folder: string): string {
+function targetOfFile(item: Node, folder: string): string {
   if (item.kind === 'value') return `${folder}/${item.text}`
   const source = findNode(item, 'source')
   return (
@@ -76,7 +76,7 @@ function placeOfFile(item: Node, folder: string): string {
   )
 }
 
-function placeOfDevice(item: Node, path: Path): string {
+function targetOfDevice(item: Node, path: Path): string {
   if (item.kind === 'value') {
     const [source = '', target] = item.text.split(':')
     return target ?? source
@@ -86,7 +86,7 @@ function placeOfDevice(item: Node, path: Path): string {
   return place
 }
 
-function placeOfVolume(item: Node, path: Path): string {
+function targetOfVolume(item: Node, path: Path): string {
   const target =
     item.kind === 'value'
       ? findText(findNode(parseVolume(item, path), 'target'))

@@ -3,9 +3,9 @@
  * The schema checks key names and types, and `consistency.ts` checks references between objects.
  */
 import { findAddress } from '../cidr.ts'
-import { entriesOf, findNode, findText, isNothing, itemsOf, type Node, refuseNode } from './node.ts'
+import { entriesOf, findNode, findText, isNull, itemsOf, type Node, refuseNode } from './node.ts'
 
-const WITH_EXTERNAL = new Set(['name', 'external'])
+const EXTERNAL_KEYS = new Set(['name', 'external'])
 
 export function validateObjects(project: Node): void {
   for (const [name, volume] of entriesOf(findNode(project, 'volumes')))
@@ -26,7 +26,7 @@ function isExternal(node: Node): boolean {
 function checkExternal(volume: Node, path: readonly string[]): void {
   if (!isExternal(volume)) return
   for (const [name, entry] of entriesOf(volume))
-    if (!WITH_EXTERNAL.has(name) && !name.startsWith('x-'))
+    if (!EXTERNAL_KEYS.has(name) && !name.startsWith('x-'))
       throw refuseNode(entry, path, `${name} and external exclude each other`)
 }
 
@@ -50,7 +50,7 @@ function checkService(service: Node, path: readonly string[]): void {
   const reserved = ['deploy', 'resources', 'reservations', 'devices']
   for (const keys of [reserved, ['gpus']])
     for (const [index, device] of itemsOf(findNode(service, ...keys)).entries())
-      if (!isNothing(findNode(device, 'count')) && !isNothing(findNode(device, 'device_ids')))
+      if (!isNull(findNode(device, 'count')) && !isNull(findNode(device, 'device_ids')))
         throw refuseNode(
           device,
           [...path, ...keys, `[${index}]`],

@@ -42,9 +42,9 @@ const NAMES: ReadonlySet<string> = new Set([
   ...['ADD', 'ARG', 'CMD', 'COPY', 'ENTRYPOINT', 'ENV', 'EXPOSE', 'FROM', 'HEALTHCHECK', 'LABEL'],
   ...['MAINTAINER', 'ONBUILD', 'RUN', 'SHELL', 'STOPSIGNAL', 'USER', 'VOLUME', 'WORKDIR'],
 ])
-const WITH_DOCUMENTS = ['ADD', 'COPY', 'RUN']
+const HEREDOC_INSTRUCTIONS = ['ADD', 'COPY', 'RUN']
 const DIRECTIVE = /^#\s*([a-zA-Z][\w.-]*)\s*=\s*(.+?)\s*$/
-const DOCUMENT = /(?<=^|\s)\d*<<(-?)(["']?)([a-zA-Z_][\w.-]*)\2(?=\s|$)/g
+const HEREDOC = /(?<=^|\s)\d*<<(-?)(["']?)([a-zA-Z_][\w.-]*)\2(?=\s|$)/g
 
 /**
  * Parses a Dockerfile. If it is invalid, throws a SwarmError `invalid-argument` with the offending
@@ -67,7 +67,7 @@ export function parseDockerfile(given: string): Dockerfile {
     const inner = isTrigger
       ? parseInstruction(instruction.text, first + 1, escapeChar)
       : instruction
-    const { documents, end } = readDocuments(lines, at, inner)
+    const { documents, end } = readHeredocs(lines, at, inner)
     at = end
     instructions.push({ ...instruction, documents })
   }
@@ -77,7 +77,7 @@ export function parseDockerfile(given: string): Dockerfile {
 }
 
 /** Returns the text of an instruction, followed by its here-documents. */
-export function formatWithDocuments({
+export function formatWithHeredocs({
   text,
   documents,
 }: Pick<Instruction, 'text' | 'documents'>): string {
@@ -92,7 +92,7 @@ export function parseTrigger(text: string, escapeChar: string): Instruction {
   const lines = text.split('\n')
   const first = joinLines(lines, 0, escapeChar)
   const instruction = parseInstruction(first.text, 0, escapeChar)
-  return { ...instruction, documents: readDocuments(lines, first.next, instruction).documents }
+  return { ...instruction, documents: readHeredocs(lines, first.next, instruction).documents }
 }
 
 /**
@@ -178,7 +178,7 @@ function joinLines(
   return { text: text.replace(end, '').trim(), next }
 }
 
-function readDocuments(
+function readHeredocs(
   lines: readonly string[],
   start: number,
   { name, text, line }: Instruction,
@@ -186,7 +186,7 @@ function readDocuments(
   const documents: HereDocument[] = []
   let end = start
   const isArray = parseArray(text) !== undefined
-  const marks = WITH_DOCUMENTS.includes(name) && !isArray ? [...text.matchAll(DOCUMENT)] : []
+  const marks = HEREDOC_INSTRUCTIONS.includes(name) && !isArray ? [...text.matchAll(HEREDOC)] : []
   for (const [, dash = '', quote = '', mark = ''] of marks) {
     const content: string[] = []
     for (;;) {

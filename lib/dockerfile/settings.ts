@@ -6,7 +6,7 @@
 import { findDuration } from '../amount.ts'
 import { SwarmError } from '../errors.ts'
 import { type Json, type JsonObject, objectAt, textAt, textsAt } from '../json.ts'
-import { formatWithDocuments, type Instruction, parseArray, parseInstruction } from './parse.ts'
+import { formatWithHeredocs, type Instruction, parseArray, parseInstruction } from './parse.ts'
 import { type Expansion, expandWord, expandWords, splitWords } from './words.ts'
 
 export type Applied = {
@@ -19,7 +19,7 @@ type Apply = (config: JsonObject, instruction: Instruction, expansion: Expansion
 
 const DEFAULT_SHELL: readonly string[] = ['/bin/sh', '-c']
 const NOT_TRIGGERS: readonly string[] = ['ONBUILD', 'FROM', 'MAINTAINER']
-const CHECK_FLAGS: Readonly<Record<string, string>> = {
+const HEALTHCHECK_FLAGS: Readonly<Record<string, string>> = {
   ...{ interval: 'Interval', timeout: 'Timeout', 'start-period': 'StartPeriod' },
   'start-interval': 'StartInterval',
 }
@@ -111,8 +111,11 @@ const SETTINGS: Readonly<Record<string, Apply>> = {
     }
   },
   HEALTHCHECK: (config, instruction) => {
-    const check = parseCheck(instruction)
-    return { config: { ...config, Healthcheck: check }, note: `HEALTHCHECK ${formatCheck(check)}` }
+    const check = parseHealthcheck(instruction)
+    return {
+      config: { ...config, Healthcheck: check },
+      note: `HEALTHCHECK ${formatHealthcheck(check)}`,
+    }
   },
   LABEL: (config, instruction, expansion) => {
     const pairs = parsePairs(instruction, expansion)
@@ -123,7 +126,7 @@ const SETTINGS: Readonly<Record<string, Apply>> = {
     const { name } = parseInstruction(text, line, escapeChar)
     if (name === 'ONBUILD') throw refusal("Chaining ONBUILD via `ONBUILD ONBUILD` isn't allowed")
     if (NOT_TRIGGERS.includes(name)) throw refusal(`${name} isn't allowed as an ONBUILD trigger`)
-    const triggers = [...textsAt(config, 'OnBuild'), formatWithDocuments({ text, documents })]
+    const triggers = [...textsAt(config, 'OnBuild'), formatWithHeredocs({ text, documents })]
     return { config: { ...config, OnBuild: triggers }, note: `ONBUILD ${text}` }
   },
   SHELL: (config, { text }) => {
@@ -193,10 +196,10 @@ function parsePorts(text: string): readonly string[] {
   return Array.from({ length: last - first + 1 }, (_, at) => `${first + at}/${protocol}`)
 }
 
-function parseCheck({ flags, text }: Instruction): JsonObject {
+function parseHealthcheck({ flags, text }: Instruction): JsonObject {
   const check: Record<string, Json> = {}
   for (const { name, value = '' } of flags) {
-    const member = Object.hasOwn(CHECK_FLAGS, name) ? CHECK_FLAGS[name] : undefined
+    const member = Object.hasOwn(HEALTHCHECK_FLAGS, name) ? HEALTHCHECK_FLAGS[name] : undefined
     if (name === 'retries' && /^\d+$/.test(value)) check['Retries'] = Number(value)
     else if (member !== undefined) check[member] = parseNanoseconds(name, value)
     else throw refusal(`HEALTHCHECK: invalid flag --${name}=${value}`)
@@ -220,7 +223,7 @@ function parseNanoseconds(flag: string, text: string): number {
   throw refusal(`HEALTHCHECK: --${flag}: "${text}" is not a duration like 30s`)
 }
 
-function formatCheck(check: JsonObject): string {
+function formatHealthcheck(check: JsonObject): string {
   const seconds = (name: string): string => `"${Number(check[name] ?? 0) / SECOND_NS}s"`
   const times = ['Interval', 'Timeout', 'StartPeriod'].map(seconds).join(' ')
   const retries = Number(check['Retries'] ?? 0)

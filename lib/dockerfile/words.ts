@@ -90,8 +90,8 @@ class Lexer {
 
   #step(): void {
     const char = this.#take()
-    if (char === "'") this.#add(this.#untilSingle())
-    else if (char === '"') this.#add(this.#untilDouble())
+    if (char === "'") this.#add(this.#readSingleQuoted())
+    else if (char === '"') this.#add(this.#readDoubleQuoted())
     else if (char === '$') {
       const value = this.#variable()
       for (const each of value) this.#addPlain(each)
@@ -99,7 +99,7 @@ class Lexer {
     else this.#addPlain(char)
   }
 
-  #untilSingle(): string {
+  #readSingleQuoted(): string {
     const end = this.#text.indexOf("'", this.#at)
     if (end < 0)
       throw refusal('unexpected end of statement while looking for matching single-quote')
@@ -108,7 +108,7 @@ class Lexer {
     return text
   }
 
-  #untilDouble(): string {
+  #readDoubleQuoted(): string {
     const { escapeChar } = this.#expansion
     let text = ''
     for (;;) {
@@ -139,7 +139,7 @@ class Lexer {
     this.#at += head.length
     const value = this.#expansion.find(name)
     if (operator === '}') return value ?? ''
-    const other = this.#untilBrace()
+    const other = this.#readUntilBrace()
     const isThere = value !== undefined && (value !== '' || !operator.startsWith(':'))
     if (operator.endsWith('+')) return isThere ? other : ''
     if (isThere) return value
@@ -151,15 +151,15 @@ class Lexer {
    * Reads the word after an operator such as `:-`, up to the closing brace, and replaces its
    * variables.
    */
-  #untilBrace(): string {
+  #readUntilBrace(): string {
     const { escapeChar } = this.#expansion
     let text = ''
     while (this.#at < this.#text.length) {
       const char = this.#take()
       if (char === '}') return text
       if (char === '$') text += this.#variable()
-      else if (char === "'") text += this.#untilSingle()
-      else if (char === '"') text += this.#untilDouble()
+      else if (char === "'") text += this.#readSingleQuoted()
+      else if (char === '"') text += this.#readDoubleQuoted()
       else if (char === escapeChar) text += this.#take()
       else text += char
     }

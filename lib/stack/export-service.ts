@@ -40,7 +40,7 @@ export function exportService(spec: Json, names: Names, volumes: VolumeSections)
     user: at(container, 'User'),
     group_add: at(container, 'Groups'),
     hostname: at(container, 'Hostname'),
-    labels: unlessEmpty(withoutOwn(at(container, 'Labels'))),
+    labels: unlessEmpty(withoutStackLabels(at(container, 'Labels'))),
     init: at(container, 'Init'),
     read_only: at(container, 'ReadOnly'),
     tty: at(container, 'TTY'),
@@ -100,7 +100,7 @@ export function exportService(spec: Json, names: Names, volumes: VolumeSections)
     memswap_limit: exportSwap(at(spec, ...RESOURCES)),
     depends_on: unlessEmpty(exportDependencies(spec, names)),
     deploy: exportDeploy(spec),
-    'x-tsswarm': unlessEmpty(exportOwn(spec, names)),
+    'x-tsswarm': unlessEmpty(exportExtensions(spec, names)),
   })
 }
 
@@ -116,7 +116,7 @@ function exportImage(spec: Json): string {
   return isPinned ? written : image
 }
 
-function withoutOwn(labels: Json): JsonObject {
+function withoutStackLabels(labels: Json): JsonObject {
   const { [STACK_LABEL]: _stack, [IMAGE_LABEL]: _image, ...rest } = objectAt(labels)
   return rest
 }
@@ -237,14 +237,14 @@ function exportDeploy(spec: Json): Json {
   const placement = at(spec, ...PLACEMENT)
   return compact({
     ...exportMode(at(spec, 'Mode')),
-    labels: unlessEmpty(withoutOwn(at(spec, 'Labels'))),
+    labels: unlessEmpty(withoutStackLabels(at(spec, 'Labels'))),
     endpoint_mode: textAt(spec, 'EndpointSpec', 'Mode') === 'dnsrr' ? 'dnsrr' : undefined,
     update_config: exportUpdate(at(spec, 'UpdateConfig')),
     rollback_config: exportUpdate(at(spec, 'RollbackConfig')),
     resources: unlessEmpty(
       compact({
-        limits: exportAmounts(at(spec, ...RESOURCES, 'Limits')),
-        reservations: exportAmounts(at(spec, ...RESOURCES, 'Reservations')),
+        limits: exportResources(at(spec, ...RESOURCES, 'Limits')),
+        reservations: exportResources(at(spec, ...RESOURCES, 'Reservations')),
       }),
     ),
     restart_policy: exportRestart(at(spec, 'TaskTemplate', 'RestartPolicy')),
@@ -285,7 +285,7 @@ function exportUpdate(config: Json): Json {
   })
 }
 
-function exportAmounts(amounts: Json): Json {
+function exportResources(amounts: Json): Json {
   const cpus = numberAt(amounts, 'NanoCPUs')
   const memory = numberAt(amounts, 'MemoryBytes')
   return unlessEmpty(
@@ -316,7 +316,7 @@ function exportRestart(policy: Json): Json {
   )
 }
 
-function exportOwn(spec: Json, { stack }: Names): JsonObject {
+function exportExtensions(spec: Json, { stack }: Names): JsonObject {
   const affinities = listAt(spec, ...PLACEMENT, 'Affinities')
   const namesOf = (isAnti: boolean): readonly string[] =>
     affinities

@@ -35,7 +35,7 @@ export type ServiceBuild = Build & {
   readonly refuse: (key: string, reason: string) => SwarmError
 }
 
-const ELSEWHERE = 'build the image with another tool, and deploy with --no-build'
+const OTHER_TOOL_HINT = 'build the image with another tool, and deploy with --no-build'
 const REFUSED = [
   ...['additional_contexts', 'entitlements', 'no_cache_filter', 'privileged'],
   ...['provenance', 'sbom', 'secrets', 'ssh'],
@@ -86,11 +86,11 @@ function checkKeys(build: Json, refuse: ServiceBuild['refuse']): void {
   const isOff = (value: Json): boolean => [undefined, false, 'false'].some((off) => off === value)
   const refused = REFUSED.find((key) => !isOff(at(build, key)))
   if (refused !== undefined)
-    throw refuse(refused, `a deployment cannot build with it: ${ELSEWHERE}`)
+    throw refuse(refused, `a deployment cannot build with it: ${OTHER_TOOL_HINT}`)
   if (!['', 'default'].includes(textAt(build, 'isolation')))
     throw refuse('isolation', 'it only applies to Windows')
   if (listAt(build, 'platforms').length > 1)
-    throw refuse('platforms', `a node builds only for its own platform: ${ELSEWHERE}`)
+    throw refuse('platforms', `a node builds only for its own platform: ${OTHER_TOOL_HINT}`)
   if (!isAbsolute(textAt(build, 'context')))
     throw refuse('context', 'only a folder is supported: clone the repository, and name its folder')
 }

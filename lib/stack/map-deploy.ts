@@ -23,7 +23,7 @@ const PLACEMENT = ['TaskTemplate', 'Placement']
  * Whether to treat the service as a job even though it is not declared as one. This is the case if
  * it has no `deploy.mode` and another service waits for it to complete.
  */
-export function isJobByUse({ awaited, service, name }: ServiceContext): boolean {
+export function isImplicitJob({ awaited, service, name }: ServiceContext): boolean {
   return at(service, 'deploy', 'mode') === undefined && awaited.has(name)
 }
 
@@ -48,7 +48,7 @@ export function listAwaited(model: Json): ReadonlySet<string> {
  */
 export function modeOf(context: ServiceContext): JsonObject {
   const { service } = context
-  const usual = isJobByUse(context) ? 'replicated-job' : 'replicated'
+  const usual = isImplicitJob(context) ? 'replicated-job' : 'replicated'
   const mode = textAt(service, 'deploy', 'mode') || usual
   const key = at(service, 'scale') === undefined ? ['deploy', 'replicas'] : ['scale']
   const replicas = at(service, ...key)
@@ -76,8 +76,8 @@ export function mapDeploy(deploy: Json, context: ServiceContext): readonly Setti
     [['Labels'], at(deploy, 'labels')],
     [['UpdateConfig'], mapUpdate(at(deploy, 'update_config'))],
     [['RollbackConfig'], mapUpdate(at(deploy, 'rollback_config'))],
-    ...mapAmounts('Limits', at(deploy, 'resources', 'limits')),
-    ...mapAmounts('Reservations', at(deploy, 'resources', 'reservations')),
+    ...mapResources('Limits', at(deploy, 'resources', 'limits')),
+    ...mapResources('Reservations', at(deploy, 'resources', 'reservations')),
     ...mapReserved(at(deploy, 'resources', 'reservations'), context),
     [['TaskTemplate', 'RestartPolicy'], mapRestartPolicy(at(deploy, 'restart_policy'))],
     [[...PLACEMENT, 'Constraints'], at(placement, 'constraints')],
@@ -101,7 +101,7 @@ function mapUpdate(config: Json): Json {
   })
 }
 
-function mapAmounts(kind: 'Limits' | 'Reservations', amounts: Json): readonly Setting[] {
+function mapResources(kind: 'Limits' | 'Reservations', amounts: Json): readonly Setting[] {
   const cpus = at(amounts, 'cpus')
   const memory = at(amounts, 'memory')
   return [

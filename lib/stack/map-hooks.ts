@@ -39,9 +39,9 @@ export function mapWithHooks(context: ServiceContext): readonly Json[] {
   const names = hooks.map((_hook, index) => `${name}-pre-start-${index + 1}`)
   const jobs = hooks.map((hook, index) => {
     const job = { ...context, name: names[index] ?? '', service: toService(service, hook) }
-    return after(mapService(job), stack, names[index - 1])
+    return withDependency(mapService(job), stack, names[index - 1])
   })
-  return [...jobs, after(spec, stack, names.at(-1))]
+  return [...jobs, withDependency(spec, stack, names.at(-1))]
 }
 
 function toService(service: Json, hook: Json): JsonObject {
@@ -76,7 +76,7 @@ function toService(service: Json, hook: Json): JsonObject {
  * Adds a dependency to the spec, so that the service waits until `job` has completed. Without
  * `job`, the spec is returned unchanged.
  */
-function after(spec: Json, stack: string, job: string | undefined): Json {
+function withDependency(spec: Json, stack: string, job: string | undefined): Json {
   if (job === undefined) return spec
   const dependency = { Service: `${stack}_${job}`, Condition: 'completed' }
   return setAt(spec, ['Dependencies'], [...listAt(spec, 'Dependencies'), dependency])

@@ -23,7 +23,7 @@ import {
 const MOUNTS = ['TaskTemplate', 'ContainerSpec', 'Mounts']
 
 /** Maps each Compose `bind.recursive` value to the API's mount fields. */
-const DEPTHS: Readonly<Record<string, JsonObject>> = {
+const RECURSIVE_MODES: Readonly<Record<string, JsonObject>> = {
   enabled: {},
   disabled: { NonRecursive: true },
   writable: { ReadOnlyNonRecursive: true },
@@ -75,7 +75,7 @@ function bindOptions(volume: Json, context: ServiceContext): JsonObject {
   return compact({
     Propagation: at(volume, 'bind', 'propagation'),
     CreateMountpoint: isCreated ? true : undefined,
-    ...DEPTHS[textAt(volume, 'bind', 'recursive')],
+    ...RECURSIVE_MODES[textAt(volume, 'bind', 'recursive')],
   })
 }
 
@@ -115,7 +115,7 @@ function namedVolume(volume: Json, path: readonly string[], context: ServiceCont
 }
 
 /** The mount options that every tmpfs has by default, so they need no field in the spec. */
-const USUAL = ['rw', 'nosuid', 'nodev', 'noexec']
+const TMPFS_DEFAULTS = ['rw', 'nosuid', 'nodev', 'noexec']
 
 /** Converts a tmpfs mount in the format of `docker run --tmpfs`: `PATH[:OPTIONS]`. */
 export const mapTmpfs: Rule = (value, context) => [
@@ -131,7 +131,7 @@ export const mapTmpfs: Rule = (value, context) => [
         else if (name === 'mode' && /^[0-7]{1,5}$/.test(amount))
           settings['Mode'] = Number.parseInt(amount, 8)
         else if (option === 'exec') settings['Options'] = [['exec']]
-        else if (!USUAL.includes(option))
+        else if (!TMPFS_DEFAULTS.includes(option))
           throw refuse(
             context,
             ['tmpfs', String(index)],

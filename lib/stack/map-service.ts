@@ -19,12 +19,12 @@ import {
   textAt,
   textsAt,
 } from '../json.ts'
-import { isJobByUse, mapDeploy, modeOf } from './map-deploy.ts'
+import { isImplicitJob, mapDeploy, modeOf } from './map-deploy.ts'
 import { mapNetworkMode, mapNetworks, mapPorts } from './map-endpoint.ts'
+import { mapExtensionKeys } from './map-extension-keys.ts'
 import { mapReferences } from './map-files.ts'
 import { mapGpus } from './map-gpus.ts'
 import { mapTmpfs, mapVolumes } from './map-mounts.ts'
-import { mapOwnKeys } from './map-own.ts'
 import { mapSecurityOptions } from './map-security.ts'
 import {
   applyAll,
@@ -60,9 +60,9 @@ const toNumber =
  * A conversion rule that skips a Compose key without telling the user. The rule is for keys that
  * other code handles, such as `build` and `env_file`.
  */
-const nothing: Rule = () => []
+const ignoreSilently: Rule = () => []
 
-const hasNoMeaning =
+const ignoreWithNote =
   (key: string, reason: string): Rule =>
   (_value, context) => {
     note(context, key, reason)
@@ -97,17 +97,17 @@ const NAMESPACE = 'containers share namespaces only with their node: use host'
  */
 export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   annotations: notSupported('annotations', 'containers have labels: use labels'),
-  attach: hasNoMeaning('attach', 'is for docker compose up: see tsswarm service logs'),
+  attach: ignoreWithNote('attach', 'is for docker compose up: see tsswarm service logs'),
   blkio_config: notSupported('blkio_config', NO_CGROUP),
   // `build` adds nothing to the service's spec. `map-build.ts` handles it.
-  build: nothing,
+  build: ignoreSilently,
   cap_add: mapCapabilities,
   cap_drop: mapCapabilities,
   cgroup: onlyDefault('cgroup', ['private'], 'each container has its own cgroup namespace'),
   cgroup_parent: notSupported('cgroup_parent', 'nodes choose the cgroup'),
   command: mapCommand,
   configs: mapReferences('configs'),
-  container_name: hasNoMeaning(
+  container_name: ignoreWithNote(
     'container_name',
     'has no effect: containers are named after their service and slot',
   ),
@@ -123,7 +123,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   credential_spec: notSupported('credential_spec', WINDOWS),
   depends_on: mapDependencies,
   deploy: mapDeploy,
-  develop: hasNoMeaning('develop', 'is for docker compose watch'),
+  develop: ignoreWithNote('develop', 'is for docker compose watch'),
   device_cgroup_rules: notSupported('device_cgroup_rules', 'name the devices in devices'),
   devices: (value) => [[[...CONTAINER, 'Devices'], listAt(value).map(toDevice)]],
   dns: to(...CONTAINER, 'DNSConfig', 'Nameservers'),
@@ -131,10 +131,10 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   dns_search: to(...CONTAINER, 'DNSConfig', 'Search'),
   domainname: notSupported('domainname', 'write the full name in hostname'),
   entrypoint: mapEntrypoint,
-  env_file: nothing,
+  env_file: ignoreSilently,
   environment: mapEnvironment,
-  expose: hasNoMeaning('expose', 'has no effect: services on a network reach all ports'),
-  extends: nothing,
+  expose: ignoreWithNote('expose', 'has no effect: services on a network reach all ports'),
+  extends: ignoreSilently,
   external_links: notSupported('external_links', 'put both services on an external network'),
   extra_hosts: mapHosts,
   gpus: mapGpus,
@@ -145,7 +145,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   init: to(...CONTAINER, 'Init'),
   ipc: mapNamespace('ipc', 'IpcMode'),
   isolation: onlyDefault('isolation', ['default'], WINDOWS),
-  label_file: nothing,
+  label_file: ignoreSilently,
   labels: (value) => [[[...CONTAINER, 'Labels'], value]],
   links: mapLinks,
   logging: (value) => [
@@ -174,10 +174,10 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   pre_start: checkHooks,
   pre_stop: notSupported('pre_stop', 'hooks are not run yet'),
   privileged: to(...CONTAINER, 'Privileged'),
-  profiles: nothing,
+  profiles: ignoreSilently,
   provider: notSupported('provider', 'providers run on the machine that has the Compose file'),
   pull_policy: mapPullPolicy,
-  pull_refresh_after: hasNoMeaning(
+  pull_refresh_after: ignoreWithNote(
     'pull_refresh_after',
     'has no effect: each deployment asks the registry',
   ),
@@ -186,7 +186,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   runtime: notSupported('runtime', 'all nodes use runc; for GPUs use gpus'),
   // `scale` sets the replica count. It is read along with the service's mode, so there is nothing
   // to do here.
-  scale: nothing,
+  scale: ignoreSilently,
   secrets: mapReferences('secrets'),
   security_opt: mapSecurityOptions,
   shm_size: toNumber(...CONTAINER, 'ShmSize'),
@@ -205,14 +205,14 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   volumes: mapVolumes,
   volumes_from: notSupported('volumes_from', 'mount the same named volume in both services'),
   working_dir: to(...CONTAINER, 'Dir'),
-  'x-tsswarm': mapOwnKeys,
+  'x-tsswarm': mapExtensionKeys,
 }
 
 /**
  * These fields of a service's spec are lists. Several Compose keys can contribute to the same list,
  * so the contributions are concatenated.
  */
-const JOINED = ['Mounts', 'Devices']
+const MERGED_LISTS = ['Mounts', 'Devices']
 
 export function mapService(context: ServiceContext): Json {
   const { name, service, stack } = context
@@ -230,14 +230,14 @@ export function mapService(context: ServiceContext): Json {
     if (rule === undefined) throw refuse(context, [key], 'is not supported')
     settings.push(...rule(value, context))
   }
-  const isJoined = ([path]: Setting): boolean => JOINED.includes(path.at(-1) ?? '')
-  const joined = JOINED.map((list): Setting => {
+  const isJoined = ([path]: Setting): boolean => MERGED_LISTS.includes(path.at(-1) ?? '')
+  const joined = MERGED_LISTS.map((list): Setting => {
     const parts = settings.filter(([path]) => path.at(-1) === list)
     return [[...CONTAINER, list], unlessEmpty(parts.flatMap(([, value]) => listAt(value)))]
   })
   // A service that has no `deploy.mode` runs as a job if another service waits for it to complete.
   // Such a job is not restarted after a failure, unless the Compose file sets `restart`.
-  const restart = isJobByUse(context) ? { RestartPolicy: { Condition: 'none' } } : {}
+  const restart = isImplicitJob(context) ? { RestartPolicy: { Condition: 'none' } } : {}
   const start = {
     Name: fullName,
     TaskTemplate: { ContainerSpec: {}, ...restart },

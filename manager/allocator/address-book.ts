@@ -87,7 +87,7 @@ export class AddressBook {
    * Rolls back a partial allocation. A task needs an address on every one of its networks to start,
    * so this frees the addresses that it did get.
    */
-  giveBack(holder: Holder): void {
+  release(holder: Holder): void {
     this.#hold(holder, NONE)
   }
 

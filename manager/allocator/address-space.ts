@@ -20,14 +20,14 @@ export class AddressSpace {
    * Reserved addresses that are never assigned, such as the gateway, as offsets from the start of
    * the subnet.
    */
-  readonly #kept: ReadonlySet<number>
+  readonly #reserved: ReadonlySet<number>
   /**
    * The number of owners of each used address, keyed by the address's offset in the subnet. An
    * address can briefly have two owners when it moves between objects. The new owner may be
    * recorded before the old one is removed.
    */
   readonly #taken: Map<number, number> = new Map()
-  #lastGiven: number
+  #lastAssigned: number
 
   constructor(ipam: readonly IpamConfig[]) {
     this.#subnets = ipam.map(({ subnet }) => defined(findSubnet(subnet), `"${subnet}" is a subnet`))
@@ -40,8 +40,8 @@ export class AddressSpace {
     // address. Neither can be assigned.
     this.#first = Math.max(start, 1)
     this.#last = Math.min(end, 2 ** (32 - subnet.prefixLength) - 2)
-    this.#kept = new Set(ipam.flatMap((each) => this.#listKept(each)))
-    this.#lastGiven = this.#first - 1
+    this.#reserved = new Set(ipam.flatMap((each) => this.#listReserved(each)))
+    this.#lastAssigned = this.#first - 1
   }
 
   /**
@@ -49,7 +49,7 @@ export class AddressSpace {
    * 10.0.1.2/24.
    */
   hold(addresses: readonly string[]): void {
-    const place = this.#findPlace(addresses)
+    const place = this.#findOffset(addresses)
     if (place === undefined) return
     this.#taken.set(place, (this.#taken.get(place) ?? 0) + 1)
   }
@@ -60,11 +60,11 @@ export class AddressSpace {
    * avoids reusing a freed one right away.
    */
   skipTaken(): void {
-    for (const place of this.#taken.keys()) this.#lastGiven = Math.max(this.#lastGiven, place)
+    for (const place of this.#taken.keys()) this.#lastAssigned = Math.max(this.#lastAssigned, place)
   }
 
   release(addresses: readonly string[]): void {
-    const place = this.#findPlace(addresses)
+    const place = this.#findOffset(addresses)
     if (place === undefined) return
     const count = (this.#taken.get(place) ?? 0) - 1
     if (count > 0) this.#taken.set(place, count)
@@ -79,9 +79,9 @@ export class AddressSpace {
     const count = this.#last - this.#first + 1
     if (this.#taken.size >= count) return undefined
     for (let step = 1; step <= count; step++) {
-      const place = this.#first + ((this.#lastGiven - this.#first + step) % count)
-      if (this.#taken.has(place) || this.#kept.has(place)) continue
-      this.#lastGiven = place
+      const place = this.#first + ((this.#lastAssigned - this.#first + step) % count)
+      if (this.#taken.has(place) || this.#reserved.has(place)) continue
+      this.#lastAssigned = place
       return this.#format(place)
     }
     return undefined
@@ -94,7 +94,7 @@ export class AddressSpace {
    */
   findFreeOf(wanted: readonly string[]): readonly string[] | undefined {
     for (const address of wanted) {
-      const place = this.#findPlace([address])
+      const place = this.#findOffset([address])
       if (place !== undefined && !this.#taken.has(place)) return this.#format(place)
     }
     return undefined
@@ -106,7 +106,7 @@ export class AddressSpace {
     )
   }
 
-  #findPlace([first = '']: readonly string[]): number | undefined {
+  #findOffset([first = '']: readonly string[]): number | undefined {
     const address = findAddress(first.split('/')[0] ?? '')
     const subnet = this.#subnets.find((each) => each.address.bits === address?.bits)
     if (address === undefined || subnet === undefined) return undefined
@@ -114,9 +114,9 @@ export class AddressSpace {
     return place > 0 && place < 2 ** 32 ? place : undefined
   }
 
-  #listKept({ gateway, auxiliary }: IpamConfig): readonly number[] {
+  #listReserved({ gateway, auxiliary }: IpamConfig): readonly number[] {
     return [gateway, ...auxiliary.values()]
-      .map((address) => this.#findPlace([address]))
+      .map((address) => this.#findOffset([address]))
       .filter((place) => place !== undefined)
   }
 }

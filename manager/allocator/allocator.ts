@@ -25,7 +25,7 @@ import {
   findIngress,
   hasVirtualIps,
   isAllocated,
-  isChosen,
+  isAutoAssigned,
   isIngressPublished,
   isMacvlan,
   listAttachments,
@@ -164,7 +164,8 @@ function allocateService(
   service: Service,
 ): readonly Change[] {
   const wanted = listServiceNetworks(view, service, ingress)
-  const hasPorts = service.ports.length > 0 || service.spec?.endpoint?.ports.some(isChosen) === true
+  const hasPorts =
+    service.ports.length > 0 || service.spec?.endpoint?.ports.some(isAutoAssigned) === true
   if (wanted.length + service.virtualIps.length === 0 && !hasPorts) return []
   const holder = { table: 'services', id: service.id } as const
   const virtualIps = wanted.flatMap((networkId) => {
@@ -184,7 +185,7 @@ function listServiceNetworks(
   if (!hasVirtualIps(service)) return []
   const ids = listAttachments(service.spec?.task)
     .map(({ target }) => target)
-    .filter((id) => !isOnSite(view, id))
+    .filter((id) => !isNodeAllocated(view, id))
   return ingress !== undefined && isIngressPublished(service.spec?.endpoint)
     ? [...ids, ingress.id]
     : ids
@@ -194,7 +195,7 @@ function listServiceNetworks(
  * Returns whether addresses on this network are assigned locally by each node, as with macvlan,
  * rather than by the managers.
  */
-function isOnSite(view: View, networkId: string): boolean {
+function isNodeAllocated(view: View, networkId: string): boolean {
   const network = view.networks.get(networkId)
   return network !== undefined && isMacvlan(network)
 }
@@ -287,11 +288,11 @@ function takeAddresses(
   const holder = { table: 'tasks', id: task.id } as const
   const taken: NetworkAddress[] = []
   for (const [networkId, wanted] of attachments) {
-    const address = isOnSite(view, networkId)
+    const address = isNodeAllocated(view, networkId)
       ? { networkId, addresses: [] }
       : addresses.take(holder, networkId, wanted)
     if (address === undefined) {
-      addresses.giveBack(holder)
+      addresses.release(holder)
       return explain(view.networks.get(networkId), networkId, wanted)
     }
     taken.push(address)

@@ -5,11 +5,11 @@
  */
 import type { Service } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
-import { isChosen, isSamePort, listPorts } from '../model/networks.ts'
+import { isAutoAssigned, isSamePort, listPorts } from '../model/networks.ts'
 import type { View } from '../store/view.ts'
 
-const CHOSEN_MIN = 30_000
-const CHOSEN_MAX = 32_767
+const DYNAMIC_PORT_MIN = 30_000
+const DYNAMIC_PORT_MAX = 32_767
 
 export class PortBook {
   /** Maps each published port, such as `tcp/80`, to the ID of the service that publishes it. */
@@ -68,7 +68,7 @@ export class PortBook {
     this.#refused.delete(id)
     const kept = [...ports]
     const chosen: PortConfig[] = []
-    for (const port of (spec?.endpoint?.ports ?? []).filter(isChosen)) {
+    for (const port of (spec?.endpoint?.ports ?? []).filter(isAutoAssigned)) {
       const at = kept.findIndex((each) => isSamePort(each, port))
       const publishedPort = at < 0 ? this.#findFree(port) : kept.splice(at, 1)[0]?.publishedPort
       if (publishedPort === undefined) {
@@ -82,7 +82,7 @@ export class PortBook {
   }
 
   #findFree(port: PortConfig): number | undefined {
-    for (let publishedPort = CHOSEN_MIN; publishedPort <= CHOSEN_MAX; publishedPort++)
+    for (let publishedPort = DYNAMIC_PORT_MIN; publishedPort <= DYNAMIC_PORT_MAX; publishedPort++)
       if (!this.#owners.has(keyOf({ ...port, publishedPort }))) return publishedPort
     return undefined
   }

@@ -33,7 +33,7 @@ import { getNetworkMtu, hasNetworkDriver } from '../model/node.ts'
 const VNI_MIN: number = 2 ** 20
 const VNI_MAX = 2 ** 24 - 1
 
-export type Surroundings = {
+export type AllocationContext = {
   readonly cluster: Cluster | undefined
   readonly networks: readonly Network[]
   readonly nodes: Iterable<Node>
@@ -49,7 +49,7 @@ export type Surroundings = {
  * Assigns subnets, a VXLAN ID and an MTU to the network, and returns the updated network. On
  * failure, its `error` field holds the reason.
  */
-export function allocateNetwork(network: Network, around: Surroundings): Network {
+export function allocateNetwork(network: Network, around: AllocationContext): Network {
   const vni = findVni(around.networks)
   if (vni === undefined) return { ...network, error: 'all VXLAN ids are taken: remove a network' }
   const spec = network.spec ?? emptyNetworkSpec
@@ -77,7 +77,7 @@ export function allocateNetwork(network: Network, around: Surroundings): Network
     ipam,
     mtu: getFixedMtu(spec) ?? findMtu(network, around.nodes),
     dataPathPort: around.cluster?.dataPathPort || DATA_PATH_PORT,
-    ...(isEncrypted(network) ? joinKeys(around) : {}),
+    ...(isEncrypted(network) ? getKeyGeneration(around) : {}),
     error: '',
   }
 }
@@ -87,7 +87,10 @@ export function allocateNetwork(network: Network, around: Surroundings): Network
  * that generation began. All encrypted networks rotate their keys together. If another encrypted
  * network exists, both values are therefore copied from it.
  */
-function joinKeys({ networks, now }: Surroundings): Pick<Network, 'keyGeneration' | 'keySinceMs'> {
+function getKeyGeneration({
+  networks,
+  now,
+}: AllocationContext): Pick<Network, 'keyGeneration' | 'keySinceMs'> {
   const other = networks.find(({ keyGeneration }) => keyGeneration > 0)
   return { keyGeneration: other?.keyGeneration ?? 1, keySinceMs: other?.keySinceMs ?? now }
 }
@@ -118,7 +121,7 @@ function listPools(cluster: Cluster | undefined): readonly string[] {
  * widest first, until a subnet is found.
  */
 function chooseSubnet(
-  { cluster, nodes }: Surroundings,
+  { cluster, nodes }: AllocationContext,
   used: readonly (Subnet | undefined)[],
 ): Subnet | undefined {
   const texts = new Set([...nodes].flatMap(({ description }) => description?.routes ?? []))

@@ -5,7 +5,7 @@
  * all acknowledged writes. Workers and nodes outside a swarm reject these reads and writes with
  * Docker's error messages.
  */
-import type { ConfigNetwork, WantedConfigNetwork } from '../../proto/config-network.ts'
+import type { ConfigNetwork, ConfigNetworkSpec } from '../../proto/config-network.ts'
 import type { FromContainer, ToContainer } from '../../proto/gen/container-streams.ts'
 import type { WriteReply, WriteRequest } from '../../proto/gen/control.ts'
 import type { NetworkChange } from '../../proto/gen/dispatcher.ts'
@@ -19,7 +19,7 @@ import type {
 } from '../../proto/gen/specs.ts'
 import type { StandaloneContainer, StandaloneOptions } from '../../proto/gen/standalone.ts'
 import type { Availability, PortConfig } from '../../proto/gen/types.ts'
-import type { ContainerPlace, LocalImages, LocalVolumes } from '../../proto/node-stores.ts'
+import type { ContainerHostInfo, LocalImages, LocalVolumes } from '../../proto/node-stores.ts'
 import type { View } from '../store/view.ts'
 import type { Delivery } from '../store/watch.ts'
 import type { LocalBuilds } from './local-builds.ts'
@@ -100,7 +100,7 @@ export interface Backend {
    *
    * Returns undefined if tasks run as plain processes.
    */
-  findPlace(containerId: string): ContainerPlace | undefined
+  findPlace(containerId: string): ContainerHostInfo | undefined
   /** Returns the swarm networks used by tasks on this node. Works even without a leader. */
   listNetworks(): readonly Network[]
   /**
@@ -114,7 +114,7 @@ export interface Backend {
    * lists the addresses of the tasks and services on one network. `tsswarm doctor` compares the
    * result with the node's actual tables.
    */
-  tellNetworks(view: View): (nodeId: string) => readonly NetworkChange[]
+  expectedNetworks(view: View): (nodeId: string) => readonly NetworkChange[]
   /**
    * Predicts where the tasks of the given services would be scheduled, and returns the resulting
    * state without storing it. `view` must contain the services' new specs.
@@ -167,7 +167,7 @@ export interface StandaloneContainers {
    * Waits for the container to exit or be removed, depending on `condition`, and returns its exit
    * code.
    */
-  wait(id: string, condition: StandaloneWait, signal: AbortSignal): Promise<StandaloneEnd>
+  wait(id: string, condition: StandaloneWait, signal: AbortSignal): Promise<StandaloneExit>
   /**
    * Waits for the container's next start, on behalf of an attaching client. `runs` is the number of
    * times that the container has started so far.
@@ -175,7 +175,7 @@ export interface StandaloneContainers {
    * Returns a handle that delays the removal of a `--rm` container, so that the client can read the
    * output. Call `end` on the handle to release the container.
    */
-  visit(id: string, runs: number, signal: AbortSignal): Promise<StandaloneVisit>
+  waitForStart(id: string, runs: number, signal: AbortSignal): Promise<StandaloneRun>
   /** Returns the networks that users have created on this node for standalone containers. */
   listNetworks(): readonly Network[]
   createNetwork(spec: NetworkSpec): Network
@@ -240,13 +240,13 @@ export type StandaloneStop = {
 
 export type StandaloneWait = 'not-running' | 'next-exit' | 'removed'
 
-export type StandaloneEnd = {
+export type StandaloneExit = {
   readonly exitCode: number
   /** Explains why the exit code is unknown. Empty if it is known. */
   readonly error: string
 }
 
-export type StandaloneVisit = {
+export type StandaloneRun = {
   /** When the container started, in wall-clock milliseconds. */
   readonly startedMs: number
   readonly end: () => void
@@ -265,7 +265,7 @@ export type StandaloneEvent = {
  */
 export interface LocalNetworks {
   list(): readonly ConfigNetwork[]
-  create(wanted: WantedConfigNetwork): ConfigNetwork
+  create(wanted: ConfigNetworkSpec): ConfigNetwork
   /**
    * Removes a config-only network. Throws if a task on this node uses a network that is configured
    * from this one.

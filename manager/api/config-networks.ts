@@ -4,7 +4,7 @@
  * labels. A swarm network that refers to it uses these settings on that node (docs/networking.md).
  */
 import { SwarmError } from '../../lib/errors.ts'
-import { parseMacvlanOptions, type WantedConfigNetwork } from '../../proto/config-network.ts'
+import { type ConfigNetworkSpec, parseMacvlanOptions } from '../../proto/config-network.ts'
 import type { NetworkSpec } from '../../proto/gen/specs.ts'
 import { checkNetworkName } from '../model/naming.ts'
 import { checkIpamConfig } from './networks.ts'
@@ -22,7 +22,7 @@ const PREFIX_MAX = 30
  * Such a network only holds settings for other networks. Throws SwarmError `invalid-argument` with
  * the name of the invalid field.
  */
-export function newConfigNetwork(spec: NetworkSpec): WantedConfigNetwork {
+export function newConfigNetwork(spec: NetworkSpec): ConfigNetworkSpec {
   const { annotations, driver, options, ipam, configFrom } = spec
   const name = annotations?.name ?? ''
   checkNetworkName(name)

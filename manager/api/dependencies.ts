@@ -8,7 +8,7 @@ import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { isJob } from '../model/mode.ts'
 import { checkServiceName } from '../model/naming.ts'
-import { formerOf, isWaiting, replacesTasks, startOf } from '../model/start-order.ts'
+import { isWaiting, previousSpecOf, replacesTasks, startOf } from '../model/start-order.ts'
 import type { Change, Put } from '../store/change.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -99,7 +99,7 @@ function restart(old: Service, service: Service): Service {
     specVersion: old.specVersion + 1,
     updateStatus: undefined,
   }
-  return { ...next, ...formerOf(old, next), ...startOf(old, next) }
+  return { ...next, ...previousSpecOf(old, next), ...startOf(old, next) }
 }
 
 /**

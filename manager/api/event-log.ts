@@ -12,8 +12,8 @@ import type { View } from '../store/view.ts'
 import type { Delivery } from '../store/watch.ts'
 import type { Backend } from './backend.ts'
 import type { SwarmEvent } from './event.ts'
-import { EventTeller } from './event-teller.ts'
-import { measureNews, putIntoWords, type TaskNews } from './task-news.ts'
+import { EventTranslator } from './event-translator.ts'
+import { type CompactTaskEvent, expandTaskEvent, measureTaskEvent } from './task-events.ts'
 
 /**
  * The memory limit of the event log, in bytes. docs/events.md says how many events fit.
@@ -56,9 +56,9 @@ export type Read = {
 export class EventLog {
   readonly #listeners = new Set<() => void>()
   readonly #stop: () => void
-  readonly #teller = new EventTeller()
+  readonly #translator = new EventTranslator()
   readonly #bytesMax: number
-  readonly #events: Deque<Kept>
+  readonly #events: Deque<StoredEvent>
   #bytes = 0
   /**
    * The sequence number of the oldest event in memory. Events are numbered from 0. The numbering
@@ -152,12 +152,12 @@ export class EventLog {
       if (event.table === 'clusters') this.#epoch = event.after?.epoch ?? this.#epoch
     const moment = { epoch: this.#epoch, index, wallMs }
     events.forEach((change, at) => {
-      const news = this.#teller.tell(change)
-      if (news !== undefined) this.#keep(new Kept(news, moment, at * IDS_PER_CHANGE + 1))
+      const news = this.#translator.toEvent(change)
+      if (news !== undefined) this.#keep(new StoredEvent(news, moment, at * IDS_PER_CHANGE + 1))
     })
   }
 
-  #keep(event: Kept): void {
+  #keep(event: StoredEvent): void {
     this.#bytes += event.bytes
     const isKept = this.#events.push(event)
     assert(isKept, 'as many events fit as there may be bytes of them')
@@ -182,7 +182,7 @@ export class EventLog {
     this.#first = this.end + 1
     this.#events.clear()
     this.#bytes = 0
-    this.#teller.reset(view)
+    this.#translator.reset(view)
   }
 }
 
@@ -190,42 +190,42 @@ export function compareEventIds(left: EventId, right: EventId): number {
   return left.epoch - right.epoch || left.index - right.index || left.position - right.position
 }
 
-type Moment = { readonly epoch: number; readonly index: number; readonly wallMs: number }
+type EntryStamp = { readonly epoch: number; readonly index: number; readonly wallMs: number }
 
 /** An event in memory. To save memory, the event is formatted only when a client reads it. */
-class Kept {
+class StoredEvent {
   /** The size of the event in memory, including its strings, in bytes. */
   readonly bytes: number
-  readonly #moment: Moment
+  readonly #stamp: EntryStamp
   readonly #position: number
-  #news: SwarmEvent | TaskNews
-  #told: LoggedEvent | undefined
+  #source: SwarmEvent | CompactTaskEvent
+  #formatted: LoggedEvent | undefined
 
-  constructor(news: SwarmEvent | TaskNews, moment: Moment, position: number) {
+  constructor(news: SwarmEvent | CompactTaskEvent, moment: EntryStamp, position: number) {
     this.bytes = measure(news)
-    this.#moment = moment
+    this.#stamp = moment
     this.#position = position
-    this.#news = news
+    this.#source = news
   }
 
   get eventId(): EventId {
-    return { epoch: this.#moment.epoch, index: this.#moment.index, position: this.#position }
+    return { epoch: this.#stamp.epoch, index: this.#stamp.index, position: this.#position }
   }
 
   read(): LoggedEvent {
-    if (this.#told !== undefined) return this.#told
-    const event = this.#news.type === 'task-news' ? putIntoWords(this.#news) : this.#news
-    this.#news = event
-    this.#told = { ...event, eventId: this.eventId, wallMs: this.#moment.wallMs }
-    return this.#told
+    if (this.#formatted !== undefined) return this.#formatted
+    const event = this.#source.type === 'task-news' ? expandTaskEvent(this.#source) : this.#source
+    this.#source = event
+    this.#formatted = { ...event, eventId: this.eventId, wallMs: this.#stamp.wallMs }
+    return this.#formatted
   }
 }
 
-function measure(news: SwarmEvent | TaskNews): number {
+function measure(news: SwarmEvent | CompactTaskEvent): number {
   let bytes = EVENT_BASE_BYTES
   const { labels } = news.type === 'task-news' ? news.origin : news
   for (const [name, value] of labels) bytes += name.length + value.length
-  if (news.type === 'task-news') return bytes + measureNews(news)
+  if (news.type === 'task-news') return bytes + measureTaskEvent(news)
   for (const name in news.attributes) bytes += news.attributes[name]?.length ?? 0
   return bytes
 }

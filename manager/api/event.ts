@@ -1,6 +1,6 @@
 /**
  * SwarmEvent is an event about one change in the swarm, with the same data as Docker's events.
- * `event-teller.ts` and `task-news.ts` decide which changes create events.
+ * `event-translator.ts` and `task-events.ts` decide which changes create events.
  */
 export type SwarmEvent = {
   readonly type: 'service' | 'node' | 'secret' | 'config' | 'network' | 'task'
@@ -20,7 +20,7 @@ export type SwarmEvent = {
    * For a task event, what happened to the task's container. Undefined if the event involves no
    * container.
    */
-  readonly container: ContainerNews | undefined
+  readonly container: ContainerActions | undefined
 }
 
 /**
@@ -29,7 +29,7 @@ export type SwarmEvent = {
  */
 export type Attributes = Readonly<Record<string, string>>
 
-export type ContainerNews = {
+export type ContainerActions = {
   readonly id: string
   /**
    * The names of the container's events, always in this order: `create`, `start`, `health_status:

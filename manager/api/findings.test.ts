@@ -10,12 +10,12 @@ import {
   type ProbedPeer,
 } from '../../proto/gen/container-streams.ts'
 import {
-  judgeClock,
-  judgeConnections,
-  judgeFailure,
-  judgeHost,
-  judgePeers,
-  judgeTables,
+  checkClock,
+  checkConnections,
+  checkHost,
+  checkPeers,
+  checkTables,
+  newFailureFinding,
 } from './findings.ts'
 
 const GIB = 1024 ** 3
@@ -43,7 +43,7 @@ test.each<readonly [Partial<HostReport>, string]>([
     'firewall-cmd --permanent --zone=trusted --add-interface=tsabc-+; ',
   ],
 ])('a host with %j', (part, wanted) => {
-  const problems = judgeHost({ ...healthy, ...part }).filter(({ result }) => result !== 'ok')
+  const problems = checkHost({ ...healthy, ...part }).filter(({ result }) => result !== 'ok')
 
   expect(problems.map(({ message, advice }) => `${message} ${advice}`)).toEqual([
     expect.stringContaining(wanted),
@@ -51,7 +51,7 @@ test.each<readonly [Partial<HostReport>, string]>([
 })
 
 test('a host without a limit for files is fine', () => {
-  const findings = judgeHost({ ...healthy, freeInodes: 0, totalInodes: 0 })
+  const findings = checkHost({ ...healthy, freeInodes: 0, totalInodes: 0 })
 
   expect(findings.map(({ check, result }) => `${check} ${result}`)).toEqual([
     ...['kernel ok', 'firewall ok', 'disk ok'],
@@ -64,13 +64,13 @@ test.each([
   [-1_400, 100, 'problem'],
   [60_000, 5, 'problem'],
 ])('a clock that is %i ms ahead, give or take %i', (aheadMs, errorMs, result) => {
-  expect(judgeClock(aheadMs, errorMs, 'h1').result).toBe(result)
+  expect(checkClock(aheadMs, errorMs, 'h1').result).toBe(result)
 })
 
 test('an unreachable manager is named with its port', () => {
   const ways = new Map([['10.0.0.2:7946', { name: 'the Raft port of h2', nodeId: 'n2' }]])
   const judge = (error: string): string =>
-    JSON.stringify(judgeConnections([{ addr: '10.0.0.2:7946', error }], ways))
+    JSON.stringify(checkConnections([{ addr: '10.0.0.2:7946', error }], ways))
 
   expect(judge('')).toContain('"ok"')
   expect(judge('no answer')).toMatch(/the Raft port of h2 cannot be reached.*open TCP port 7946/)
@@ -91,7 +91,7 @@ test.each<readonly [readonly ProbedPeer[], string]>([
     'to 1500, or recreate the networks with --opt com.docker.network.driver.mtu=1350',
   ],
 ])('peers %j', (peers, wanted) => {
-  const [finding] = judgePeers(peers, way)
+  const [finding] = checkPeers(peers, way)
 
   expect(`${finding?.message} ${finding?.advice}`).toContain(wanted)
 })
@@ -103,15 +103,15 @@ test('differences of tables name the network, the outdated side and the entry', 
   } as const
   const network = { ...emptyHeldNetwork, name: 'front' }
 
-  expect(judgeTables([network])[0]?.result).toBe('ok')
-  expect(judgeTables([{ ...network, differences: Array(7).fill(difference) }])[0]?.message).toMatch(
+  expect(checkTables([network])[0]?.result).toBe('ok')
+  expect(checkTables([{ ...network, differences: Array(7).fill(difference) }])[0]?.message).toMatch(
     /^network "front": the kernel lacks endpoint 10\.0\.1\.3 \(MAC at 10\.0\.0\.2\); .*; 2 more$/,
   )
 })
 
 test('a check that an older version does not support is not a problem', () => {
   const judge = (code: 'unimplemented' | 'unavailable'): string =>
-    judgeFailure('tables', new SwarmError(code, 'no')).result
+    newFailureFinding('tables', new SwarmError(code, 'no')).result
 
   expect([judge('unimplemented'), judge('unavailable')]).toEqual(['unknown', 'problem'])
 })

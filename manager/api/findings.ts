@@ -48,7 +48,7 @@ export type Finding = {
 }
 
 /** An address of a manager. The node being checked must be able to reach it. */
-export type Way = {
+export type ManagerTarget = {
   /** The name for this address in user-facing messages, such as `the control port of h2`. */
   readonly name: string
   readonly nodeId: string
@@ -64,17 +64,17 @@ const FREE_BYTES_MIN: number = 1024 ** 3
 const FREE_RATIO_MIN = 0.05
 const LISTED_MAX = 5
 
-export function judgeHost(report: HostReport): readonly Finding[] {
+export function checkHost(report: HostReport): readonly Finding[] {
   return [
-    ...orFine(
+    ...orOk(
       'kernel',
       'has all required features',
       report.warnings.map((message) => ({
         ...{ check: 'kernel', result: 'warning', message, advice: '' },
       })),
     ),
-    ...orFine('firewall', 'no other rules block traffic', report.barriers.map(judgeBarrier)),
-    judgeDisk(report),
+    ...orOk('firewall', 'no other rules block traffic', report.barriers.map(newBarrierFinding)),
+    checkDisk(report),
     ...report.damagedFiles.map((path) =>
       problem(
         'disk',
@@ -89,10 +89,10 @@ export function judgeHost(report: HostReport): readonly Finding[] {
  * Checks a node's clock skew. `aheadMs` is how far its clock is ahead of the manager's, with a
  * measurement error of up to ±`errorMs`.
  */
-export function judgeClock(aheadMs: number, errorMs: number, manager: string): Finding {
+export function checkClock(aheadMs: number, errorMs: number, manager: string): Finding {
   const error = `±${Math.ceil(errorMs)} ms`
   if (Math.abs(aheadMs) - errorMs <= CLOCK_MS_MAX)
-    return fine('clock', `in sync with ${manager} (${Math.round(aheadMs)} ms, ${error})`)
+    return ok('clock', `in sync with ${manager} (${Math.round(aheadMs)} ms, ${error})`)
   const seconds = (Math.abs(aheadMs) / 1_000).toFixed(1)
   return problem(
     'clock',
@@ -101,9 +101,9 @@ export function judgeClock(aheadMs: number, errorMs: number, manager: string): F
   )
 }
 
-export function judgeConnections(
+export function checkConnections(
   connections: readonly Connection[],
-  ways: ReadonlyMap<string, Way>,
+  ways: ReadonlyMap<string, ManagerTarget>,
 ): readonly Finding[] {
   const failed = connections.flatMap(({ addr, error }) => {
     if (error === '') return []
@@ -116,10 +116,10 @@ export function judgeConnections(
         : `open TCP port ${port} of that manager for this node`
     return [{ ...problem('managers', message, advice), causeId: way?.nodeId ?? '' }]
   })
-  return orFine('managers', 'all are reachable', failed)
+  return orOk('managers', 'all are reachable', failed)
 }
 
-export function judgeTables(networks: readonly HeldNetwork[]): readonly Finding[] {
+export function checkTables(networks: readonly HeldNetwork[]): readonly Finding[] {
   const wrong = networks.flatMap(({ networkId, name, differences }) => {
     if (differences.length === 0) return []
     const shown = differences.slice(0, LISTED_MAX).map(formatDifference)
@@ -130,10 +130,10 @@ export function judgeTables(networks: readonly HeldNetwork[]): readonly Finding[
       : 'check the log of the node; restarting its daemon reloads its tables, and tasks keep running'
     return [problem('tables', `network "${name || networkId}": ${list}`, advice)]
   })
-  return orFine('tables', 'match those of the managers', wrong)
+  return orOk('tables', 'match those of the managers', wrong)
 }
 
-export type ProbedWay = {
+export type ProbeContext = {
   /** The largest MTU (maximum packet size) of all networks of the swarm, in bytes. */
   readonly mtu: number
   /** The UDP port for overlay traffic. */
@@ -152,7 +152,7 @@ export type ProbedNode = {
   readonly addr: string
 }
 
-export function judgePeers(peers: readonly ProbedPeer[], way: ProbedWay): readonly Finding[] {
+export function checkPeers(peers: readonly ProbedPeer[], way: ProbeContext): readonly Finding[] {
   const { mtu, port, own, others } = way
   const failed = peers.flatMap(({ nodeId, largest }) => {
     const other = others.get(nodeId)
@@ -176,10 +176,10 @@ export function judgePeers(peers: readonly ProbedPeer[], way: ProbedWay): readon
   })
   const message =
     peers.length === 0 ? 'no other node to reach' : 'full-size packets reach all nodes'
-  return orFine('network', message, failed)
+  return orOk('network', message, failed)
 }
 
-export function judgeFailure(check: Check, { code, message }: SwarmError): Finding {
+export function newFailureFinding(check: Check, { code, message }: SwarmError): Finding {
   // The node's version is too old for this check, or its container runtime does not support it.
   // Neither counts as a problem.
   if (code === 'unimplemented') return { check, result: 'unknown', message, advice: '' }
@@ -190,7 +190,7 @@ export function judgeFailure(check: Check, { code, message }: SwarmError): Findi
   return problem(check, message, advice)
 }
 
-export function judgeDown(reason: string): Finding {
+export function newDownFinding(reason: string): Finding {
   return problem(
     'node',
     `is down${reason === '' ? '' : `: ${reason}`}`,
@@ -199,7 +199,7 @@ export function judgeDown(reason: string): Finding {
 }
 
 /** Returns the problem to report for a restarted manager that is waiting for the unlock key. */
-export function judgeLocked(): Finding {
+export function newLockedFinding(): Finding {
   return problem(
     'node',
     'is locked: this manager waits for the unlock key of the swarm',
@@ -230,7 +230,7 @@ export function formatDifference(difference: TableDifference): string {
  * Returns the problem to report for a swarm without a leader. `missing` contains the names of the
  * managers that this manager cannot reach.
  */
-export function judgeQuorum(found: {
+export function newQuorumFinding(found: {
   readonly total: number
   readonly missing: readonly string[]
 }): Finding {
@@ -246,7 +246,7 @@ export function judgeQuorum(found: {
   )
 }
 
-function judgeDisk(report: HostReport): Finding {
+function checkDisk(report: HostReport): Finding {
   const { stateDirectory, freeBytes, totalBytes, freeInodes, totalInodes } = report
   const free = `${(freeBytes / 1024 ** 3).toFixed(1)} GiB free`
   const advice = 'remove what is not needed there, or put the state directory on a larger disk'
@@ -258,10 +258,10 @@ function judgeDisk(report: HostReport): Finding {
       `the file system of ${stateDirectory} only has room for ${freeInodes} more files`,
       advice,
     )
-  return fine('disk', free)
+  return ok('disk', free)
 }
 
-function judgeBarrier(barrier: Barrier): Finding {
+function newBarrierFinding(barrier: Barrier): Finding {
   const { family, table, chain, traffic, links, port } = barrier
   const place = `chain ${chain} of table ${family} ${table}`
   const rule = (match: string): string =>
@@ -307,11 +307,11 @@ function adviseFirewalld({ traffic, links, port }: Barrier): string {
   return `permit it: firewall-cmd --permanent ${what}; firewall-cmd --reload`
 }
 
-function orFine(check: Check, message: string, problems: readonly Finding[]): readonly Finding[] {
-  return problems.length === 0 ? [fine(check, message)] : problems
+function orOk(check: Check, message: string, problems: readonly Finding[]): readonly Finding[] {
+  return problems.length === 0 ? [ok(check, message)] : problems
 }
 
-function fine(check: Check, message: string): Finding {
+function ok(check: Check, message: string): Finding {
   return { check, result: 'ok', message, advice: '' }
 }
 

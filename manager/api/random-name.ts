@@ -4,7 +4,7 @@
  */
 import type { Random } from '../../lib/random.ts'
 
-const QUALITIES =
+const ADJECTIVES =
   'able amber brave bright calm clear clever copper early eager fair fleet gentle golden grand happy honest jolly keen kind level light lively lucky mellow merry mild modest noble patient plain proud quick quiet ready silver simple smooth solid steady still sunny swift tidy true vivid warm wise'.split(
     ' ',
   )
@@ -16,7 +16,7 @@ const DRAWS = 16
 
 export function newRandomName(random: Random, isTaken: (name: string) => boolean): string {
   for (let draw = 0; ; draw++) {
-    const words = `${pick(random, QUALITIES)}_${pick(random, ANIMALS)}`
+    const words = `${pick(random, ADJECTIVES)}_${pick(random, ANIMALS)}`
     const name = draw < DRAWS ? words : `${words}${random.integer(2 ** 20)}`
     if (!isTaken(name)) return name
   }

@@ -183,7 +183,8 @@ function checkService(write: Write, was: Service | undefined, is: Service | unde
   // (grants). The caller also needs those grants to change what the containers run, because the
   // caller's code would get the service's privileges. Other changes, such as scaling or restarting,
   // need no grants.
-  if (is?.spec === undefined || (was?.spec !== undefined && runsTheSame(was.spec, is.spec))) return
+  if (is?.spec === undefined || (was?.spec !== undefined && isSameWorkload(was.spec, is.spec)))
+    return
   const needed = listNeededGrants(write.after, write.caller, is.spec.task)
   checkGrants(write.caller, needed, `deploy service ${nameOf(is.spec)}`)
 }
@@ -198,7 +199,7 @@ function isDependentRestart(was: ServiceSpec, is: ServiceSpec): boolean {
   return was.dependencies.length > 0 && isEqual(was, { ...is, task })
 }
 
-function runsTheSame(...specs: readonly [ServiceSpec, ServiceSpec]): boolean {
+function isSameWorkload(...specs: readonly [ServiceSpec, ServiceSpec]): boolean {
   const [was, is] = specs.map((spec) => {
     const { container, networks, logDriver } = withoutCredentials(spec).task ?? {}
     return { container, networks, logDriver }

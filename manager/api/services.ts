@@ -33,7 +33,7 @@ import {
   listStackServices,
   withoutBuild,
 } from '../model/stacks.ts'
-import { formerOf, startOf, statusOf } from '../model/start-order.ts'
+import { previousSpecOf, startOf, statusOf } from '../model/start-order.ts'
 import { rollBack } from '../model/update-status.ts'
 import { type Change, type Put, requireVersion } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
@@ -99,7 +99,7 @@ export const createService: Handle<ServiceCreate> = (view, request, { random, wa
 export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, context) => {
   const service = getService(view, request.id)
   requireVersion(service, request.version)
-  if (request.rollback) return rollBackByHand(view, service, context)
+  if (request.rollback) return rollBackManually(view, service, context)
   const { spec = emptyServiceSpec, registryAuthFrom } = request
   const changes = changeSpec(view, { service, spec, registryAuthFrom }, context)
   return { changes: withDependents(view, changes), reply: { id: service.id } }
@@ -226,13 +226,13 @@ export function referToVersions(
 
 /**
  * Returns a copy of the service with its spec replaced by `spec`. The old spec normally becomes the
- * rollback target. See `formerOf` for the exceptions.
+ * rollback target. See `previousSpecOf` for the exceptions.
  */
 function withSpec(service: Service, spec: ServiceSpec): Service {
   const updated: Service = { ...service, spec, specVersion: service.specVersion + 1 }
   return {
     ...updated,
-    ...formerOf(service, updated),
+    ...previousSpecOf(service, updated),
     ...startOf(service, updated),
     updateStatus: statusOf(service, updated),
   }
@@ -242,7 +242,7 @@ function withSpec(service: Service, spec: ServiceSpec): Service {
  * Rolls the service back to its previous spec at the user's request. The current spec becomes the
  * previous one, so a second rollback undoes the first.
  */
-function rollBackByHand(
+function rollBackManually(
   view: View,
   service: Service,
   { now, wallMs }: HandlerContext,

@@ -11,7 +11,7 @@ import type { Backend } from './backend.ts'
 
 const BYTES_MAX = 8 * 2 ** 20
 
-type Former = {
+type PastSpec = {
   readonly id: string
   readonly spec: ServiceSpec
   /**
@@ -28,7 +28,7 @@ export class SpecHistory {
   readonly #stop: () => void
   readonly #bytesMax: number
   /** The previous specs of all services, oldest first. */
-  readonly #formers: Former[] = []
+  readonly #pastSpecs: PastSpec[] = []
   #bytes = 0
   /**
    * The history is complete from this version of the cluster state onward. Earlier spec changes
@@ -51,7 +51,7 @@ export class SpecHistory {
     const present = service.meta?.version ?? 0
     if (version === present) return service.spec
     if (version > present) return undefined
-    const former = this.#formers.find(({ id, until }) => id === service.id && version < until)
+    const former = this.#pastSpecs.find(({ id, until }) => id === service.id && version < until)
     if (former !== undefined)
       return version >= Math.min(former.from, this.#begin) ? former.spec : undefined
     return version >= this.#begin ? service.spec : undefined
@@ -63,7 +63,7 @@ export class SpecHistory {
 
   #follow(delivery: Delivery): void {
     if (delivery.kind === 'reset') {
-      this.#formers.length = 0
+      this.#pastSpecs.length = 0
       this.#bytes = 0
       this.#begin = delivery.index
       return
@@ -79,10 +79,10 @@ export class SpecHistory {
 
   #keep(id: string, { spec = emptyServiceSpec, meta }: Service, until: number): void {
     const bytes = encodeServiceSpec(spec).length
-    this.#formers.push({ id, spec, from: meta?.version ?? 0, until, bytes })
+    this.#pastSpecs.push({ id, spec, from: meta?.version ?? 0, until, bytes })
     this.#bytes += bytes
     while (this.#bytes > this.#bytesMax) {
-      const oldest = this.#formers.shift()
+      const oldest = this.#pastSpecs.shift()
       if (oldest === undefined) return
       this.#bytes -= oldest.bytes
       this.#begin = Math.max(this.#begin, oldest.until)

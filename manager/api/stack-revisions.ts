@@ -12,9 +12,9 @@ import {
   endRevisions,
   getLastNumber,
   isSameSpec,
-  listEnded,
   listRevisions,
   listStackServices,
+  listTombstones,
   withoutCredentials,
 } from '../model/stacks.ts'
 import { isWaiting } from '../model/start-order.ts'
@@ -52,7 +52,7 @@ export function addRevision(draft: Draft, name: string, random: Random): void {
       'resource-exhausted',
       `the services of stack ${name} are too large together: the limit is ${REVISION_BYTES_MAX} bytes`,
     )
-  const old = [...revisions.slice(REVISIONS_MAX - 1), ...listEnded(view, name)]
+  const old = [...revisions.slice(REVISIONS_MAX - 1), ...listTombstones(view, name)]
   draft.apply([
     { kind: 'create', table: 'stacks', object: stack },
     ...old.map(({ id }) => ({ kind: 'remove', table: 'stacks', id }) as const),

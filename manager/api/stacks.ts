@@ -71,7 +71,7 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
   const services = request.services.map((spec) => withReferences(draft, spec))
   outcomes.push(...deployServices(draft, { name, services }, context), ...removed)
   outcomes.push(...updateOtherUsers(draft, files))
-  const objectChanges = finishOrder(view, draft, outcomes)
+  const objectChanges = applyDependencies(view, draft, outcomes)
   addRevision(draft, name, context.random)
   return { changes: draft.changes, reply: { id: name, objectChanges, formerRevision } }
 }
@@ -83,7 +83,7 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
  * `view` is the state before the deployment. `outcomes` tells the user what happened to each
  * object. Returns that list with the restarted services added.
  */
-function finishOrder(
+function applyDependencies(
   view: View,
   draft: Draft,
   outcomes: readonly ObjectChange[],
@@ -182,7 +182,7 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
     )
   const removed = prune(draft, stack)
   const outcomes = [...deployServices(draft, stack, context), ...removed]
-  const objectChanges = finishOrder(view, draft, outcomes)
+  const objectChanges = applyDependencies(view, draft, outcomes)
   finishRollback(view, draft, name)
   addRevision(draft, name, context.random)
   return { changes: draft.changes, reply: { id: name, objectChanges } }
@@ -406,7 +406,7 @@ function deployService(
     }
     if (findStackName(known) !== stack)
       throw new SwarmError('already-exists', 'a service with this name belongs to somebody else')
-    const kept = keepForced(known, keepDigest(known, spec))
+    const kept = keepForceUpdate(known, keepDigest(known, spec))
     const keepsJob = !hasFailed(view, known)
     const changes = changeSpec(others, { service: known, spec: kept, keepsJob }, context)
     const action = changes.length === 0 ? 'none' : 'update'
@@ -461,7 +461,7 @@ function keepDigest({ spec: before }: Service, spec: ServiceSpec): ServiceSpec {
  * Preserves the service's `forceUpdate` counter, which Compose files do not contain. Changing it
  * would restart all tasks.
  */
-function keepForced({ spec: before }: Service, spec: ServiceSpec): ServiceSpec {
+function keepForceUpdate({ spec: before }: Service, spec: ServiceSpec): ServiceSpec {
   const { task } = spec
   const forceUpdate = Math.max(before?.task?.forceUpdate ?? 0, task?.forceUpdate ?? 0)
   return task === undefined ? spec : { ...spec, task: { ...task, forceUpdate } }

@@ -100,7 +100,7 @@ export const handleClusterUpdate: Handle<ClusterUpdate> = (view, request, { rand
     rootCa: rotateTokens(planRotation(cluster, request), roles, random),
     unlockKey: nextUnlockKey(cluster, request, random),
   }
-  checkSomebodySigns(request.spec, object.rootCa)
+  checkHasSigner(request.spec, object.rootCa)
   return { changes: [{ kind: 'update', table: 'clusters', object }], reply: { id: cluster.id } }
 }
 
@@ -159,7 +159,7 @@ function checkExternalCas({ externalCas }: ClusterSpec): void {
  * Throws if, with these settings, neither the managers nor an external CA could sign certificates.
  * Without a signer, no node could join or renew its certificate.
  */
-function checkSomebodySigns(spec: ClusterSpec, rootCa: RootCa = emptyRootCa): void {
+function checkHasSigner(spec: ClusterSpec, rootCa: RootCa = emptyRootCa): void {
   const root = signingRoot(rootCa)
   if (root.certificatePem === '' || root.keyPem !== '' || listSigners(spec, root).length > 0) return
   throw refusal(

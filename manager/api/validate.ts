@@ -63,16 +63,16 @@ const SWAPPINESS_MAX = 100
  * expanded. The value is as long as the longest real ID, so the check also catches results that
  * would be too long.
  */
-const TRIED_ID = 'x'.repeat(25)
-const TRIED = { id: TRIED_ID, nodeId: TRIED_ID, serviceId: TRIED_ID, slot: 1 }
-const TRIED_HOST = { hostname: 'node', platform: { architecture: 'x86_64', os: 'linux' } }
+const DUMMY_ID = 'x'.repeat(25)
+const DUMMY_TASK = { id: DUMMY_ID, nodeId: DUMMY_ID, serviceId: DUMMY_ID, slot: 1 }
+const DUMMY_HOST = { hostname: 'node', platform: { architecture: 'x86_64', os: 'linux' } }
 
 /** Throws if a service with this spec could not run. The error names the invalid field. */
 export function checkServiceSpec(spec: ServiceSpec): void {
   checkServiceName(spec.annotations?.name ?? '')
   checkAnnotations(spec.annotations)
   if (spec.mode === undefined) throw refusal('Mode: one of Replicated and Global must be given')
-  checkTask(withTriedTemplates(spec))
+  checkTask(withExpandedTemplates(spec))
   checkPlacement(spec)
   checkDependencies(spec)
   checkReplicas(spec)
@@ -100,10 +100,10 @@ export function checkSize(what: string, encoded: Uint8Array, max: number): void 
 }
 
 /** Expands the templates in the spec for a dummy task, so that the results can be validated too. */
-function withTriedTemplates({ annotations, task = emptyTaskSpec }: ServiceSpec): TaskSpec {
+function withExpandedTemplates({ annotations, task = emptyTaskSpec }: ServiceSpec): TaskSpec {
   if (task.container === undefined) return task
-  const tried = { ...emptyTask, ...TRIED, serviceAnnotations: annotations }
-  return { ...task, container: expandContainer(task.container, tried, TRIED_HOST) }
+  const tried = { ...emptyTask, ...DUMMY_TASK, serviceAnnotations: annotations }
+  return { ...task, container: expandContainer(task.container, tried, DUMMY_HOST) }
 }
 
 export function checkTask(task: TaskSpec): void {

@@ -8,10 +8,10 @@ import {
   BACKDATE_MS,
   certificateLife,
   isValidAt,
-  type Life,
   newClockRefusal,
   Offers,
   renewalMs,
+  type Validity,
 } from './certificate-life.ts'
 import type { CertificateClaims } from './signer.ts'
 
@@ -54,7 +54,7 @@ describe('certificateLife()', () => {
 
 describe('renewalMs()', () => {
   const made = { notBeforeMs: NOW_MS - BACKDATE_MS, notAfterMs: NOW_MS + 1_000 }
-  const early: Life = { notBeforeMs: NOW_MS, notAfterMs: NOW_MS + 1_000 }
+  const early: Validity = { notBeforeMs: NOW_MS, notAfterMs: NOW_MS + 1_000 }
 
   test.each([
     ['made now', made, 0, 500],

@@ -20,10 +20,10 @@ export const NODE_CERT_EXPIRY_MS: number = 90 * DAY_MS
  */
 export const BACKDATE_MS: number = 3_650 * DAY_MS
 
-export type Life = Pick<CertificateClaims, 'notBeforeMs' | 'notAfterMs'>
+export type Validity = Pick<CertificateClaims, 'notBeforeMs' | 'notAfterMs'>
 
 /** Returns the validity period of a certificate that is signed at the wall-clock time `wallMs`. */
-export function certificateLife(cluster: Cluster, wallMs: number): Life {
+export function certificateLife(cluster: Cluster, wallMs: number): Validity {
   const expiry = cluster.spec?.nodeCertExpiryMs ?? NODE_CERT_EXPIRY_MS
   return { notBeforeMs: wallMs - BACKDATE_MS, notAfterMs: wallMs + expiry }
 }
@@ -33,13 +33,13 @@ export function certificateLife(cluster: Cluster, wallMs: number): Life {
  * jittered between 50% and 80% of the certificate's lifetime, using `fraction`, a random number
  * from 0 to 1.
  */
-export function renewalMs(life: Life, fraction: number): number {
+export function renewalMs(life: Validity, fraction: number): number {
   const lifetimeMs = getLifetimeMs(life)
   return life.notAfterMs - lifetimeMs + Math.floor(lifetimeMs * (0.5 + 0.3 * fraction))
 }
 
 /** Returns the time from a certificate's signing to its expiry. */
-export function getLifetimeMs({ notBeforeMs, notAfterMs }: Life): number {
+export function getLifetimeMs({ notBeforeMs, notAfterMs }: Validity): number {
   const datedBackMs = notBeforeMs + BACKDATE_MS
   // A certificate's `notBefore` date is normally ten years before the signing, so add ten years to
   // get the signing time. An external CA might not backdate its certificates, though. If the
@@ -47,7 +47,7 @@ export function getLifetimeMs({ notBeforeMs, notAfterMs }: Life): number {
   return notAfterMs - (datedBackMs < notAfterMs ? datedBackMs : notBeforeMs)
 }
 
-export function isValidAt({ notBeforeMs, notAfterMs }: Life, wallMs: number): boolean {
+export function isValidAt({ notBeforeMs, notAfterMs }: Validity, wallMs: number): boolean {
   return notBeforeMs <= wallMs && wallMs <= notAfterMs
 }
 

@@ -18,7 +18,7 @@ export class AppliedNotifier {
   #inputs: ConsensusInput[] = []
   #applied: Extract<ConsensusInput, { readonly kind: 'applied' }> | undefined
   /** When messages were last sent to the consensus thread, as monotonic time in milliseconds. */
-  #toldMs = Number.NEGATIVE_INFINITY
+  #notifiedMs = Number.NEGATIVE_INFINITY
 
   add(input: ConsensusInput): void {
     if (input.kind === 'applied') this.#applied = input
@@ -31,7 +31,7 @@ export class AppliedNotifier {
    * message is held back until `HOLD_MS` have passed since the last send.
    */
   take(nowMs: number): readonly ConsensusInput[] {
-    const isLate = this.#applied !== undefined && nowMs - this.#toldMs >= HOLD_MS
+    const isLate = this.#applied !== undefined && nowMs - this.#notifiedMs >= HOLD_MS
     return this.#inputs.length > 0 || isLate ? this.flush(nowMs) : []
   }
 
@@ -39,7 +39,7 @@ export class AppliedNotifier {
     const inputs = this.#applied === undefined ? this.#inputs : [this.#applied, ...this.#inputs]
     this.#applied = undefined
     this.#inputs = []
-    if (inputs.length > 0) this.#toldMs = nowMs
+    if (inputs.length > 0) this.#notifiedMs = nowMs
     return inputs
   }
 }

@@ -18,7 +18,7 @@ const HOLD_MS = 10
 export class CommitNotifier {
   #held: MainEvent[] = []
   /** The time of the last delivery to the main thread, as monotonic time in milliseconds. */
-  #toldMs = Number.NEGATIVE_INFINITY
+  #notifiedMs = Number.NEGATIVE_INFINITY
 
   /**
    * Queues events for the main thread. If delivery is due, returns all queued events in order.
@@ -40,7 +40,7 @@ export class CommitNotifier {
    */
   waitMs(nowMs: number): number | undefined {
     if (this.#held.length === 0) return undefined
-    return Math.max(0, this.#toldMs + HOLD_MS - nowMs)
+    return Math.max(0, this.#notifiedMs + HOLD_MS - nowMs)
   }
 
   takeDue(nowMs: number): readonly MainEvent[] {
@@ -50,7 +50,7 @@ export class CommitNotifier {
   flush(nowMs: number): readonly MainEvent[] {
     const held = this.#held
     this.#held = []
-    if (held.length > 0) this.#toldMs = nowMs
+    if (held.length > 0) this.#notifiedMs = nowMs
     return held
   }
 }

@@ -15,36 +15,38 @@ function entryOf(sizeBytes: number): Entry {
 test('a snapshot is requested once after the configured number of entries', () => {
   const compaction = new Compaction(INTERVAL, 50)
 
-  expect([149, 150, 151].map((index) => compaction.ask(index))).toEqual([false, true, false])
+  expect([149, 150, 151].map((index) => compaction.tryRequest(index))).toEqual([false, true, false])
 })
 
 test('a snapshot is requested after the configured number of bytes, but only if an entry was applied', () => {
   const compaction = new Compaction(INTERVAL, 50)
-  compaction.grew([entryOf(600), entryOf(400)])
+  compaction.noteAppended([entryOf(600), entryOf(400)])
 
-  expect([compaction.ask(50), compaction.ask(51)]).toEqual([false, true])
+  expect([compaction.tryRequest(50), compaction.tryRequest(51)]).toEqual([false, true])
 })
 
 test('each snapshot restarts the count, also one of the leader', () => {
   const compaction = new Compaction(INTERVAL, 50)
-  compaction.grew([entryOf(1_000)])
+  compaction.noteAppended([entryOf(1_000)])
 
-  compaction.ask(60)
+  compaction.tryRequest(60)
   compaction.answered()
   compaction.saved(60)
 
-  expect([compaction.ask(61), compaction.ask(159), compaction.ask(160)]).toEqual([
-    ...[false, false, true],
-  ])
+  expect([
+    compaction.tryRequest(61),
+    compaction.tryRequest(159),
+    compaction.tryRequest(160),
+  ]).toEqual([...[false, false, true]])
 })
 
 test('a snapshot is requested again if the answer was not used', () => {
   const compaction = new Compaction(INTERVAL, 50)
-  compaction.ask(150)
+  compaction.tryRequest(150)
 
   compaction.answered()
 
-  expect(compaction.ask(151)).toBe(true)
+  expect(compaction.tryRequest(151)).toBe(true)
 })
 
 test('a new member makes a snapshot due regardless of the interval', () => {
@@ -52,7 +54,7 @@ test('a new member makes a snapshot due regardless of the interval', () => {
 
   compaction.need(60)
 
-  expect([compaction.ask(59), compaction.ask(60)]).toEqual([false, true])
+  expect([compaction.tryRequest(59), compaction.tryRequest(60)]).toEqual([false, true])
 })
 
 test('truncation leaves entries for slow followers', () => {

@@ -12,7 +12,7 @@ export class Compaction {
   #interval: ConsensusConfig['snapshotInterval']
   #snapshotIndex: number
   /** Whether a snapshot request to the main thread is outstanding. */
-  #isAsked = false
+  #isRequested = false
   /**
    * The log index that the newest snapshot must cover. If the snapshot ends before this index, a
    * new snapshot is taken without waiting for the usual interval. 0 means that there is no such
@@ -43,7 +43,7 @@ export class Compaction {
   }
 
   /** Adds the size of newly appended entries to the count of bytes since the last snapshot. */
-  grew(entries: readonly Entry[]): void {
+  noteAppended(entries: readonly Entry[]): void {
     for (const entry of entries) this.#bytes += entry.data.length
   }
 
@@ -60,7 +60,7 @@ export class Compaction {
    * discarded.
    */
   answered(): void {
-    this.#isAsked = false
+    this.#isRequested = false
   }
 
   /**
@@ -84,10 +84,10 @@ export class Compaction {
    * Returns whether to request a snapshot from the main thread now, and if so, records the request.
    * `appliedIndex` is the last index that the main thread applied.
    */
-  ask(appliedIndex: number): boolean {
-    if (this.#isAsked) return false
-    this.#isAsked = this.#isDue(appliedIndex)
-    return this.#isAsked
+  tryRequest(appliedIndex: number): boolean {
+    if (this.#isRequested) return false
+    this.#isRequested = this.#isDue(appliedIndex)
+    return this.#isRequested
   }
 
   #isDue(appliedIndex: number): boolean {

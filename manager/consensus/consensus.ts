@@ -54,7 +54,7 @@ import { listIds, RaftGroup } from './raft-group.ts'
 import { ReadRounds } from './read-rounds.ts'
 import { refuseRestoredCopy } from './restored-copy.ts'
 import { StorageQueue } from './storage-queue.ts'
-import { findPromotable, findSuccessor, type LeaderSight } from './succession.ts'
+import { findPromotable, findSuccessor, type LeaderState } from './succession.ts'
 
 /**
  * The maximum election timeout, in ticks, once the leader's connection has closed. The leader has
@@ -62,7 +62,7 @@ import { findPromotable, findSuccessor, type LeaderSight } from './succession.ts
  */
 const ELECTION_TICKS_AFTER_CLOSE = 3
 /** A learner forgets its leader after this many ticks without a message from the leader. */
-const LEARNER_PATIENCE_TICKS = 5 * ELECTION_TICKS
+const LEARNER_TIMEOUT_TICKS = 5 * ELECTION_TICKS
 /**
  * A manager normally starts no election while the other managers cannot connect to its control port
  * (2377 by default). This rule is waived after this many ticks without a leader (5 s).
@@ -72,7 +72,7 @@ const LEADERLESS_TICKS = 100
  * If the other managers cannot reach the leader's control port, the leader asks each of them once
  * to take over. If none has done so after this many ticks (30 s), it asks again.
  */
-const UNREACHED_AGAIN_TICKS = 600
+const TRANSFER_RETRY_TICKS = 600
 
 export class Consensus {
   readonly raftId: number
@@ -89,7 +89,7 @@ export class Consensus {
   /** The current time, in ticks since this process started. */
   #now = 0
   /** The tick when each member's last message arrived, keyed by Raft ID. */
-  #heardTick = new Map<number, number>()
+  #lastSeenTick = new Map<number, number>()
 
   /** The index of the last entry that the main thread has applied. */
   #appliedIndex: number
@@ -101,10 +101,10 @@ export class Consensus {
   #committedTerm = 0
 
   /**
-   * The queue of proposals from this term that Raft cannot accept yet. `#proposeHeld` proposes them
+   * The queue of proposals from this term that Raft cannot accept yet. `#proposeQueued` proposes them
    * later.
    */
-  #held: Uint8Array[] = []
+  #queuedProposals: Uint8Array[] = []
   /** Whether this leader has proposed a membership change that has not been applied yet. */
   #isChanging = false
   /**
@@ -122,12 +122,12 @@ export class Consensus {
   #unsent: number[] = []
   #isDiskFull = false
   /** Whether a quorum of the members can connect to this manager's control port. */
-  #isReached = true
+  #isReachable = true
   /**
    * The members to which this leader has tried and failed to transfer leadership. A leader tries a
    * transfer when the other managers cannot reach its control port.
    */
-  #unwilling = new Set<number>()
+  #triedSuccessors = new Set<number>()
   /** The number of ticks since the group last had an active leader. */
   #leaderlessTicks = 0
   #fatal: string | undefined
@@ -154,7 +154,7 @@ export class Consensus {
     this.#compaction = new Compaction(config.snapshotInterval, this.#appliedIndex)
     this.#raft = newRawNode(config, this.#storage)
     if (snapshot !== undefined) this.#installSnapshot(snapshot)
-    this.#compaction.grew(config.entries)
+    this.#compaction.noteAppended(config.entries)
     this.#publishMembers()
     // A single voter needs no other votes, so it starts an election immediately.
     const { voters, votersOutgoing } = this.#group.confState
@@ -189,10 +189,10 @@ export class Consensus {
     this.#now++
     for (const raftId of this.#unsent.splice(0)) this.#raft.reportSnapshot(raftId, 'failed')
     this.#countLeaderless()
-    if (this.#role === 'leader' || this.#isFit()) this.#raft.tick()
+    if (this.#role === 'leader' || this.#canLead()) this.#raft.tick()
     if (this.#isDiskFull && this.#now % ELECTION_TICKS === 0) this.#transfer()
-    if (this.#now % UNREACHED_AGAIN_TICKS === 0) this.#unwilling.clear()
-    if (this.#now % (2 * ELECTION_TICKS) === 0) this.#handOverUnreached()
+    if (this.#now % TRANSFER_RETRY_TICKS === 0) this.#triedSuccessors.clear()
+    if (this.#now % (2 * ELECTION_TICKS) === 0) this.#transferIfUnreachable()
     this.#watchLeaderStream()
     this.#watchSilentLeader()
     this.#expireReads()
@@ -211,13 +211,13 @@ export class Consensus {
    * The last rule is waived once the group has had no leader for a while, because all managers
    * probably have the same problem. Raft uses a separate port, so an election can still succeed.
    */
-  #isFit(): boolean {
+  #canLead(): boolean {
     const isNeeded = this.#leaderlessTicks >= LEADERLESS_TICKS
-    return !this.#watchdog.isStalled && !this.#isDiskFull && (this.#isReached || isNeeded)
+    return !this.#watchdog.isStalled && !this.#isDiskFull && (this.#isReachable || isNeeded)
   }
 
   #countLeaderless(): void {
-    const heardTick = this.#heardTick.get(this.#leader) ?? Number.NEGATIVE_INFINITY
+    const heardTick = this.#lastSeenTick.get(this.#leader) ?? Number.NEGATIVE_INFINITY
     const isLed = this.#role === 'leader' || this.#now - heardTick <= ELECTION_TICKS
     this.#leaderlessTicks = isLed ? 0 : this.#leaderlessTicks + 1
   }
@@ -254,9 +254,9 @@ export class Consensus {
         this.#watchMain(input.counter)
         break
       case 'reached':
-        this.#isReached = input.isReached
-        this.#unwilling.clear()
-        this.#handOverUnreached()
+        this.#isReachable = input.isReached
+        this.#triedSuccessors.clear()
+        this.#transferIfUnreachable()
         break
       case 'disk':
         this.#isDiskFull = input.isFull
@@ -328,14 +328,14 @@ export class Consensus {
 
   /** Drains the pending output of the Raft core and converts it into actions for the caller. */
   #pump(): void {
-    this.#proposeHeld()
+    this.#proposeQueued()
     this.#announceChange()
     for (let ready = this.#raft.ready(); ready !== undefined; ready = this.#raft.ready()) {
       for (const message of ready.messages) {
         if (message.to === LOCAL_APPEND_THREAD)
           this.#out.persist.push(this.#queue.addPersist(message, ready.mustSync))
         else if (message.to === LOCAL_APPLY_THREAD) this.#apply(message)
-        else if (isUseless(message)) this.#unsent.push(message.to)
+        else if (isStaleSnapshot(message)) this.#unsent.push(message.to)
         else this.#out.send.push(message)
       }
       for (const state of ready.readStates) this.#readStateArrived(state.context, state.index)
@@ -350,7 +350,7 @@ export class Consensus {
     if (leader !== this.#leader) this.#leaderStream.reset()
     const isNews = role !== this.#role && (role === 'leader' || this.#role === 'leader')
     if (role !== 'leader' || term !== this.#term) {
-      this.#held = []
+      this.#queuedProposals = []
       this.#isChanging = false
       this.#announcement = 0
     }
@@ -375,11 +375,11 @@ export class Consensus {
       raftId: this.raftId,
     })
     if (!this.#raft.knows(message.from)) return
-    this.#heardTick.set(message.from, this.#now)
+    this.#lastSeenTick.set(message.from, this.#now)
     // `timeout-now` asks this manager to take over as leader. Ignore it if this manager is unfit to
     // lead, for example because its disk is full. The current leader then abandons the transfer
     // after an election timeout and keeps leading.
-    if (message.type === 'timeout-now' && !this.#isFit()) return
+    if (message.type === 'timeout-now' && !this.#canLead()) return
     refuseRestoredCopy(message, { term: this.#term, lastIndex: this.#storage.lastIndex() })
     this.#raft.step(message)
   }
@@ -393,7 +393,7 @@ export class Consensus {
       if (persist.snapshot !== undefined && this.#storage.applySnapshot(persist.snapshot))
         this.#installSnapshot(persist.snapshot)
       this.#storage.append(persist.entries)
-      this.#compaction.grew(persist.entries)
+      this.#compaction.noteAppended(persist.entries)
       for (const response of responses) {
         if (response.to === this.raftId) this.#raft.step(response)
         else this.#out.send.push(response)
@@ -494,8 +494,8 @@ export class Consensus {
    */
   #propose(input: { readonly term: number; readonly data: Uint8Array }): void {
     if (this.#role !== 'leader' || this.#term !== input.term) return
-    this.#held.push(input.data)
-    this.#proposeHeld()
+    this.#queuedProposals.push(input.data)
+    this.#proposeQueued()
   }
 
   /**
@@ -506,10 +506,13 @@ export class Consensus {
    * that is being removed, which would then have the longest log. After a crash, the remaining
    * members might need that member's vote. It would refuse, because their logs are shorter.
    */
-  #proposeHeld(): void {
+  #proposeQueued(): void {
     if (this.#isChanging || this.#group.confState.votersOutgoing.length > 0) return
-    while (this.#held[0] !== undefined && this.#raft.propose(this.#held[0]) === 'ok')
-      this.#held.shift()
+    while (
+      this.#queuedProposals[0] !== undefined &&
+      this.#raft.propose(this.#queuedProposals[0]) === 'ok'
+    )
+      this.#queuedProposals.shift()
   }
 
   #proposeChange(change: ConfChangeV2): 'proposed' | 'pending' {
@@ -553,9 +556,9 @@ export class Consensus {
 
   // ── Members ────────────────────────────────────────────────────────────────────────────────
 
-  #sight(): LeaderSight {
+  #leaderState(): LeaderState {
     const isHeard = (raftId: number): boolean =>
-      this.#now - (this.#heardTick.get(raftId) ?? Number.NEGATIVE_INFINITY) <= ELECTION_TICKS
+      this.#now - (this.#lastSeenTick.get(raftId) ?? Number.NEGATIVE_INFINITY) <= ELECTION_TICKS
     return { status: this.#raft.status(), group: this.#group, isHeard }
   }
 
@@ -565,7 +568,7 @@ export class Consensus {
       return
     }
     const refusal = this.#changes.step(this.#now, {
-      sight: () => this.#sight(),
+      sight: () => this.#leaderState(),
       propose: (change) => this.#proposeChange(change),
     })
     if (refusal !== undefined) this.#refuseChanges([refusal])
@@ -578,7 +581,7 @@ export class Consensus {
 
   #promoteLearners(): void {
     if (this.#role !== 'leader' || this.#group.confState.learners.length === 0) return
-    const nodeId = this.#raft.canChangeMembers() ? findPromotable(this.#sight()) : undefined
+    const nodeId = this.#raft.canChangeMembers() ? findPromotable(this.#leaderState()) : undefined
     if (nodeId === undefined) return
     this.#proposeChange({
       transition: 'auto',
@@ -589,15 +592,15 @@ export class Consensus {
 
   #transfer(): void {
     if (this.#role !== 'leader') return
-    const successor = findSuccessor(this.#sight())
+    const successor = findSuccessor(this.#leaderState())
     if (successor !== undefined) this.#raft.transferLeader(successor)
   }
 
-  #handOverUnreached(): void {
-    if (this.#role !== 'leader' || this.#isReached) return
-    const successor = findSuccessor(this.#sight(), this.#unwilling)
+  #transferIfUnreachable(): void {
+    if (this.#role !== 'leader' || this.#isReachable) return
+    const successor = findSuccessor(this.#leaderState(), this.#triedSuccessors)
     if (successor === undefined) return
-    this.#unwilling.add(successor)
+    this.#triedSuccessors.add(successor)
     this.#raft.transferLeader(successor)
   }
 
@@ -622,8 +625,8 @@ export class Consensus {
     const { voters, votersOutgoing } = this.confState
     if (this.#role !== 'follower' || this.#leader === 0) return
     if (voters.includes(this.raftId) || votersOutgoing.includes(this.raftId)) return
-    const heardTick = this.#heardTick.get(this.#leader) ?? 0
-    if (this.#now - heardTick <= LEARNER_PATIENCE_TICKS) return
+    const heardTick = this.#lastSeenTick.get(this.#leader) ?? 0
+    if (this.#now - heardTick <= LEARNER_TIMEOUT_TICKS) return
     this.#log.debug({ leader: this.#leader }, 'leader forgotten after a long silence')
     this.#raft.forgetLeader()
   }
@@ -631,7 +634,7 @@ export class Consensus {
   // ── Main thread ────────────────────────────────────────────────────────────────────────────
 
   #watchMain(counter: number): void {
-    this.#watchdog.see(counter)
+    this.#watchdog.observe(counter)
     if (this.#watchdog.isDead) this.#fatal = 'the main thread made no progress for 30 s'
     if (!this.#watchdog.isHandOverDue || this.#role !== 'leader') return
     const { stalledTicks } = this.#watchdog
@@ -640,7 +643,8 @@ export class Consensus {
   }
 
   #askForSnapshot(): void {
-    if (this.#compaction.ask(this.#appliedIndex)) this.#out.events.push({ kind: 'snapshot-wanted' })
+    if (this.#compaction.tryRequest(this.#appliedIndex))
+      this.#out.events.push({ kind: 'snapshot-wanted' })
   }
 
   #compact(index: number, store: Uint8Array): void {
@@ -667,7 +671,7 @@ export class Consensus {
  * Returns whether the message carries a snapshot that was taken before the receiver joined. The
  * receiver would reject such a snapshot. Every join triggers a new snapshot, which is sent instead.
  */
-function isUseless({ snapshot, to }: Message): boolean {
+function isStaleSnapshot({ snapshot, to }: Message): boolean {
   if (snapshot === undefined) return false
   return !listIds(snapshot.confState ?? emptyConfState).includes(to)
 }

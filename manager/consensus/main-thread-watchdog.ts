@@ -28,7 +28,7 @@ export class MainThreadWatchdog {
    * Records the current value of a counter that the main thread increments as it works. Call this
    * once per Raft tick. If the value stops changing, the main thread is stalled.
    */
-  see(counter: number): void {
+  observe(counter: number): void {
     this.#stalledTicks = counter === this.#counter ? this.#stalledTicks + 1 : 0
     this.#counter = counter
   }

@@ -8,7 +8,7 @@ import { emptyMembershipContext, encodeMembershipContext } from '../../proto/gen
 import type { ConfChangeSingle, ConfChangeV2 } from '../raft/message.ts'
 import type { MembershipChange } from './consensus-interface.ts'
 import type { RaftGroup } from './raft-group.ts'
-import { type LeaderSight, refuseRemoval } from './succession.ts'
+import { type LeaderState, refuseRemoval } from './succession.ts'
 
 /**
  * The timeout for a membership change, in ticks (10 s). If the change is not applied by then, the
@@ -30,7 +30,7 @@ export type MemberRefusal = { readonly id: number; readonly reason: string }
  * at a time, and none during a leadership transfer.
  */
 export type ChangeProposer = {
-  readonly sight: () => LeaderSight
+  readonly sight: () => LeaderState
   readonly propose: (change: ConfChangeV2) => 'pending' | 'proposed'
 }
 

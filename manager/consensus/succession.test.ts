@@ -7,7 +7,7 @@ import type { Member } from '../../proto/gen/types.ts'
 import { emptyConfState } from '../raft/message.ts'
 import type { ProgressView } from '../raft/trace.ts'
 import { RaftGroup } from './raft-group.ts'
-import { findPromotable, findSuccessor, type LeaderSight, refuseRemoval } from './succession.ts'
+import { findPromotable, findSuccessor, type LeaderState, refuseRemoval } from './succession.ts'
 
 type Peer = Partial<ProgressView> & { readonly isConnected?: boolean; readonly isHeard?: boolean }
 
@@ -22,7 +22,7 @@ function memberOf(raftId: number): Member {
 function sightOf(
   peers: Readonly<Record<number, Peer>>,
   learners: readonly number[] = [],
-): LeaderSight {
+): LeaderState {
   const ids = [1, ...Object.keys(peers).map(Number)]
   const voters = ids.filter((id) => !learners.includes(id))
   const confState = { ...emptyConfState, voters, learners: [...learners] }

@@ -14,7 +14,7 @@ const PROMOTE_BEHIND_ENTRIES = 100
  * The data that the leader uses to promote a learner, pick a successor or remove a member. It
  * consists of the leader's Raft status, the list of members, and their recent activity.
  */
-export type LeaderSight = {
+export type LeaderState = {
   readonly status: Status
   readonly group: RaftGroup
   /**
@@ -28,12 +28,12 @@ export type LeaderSight = {
 /**
  * Returns whether the member is connected and has sent a message within the last election timeout.
  */
-function isRecentlyHeard({ group, isHeard }: LeaderSight, raftId: number): boolean {
+function isRecentlyActive({ group, isHeard }: LeaderState, raftId: number): boolean {
   return isHeard(raftId) && group.isConnected(raftId)
 }
 
 /** Returns the first learner that has caught up and can become a voter. */
-export function findPromotable({ status, group }: LeaderSight): number | undefined {
+export function findPromotable({ status, group }: LeaderState): number | undefined {
   return group.confState.learners.find((raftId) => {
     const learner = status.progress.get(raftId)
     return (
@@ -50,13 +50,13 @@ export function findPromotable({ status, group }: LeaderSight): number | undefin
  * leader and the members in `except`. A disconnected voter could not win an election right away.
  */
 export function findSuccessor(
-  sight: LeaderSight,
+  sight: LeaderState,
   except: ReadonlySet<number> = new Set(),
 ): number | undefined {
   let best: { readonly raftId: number; readonly match: number } | undefined
   for (const raftId of sight.group.confState.voters) {
     if (raftId === sight.status.id || except.has(raftId)) continue
-    if (!isRecentlyHeard(sight, raftId)) continue
+    if (!isRecentlyActive(sight, raftId)) continue
     const match = sight.status.progress.get(raftId)?.match ?? 0
     if (best === undefined || match > best.match) best = { raftId, match }
   }
@@ -64,13 +64,13 @@ export function findSuccessor(
 }
 
 /** Returns the reason why this member must not be removed, or undefined if it may be removed. */
-export function refuseRemoval(sight: LeaderSight, raftId: number): string | undefined {
+export function refuseRemoval(sight: LeaderState, raftId: number): string | undefined {
   const { voters } = sight.group.confState
   if (!voters.includes(raftId)) return undefined
   const left = voters.filter((voter) => voter !== raftId)
   if (left.length === 0) return 'the last manager of the swarm cannot be removed'
   const reachable = left.filter(
-    (voter) => voter === sight.status.id || isRecentlyHeard(sight, voter),
+    (voter) => voter === sight.status.id || isRecentlyActive(sight, voter),
   )
   return reachable.length > left.length / 2
     ? undefined

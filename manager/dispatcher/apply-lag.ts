@@ -32,7 +32,7 @@ export class ApplyLag {
    * Records that the leader's store has applied entries up to `index`. Does nothing if `index` is
    * 0, which means that the leader reported no index.
    */
-  heard(index: number, nowMs: number): void {
+  noteLeaderIndex(index: number, nowMs: number): void {
     if (index > this.#own) this.#awaited ??= { index, sinceMs: nowMs }
   }
 

@@ -59,9 +59,9 @@ export type CloneDetection = {
  * Describes the sender of a heartbeat or request. `instance` is the ID of the sending agent
  * process.
  */
-type Speaker = { readonly instance: string; readonly periodMs: number; readonly nowMs: number }
+type Sender = { readonly instance: string; readonly periodMs: number; readonly nowMs: number }
 
-export type Heartbeat = Speaker & {
+export type Heartbeat = Sender & {
   readonly holder: number
   /**
    * Whether the agent's session has ended since it sent this heartbeat. If so, the heartbeat only
@@ -98,8 +98,8 @@ export function noteHeartbeat(heard: CloneDetection, heartbeat: Heartbeat): stri
     heard.heardMs = Math.max(heard.heardMs, nowMs)
     return undefined
   }
-  if (heard.instance === '' || instance === heard.instance) hearInUse(heard, heartbeat)
-  else hearNewer(heard, heartbeat)
+  if (heard.instance === '' || instance === heard.instance) receiveFromCurrent(heard, heartbeat)
+  else receiveFromNewer(heard, heartbeat)
   heard.heardMs = Math.max(heard.heardMs, nowMs)
   heard.holder = holder
   return undefined
@@ -112,14 +112,14 @@ export function noteHeartbeat(heard: CloneDetection, heartbeat: Heartbeat): stri
  * If the accepted agent goes silent, the refused agent is accepted as soon as it registers or sends
  * a heartbeat.
  */
-export function refusalOf(heard: CloneDetection, speaker: Speaker): string | undefined {
+export function refusalOf(heard: CloneDetection, speaker: Sender): string | undefined {
   dropRefusal(heard, speaker)
   const { instance } = speaker
   if (heard.refused?.instance !== instance) return undefined
   return `cloned identity: another host has the same node id (instance ${heard.instance}, this is ${instance}): remove one of them and join it again`
 }
 
-function dropRefusal(heard: CloneDetection, { instance, nowMs, periodMs }: Speaker): void {
+function dropRefusal(heard: CloneDetection, { instance, nowMs, periodMs }: Sender): void {
   const { refused } = heard
   if (refused === undefined) return
   const isSilent = nowMs - heard.heardMs > ALIVE_PERIODS * periodMs
@@ -127,7 +127,7 @@ function dropRefusal(heard: CloneDetection, { instance, nowMs, periodMs }: Speak
   if (isSilent || refused.untilMs <= nowMs) heard.refused = undefined
 }
 
-function hearInUse(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbeat): void {
+function receiveFromCurrent(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbeat): void {
   heard.instance = instance
   const { rival } = heard
   if (rival === undefined || nowMs - rival.sinceMs <= periodMs) return
@@ -137,7 +137,7 @@ function hearInUse(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbe
   heard.rival = undefined
 }
 
-function hearNewer(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbeat): void {
+function receiveFromNewer(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbeat): void {
   const { rival } = heard
   if (rival === undefined || rival.instance !== instance) {
     // If `rival` is set, this is the third agent process with the same node identity. Assume that

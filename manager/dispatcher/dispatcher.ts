@@ -68,7 +68,7 @@ const EXPIRE_INTERVAL_MS = 1_000
  * managers. It disconnects at most this many per second, to keep them from all reconnecting at
  * once.
  */
-const SENT_ELSEWHERE_MAX = 1_000
+const SHED_SESSIONS_MAX = 1_000
 
 export type DispatcherInput =
   /**
@@ -260,7 +260,7 @@ export class Dispatcher {
       default:
         input satisfies never
     }
-    this.#ask()
+    this.#sendRequests()
   }
 
   /**
@@ -273,7 +273,7 @@ export class Dispatcher {
     this.#expire()
     this.#relayHeartbeats()
     this.#updates.tick(this.#nowMs)
-    this.#ask()
+    this.#sendRequests()
   }
 
   ready(): readonly DispatcherOutput[] | undefined {
@@ -340,7 +340,7 @@ export class Dispatcher {
         this.#describe(session, body.description.description)
         break
       case 'networksHeld':
-        this.#updates.convergence.noteHeld(session, body.networksHeld.mark?.index ?? 0)
+        this.#updates.convergence.noteApplied(session, body.networksHeld.mark?.index ?? 0)
         break
       case 'goodbye':
         session.phase = 'leaving'
@@ -478,7 +478,7 @@ export class Dispatcher {
       const reason = this.#expiry(session, silentMs)
       if (reason !== undefined) this.#close(session, 'unavailable', reason)
     }
-    this.#sendElsewhere(silentMs)
+    this.#shedIfLagging(silentMs)
     this.#endLeaderless()
     for (const session of this.#writes.giveUp(this.#nowMs)) this.#end(session, undefined)
   }
@@ -491,7 +491,7 @@ export class Dispatcher {
    * the store has caught up. Its heartbeats are still relayed to the leader, so its node is not
    * marked as down.
    */
-  #sendElsewhere(limitMs: number): void {
+  #shedIfLagging(limitMs: number): void {
     const missing = this.#lag.findMissing(limitMs, this.#nowMs)
     if (missing === undefined) return
     const { index } = this.#updates.view
@@ -499,13 +499,13 @@ export class Dispatcher {
     if (running.length > 0)
       this.#log.warn({ applied: index, missing, sessions: running.length }, 'manager is behind')
     const reason = `this manager is behind, it has applied index ${index} and the leader had ${missing} before: try another one`
-    for (const session of running.slice(0, SENT_ELSEWHERE_MAX))
+    for (const session of running.slice(0, SHED_SESSIONS_MAX))
       this.#close(session, 'unavailable', reason)
   }
 
   #endLeaderless(): void {
     if (this.#relay.silentMs(this.#nowMs) < LEADER_SILENT_MS) return
-    for (const session of [...this.#sessions.values()].slice(0, SENT_ELSEWHERE_MAX))
+    for (const session of [...this.#sessions.values()].slice(0, SHED_SESSIONS_MAX))
       this.#end(session, noLeader())
   }
 
@@ -545,7 +545,7 @@ export class Dispatcher {
   }
 
   #relayHeartbeats(): void {
-    for (const [session, sequence] of this.#relay.takeHeld(this.#nowMs))
+    for (const [session, sequence] of this.#relay.takeOverdue(this.#nowMs))
       this.#send(session, { kind: 'heartbeatHeld', heartbeatHeld: { sequence } })
     if (this.#leaderlessMs !== undefined) return
     const { convergence, view } = this.#updates
@@ -558,7 +558,7 @@ export class Dispatcher {
   }
 
   #finishRelay(id: number, reply: RelayReply | undefined): void {
-    this.#lag.heard(reply?.appliedIndex ?? 0, this.#nowMs)
+    this.#lag.noteLeaderIndex(reply?.appliedIndex ?? 0, this.#nowMs)
     if (reply === undefined) this.#updates.convergence.reported(0)
     const settledIndex = reply?.settledIndex ?? 0
     for (const session of this.#updates.convergence.takeSettled(settledIndex))
@@ -601,7 +601,7 @@ export class Dispatcher {
    * Sends a ReadIndex request if a newly connected agent is waiting for one. Then sends queued
    * writes to the leader, up to the limit on writes in flight.
    */
-  #ask(): void {
+  #sendRequests(): void {
     const read = this.#reads.take(this.#nowMs)
     if (read !== undefined) this.#outbox.push({ kind: 'read-index', id: read })
     for (;;) {

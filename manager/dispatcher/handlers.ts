@@ -67,7 +67,7 @@ export const RETURN_MAX_MS: number = 60 * 60_000
  */
 export const handleNodeRegister: Handle<NodeRegister> = (view, request, context) => {
   const node = getCallersNode(view, request.nodeId, context)
-  const reported = toKnown(view, request.description)
+  const reported = toSupported(view, request.description)
   const description = reported && {
     ...reported,
     warnings: reported.warnings.slice(0, WARNINGS_MAX).map(shortenText),
@@ -83,7 +83,7 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
     returnUntilMs: 0,
   }
   if (isEqual(node, registered)) return { changes: [], reply: {} }
-  const nodes = [...listRobbed(view, registered), registered]
+  const nodes = [...listPreviousOwners(view, registered), registered]
   return {
     changes: nodes.map((object) => ({ kind: 'update', table: 'nodes', object })),
     reply: {},
@@ -95,7 +95,7 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
  * copies. An entry is stale if the given node now reports the same container. This happens when a
  * host rejoins under a new node ID.
  */
-function listRobbed(view: View, { id, description }: Node): readonly Node[] {
+function listPreviousOwners(view: View, { id, description }: Node): readonly Node[] {
   const ids = new Set(description?.attachments.map(({ containerId }) => containerId))
   if (ids.size === 0) return []
   return [...view.nodes.list()].flatMap((other) => {
@@ -120,10 +120,11 @@ export const handleStatusReport: Handle<StatusReport> = (view, request, context)
     )
   const changed = new Map<string, Task>()
   for (const { taskId, status: reported } of request.updates) {
-    const status = reported && toKnownStatus(view, reported)
+    const status = reported && toSupportedStatus(view, reported)
     const task = changed.get(taskId) ?? view.tasks.get(taskId)
     if (task === undefined || status === undefined || task.nodeId !== request.nodeId) continue
-    if (isNews(task, status)) changed.set(taskId, withStatus(task, shorten(status), context.now))
+    if (isNewStatus(task, status))
+      changed.set(taskId, withStatus(task, shorten(status), context.now))
   }
   return {
     changes: [...changed.values()].map((object) => ({ kind: 'update', table: 'tasks', object })),
@@ -171,11 +172,11 @@ export const handleNodeLeave: Handle<NodeLeave> = (view, request, context) => {
  * Removes fields that the current cluster version does not support. Older managers would drop them,
  * and all managers must store the same state.
  */
-function toKnown(
+function toSupported(
   view: View,
   description: NodeDescription | undefined,
 ): NodeDescription | undefined {
-  return description === undefined || areKnown(view)
+  return description === undefined || supportsVersion3(view)
     ? description
     : { ...description, ...BEFORE_VERSION_3 }
 }
@@ -183,9 +184,9 @@ function toKnown(
 /**
  * Removes the container's start time if the current cluster version does not support that field.
  */
-function toKnownStatus(view: View, status: TaskStatus): TaskStatus {
+function toSupportedStatus(view: View, status: TaskStatus): TaskStatus {
   const { container } = status
-  if (container === undefined || container.startedMs === 0 || areKnown(view)) return status
+  if (container === undefined || container.startedMs === 0 || supportsVersion3(view)) return status
   return { ...status, container: { ...container, startedMs: 0 } }
 }
 
@@ -193,7 +194,7 @@ function toKnownStatus(view: View, status: TaskStatus): TaskStatus {
  * Returns whether all managers support cluster version 3, a feature level. Until they do, the
  * fields that version 3 introduced must not be stored.
  */
-function areKnown(view: View): boolean {
+function supportsVersion3(view: View): boolean {
   const [cluster] = view.clusters.list()
   return (cluster?.clusterVersion ?? 0) >= 3
 }
@@ -227,7 +228,7 @@ const NOT_OBSERVED: ReadonlySet<TaskState> = new Set([
   'orphaned',
 ])
 
-function isNews(task: Task, reported: TaskStatus): boolean {
+function isNewStatus(task: Task, reported: TaskStatus): boolean {
   const state = getState(task)
   if (NOT_OBSERVED.has(reported.state) || isTerminal(state)) return false
   // Ignore reports for a task that is not assigned. This can happen after recovery from a lost

@@ -20,7 +20,7 @@ const RELAY_TIMEOUT_MS = 4_000
  * How long a heartbeat can go unanswered before the agent is notified that this manager is still
  * waiting for the leader, in milliseconds.
  */
-const HELD_MS = 1_000
+const OVERDUE_MS = 1_000
 /**
  * When an agent's connection breaks, its last heartbeat is still forwarded to the leader, unless
  * the heartbeat is older than this many milliseconds.
@@ -119,8 +119,8 @@ export class HeartbeatRelay {
    * Returns the heartbeats that the leader has left unanswered for too long, so that their agents
    * can be told about the delay. Each heartbeat is returned only once.
    */
-  takeHeld(nowMs: number): Heartbeats {
-    if (this.#unreported.size === 0 || this.silentMs(nowMs) < HELD_MS) return NONE
+  takeOverdue(nowMs: number): Heartbeats {
+    if (this.#unreported.size === 0 || this.silentMs(nowMs) < OVERDUE_MS) return NONE
     const held = this.#unreported
     this.#unreported = new Map()
     return held

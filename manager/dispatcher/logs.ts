@@ -126,7 +126,7 @@ export type LogsOptions = {
 /** How much of a task's log to request: the number of lines and the start time. */
 export type LogExtent = Pick<LogRequest, 'tail' | 'sinceMs'>
 
-type Ask = {
+type NodeRequest = {
   readonly nodeId: string
   readonly taskIds: ReadonlySet<string>
   /** The ids of the tasks whose logs are not complete yet. */
@@ -155,7 +155,7 @@ type Subscription = {
   readonly selector: LogSelector
   readonly request: LogRequest
   /** Outstanding log requests to nodes, by request id. */
-  readonly asks: Map<string, Ask>
+  readonly asks: Map<string, NodeRequest>
   /**
    * Tasks whose logs must be requested again, by task id. Always empty unless the subscription is
    * in follow mode.
@@ -219,10 +219,10 @@ export class Logs {
         this.#endTask(input.ask, input.taskId, input.error)
         break
       case 'stream-ended':
-        this.#lose(input.ask, 'disconnected unexpectedly')
+        this.#abandon(input.ask, 'disconnected unexpectedly')
         break
       case 'command-failed':
-        this.#lose(input.ask, 'is not available')
+        this.#abandon(input.ask, 'is not available')
         break
       case 'applied':
         this.#view = input.view
@@ -232,7 +232,7 @@ export class Logs {
         this.#view = input.view
         for (const subscription of this.#subscriptions.values()) {
           if (!subscription.request.follow) continue
-          this.#ask(subscription, this.#select(subscription), ALL)
+          this.#requestLogs(subscription, this.#select(subscription), ALL)
           this.#endIfComplete(subscription)
         }
         break
@@ -249,7 +249,7 @@ export class Logs {
     this.#nowMs = nowMs
     for (const subscription of this.#subscriptions.values()) {
       for (const [ask, { dialMs }] of subscription.asks)
-        if (dialMs !== undefined && dialMs <= nowMs) this.#lose(ask, 'is not available')
+        if (dialMs !== undefined && dialMs <= nowMs) this.#abandon(ask, 'is not available')
       if (subscription.lost.size > 0) this.#retry(subscription)
     }
   }
@@ -258,7 +258,7 @@ export class Logs {
    * Returns the ids of the tasks covered by the log request `ask`. Returns undefined if that
    * request was not sent to the node `nodeId`.
    */
-  findAsked(ask: string, nodeId: string): ReadonlySet<string> | undefined {
+  findRequested(ask: string, nodeId: string): ReadonlySet<string> | undefined {
     const asked = this.#subscriptions.get(subscriptionOf(ask))?.asks.get(ask)
     return asked?.nodeId === nodeId ? asked.taskIds : undefined
   }
@@ -289,7 +289,7 @@ export class Logs {
     this.#subscriptions.set(id, subscription)
     for (const taskId of selector.taskIds)
       if (!this.#exists(taskId)) subscription.reasons.add(`task ${taskId} has been removed`)
-    this.#ask(subscription, this.#select(subscription), request)
+    this.#requestLogs(subscription, this.#select(subscription), request)
     this.#endIfComplete(subscription)
   }
 
@@ -321,7 +321,7 @@ export class Logs {
    * Closes a log request after the agent disconnected or did not respond. In follow mode, a new
    * request for the missing lines is sent later.
    */
-  #lose(ask: string, what: string): void {
+  #abandon(ask: string, what: string): void {
     const subscription = this.#subscriptions.get(subscriptionOf(ask))
     const asked = subscription?.asks.get(ask)
     if (subscription === undefined || asked === undefined) return
@@ -351,7 +351,7 @@ export class Logs {
         reasons.add(`node ${nodeId} was not available when tasks were removed`)
       } else if (state === 'ready') {
         lost.delete(taskId)
-        this.#askNode(subscription, nodeId, { taskIds: [taskId], extent })
+        this.#requestFromNode(subscription, nodeId, { taskIds: [taskId], extent })
       } else if (state === 'down' && isOfTasks(selector)) {
         lost.delete(taskId)
         reasons.add(`node ${nodeId} is not available`)
@@ -378,7 +378,7 @@ export class Logs {
     for (const subscription of this.#subscriptions.values()) {
       if (!subscription.request.follow) continue
       const selected = tasks.filter((task) => isSelected(subscription.selector, task))
-      if (selected.length > 0) this.#ask(subscription, selected, ALL)
+      if (selected.length > 0) this.#requestLogs(subscription, selected, ALL)
       for (const id of removed) subscription.seen.delete(id)
       if (removed.length > 0) this.#endIfComplete(subscription)
     }
@@ -402,7 +402,7 @@ export class Logs {
    * Requests the logs of these tasks, except for tasks that were already requested. In follow mode,
    * the request for a task is postponed until the task has a container and its node is ready.
    */
-  #ask(subscription: Subscription, tasks: readonly Task[], extent: LogExtent): void {
+  #requestLogs(subscription: Subscription, tasks: readonly Task[], extent: LogExtent): void {
     const { request, seen, reasons, lost } = subscription
     const byNode = new Map<string, string[]>()
     for (const task of tasks) {
@@ -421,10 +421,11 @@ export class Logs {
       else if (request.follow) lost.set(id, { nodeId, extent, retryMs: this.#nowMs })
       else reasons.add(`node ${nodeId} is not available`)
     }
-    for (const [nodeId, taskIds] of byNode) this.#askNode(subscription, nodeId, { taskIds, extent })
+    for (const [nodeId, taskIds] of byNode)
+      this.#requestFromNode(subscription, nodeId, { taskIds, extent })
   }
 
-  #askNode(
+  #requestFromNode(
     subscription: Subscription,
     nodeId: string,
     { taskIds, extent }: { readonly taskIds: readonly string[]; readonly extent: LogExtent },

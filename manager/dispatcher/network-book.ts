@@ -37,7 +37,7 @@ import type { View } from '../store/view.ts'
 /** The label that Docker clients put on the services of a stack. */
 const STACK_LABEL = 'com.docker.stack.namespace'
 
-export type Page = {
+export type NetworkTable = {
   network: Network
   /** The network's endpoints, keyed by the id of their task, standalone container or node. */
   readonly endpoints: Map<string, Endpoint>
@@ -55,15 +55,15 @@ type Attached = {
   readonly networkIds: ReadonlySet<string>
 }
 
-const NOWHERE: ReadonlySet<string> = new Set()
+const NO_IDS: ReadonlySet<string> = new Set()
 
 export class NetworkBook {
-  #pages: Map<string, Page> = new Map()
+  #tables: Map<string, NetworkTable> = new Map()
   /**
    * Maps each endpoint or service id to the ids of the networks it is attached to. Those with no
    * networks are omitted.
    */
-  #places: Map<string, readonly string[]> = new Map()
+  #networkIds: Map<string, readonly string[]> = new Map()
   /**
    * Maps each node to the ids of its standalone containers and of the networks they are attached
    * to.
@@ -85,32 +85,32 @@ export class NetworkBook {
    * whole state is replaced.
    */
   reset(view: View): void {
-    this.#pages = new Map()
-    this.#places = new Map()
+    this.#tables = new Map()
+    this.#networkIds = new Map()
     this.#attached = new Map()
     for (const network of view.networks.list()) this.#noteNetwork(view, network.id)
-    if (this.#pages.size > 0) {
+    if (this.#tables.size > 0) {
       for (const { id } of view.services.list()) this.#noteService(view, id)
       for (const task of view.tasks.list()) this.#noteTask(view, task.id, task)
       for (const { id } of view.nodes.list()) {
-        this.#noteEnd(view, id)
+        this.#noteNodeEndpoint(view, id)
         this.#noteAttached(view, id)
       }
     }
     this.#touched = new Map()
   }
 
-  find(networkId: string): Page | undefined {
-    return this.#pages.get(networkId)
+  find(networkId: string): NetworkTable | undefined {
+    return this.#tables.get(networkId)
   }
 
-  list(): Iterable<Page> {
-    return this.#pages.values()
+  list(): Iterable<NetworkTable> {
+    return this.#tables.values()
   }
 
   /** Returns the ids of the networks that the node's standalone containers are attached to. */
   attachedTo(nodeId: string): ReadonlySet<string> {
-    return this.#attached.get(nodeId)?.networkIds ?? NOWHERE
+    return this.#attached.get(nodeId)?.networkIds ?? NO_IDS
   }
 
   /**
@@ -121,7 +121,7 @@ export class NetworkBook {
   apply(view: View, changes: readonly Change[]): ReadonlyMap<string, Touched> {
     for (const change of changes)
       if (change.table === 'networks') this.#noteNetwork(view, changedId(change))
-    if (this.#pages.size > 0) for (const change of changes) this.#note(view, change)
+    if (this.#tables.size > 0) for (const change of changes) this.#note(view, change)
     const touched = this.#touched
     if (touched.size > 0) this.#touched = new Map()
     return touched
@@ -135,7 +135,7 @@ export class NetworkBook {
       this.#noteTask(view, id, change.kind === 'remove' ? undefined : change.object)
     else if (change.table === 'services') this.#noteService(view, id)
     else if (change.table === 'nodes') {
-      this.#noteEnd(view, id)
+      this.#noteNodeEndpoint(view, id)
       this.#noteAttached(view, id)
       // Refresh the endpoints of the node's tasks. Each endpoint contains the node's address, and
       // is marked as not serving while the node is down.
@@ -150,17 +150,17 @@ export class NetworkBook {
   #noteNetwork(view: View, id: string): void {
     const network = view.networks.get(id)
     if (network !== undefined && isAllocated(network)) {
-      const known = this.#pages.get(id)
+      const known = this.#tables.get(id)
       if (known !== undefined) known.network = network
       else {
-        this.#pages.set(id, { network, endpoints: new Map(), services: new Map() })
+        this.#tables.set(id, { network, endpoints: new Map(), services: new Map() })
         // Add the services that already use this network to its data. A service can refer to a
         // network before the network has been given a subnet.
         for (const service of view.services.list())
           if (listAttachments(service.spec?.task).some(({ target }) => target === id))
             this.#noteService(view, service.id)
       }
-    } else if (!this.#pages.delete(id)) return
+    } else if (!this.#tables.delete(id)) return
     this.#touch(id, id)
   }
 
@@ -169,8 +169,8 @@ export class NetworkBook {
    * undefined if the task was removed.
    */
   #noteTask(view: View, id: string, task: Task | undefined): void {
-    const networks = task !== undefined && isThere(task) ? listTaskAddresses(task) : []
-    if (networks.length === 0 && !this.#places.has(id)) return
+    const networks = task !== undefined && mayHaveInterfaces(task) ? listTaskAddresses(task) : []
+    if (networks.length === 0 && !this.#networkIds.has(id)) return
     this.#put(
       id,
       networks,
@@ -179,16 +179,16 @@ export class NetworkBook {
     )
   }
 
-  #noteEnd(view: View, id: string): void {
+  #noteNodeEndpoint(view: View, id: string): void {
     const node = view.nodes.get(id)
     const ends = node?.ingressAddress === undefined ? [] : [node.ingressAddress]
-    this.#put(id, ends, 'endpoints', (on, network) => node && endOf(node, on, network))
+    this.#put(id, ends, 'endpoints', (on, network) => node && nodeEndpointOf(node, on, network))
   }
 
   #noteAttached(view: View, nodeId: string): void {
     const node = view.nodes.get(nodeId)
     const attached = node?.attachedAddresses ?? []
-    const before = this.#attached.get(nodeId)?.containerIds ?? NOWHERE
+    const before = this.#attached.get(nodeId)?.containerIds ?? NO_IDS
     if (attached.length + before.size === 0) return
     const containerIds = new Set(attached.map(({ containerId }) => containerId))
     const networkIds = new Set(attached.flatMap(({ address }) => address?.networkId ?? []))
@@ -204,7 +204,7 @@ export class NetworkBook {
         id,
         places,
         'endpoints',
-        (on, network) => node && guestOf(node, id, { on, network }),
+        (on, network) => node && standaloneEndpointOf(node, id, { on, network }),
       )
       const named = places.map(({ networkId }) => ({ networkId, addresses: [] }))
       this.#put(
@@ -227,7 +227,7 @@ export class NetworkBook {
   #noteService(view: View, id: string): void {
     const service = view.services.get(id)
     const networks = service === undefined ? [] : listServiceNetworks(view, service)
-    if (networks.length === 0 && !this.#places.has(id)) return
+    if (networks.length === 0 && !this.#networkIds.has(id)) return
     this.#put(id, networks, 'services', (on) => service && serviceOf(service, on))
   }
 
@@ -244,13 +244,13 @@ export class NetworkBook {
       network: Network,
     ) => (K extends 'endpoints' ? Endpoint : NetworkService) | undefined,
   ): void {
-    for (const networkId of this.#places.get(id) ?? [])
+    for (const networkId of this.#networkIds.get(id) ?? [])
       if (!networks.some((each) => each.networkId === networkId)) {
-        this.#pages.get(networkId)?.[kind].delete(id)
+        this.#tables.get(networkId)?.[kind].delete(id)
         this.#touch(networkId, id)
       }
     for (const on of networks) {
-      const page = this.#pages.get(on.networkId)
+      const page = this.#tables.get(on.networkId)
       const entry = page && make(on, page.network)
       if (page === undefined || isEqual(page[kind].get(id), entry)) continue
       const entries: Map<string, Endpoint | NetworkService> = page[kind]
@@ -258,9 +258,9 @@ export class NetworkBook {
       else entries.set(id, entry)
       this.#touch(on.networkId, id)
     }
-    if (networks.length === 0) this.#places.delete(id)
+    if (networks.length === 0) this.#networkIds.delete(id)
     else
-      this.#places.set(
+      this.#networkIds.set(
         id,
         networks.map(({ networkId }) => networkId),
       )
@@ -277,7 +277,7 @@ export class NetworkBook {
  * Returns whether the task might currently have network interfaces. It can have them from the time
  * it is assigned to a node until the node's agent reports that the interfaces were removed.
  */
-function isThere(task: Task): boolean {
+function mayHaveInterfaces(task: Task): boolean {
   return compareTaskState(getState(task), 'assigned') >= 0 && !hasLeftNetworks(task)
 }
 
@@ -300,13 +300,13 @@ function endpointOf(
   return {
     id: task.id,
     nodeAddr,
-    addresses: on.addresses.map(withoutLength),
+    addresses: on.addresses.map(withoutPrefixLength),
     serviceId: task.serviceId,
     name: formatTaskName(task),
     serving: isMeantToRun && getState(task) === 'running',
     // Only tasks with a health check are marked as starting. Other tasks start too quickly to be
     // worth an extra message to every node on the network.
-    starting: isMeantToRun && getState(task) === 'starting' && isChecked(task),
+    starting: isMeantToRun && getState(task) === 'starting' && hasHealthCheck(task),
     path: pathOf(node, network),
   }
 }
@@ -315,7 +315,7 @@ function endpointOf(
  * Returns whether the task has a health check. A health check that is defined only in the image is
  * detected when its first result arrives.
  */
-function isChecked({ spec, status }: Task): boolean {
+function hasHealthCheck({ spec, status }: Task): boolean {
   const [first] = spec?.container?.healthcheck?.test ?? []
   return status?.health !== undefined || (first !== undefined && first !== 'NONE')
 }
@@ -324,13 +324,17 @@ function isChecked({ spec, status }: Task): boolean {
  * Returns the endpoint that represents the node itself on the ingress network. Returns undefined if
  * the node has no address yet.
  */
-function endOf(node: Node, { addresses }: NetworkAddress, network: Network): Endpoint | undefined {
+function nodeEndpointOf(
+  node: Node,
+  { addresses }: NetworkAddress,
+  network: Network,
+): Endpoint | undefined {
   const nodeAddr = getDataPathAddr(node)
   if (nodeAddr === '') return undefined
   return {
     id: node.id,
     nodeAddr,
-    addresses: addresses.map(withoutLength),
+    addresses: addresses.map(withoutPrefixLength),
     serviceId: '',
     name: '',
     ...{ serving: false, starting: false },
@@ -342,7 +346,7 @@ function endOf(node: Node, { addresses }: NetworkAddress, network: Network): End
  * Returns a standalone container's endpoint on the network. Returns undefined if the overlay
  * traffic address of the container's host is not known yet.
  */
-function guestOf(
+function standaloneEndpointOf(
   node: Node,
   id: string,
   { on, network }: { readonly on: NetworkAddress; readonly network: Network },
@@ -350,7 +354,7 @@ function guestOf(
   const nodeAddr = getDataPathAddr(node)
   if (nodeAddr === '') return undefined
   return {
-    ...{ id, nodeAddr, addresses: on.addresses.map(withoutLength), serviceId: aliasId(id) },
+    ...{ id, nodeAddr, addresses: on.addresses.map(withoutPrefixLength), serviceId: aliasId(id) },
     name: findAttachment(node, id, network)?.name ?? '',
     ...{ serving: node.status?.state !== 'down', starting: false, path: pathOf(node, network) },
   }
@@ -405,12 +409,12 @@ function serviceOf(service: Service, { networkId, addresses }: NetworkAddress): 
     id: service.id,
     name: service.spec?.annotations?.name ?? '',
     aliases: attachment?.aliases ?? [],
-    virtualIps: addresses.map(withoutLength),
+    virtualIps: addresses.map(withoutPrefixLength),
     ports: listPorts(service),
     stack: service.spec?.annotations?.labels.get(STACK_LABEL) ?? '',
   }
 }
 
-function withoutLength(address: string): string {
+function withoutPrefixLength(address: string): string {
   return address.split('/')[0] ?? ''
 }

@@ -73,7 +73,7 @@ export class NetworkConvergence {
   /**
    * Records that the session's node has applied all network changes up to `index` in its kernel.
    */
-  noteHeld(session: Session, index: number): void {
+  noteApplied(session: Session, index: number): void {
     const behind = this.#behind.get(session)
     if (behind === undefined) return
     if (index >= behind.last) this.#behind.delete(session)

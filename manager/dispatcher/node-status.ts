@@ -31,7 +31,7 @@ const MISSED_PERIODS_MAX = 5
  * node. When many nodes go silent at once, they have probably lost their manager and need time to
  * reconnect one by one.
  */
-const RETURN_MS_EACH = 5
+const GRACE_PER_NODE_MS = 5
 
 /**
  * Each manager reports to the leader which network changes its nodes have applied. The leader
@@ -60,7 +60,7 @@ export type NodeStatusOptions = {
  * time out at a different moment. If each timeout caused a scan, the leader would be too busy to
  * receive heartbeats. A node whose stored object changes is still checked immediately.
  */
-const LOOK_MS_MIN = 250
+const SCAN_INTERVAL_MIN_MS = 250
 
 export class NodeStatus {
   readonly #term: number
@@ -72,14 +72,14 @@ export class NodeStatus {
    * clock that stops while this process is suspended.
    */
   #nowMs: number
-  #isHeld = false
+  #isPaused = false
   /** Information about the heartbeats of each node, by node id. */
-  #heard = new Map<string, CloneDetection>()
+  #heartbeats = new Map<string, CloneDetection>()
   /**
    * The ids of nodes that the next reconciler run must check even though they have not changed in
    * the store.
    */
-  #toLook = new Set<string>()
+  #toCheck = new Set<string>()
   /**
    * The latest report from each manager, keyed by Raft id. A report says that all nodes connected
    * to that manager have applied the network changes up to the log index `index`. `atMs` is the
@@ -111,8 +111,8 @@ export class NodeStatus {
    * while the other managers cannot reach this manager, so that no node is marked as down in the
    * meantime.
    */
-  hold(isHeld: boolean): void {
-    this.#isHeld = isHeld
+  setPaused(isHeld: boolean): void {
+    this.#isPaused = isHeld
   }
 
   /**
@@ -120,7 +120,7 @@ export class NodeStatus {
    * loop.
    */
   tick(nowMs: number): void {
-    if (!this.#isHeld) this.#nowMs = this.#time.at(nowMs)
+    if (!this.#isPaused) this.#nowMs = this.#time.at(nowMs)
   }
 
   /**
@@ -133,7 +133,7 @@ export class NodeStatus {
     const notReadyNodeIds: string[] = []
     for (const heartbeat of request.heartbeats) {
       const { nodeId, instance } = heartbeat
-      const reason = this.#hear(view, { ...heartbeat, holder: request.holder, periodMs })
+      const reason = this.#receive(view, { ...heartbeat, holder: request.holder, periodMs })
       if (reason !== undefined) refusals.push({ nodeId, instance, reason })
       else if (!this.#isReady(view, nodeId)) notReadyNodeIds.push(nodeId)
     }
@@ -162,7 +162,7 @@ export class NodeStatus {
    * has not sent a heartbeat yet.
    */
   findHolder(nodeId: string): number | undefined {
-    const holder = this.#heard.get(nodeId)?.holder
+    const holder = this.#heartbeats.get(nodeId)?.holder
     return holder === 0 ? undefined : holder
   }
 
@@ -171,7 +171,7 @@ export class NodeStatus {
    * node. Returns undefined if it is allowed.
    */
   findRefusal(view: View, asker: Process): string | undefined {
-    const heard = this.#heard.get(asker.nodeId)
+    const heard = this.#heartbeats.get(asker.nodeId)
     if (heard === undefined) return undefined
     const periodMs = heartbeatPeriodOf(view)
     return refusalOf(heard, { instance: asker.instance, periodMs, nowMs: this.#nowMs })
@@ -186,28 +186,28 @@ export class NodeStatus {
   reconcile(round: Round): Outcome {
     const periodMs = heartbeatPeriodOf(round.view)
     const changes: Change[] = []
-    for (const node of this.#nodesToLook(round, periodMs)) {
-      const change = this.#judge(node, { now: round.now, periodMs })
+    for (const node of this.#nodesToCheck(round, periodMs)) {
+      const change = this.#checkNode(node, { now: round.now, periodMs })
       if (change !== undefined) changes.push({ kind: 'update', table: 'nodes', object: change })
     }
     for (const nodeId of round.changed.ids.nodes)
-      if (round.view.nodes.get(nodeId) === undefined) this.#heard.delete(nodeId)
-    const nextMs = round.now + Math.max(LOOK_MS_MIN, this.#nextScanMs - this.#nowMs)
+      if (round.view.nodes.get(nodeId) === undefined) this.#heartbeats.delete(nodeId)
+    const nextMs = round.now + Math.max(SCAN_INTERVAL_MIN_MS, this.#nextScanMs - this.#nowMs)
     return { changes, nextMs: Number.isFinite(nextMs) ? nextMs : undefined }
   }
 
-  #hear(
+  #receive(
     view: View,
     heartbeat: RelayRequest['heartbeats'][number] & { holder: number; periodMs: number },
   ): string | undefined {
     const { nodeId, instance } = heartbeat
     if (view.nodes.get(nodeId) === undefined) return `node ${nodeId} is not part of the swarm`
-    const heard = this.#heard.get(nodeId) ?? newCloneDetection(this.#nowMs)
-    this.#heard.set(nodeId, heard)
+    const heard = this.#heartbeats.get(nodeId) ?? newCloneDetection(this.#nowMs)
+    this.#heartbeats.set(nodeId, heard)
     const before = heard.refused?.instance
     const reason = noteHeartbeat(heard, { ...heartbeat, nowMs: this.#nowMs })
     if (heard.refused !== undefined && heard.refused.instance !== before) {
-      this.#toLook.add(nodeId)
+      this.#toCheck.add(nodeId)
       const refused = heard.refused.instance
       this.#log.warn({ node: nodeId, inUse: instance, refused }, 'cloned identity found')
       // Two hosts share this node identity, and the duplicate has overwritten the node's stored
@@ -224,22 +224,22 @@ export class NodeStatus {
    */
   #isReady(view: View, nodeId: string): boolean {
     const isStored = view.nodes.get(nodeId)?.status?.state === 'ready'
-    return isStored && this.#heard.get(nodeId)?.wasReady === true
+    return isStored && this.#heartbeats.get(nodeId)?.wasReady === true
   }
 
   /**
    * Returns the nodes whose status must be checked now. If a heartbeat timeout might have expired,
    * these are all nodes. Otherwise they are only the nodes that changed since the last run.
    */
-  #nodesToLook({ view, changed }: Round, periodMs: number): Iterable<Node> {
+  #nodesToCheck({ view, changed }: Round, periodMs: number): Iterable<Node> {
     if (changed.all || this.#nowMs >= this.#nextScanMs) {
       this.#nextScanMs = Number.POSITIVE_INFINITY
-      this.#toLook.clear()
+      this.#toCheck.clear()
       this.#countOverdue(view, periodMs)
       return view.nodes.list()
     }
-    const ids = new Set([...changed.ids.nodes, ...this.#toLook])
-    this.#toLook.clear()
+    const ids = new Set([...changed.ids.nodes, ...this.#toCheck])
+    this.#toCheck.clear()
     return [...ids].flatMap((nodeId) => view.nodes.get(nodeId) ?? [])
   }
 
@@ -248,14 +248,14 @@ export class NodeStatus {
     for (const node of view.nodes.list())
       if (
         node.status?.state === 'ready' &&
-        this.#nowMs >= this.#heardOf(node, periodMs).heardMs + MISSED_PERIODS_MAX * periodMs
+        this.#nowMs >= this.#heartbeatOf(node, periodMs).heardMs + MISSED_PERIODS_MAX * periodMs
       )
         count += 1
     this.#overdueMax = count === 0 ? 0 : Math.max(this.#overdueMax, count)
   }
 
-  #judge(node: Node, time: { now: number; periodMs: number }): Node | undefined {
-    const heard = this.#heardOf(node, time.periodMs)
+  #checkNode(node: Node, time: { now: number; periodMs: number }): Node | undefined {
+    const heard = this.#heartbeatOf(node, time.periodMs)
     const status = node.status ?? emptyNodeStatus
     heard.wasReady = status.state === 'ready'
     const down = (message: string): Node => {
@@ -267,8 +267,8 @@ export class NodeStatus {
     if (status.state === 'disconnected') {
       // Heartbeats cannot reach this leader at the moment, so a silent node may well be alive. The
       // node is not marked as down yet, but is checked again soon.
-      if (this.#isHeld) {
-        this.#scanBy(this.#nowMs + LOOK_MS_MIN)
+      if (this.#isPaused) {
+        this.#scanBy(this.#nowMs + SCAN_INTERVAL_MIN_MS)
         return undefined
       }
       if (time.now >= node.returnUntilMs) return down('did not return in time')
@@ -277,16 +277,16 @@ export class NodeStatus {
     }
     if (status.state !== 'ready') return undefined
     const overdueMs = heard.heardMs + MISSED_PERIODS_MAX * time.periodMs
-    const downMs = overdueMs + Math.max(0, this.#overdueMax - 1) * RETURN_MS_EACH
+    const downMs = overdueMs + Math.max(0, this.#overdueMax - 1) * GRACE_PER_NODE_MS
     if (this.#nowMs >= downMs) return down('heartbeat failure')
     // Check once when the node's heartbeat becomes overdue, and again when the node is due to be
     // marked as down. The first check counts all silent nodes, because the timeout grows with their
     // number.
     this.#scanBy(this.#nowMs < overdueMs ? overdueMs : downMs)
-    return this.#nameClones(node, heard)
+    return this.#reportClones(node, heard)
   }
 
-  #nameClones(node: Node, heard: CloneDetection): Node | undefined {
+  #reportClones(node: Node, heard: CloneDetection): Node | undefined {
     const status = node.status ?? emptyNodeStatus
     const { refused } = heard
     const message =
@@ -302,13 +302,13 @@ export class NodeStatus {
    * is treated as if it had just sent a heartbeat. After a leader election, nodes get one extra
    * heartbeat period to reconnect.
    */
-  #heardOf(node: Node, periodMs: number): CloneDetection {
-    const known = this.#heard.get(node.id)
+  #heartbeatOf(node: Node, periodMs: number): CloneDetection {
+    const known = this.#heartbeats.get(node.id)
     const isReady = node.status?.state === 'ready'
     if (known === undefined) {
       const heardMs = Math.max(this.#electedMs + periodMs, isReady ? this.#nowMs : 0)
       const heard = newCloneDetection(heardMs)
-      this.#heard.set(node.id, heard)
+      this.#heartbeats.set(node.id, heard)
       return heard
     }
     if (isReady && !known.wasReady) known.heardMs = Math.max(known.heardMs, this.#nowMs)

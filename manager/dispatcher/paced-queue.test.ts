@@ -48,10 +48,10 @@ test('remove() cancels the next turn, even of a key in flight', () => {
   expect(queue.take(0)).toBe(c)
 })
 
-test('rest() pauses the queue until the given time', () => {
+test('pauseUntil() pauses the queue until the given time', () => {
   const queue = newQueue(1)
 
-  queue.rest(100)
+  queue.pauseUntil(100)
 
   expect(queue.take(99)).toBeUndefined()
   expect(queue.take(100)).toBe(a)

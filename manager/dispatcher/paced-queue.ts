@@ -17,7 +17,7 @@ export class PacedQueue<K extends object> {
    */
   #inFlight = new Map<K, boolean>()
   /** The queue is paused until this time, in monotonic milliseconds. */
-  #restUntilMs = 0
+  #pausedUntilMs = 0
 
   constructor(inFlightMax: number) {
     this.#inFlightMax = inFlightMax
@@ -51,7 +51,7 @@ export class PacedQueue<K extends object> {
    * empty, is paused after a failure, or has too many writes in flight.
    */
   take(nowMs: number): K | undefined {
-    if (nowMs < this.#restUntilMs || this.#inFlight.size >= this.#inFlightMax) return undefined
+    if (nowMs < this.#pausedUntilMs || this.#inFlight.size >= this.#inFlightMax) return undefined
     for (const key of this.#waiting) {
       this.#waiting.delete(key)
       this.#inFlight.set(key, false)
@@ -68,7 +68,7 @@ export class PacedQueue<K extends object> {
   }
 
   /** Pauses the queue until the monotonic time `untilMs`. */
-  rest(untilMs: number): void {
-    this.#restUntilMs = Math.max(this.#restUntilMs, untilMs)
+  pauseUntil(untilMs: number): void {
+    this.#pausedUntilMs = Math.max(this.#pausedUntilMs, untilMs)
   }
 }

@@ -15,12 +15,12 @@ export class ReadIndexRequests<S extends object> {
   #waiting = new Set<S>()
   #inFlight: { readonly id: number; readonly sessions: ReadonlySet<S> } | undefined
   /** The monotonic time at which the current ReadIndex request was sent, in milliseconds. */
-  #askedMs = 0
+  #sentMs = 0
   /**
    * After a failed ReadIndex request, no new one is sent before this monotonic time, in
    * milliseconds.
    */
-  #restUntilMs = 0
+  #retryAtMs = 0
   #lastId = 0
 
   add(session: S): void {
@@ -36,12 +36,12 @@ export class ReadIndexRequests<S extends object> {
    * no session is waiting or no request may be sent now.
    */
   take(nowMs: number): number | undefined {
-    if (this.#inFlight !== undefined && nowMs - this.#askedMs >= READ_TIMEOUT_MS)
+    if (this.#inFlight !== undefined && nowMs - this.#sentMs >= READ_TIMEOUT_MS)
       this.fail(this.#inFlight.id, nowMs)
     if (this.#inFlight !== undefined || this.#waiting.size === 0) return undefined
-    if (nowMs < this.#restUntilMs) return undefined
+    if (nowMs < this.#retryAtMs) return undefined
     this.#lastId += 1
-    this.#askedMs = nowMs
+    this.#sentMs = nowMs
     this.#inFlight = { id: this.#lastId, sessions: this.#waiting }
     this.#waiting = new Set()
     return this.#lastId
@@ -64,6 +64,6 @@ export class ReadIndexRequests<S extends object> {
    */
   fail(id: number, nowMs: number): void {
     for (const session of this.finish(id)) this.#waiting.add(session)
-    this.#restUntilMs = nowMs + READ_RETRY_MS
+    this.#retryAtMs = nowMs + READ_RETRY_MS
   }
 }

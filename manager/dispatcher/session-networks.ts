@@ -14,7 +14,7 @@ import {
 } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { hasLeftNetworks } from '../model/networks.ts'
-import type { NetworkBook, Page, Touched } from './network-book.ts'
+import type { NetworkBook, NetworkTable, Touched } from './network-book.ts'
 
 /**
  * The part of a network's data that is sent to a node. `without-ends` is used only for the ingress
@@ -22,12 +22,12 @@ import type { NetworkBook, Page, Touched } from './network-book.ts'
  */
 type Part = 'all' | 'without-ends'
 
-export type NetworkNews = {
+export type NetworkUpdate = {
   readonly networks: readonly NetworkChange[]
   readonly removedNetworkIds: readonly string[]
 }
 
-const NO_NEWS: NetworkNews = { networks: [], removedNetworkIds: [] }
+const NO_UPDATE: NetworkUpdate = { networks: [], removedNetworkIds: [] }
 
 export class SessionNetworks {
   readonly #nodeId: string
@@ -81,13 +81,13 @@ export class SessionNetworks {
   /**
    * Returns the network changes to send to a node that runs these tasks, and records them as sent.
    */
-  next(tasks: Iterable<Task>): NetworkNews {
+  next(tasks: Iterable<Task>): NetworkUpdate {
     const parts = this.#listParts(tasks)
-    if (parts.size === 0 && this.#sent.size === 0) return NO_NEWS
+    if (parts.size === 0 && this.#sent.size === 0) return NO_UPDATE
     const removedNetworkIds = [...this.#sent.keys()].filter((id) => !parts.has(id))
     const networks = [...parts].flatMap(([id, part]) => {
       const page = this.#book.find(id)
-      return page === undefined ? [] : this.#tellOf(page, part)
+      return page === undefined ? [] : this.#listChanges(page, part)
     })
     this.#sent = parts
     this.#touched.clear()
@@ -106,7 +106,10 @@ export class SessionNetworks {
     return parts
   }
 
-  #tellOf({ network, endpoints, services }: Page, part: Part): readonly NetworkChange[] {
+  #listChanges(
+    { network, endpoints, services }: NetworkTable,
+    part: Part,
+  ): readonly NetworkChange[] {
     const isKnown = (endpoint: Endpoint): boolean =>
       part === 'all' || endpoint.serviceId !== '' || endpoint.id === this.#nodeId
     if (this.#sent.get(network.id) !== part) {

@@ -14,7 +14,7 @@ import type { View } from '../store/view.ts'
 import { listDependencies } from './dependencies.ts'
 import { NetworkBook } from './network-book.ts'
 import { NetworkConvergence } from './network-convergence.ts'
-import { listManagers, type Session, takeNews } from './session.ts'
+import { listManagers, type Session, takeUpdates } from './session.ts'
 
 /**
  * How long changes for a node are batched before they are sent. A batch is sent early once it has
@@ -26,7 +26,7 @@ const CHANGES_MAX = 100
  * The maximum total size of the secrets and configs in flight to all nodes, in bytes. Once the
  * limit is reached, new ones wait until earlier ones are delivered.
  */
-const CARRIED_BYTES_MAX = 64 * 2 ** 20
+const IN_FLIGHT_BYTES_MAX = 64 * 2 ** 20
 
 export type SessionUpdatesOptions = {
   readonly view: View
@@ -45,7 +45,7 @@ export class SessionUpdates {
   /** Sessions with unsent assignments. */
   #due = new Set<Session>()
   /** Maps each session to the number of bytes of secrets and configs that are in flight to it. */
-  #carried = new Map<Session, number>()
+  #inFlightBytes = new Map<Session, number>()
 
   constructor({ view, send, close }: SessionUpdatesOptions) {
     this.#send = send
@@ -75,7 +75,7 @@ export class SessionUpdates {
    */
   begin(session: Session, nowMs: number): void {
     this.#sessions.set(session.nodeId, session)
-    this.#tell(session)
+    this.#notify(session)
     this.#due.add(session)
     this.sendAssignments(session, nowMs)
   }
@@ -83,7 +83,7 @@ export class SessionUpdates {
   forget(session: Session): void {
     if (this.#sessions.get(session.nodeId) === session) this.#sessions.delete(session.nodeId)
     this.#due.delete(session)
-    this.#carried.delete(session)
+    this.#inFlightBytes.delete(session)
     this.convergence.forget(session)
   }
 
@@ -103,7 +103,7 @@ export class SessionUpdates {
       } else if (change.table === 'nodes') {
         isForAll ||= isMember(before, id) || isMember(view, id)
         const session = this.#sessions.get(id)
-        if (session !== undefined) this.#tell(session)
+        if (session !== undefined) this.#notify(session)
       } else if (change.table === 'clusters') isForAll = true
     }
     for (const [networkId, ids] of this.networks.apply(view, changes)) {
@@ -114,7 +114,7 @@ export class SessionUpdates {
           this.convergence.noteChange(session, view.index)
         }
     }
-    if (isForAll || heartbeatPeriodOf(before) !== heartbeatPeriodOf(view)) this.#tellAll()
+    if (isForAll || heartbeatPeriodOf(before) !== heartbeatPeriodOf(view)) this.#notifyAll()
     for (const session of touched) {
       this.#due.add(session)
       this.sendAssignments(session, nowMs)
@@ -128,7 +128,7 @@ export class SessionUpdates {
   reset(view: View, nowMs: number): void {
     this.#view = view
     this.networks.reset(view)
-    this.#tellAll()
+    this.#notifyAll()
     for (const session of [...this.#sessions.values()]) {
       session.assignments.touchAll(view)
       this.#due.add(session)
@@ -141,8 +141,8 @@ export class SessionUpdates {
    * message per `INTERVAL_MS`.
    */
   tick(nowMs: number): void {
-    for (const session of this.#carried.keys())
-      if (session.blockedMs === undefined) this.#carried.delete(session)
+    for (const session of this.#inFlightBytes.keys())
+      if (session.blockedMs === undefined) this.#inFlightBytes.delete(session)
     for (const session of this.#due) this.sendAssignments(session, nowMs)
   }
 
@@ -159,7 +159,7 @@ export class SessionUpdates {
       this.#close(session, 'unavailable', 'the store of this manager went back: try another one')
       return
     }
-    if (!this.#mayCarry(session)) return
+    if (!this.#tryReserve(session)) return
     this.#due.delete(session)
     const message = assignments.next(this.#view)
     if (message === undefined) return
@@ -187,27 +187,27 @@ export class SessionUpdates {
    * those in this agent's next message fit within the limit. If they do, their size is added to the
    * total.
    */
-  #mayCarry(session: Session): boolean {
+  #tryReserve(session: Session): boolean {
     const bytes = session.assignments.measureDependencies(this.#view)
     if (bytes === 0) return true
-    const carried = [...this.#carried.values()].reduce((sum, each) => sum + each, 0)
-    if (carried > 0 && carried + bytes > CARRIED_BYTES_MAX) return false
-    this.#carried.set(session, bytes)
+    const carried = [...this.#inFlightBytes.values()].reduce((sum, each) => sum + each, 0)
+    if (carried > 0 && carried + bytes > IN_FLIGHT_BYTES_MAX) return false
+    this.#inFlightBytes.set(session, bytes)
     return true
   }
 
-  #tellAll(): void {
+  #notifyAll(): void {
     const managers = listManagers(this.#view)
     if (JSON.stringify(managers) !== JSON.stringify(this.#managers)) this.#managers = managers
-    for (const session of [...this.#sessions.values()]) this.#tell(session)
+    for (const session of [...this.#sessions.values()]) this.#notify(session)
   }
 
-  #tell(session: Session): void {
+  #notify(session: Session): void {
     if (this.#view.nodes.get(session.nodeId) === undefined) {
       this.#close(session, 'not-found', `node ${session.nodeId} was removed from the swarm`)
       return
     }
-    for (const body of takeNews(session, this.#view, this.#managers)) this.#send(session, body)
+    for (const body of takeUpdates(session, this.#view, this.#managers)) this.#send(session, body)
   }
 }
 

@@ -259,7 +259,7 @@ function retry<K extends object>(
     retriable ||
     ['unavailable', 'deadline-exceeded', 'aborted', 'resource-exhausted'].includes(code)
   if (!isPassing) return false
-  queue.rest(nowMs + RETRY_MS)
+  queue.pauseUntil(nowMs + RETRY_MS)
   queue.add(key)
   return true
 }

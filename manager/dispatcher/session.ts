@@ -21,7 +21,7 @@ import type { NetworkBook } from './network-book.ts'
  * therefore spread over a window of this many milliseconds times the number of nodes. For 1,000
  * nodes, the window is 20 s.
  */
-const RENEWAL_MS_EACH = 20
+const RENEWAL_PER_NODE_MS = 20
 
 export type Phase =
   /** The agent has connected and must now send the message `hello`. */
@@ -125,7 +125,7 @@ export function newSession(
  * Returns messages for the values that changed since they were last sent to this agent, and records
  * them as sent. Task assignments are not included.
  */
-export function takeNews(
+export function takeUpdates(
   session: Session,
   view: View,
   managers: readonly ManagerAddress[],
@@ -179,6 +179,6 @@ function nodeChangeOf(
       .map(([key, value]) => `${key}=${value}`)
       .sort(),
     renewCertificate: isRoleOther || isRootOther,
-    renewWithinMs: isRootOther && !isRoleOther ? view.nodes.size * RENEWAL_MS_EACH : 0,
+    renewWithinMs: isRootOther && !isRoleOther ? view.nodes.size * RENEWAL_PER_NODE_MS : 0,
   }
 }

@@ -18,7 +18,7 @@ import type { View } from '../store/view.ts'
 import { getState } from './task.ts'
 
 /** The maximum number of nodes that fetch an image from one node at the same time. */
-const READERS_OF_NODE = 2
+const READERS_PER_NODE = 2
 const PEERS_MAX = 8
 /**
  * The maximum number of fallback peers to list, for use if fetching an image from the preferred
@@ -50,7 +50,7 @@ export function listImagePeers(view: View, nodeId: string, image: string): reado
   const others = [...wanting.values()].filter(({ node }) => !holders.has(node.id)).sort(byRank)
   const order = [...first, ...others]
   const own = order.findIndex(({ node }) => node.id === nodeId)
-  const above = listAbove(own, first.length).flatMap((at) => order[at] ?? [])
+  const above = listAncestors(own, first.length).flatMap((at) => order[at] ?? [])
   const spare = first.filter((each) => !above.includes(each)).slice(0, SPARE_MAX)
   return [...above.slice(0, PEERS_MAX - spare.length), ...spare].map(({ node }) =>
     toPeer(node, holders.has(node.id)),
@@ -113,12 +113,12 @@ export function findLoadedImage(
  * Nodes are numbered from 0, and `own` is the number of the node in question. `holders` is the
  * count of nodes that already have the image. They get the lowest numbers.
  */
-function listAbove(own: number, holders: number): readonly number[] {
+function listAncestors(own: number, holders: number): readonly number[] {
   const above: number[] = []
   for (let at = own; at >= Math.max(holders, 1); ) {
     // Compute the parent of node `at`. If no node has the image yet, node 0 acts as the only source
     // and pulls the image from the registry.
-    at = Math.floor((at - Math.max(holders, 1)) / READERS_OF_NODE)
+    at = Math.floor((at - Math.max(holders, 1)) / READERS_PER_NODE)
     above.push(at)
   }
   return above

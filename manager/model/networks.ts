@@ -91,7 +91,7 @@ export function isIngressPublished(endpoint: EndpointSpec | undefined): boolean 
 export function listPorts({ spec, ports }: Service): readonly PortConfig[] {
   const chosen = [...ports]
   return (spec?.endpoint?.ports ?? []).map((port) => {
-    if (!isChosen(port)) return port
+    if (!isAutoAssigned(port)) return port
     const at = chosen.findIndex((each) => isSamePort(each, port))
     return at < 0 ? port : { ...port, publishedPort: chosen.splice(at, 1)[0]?.publishedPort ?? 0 }
   })
@@ -119,7 +119,7 @@ export function findTakenPort(
     if (service.id === id) continue
     const taken = listPorts(service)
     for (const port of ports) {
-      const inWay = taken.find((each) => areInWay(port, each))
+      const inWay = taken.find((each) => isConflicting(port, each))
       if (inWay !== undefined) return { port, inWay, service }
     }
   }
@@ -130,7 +130,7 @@ export function findTakenPort(
  * Returns whether two published ports conflict. Two host-mode ports never conflict, because the
  * scheduler does not put two tasks with the same host port on one node.
  */
-function areInWay(left: PortConfig, right: PortConfig): boolean {
+function isConflicting(left: PortConfig, right: PortConfig): boolean {
   return (
     left.publishedPort > 0 &&
     left.publishedPort === right.publishedPort &&
@@ -143,7 +143,7 @@ function areInWay(left: PortConfig, right: PortConfig): boolean {
  * Returns whether the published port number is assigned by the swarm because the user did not set
  * one.
  */
-export function isChosen(port: PortConfig): boolean {
+export function isAutoAssigned(port: PortConfig): boolean {
   return port.publishMode === 'ingress' && port.publishedPort === 0
 }
 

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest'
 import type { Task } from '../../proto/gen/objects.ts'
 import { type Part, task } from '../../test/build.ts'
-import { countRestarts, getRestartDelayMs, hasGrownFully } from './restart-delay.ts'
+import { countRestarts, getRestartDelayMs, isAtMaxBackoff } from './restart-delay.ts'
 
 /** Returns a task that failed after running for `ranMs`. */
 function failed(ranMs: number, part: Part<Task> = {}): Task {
@@ -27,7 +27,7 @@ test('the delay is 5 s if the policy has none', () => {
 test('restarts are not counted if the delay does not grow', () => {
   const plain = failed(0, { restartsInRow: 3, spec: { restart: { delayMs: 1_000 } } })
 
-  expect([getRestartDelayMs(plain), countRestarts(plain), hasGrownFully(plain)]).toEqual([
+  expect([getRestartDelayMs(plain), countRestarts(plain), isAtMaxBackoff(plain)]).toEqual([
     1_000,
     0,
     false,
@@ -46,7 +46,7 @@ test.each([
 
   expect(getRestartDelayMs(last)).toBe(delayMs)
   expect(countRestarts(last)).toBe(count + 1)
-  expect(hasGrownFully(last)).toBe(isGrown)
+  expect(isAtMaxBackoff(last)).toBe(isGrown)
 })
 
 test('a task that ran at least as long as the maximum delay restarts the count', () => {

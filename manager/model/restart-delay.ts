@@ -28,7 +28,7 @@ export function countRestarts(task: Task): number {
 }
 
 /** Returns whether the task's restart backoff has reached its maximum. */
-export function hasGrownFully(task: Task): boolean {
+export function isAtMaxBackoff(task: Task): boolean {
   const maxMs = task.spec?.restart?.maxDelayMs ?? 0
   return maxMs > 0 && getRestartDelayMs(task) === maxMs
 }

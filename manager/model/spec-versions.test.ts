@@ -10,7 +10,7 @@ import type { ValueType } from '../../proto/proto-file.ts'
 import { cluster, node, service, storeWith } from '../../test/build.ts'
 import { RELEASED_FIELDS, RELEASED_VALUES } from '../../test/released-specs.ts'
 import { CLUSTER_VERSION } from './cluster-version.ts'
-import { findTooNew, findUnspoken, NEW_FIELDS, type Spec } from './spec-versions.ts'
+import { findTooNew, findUnsupported, NEW_FIELDS, type Spec } from './spec-versions.ts'
 
 const { files } = readTree(join(import.meta.dirname, '..', '..', 'proto'))
 const messages = new Map(
@@ -77,7 +77,7 @@ test('the refusal names the field, both versions, and the managers to upgrade', 
     ],
   }).view()
 
-  const refusal = findUnspoken(view, specOf({ networksBesideTask: true }))
+  const refusal = findUnsupported(view, specOf({ networksBesideTask: true }))
 
   expect(refusal?.code).toBe('failed-precondition')
   expect(refusal?.message).toBe(

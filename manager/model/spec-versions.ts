@@ -9,16 +9,16 @@
 import { SwarmError } from '../../lib/errors.ts'
 import { isObject } from '../../lib/json.ts'
 import type { ClusterSpec, LogDriver, NodeSpec, ServiceSpec } from '../../proto/gen/specs.ts'
-import { findYoungPart } from '../../proto/log-driver.ts'
+import { findNewerFeature } from '../../proto/log-driver.ts'
 import type { View } from '../store/view.ts'
 
 /**
  * A spec field or value that older versions of tsswarm do not know. `since` is the cluster version
  * that introduced it, and `name` is its name in user-facing messages.
  */
-export type NewPart = { readonly since: number; readonly name: string }
+export type SpecFeature = { readonly since: number; readonly name: string }
 
-function since(version: number, name: string): NewPart {
+function since(version: number, name: string): SpecFeature {
   return { since: version, name }
 }
 
@@ -27,7 +27,7 @@ function since(version: number, name: string): NewPart {
  * written with the TypeScript property names. If a path passes through a list, the rest of the path
  * applies to every item of the list. A key of the form `path=value` marks a new enum value.
  */
-export const NEW_FIELDS: Readonly<Record<string, NewPart>> = {
+export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
   'ServiceSpec.exactDurations': since(3, 'a duration with a part of a millisecond'),
   'ServiceSpec.dependencies': since(3, 'Dependencies'),
   'ServiceSpec.networksBesideTask': since(3, 'Networks'),
@@ -53,17 +53,17 @@ export type Spec =
  * Returns a 'failed-precondition' error if the spec contains a field or value that is newer than
  * the cluster version. Otherwise returns undefined.
  */
-export function findUnspoken(view: View, spec: Spec): SwarmError | undefined {
+export function findUnsupported(view: View, spec: Spec): SwarmError | undefined {
   const [cluster] = view.clusters.list()
   const found = cluster && findTooNew(spec, cluster.clusterVersion)
-  return found && refuseNewPart(view, found)
+  return found && refuseNewFeature(view, found)
 }
 
 /**
  * Returns a 'failed-precondition' error if the cluster version does not support this field or
  * value, and undefined otherwise.
  */
-export function refuseNewPart(view: View, { name, since }: NewPart): SwarmError | undefined {
+export function refuseNewFeature(view: View, { name, since }: SpecFeature): SwarmError | undefined {
   const [cluster] = view.clusters.list()
   if (cluster === undefined || cluster.clusterVersion >= since) return undefined
   const behind = [...view.nodes.list()]
@@ -83,7 +83,7 @@ export function refuseNewPart(view: View, { name, since }: NewPart): SwarmError 
  * Returns the spec's first field or value that is too new for this cluster version, or undefined if
  * there is none.
  */
-export function findTooNew({ kind, spec }: Spec, version: number): NewPart | undefined {
+export function findTooNew({ kind, spec }: Spec, version: number): SpecFeature | undefined {
   for (const [key, part] of Object.entries(NEW_FIELDS)) {
     const [path = '', word] = key.split('=')
     const [root, ...names] = path.split('.')
@@ -94,7 +94,7 @@ export function findTooNew({ kind, spec }: Spec, version: number): NewPart | und
   if (version >= LOG_DRIVERS_SINCE || kind === 'NodeSpec') return undefined
   const logDriver: LogDriver | undefined =
     kind === 'ServiceSpec' ? spec.task?.logDriver : spec.logDriver
-  const name = logDriver && findYoungPart(logDriver)
+  const name = logDriver && findNewerFeature(logDriver)
   return name === undefined ? undefined : { name, since: LOG_DRIVERS_SINCE }
 }
 

@@ -28,7 +28,7 @@ export function listStackServices(view: View, name: string): readonly Service[] 
  * revision number is kept.
  */
 export function listRevisions(view: View, name: string): readonly Stack[] {
-  return listStored(view, name).filter((stack) => !isEnded(stack))
+  return listStored(view, name).filter((stack) => !isTombstone(stack))
 }
 
 /**
@@ -43,14 +43,14 @@ export function getLastNumber(view: View, name: string): number {
  * Returns a one-element list with the stack's tombstone, or an empty list if there is none. A
  * tombstone is a record that preserves the last revision number of a removed stack.
  */
-export function listEnded(view: View, name: string): readonly Stack[] {
-  return listStored(view, name).filter(isEnded)
+export function listTombstones(view: View, name: string): readonly Stack[] {
+  return listStored(view, name).filter(isTombstone)
 }
 
 /**
  * The store remembers the last revision number of each removed stack, for at most this many stacks.
  */
-const ENDED_MAX = 500
+const TOMBSTONES_MAX = 500
 
 /**
  * Returns the changes that delete a stack's revision history once the stack has no services left. A
@@ -59,11 +59,11 @@ const ENDED_MAX = 500
  */
 export function endRevisions(view: View, name: string): readonly Change[] {
   const [newest, ...older] = listStored(view, name)
-  if (newest === undefined || isEnded(newest)) return []
+  if (newest === undefined || isTombstone(newest)) return []
   const ended = [...view.stacks.list()]
-    .filter((stack) => isEnded(stack) && stack.name !== name)
+    .filter((stack) => isTombstone(stack) && stack.name !== name)
     .sort((left, right) => (left.meta?.updatedMs ?? 0) - (right.meta?.updatedMs ?? 0))
-  const surplus = ended.slice(0, Math.max(0, ended.length + 1 - ENDED_MAX))
+  const surplus = ended.slice(0, Math.max(0, ended.length + 1 - TOMBSTONES_MAX))
   return [
     { kind: 'update', table: 'stacks', object: { ...newest, services: [] } },
     ...[...older, ...surplus].map(({ id }) => ({ kind: 'remove', table: 'stacks', id }) as const),
@@ -74,7 +74,7 @@ function listStored(view: View, name: string): readonly Stack[] {
   return [...view.stacks.by('name', name)].sort((left, right) => right.revision - left.revision)
 }
 
-function isEnded({ services }: Stack): boolean {
+function isTombstone({ services }: Stack): boolean {
   return services.length === 0
 }
 

@@ -97,7 +97,7 @@ export function replacesTasks(before: Service, after: Service): boolean {
  * - The outgoing spec is still being rolled out, and the change replaces no tasks (as with
  *   scaling).
  */
-export function formerOf(
+export function previousSpecOf(
   before: Service,
   after: Service,
 ): Pick<Service, 'previousSpec' | 'previousSpecVersion'> {

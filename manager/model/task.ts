@@ -221,7 +221,7 @@ export function getState(task: Task): TaskState {
  * Returns whether the task failed because of the daemon, the host or the container runtime, rather
  * than because of its own program.
  */
-export function isUnseen(task: Task): boolean {
+export function isInfraFailure(task: Task): boolean {
   return getState(task) === 'failed' && task.status?.unseen === true
 }
 
@@ -232,8 +232,8 @@ export function isUnseen(task: Task): boolean {
  * Returns false for the second such failure in a row, because the task itself might be crashing the
  * daemon. `before` lists the earlier tasks of the same replica.
  */
-export function wasUnseen(task: Task, before: readonly Task[]): boolean {
-  if (!isUnseen(task)) return false
+export function isExcusedFailure(task: Task, before: readonly Task[]): boolean {
+  if (!isInfraFailure(task)) return false
   const replaced = before.find(({ id }) => id === task.replaces)
   return replaced?.specVersion !== task.specVersion || replaced.status?.unseen !== true
 }

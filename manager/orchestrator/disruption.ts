@@ -39,7 +39,7 @@ export function countDisruptionsLeft(
   let finished = 0
   for (const { tasks } of listSlots(view, service)) {
     const last = findFinished(tasks, now)
-    const isWanted = listWanted(tasks).some((task) => !isKeptAway(view, task))
+    const isWanted = listWanted(tasks).some((task) => !isWaitingForNode(view, task))
     if (last === undefined ? isWanted : isDue(view, service, last)) wanted++
     else if (last !== undefined && !tasks.some(isMissing)) finished++
     if (tasks.some((task) => isAvailable(view, task) && !endsNow(view, task, now))) available++
@@ -54,7 +54,7 @@ export function countDisruptionsLeft(
  * does not count towards the service's limit on unavailable tasks (the disruption budget). It
  * cannot run anywhere else, and the node might never return.
  */
-function isKeptAway(view: View, task: Task): boolean {
+function isWaitingForNode(view: View, task: Task): boolean {
   return task.slot === 0 && isKept(task) && view.nodes.get(task.nodeId)?.status?.state === 'down'
 }
 

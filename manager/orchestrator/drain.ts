@@ -20,20 +20,20 @@ import { countDisruptionsLeft } from './disruption.ts'
 import {
   isDrainOver,
   isLeaving,
-  isMoved,
+  isMovable,
   isMoving,
-  isWaitedFor,
   mayRunBeside,
+  mayStayUntilDeadline,
 } from './draining-tasks.ts'
-import { type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
+import { type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { replaceTask } from './restart.ts'
 import {
   createTask,
   endTasks,
-  getHopelessMs,
+  getPlaceDeadlineMs,
   isPrepared,
   isUnplaced,
-  listByMerit,
+  listBestFirst,
   listSlots,
   listWanted,
   type Slot,
@@ -51,8 +51,8 @@ export function newDrainReconciler(): Reconcile {
       if (round.changed.all) unsettled.clear()
       return listTouched(round, unsettled)
     },
-    lookAt: (round, serviceId) => {
-      const look = lookAt(round, serviceId)
+    reconcileKey: (round, serviceId) => {
+      const look = reconcileKey(round, serviceId)
       if (look === NOTHING) unsettled.delete(serviceId)
       else unsettled.add(serviceId)
       return look
@@ -85,12 +85,12 @@ type Drain = {
   left: number
 }
 
-function lookAt(round: Round, serviceId: string): Look {
+function reconcileKey(round: Round, serviceId: string): KeyOutcome {
   const service = round.view.services.get(serviceId)
-  if (service === undefined || !isMoved(service)) return NOTHING
+  if (service === undefined || !isMovable(service)) return NOTHING
   const slots = listSlots(round.view, service).map((slot) => ({
     slot,
-    ...divide(round.view, service, slot),
+    ...partitionTasks(round.view, service, slot),
   }))
   if (slots.every(({ leaving, staying }) => leaving.length === 0 && staying.length < 2))
     return NOTHING
@@ -99,11 +99,11 @@ function lookAt(round: Round, serviceId: string): Look {
   let nextMs: number | undefined
   for (const { slot, leaving, staying } of slots) {
     changes.push(...endSurplus(drain, staying))
-    changes.push(...moveOn(drain, { slot, leaving, staying }))
+    changes.push(...migrateSlot(drain, { slot, leaving, staying }))
     if (leaving.length === 0) continue
-    const untilMs = leaving.map((task) => getUntilMs(round.view, task))
+    const untilMs = leaving.map((task) => getDeadlineMs(round.view, task))
     const later = untilMs.filter((atMs) => atMs > round.now)
-    nextMs = [...later, getLookMs(round, staying)].reduce(earlier, nextMs)
+    nextMs = [...later, getRecheckMs(round, staying)].reduce(earlier, nextMs)
   }
   return { changes, nextMs }
 }
@@ -118,7 +118,7 @@ type Parts = {
   readonly staying: readonly Task[]
 }
 
-function divide(view: View, service: Service, slot: Slot): Parts {
+function partitionTasks(view: View, service: Service, slot: Slot): Parts {
   const wanted = listWanted(slot.tasks)
   const leaving = wanted.filter((task) => isLeaving(view, service, task))
   return { leaving, staying: wanted.filter((task) => !leaving.includes(task)) }
@@ -128,20 +128,20 @@ function divide(view: View, service: Service, slot: Slot): Parts {
  * Returns the task's drain deadline, in cluster time. At the deadline, the task is stopped even if
  * it has no running successor.
  */
-function getUntilMs(view: View, task: Task): number {
+function getDeadlineMs(view: View, task: Task): number {
   return view.nodes.get(task.nodeId)?.drainUntilMs ?? 0
 }
 
 /**
  * Stops a slot's surplus tasks, for example after a drain was cancelled. `staying` contains the
  * tasks that are not being moved off a node. Of those that match the service's current spec, only
- * the best is kept (see `listByMerit`). Tasks with an older spec are left to the rolling update.
+ * the best is kept (see `listBestFirst`). Tasks with an older spec are left to the rolling update.
  */
 function endSurplus({ round, service }: Drain, staying: readonly Task[]): readonly Change[] {
   const current = staying.filter(
     (task) => !isTaskDirty(task, service, round.view.nodes.get(task.nodeId)),
   )
-  return endTasks(listByMerit(current).slice(1), 'shutdown', round.now)
+  return endTasks(listBestFirst(current).slice(1), 'shutdown', round.now)
 }
 
 /**
@@ -152,21 +152,21 @@ function endSurplus({ round, service }: Drain, staying: readonly Task[]): readon
  * - The replacement cannot start until the old task stops, and the service can afford one more
  *   unavailable replica (see `disruption.ts`).
  */
-function moveOn(
+function migrateSlot(
   drain: Drain,
   { slot, leaving, staying }: Parts & { readonly slot: Slot },
 ): readonly Change[] {
   const { round, service } = drain
-  const [best, ...others] = listByMerit(leaving)
+  const [best, ...others] = listBestFirst(leaving)
   if (best === undefined) return []
   const changes = [...endTasks(others, 'shutdown', round.now)]
   const isUp = staying.some((task) => getState(task) === 'running')
   if (isUp) return [...changes, ...endTasks([best], 'shutdown', round.now)]
   const runs = best.desiredState === 'running' && getState(best) === 'running'
   if (runs && !isDrainOver(round.view, best, round.now)) {
-    const [successor] = listByMerit(staying)
+    const [successor] = listBestFirst(staying)
     if (successor === undefined) return [...changes, prepareSuccessor(drain, slot, best)]
-    if (!isToMakeRoom(drain, best, successor)) return changes
+    if (!mustStopFirst(drain, best, successor)) return changes
     if (drain.left <= 0) return changes
     drain.left--
   }
@@ -186,11 +186,15 @@ function moveOn(
  * The second case does not apply if the running task is being rebalanced, or is allowed to stay
  * until the drain deadline.
  */
-function isToMakeRoom({ round, service }: Drain, task: Task, successor: Task): boolean {
+function mustStopFirst({ round, service }: Drain, task: Task, successor: Task): boolean {
   const { view, now } = round
   if (isHeldBack(service, successor)) return false
   if (isUnplaced(successor))
-    return !isMoving(task) && !isWaitedFor(view, service, task) && now >= getHopelessMs(successor)
+    return (
+      !isMoving(task) &&
+      !mayStayUntilDeadline(view, service, task) &&
+      now >= getPlaceDeadlineMs(successor)
+    )
   return (
     isPrepared(successor) &&
     now >= successor.startAfterMs &&
@@ -203,9 +207,9 @@ function isToMakeRoom({ round, service }: Drain, task: Task, successor: Task): b
  * Returns when the slot must be rechecked even if nothing changes, in cluster time. Returns
  * undefined if no recheck is needed.
  */
-function getLookMs({ now }: Round, staying: readonly Task[]): number | undefined {
+function getRecheckMs({ now }: Round, staying: readonly Task[]): number | undefined {
   return staying
-    .flatMap((task) => [task.startAfterMs, isUnplaced(task) ? getHopelessMs(task) : 0])
+    .flatMap((task) => [task.startAfterMs, isUnplaced(task) ? getPlaceDeadlineMs(task) : 0])
     .filter((atMs) => atMs > now)
     .reduce<number | undefined>(earlier, undefined)
 }

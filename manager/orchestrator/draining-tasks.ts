@@ -23,7 +23,7 @@ import { shareHostNetwork } from './overlap.ts'
  * Returns whether the service's tasks are moved to other nodes when their node is drained, rather
  * than just stopped.
  */
-export function isMoved(service: Service): boolean {
+export function isMovable(service: Service): boolean {
   return service.spec?.mode?.kind === 'replicated'
 }
 
@@ -31,7 +31,7 @@ export function isMoved(service: Service): boolean {
  * Returns whether this task is allowed to stay on its drained node until the drain deadline.
  * Callers ask this after finding that no other node has room for the task's replacement.
  */
-export function isWaitedFor(view: View, service: Service, task: Task): boolean {
+export function mayStayUntilDeadline(view: View, service: Service, task: Task): boolean {
   const isDrained = view.nodes.get(task.nodeId)?.spec?.availability === 'drain'
   return isDrained && (startsFirst(service) || service.spec?.disruptionBudget !== undefined)
 }
@@ -95,7 +95,7 @@ export function isLeaving(view: View, service: Service, task: Task): boolean {
     node.status?.state !== 'down' &&
     isWanted(task.desiredState) &&
     !isTerminal(getState(task)) &&
-    isMoved(service) &&
+    isMovable(service) &&
     (node.spec?.availability === 'drain' || isMoving(task) || isMisplaced(task, service, node))
   )
 }

@@ -23,9 +23,9 @@ import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { countDisruptionsLeft, isLastAvailable } from './disruption.ts'
-import { isMoved } from './draining-tasks.ts'
+import { isMovable } from './draining-tasks.ts'
 import { getNeeds } from './overlap.ts'
-import { type Look, NOTHING, newReconciler } from './reconciler.ts'
+import { type KeyOutcome, NOTHING, newReconciler } from './reconciler.ts'
 import { replaceTask } from './restart.ts'
 import { endTasks, listSlotTasks, updateTask } from './slots.ts'
 
@@ -42,7 +42,7 @@ export function newEnforcer(): Reconcile {
       budgets.begin(round)
       return listTouched(round, waiting)
     },
-    lookAt: (round, nodeId) => lookAt(round, nodeId, { budgets, waiting }),
+    reconcileKey: (round, nodeId) => reconcileKey(round, nodeId, { budgets, waiting }),
     subjectOf: (id) => ({ table: 'nodes', id }),
     keysPerRound: 3,
   })
@@ -110,16 +110,16 @@ class Budgets {
 
 type Memory = { readonly budgets: Budgets; readonly waiting: Waiting }
 
-function lookAt(round: Round, nodeId: string, { budgets, waiting }: Memory): Look {
+function reconcileKey(round: Round, nodeId: string, { budgets, waiting }: Memory): KeyOutcome {
   const node = round.view.nodes.get(nodeId)
   if (node?.spec?.availability !== 'active' || node.description === undefined) return NOTHING
   let available = node.description.resources ?? emptyResources
   const rejected: Task[] = []
   const allowed: Task[] = []
-  for (const task of listHeld(round.view, node)) {
+  for (const task of listWantedOn(round.view, node)) {
     const reserved = getNeeds(task, allowed)
     const service = round.view.services.get(task.serviceId)
-    const isToEnd = service !== undefined && !isMoved(service) && isMisplaced(task, service, node)
+    const isToEnd = service !== undefined && !isMovable(service) && isMisplaced(task, service, node)
     const isAllowed = !isToEnd && fitsResources(reserved, available)
     if (isAllowed) {
       available = subtractResources(available, reserved)
@@ -164,7 +164,7 @@ function reject({ now, wallMs }: Round, task: Task): Change {
  * Returns the tasks that are assigned to the node and have neither ended nor been told to stop. The
  * longest-running task comes first, and tasks that have not started come last.
  */
-function listHeld(view: View, node: Node): readonly Task[] {
+function listWantedOn(view: View, node: Node): readonly Task[] {
   const startMs = (task: Task): number => task.runningClusterMs || Number.MAX_SAFE_INTEGER
   return [...view.tasks.by('node', node.id)]
     .filter((task) => isWanted(task.desiredState) && isPlaced(task))

@@ -15,8 +15,8 @@ import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { findLostMs, getGiveUpMs } from './lost-tasks.ts'
-import { isSlotKey, type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
-import { listNeedless } from './restart-policy.ts'
+import { isSlotKey, type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
+import { listRedundant } from './restart-policy.ts'
 import {
   createTask,
   desiredInSlot,
@@ -34,7 +34,8 @@ import { earlier } from './timers.ts'
 export function newGlobalReconciler(): Reconcile {
   return newReconciler({
     listTouched,
-    lookAt: (round, key) => (isSlotKey(key) ? lookAtSlot(round, key) : lookAtService(round, key)),
+    reconcileKey: (round, key) =>
+      isSlotKey(key) ? reconcileSlot(round, key) : reconcileService(round, key),
     subjectOf: serviceOfKey,
     keysPerRound: 500,
   })
@@ -67,7 +68,7 @@ function listGlobalIds(view: View): readonly string[] {
  * Queues a check of each of a global service's slots. There is one slot per node, including removed
  * nodes where the service still has tasks.
  */
-function lookAtService({ view }: Round, serviceId: string): Look {
+function reconcileService({ view }: Round, serviceId: string): KeyOutcome {
   const service = view.services.get(serviceId)
   if (service === undefined || !isGlobal(service)) return NOTHING
   const more = new Set<string>()
@@ -76,7 +77,7 @@ function lookAtService({ view }: Round, serviceId: string): Look {
   return { changes: [], more }
 }
 
-function lookAtSlot(round: Round, key: string): Look {
+function reconcileSlot(round: Round, key: string): KeyOutcome {
   const [serviceId = '', nodeId = ''] = key.split('/')
   const service = round.view.services.get(serviceId)
   if (service === undefined || !isGlobal(service)) return NOTHING
@@ -86,10 +87,11 @@ function lookAtSlot(round: Round, key: string): Look {
   if (old.some((task) => task.desiredState !== 'remove'))
     return { changes: endTasks(old, 'remove', round.now) }
   const tasks = all.filter((task) => !old.includes(task))
-  const needless = listNeedless(tasks, service.jobStatus?.iteration ?? 0)
+  const needless = listRedundant(tasks, service.jobStatus?.iteration ?? 0)
   if (needless.length > 0) return { changes: endTasks(needless, 'shutdown', round.now) }
   const wanted = listWanted(tasks)
-  if (node?.status?.state === 'down' && mayKeepUp(service, node)) return lookAtAway(round, wanted)
+  if (node?.status?.state === 'down' && mayKeepIfUp(service, node))
+    return reconcileDownNode(round, wanted)
   if (node === undefined || !mayKeep(service, node))
     return { changes: endTasks(wanted, 'shutdown', round.now) }
   if (!mayStart(service, node)) {
@@ -107,7 +109,7 @@ function lookAtSlot(round: Round, key: string): Look {
  * `shutdown`. This happens at once for a task that was not running. A running task is kept for as
  * long as the service's disconnect settings allow, in case the node comes back.
  */
-function lookAtAway({ view, now }: Round, wanted: readonly Task[]): Look {
+function reconcileDownNode({ view, now }: Round, wanted: readonly Task[]): KeyOutcome {
   const untilMs = (task: Task): number =>
     getState(task) === 'running'
       ? Math.max(findLostMs(view, task) ?? 0, getGiveUpMs(view, task))
@@ -121,7 +123,7 @@ function lookAtAway({ view, now }: Round, wanted: readonly Task[]): Look {
 
 /** Returns whether the service's existing tasks are allowed to keep running on the node. */
 function mayKeep(service: Service, node: Node): boolean {
-  return node.status?.state !== 'down' && mayKeepUp(service, node)
+  return node.status?.state !== 'down' && mayKeepIfUp(service, node)
 }
 
 /**
@@ -137,6 +139,6 @@ export function mayStart(service: Service, node: Node | undefined): boolean {
  * Returns whether the service's existing tasks are allowed to stay on the node. The result does not
  * depend on the node being up.
  */
-function mayKeepUp(service: Service, node: Node): boolean {
+function mayKeepIfUp(service: Service, node: Node): boolean {
   return node.spec?.availability !== 'drain' && matchesPlacement(service, node)
 }

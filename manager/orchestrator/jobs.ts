@@ -13,8 +13,14 @@ import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { getState, isJobTask, isOfOldIteration, newTask, withDesired } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
-import { CHANGES_PER_ROUND, type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
-import { findDone, listNeedless } from './restart-policy.ts'
+import {
+  CHANGES_PER_ROUND,
+  type KeyOutcome,
+  NOTHING,
+  newReconciler,
+  serviceOfKey,
+} from './reconciler.ts'
+import { findDone, listRedundant } from './restart-policy.ts'
 import {
   createTask,
   desiredInSlot,
@@ -34,7 +40,7 @@ const CREATED_MAX = CHANGES_PER_ROUND
 export function newJobReconciler(): Reconcile {
   return newReconciler({
     listTouched,
-    lookAt,
+    reconcileKey,
     subjectOf: serviceOfKey,
     keysPerRound: 20,
   })
@@ -58,7 +64,7 @@ function isOver(task: Task): boolean {
   return !isWanted(task.desiredState) || isTerminal(getState(task))
 }
 
-function lookAt(round: Round, serviceId: string): Look {
+function reconcileKey(round: Round, serviceId: string): KeyOutcome {
   const service = round.view.services.get(serviceId)
   const mode = service?.spec?.mode
   if (service === undefined || mode?.kind !== 'replicatedJob') return NOTHING
@@ -74,7 +80,7 @@ function lookAt(round: Round, serviceId: string): Look {
     if (!isFilled(present, round.now)) continue
     filled.add(number)
     if (findDone(present, iteration) !== undefined)
-      needless.push(...listNeedless(present, iteration))
+      needless.push(...listRedundant(present, iteration))
     else if (listWanted(present).length > 0) active++
   }
   const created: Change[] = []

@@ -40,7 +40,7 @@ export function needsRoomOf(view: View, before: Task, after: Task): boolean {
   const node = view.nodes.get(before.nodeId)
   if (node === undefined || !isUnplaced(after) || !isHolding(before)) return false
   if (after.nodeId !== '' && after.nodeId !== node.id) return false
-  if (!isOpenTo(view, node, after) || waitsForRoom(view, before)) return false
+  if (!isEligible(view, node, after) || waitsForRoom(view, before)) return false
   const others = listOthers(view, before)
   // Only one new task at a time may take over an old task's ports and resources.
   if (others.some(({ takesRoomOf }) => takesRoomOf === before.id)) return false
@@ -95,14 +95,14 @@ function findPredecessor({ takesRoomOf }: Task, others: readonly Task[]): Task |
  */
 export function couldRunOn(view: View, node: Node, task: Task): boolean {
   const others = [...view.tasks.by('node', node.id)].filter(isHolding)
-  return isOpenTo(view, node, task) && hasRoom(view, { node, others }, task)
+  return isEligible(view, node, task) && hasRoom(view, { node, others }, task)
 }
 
 /**
  * Returns whether the node is ready and meets the task's requirements, such as constraints and
  * platform. Does not check that the node has enough free resources.
  */
-function isOpenTo(view: View, node: Node, task: Task): boolean {
+function isEligible(view: View, node: Node, task: Task): boolean {
   return isNodeReady(node) && node.description?.diskFull !== true && meetsDemands(view, node, task)
 }
 
@@ -135,17 +135,17 @@ function hasRoom(view: View, { node, others }: Candidate, task: Task): boolean {
   const replicas = wanted.filter(
     (other) => other.serviceId === task.serviceId && findPredecessor(other, wanted) === undefined,
   ).length
-  return (maxReplicas === 0 || replicas < maxReplicas) && mayBeBeside(view, wanted, task)
+  return (maxReplicas === 0 || replicas < maxReplicas) && meetsAffinities(view, wanted, task)
 }
 
 /** Returns whether service affinities allow the task to share a node with the tasks in `others`. */
-function mayBeBeside(view: View, others: readonly Task[], task: Task): boolean {
+function meetsAffinities(view: View, others: readonly Task[], task: Task): boolean {
   const own = nameOf(task)
   const names = new Set(others.map(nameOf))
   const affinities = task.spec?.placement?.affinities ?? []
   return (
-    !others.some((other) => listShunned(other).includes(own)) &&
-    !listShunned(task).some((name) => names.has(name)) &&
+    !others.some((other) => listAntiAffinities(other).includes(own)) &&
+    !listAntiAffinities(task).some((name) => names.has(name)) &&
     affinities.every(
       ({ service, isAnti }) =>
         isAnti || names.has(nameKey(service)) || (nameKey(service) === own && isAlone(view, task)),
@@ -164,7 +164,7 @@ function isAlone(view: View, task: Task): boolean {
   return placed.length < 2
 }
 
-function listShunned({ spec }: Task): readonly string[] {
+function listAntiAffinities({ spec }: Task): readonly string[] {
   const { affinities = [] } = spec?.placement ?? {}
   return affinities.filter(({ isAnti }) => isAnti).map(({ service }) => nameKey(service))
 }

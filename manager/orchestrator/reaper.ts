@@ -16,7 +16,7 @@ import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { getFencedUntilMs } from './lost-tasks.ts'
-import { isSlotKey, type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
+import { isSlotKey, type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { findDone, getMaxAttempts, isAttempt } from './restart-policy.ts'
 import { listSlotTasks, listWanted, updateTask } from './slots.ts'
 
@@ -38,7 +38,8 @@ const HISTORY_LIMIT = 5
 export function newReaper(): Reconcile {
   return newReconciler({
     listTouched,
-    lookAt: (round, key) => (isSlotKey(key) ? trimSlot(round, key) : lookAtTask(round, key)),
+    reconcileKey: (round, key) =>
+      isSlotKey(key) ? trimSlot(round, key) : reconcileTask(round, key),
     subjectOf: (key) => (isSlotKey(key) ? serviceOfKey(key) : { table: 'tasks', id: key }),
     keysPerRound: 500,
   })
@@ -64,12 +65,12 @@ function listIds(tasks: Iterable<Task>): readonly string[] {
   return [...tasks].map((task) => task.id)
 }
 
-function lookAtTask(round: Round, taskId: string): Look {
+function reconcileTask(round: Round, taskId: string): KeyOutcome {
   const task = round.view.tasks.get(taskId)
   if (task === undefined) return NOTHING
-  const changes = decideFate(round, task)
+  const changes = planCleanup(round, task)
   const key = changes.length === 0 && isDead(task) ? slotKey(task) : undefined
-  const inWayMs = getInWayMs(round.view, task)
+  const inWayMs = getBlockingUntilMs(round.view, task)
   return {
     changes,
     nextMs:
@@ -80,11 +81,11 @@ function lookAtTask(round: Round, taskId: string): Look {
   }
 }
 
-function decideFate(round: Round, task: Task): readonly Change[] {
+function planCleanup(round: Round, task: Task): readonly Change[] {
   const state = getState(task)
   const isOnNode = compareTaskState(state, 'assigned') >= 0 && !isTerminal(state)
   if (task.desiredState === 'remove' && !isOnNode)
-    return getInWayMs(round.view, task) > round.now ? [] : [removeTask(task)]
+    return getBlockingUntilMs(round.view, task) > round.now ? [] : [removeTask(task)]
   if ((getExpiryMs(round.view, task) ?? Infinity) <= round.now) return [removeTask(task)]
   if (isOnNode && isOverdue(round, task)) return [orphan(round, task)]
   if (task.desiredState !== 'remove' && round.view.services.get(task.serviceId) === undefined)
@@ -116,7 +117,7 @@ function isOverdue({ view, now }: Round, task: Task): boolean {
  * tasks, meaning tasks that the agent stops when it loses contact with the managers. Returns 0 for
  * other tasks.
  */
-function getInWayMs(view: View, task: Task): number {
+function getBlockingUntilMs(view: View, task: Task): number {
   return getState(task) === 'orphaned' ? (getFencedUntilMs(view, task) ?? 0) : 0
 }
 
@@ -142,7 +143,7 @@ function orphan(round: Round, task: Task): Change {
 }
 
 /** Deletes a slot's oldest ended tasks if their number exceeds the history limit. */
-function trimSlot({ view, now }: Round, key: string): Look {
+function trimSlot({ view, now }: Round, key: string): KeyOutcome {
   const tasks = listSlotTasks(view, key).filter((task) => task.desiredState !== 'remove')
   const dead = tasks.filter((task) => isDead(task) && !isWanted(task.desiredState))
   const limit = getHistoryLimit(view, dead)
@@ -158,14 +159,16 @@ function trimSlot({ view, now }: Round, key: string): Look {
     (task) =>
       !(isFree && task === tasks.at(-1)) &&
       task !== findDone(tasks, service?.jobStatus?.iteration ?? 0) &&
-      !isReasonToStay(task, tasks, service),
+      !isFailureEvidence(task, tasks, service),
   )
   const removed = [
     ...candidates.filter((task) => !isKeptLonger(task)),
     ...candidates.filter(isKeptLonger),
   ]
     .slice(0, dead.length - limit)
-    .filter((task) => !isMadeByUpdateUnderWay(task, service) && getInWayMs(view, task) <= now)
+    .filter(
+      (task) => !isMadeByUpdateUnderWay(task, service) && getBlockingUntilMs(view, task) <= now,
+    )
   // If tasks were deleted, trim the slot's history again. Some of the rules above depend on the
   // slot's other tasks, so more tasks might be deletable now.
   return { changes: removed.map(removeTask), more: removed.length === 0 ? [] : [key] }
@@ -184,7 +187,11 @@ function isMadeByUpdateUnderWay(task: Task, service: Service | undefined): boole
  * running. The failed task is the update's record of that attempt. If it were deleted, the update
  * would try to replace the old task again.
  */
-function isReasonToStay(task: Task, tasks: readonly Task[], service: Service | undefined): boolean {
+function isFailureEvidence(
+  task: Task,
+  tasks: readonly Task[],
+  service: Service | undefined,
+): boolean {
   return (
     task.madeByUpdate &&
     task.specVersion === service?.specVersion &&

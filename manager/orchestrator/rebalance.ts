@@ -17,7 +17,7 @@ import type { Reconcile, Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { isMoving } from './draining-tasks.ts'
 import { couldRunOn } from './overlap.ts'
-import { type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
+import { type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { listSlots, listWanted, type Slot, updateTask } from './slots.ts'
 import { earlier } from './timers.ts'
 
@@ -37,7 +37,7 @@ const MOVE_MS = 300_000
 const RETRY_MS = 600_000
 
 export function newRebalanceReconciler(): Reconcile {
-  return newReconciler({ listTouched, lookAt, subjectOf: serviceOfKey, keysPerRound: 10 })
+  return newReconciler({ listTouched, reconcileKey, subjectOf: serviceOfKey, keysPerRound: 10 })
 }
 
 function* listTouched({ view, changed }: Round): Iterable<string> {
@@ -60,7 +60,7 @@ function isRebalanced({ spec }: Service): boolean {
   return spec?.mode?.kind === 'replicated' && spec.task?.placement?.rebalance === true
 }
 
-function lookAt(round: Round, serviceId: string): Look {
+function reconcileKey(round: Round, serviceId: string): KeyOutcome {
   const { view, now } = round
   const service = view.services.get(serviceId)
   if (service === undefined) return NOTHING
@@ -85,7 +85,7 @@ function lookAt(round: Round, serviceId: string): Look {
   const isOpen = ({ node }: NodeLoad): boolean => couldRunOn(view, node, sample)
   const task = findMove(spread.loads, spread.levels, isOpen)
   if (task === undefined) return NOTHING
-  const quietMs = getQuietMs(slots)
+  const quietMs = getCooldownEndMs(slots)
   if (now < quietMs) return { changes: [], nextMs: quietMs }
   // A node that just returned may fail again, so tasks are moved to it only after it has been up
   // for a while.
@@ -130,7 +130,7 @@ function isSettled(view: View, service: Service, slots: readonly Slot[]): boolea
  * after each task start, and a long pause after a failed move. Moving a task to another node has
  * failed if the replacement ended and the original task kept running.
  */
-function getQuietMs(slots: readonly Slot[]): number {
+function getCooldownEndMs(slots: readonly Slot[]): number {
   let quietMs = 0
   for (const { tasks } of slots) {
     const [wanted] = listWanted(tasks)

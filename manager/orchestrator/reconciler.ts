@@ -12,7 +12,7 @@ import type { Outcome, Reconcile, Round } from '../store/round.ts'
 import { isolated, type Subject } from './fault-isolation.ts'
 import { Timers } from './timers.ts'
 
-export type Look = {
+export type KeyOutcome = {
   readonly changes: readonly Change[]
   /**
    * The cluster time, in milliseconds, at which this check must be repeated even if nothing
@@ -36,7 +36,7 @@ export type Plan = {
    * Returns the changes needed for the object with this key. The result must depend only on the
    * view and the time, so that every leader computes the same changes.
    */
-  readonly lookAt: (round: Round, key: string) => Look
+  readonly reconcileKey: (round: Round, key: string) => KeyOutcome
   /**
    * Converts an object's key to its table and id. The reconciler uses these to report and skip an
    * object whose check throws an error.
@@ -49,7 +49,7 @@ export type Plan = {
   readonly keysPerRound: number
 }
 
-export const NOTHING: Look = { changes: [] }
+export const NOTHING: KeyOutcome = { changes: [] }
 
 /**
  * The maximum number of changes in one run of a reconciler. With this limit, a run takes only a few
@@ -77,9 +77,9 @@ export function newReconciler(plan: Plan): Reconcile {
         waiting.add(key)
         return []
       }
-      const { changes, nextMs, more } = plan.lookAt(round, key)
+      const { changes, nextMs, more } = plan.reconcileKey(round, key)
       const ids = changes.map(changedId)
-      // All `lookAt` calls in one run read the same state of the store. If two calls changed the
+      // All `reconcileKey` calls in one run read the same state of the store. If two calls changed the
       // same object, the later change would overwrite the earlier one. In that case, discard the
       // later call's result and repeat the call in the next run.
       if (ids.some((id) => changed.has(id))) {

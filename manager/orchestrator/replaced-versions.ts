@@ -10,13 +10,13 @@ import { SECOND_MS } from '../../lib/clock.ts'
 import { listReferences, listReplaced, listWaitedFor } from '../model/references.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
-import { type Look, NOTHING, newReconciler } from './reconciler.ts'
+import { type KeyOutcome, NOTHING, newReconciler } from './reconciler.ts'
 
 /**
  * How often to check if an old version of a secret or config can be removed. An old version is kept
  * as long as an unstarted task needs it. Polling avoids a check on every task change.
  */
-const AGAIN_MS = 10 * SECOND_MS
+const RECHECK_MS = 10 * SECOND_MS
 
 /**
  * Creates the reconciler that removes old versions of secrets and configs. It checks each old
@@ -24,7 +24,7 @@ const AGAIN_MS = 10 * SECOND_MS
  * `config/ID`.
  */
 export function newReplacedReconciler(): Reconcile {
-  return newReconciler({ listTouched, lookAt, subjectOf, keysPerRound: 10 })
+  return newReconciler({ listTouched, reconcileKey, subjectOf, keysPerRound: 10 })
 }
 
 /** Returns the keys of old secret and config versions that no service or stack needs anymore. */
@@ -48,11 +48,11 @@ function listUnused(view: View): readonly string[] {
   })
 }
 
-function lookAt({ view, now }: Round, key: string): Look {
+function reconcileKey({ view, now }: Round, key: string): KeyOutcome {
   if (!listUnused(view).includes(key)) return NOTHING
   const { table, id } = subjectOf(key)
   for (const task of view.tasks.list())
-    if (listWaitedFor(task).includes(id)) return { changes: [], nextMs: now + AGAIN_MS }
+    if (listWaitedFor(task).includes(id)) return { changes: [], nextMs: now + RECHECK_MS }
   return { changes: [{ kind: 'remove', table, id }] }
 }
 

@@ -19,7 +19,13 @@ import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { isServing } from './disruption.ts'
 import { isLeaving } from './draining-tasks.ts'
-import { CHANGES_PER_ROUND, type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
+import {
+  CHANGES_PER_ROUND,
+  type KeyOutcome,
+  NOTHING,
+  newReconciler,
+  serviceOfKey,
+} from './reconciler.ts'
 import {
   createTask,
   desiredInSlot,
@@ -40,7 +46,7 @@ const CREATED_MAX = CHANGES_PER_ROUND
 export function newReplicatedReconciler(): Reconcile {
   return newReconciler({
     listTouched,
-    lookAt,
+    reconcileKey,
     subjectOf: serviceOfKey,
     keysPerRound: 20,
   })
@@ -64,7 +70,7 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   return ids
 }
 
-function lookAt(round: Round, serviceId: string): Look {
+function reconcileKey(round: Round, serviceId: string): KeyOutcome {
   const service = round.view.services.get(serviceId)
   const mode = service?.spec?.mode
   if (service === undefined || mode?.kind !== 'replicated') return NOTHING

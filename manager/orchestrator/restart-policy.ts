@@ -13,7 +13,7 @@ import type { Task } from '../../proto/gen/objects.ts'
 import { emptyRestartPolicy, type RestartPolicy } from '../../proto/gen/specs.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
-import { getState, isJobTask, isUnseen, wasEnforced } from '../model/task.ts'
+import { getState, isInfraFailure, isJobTask, wasEnforced } from '../model/task.ts'
 
 /** Returns the maximum number of restarts that the policy allows, or 0 for no limit. */
 export function getMaxAttempts(task: Task): number {
@@ -47,7 +47,7 @@ export function findDone(slot: readonly Task[], iteration: number): Task | undef
  * Returns the tasks in a job's slot that are no longer needed because another task in the slot has
  * completed.
  */
-export function listNeedless(slot: readonly Task[], iteration: number): readonly Task[] {
+export function listRedundant(slot: readonly Task[], iteration: number): readonly Task[] {
   if (findDone(slot, iteration) === undefined) return []
   return slot.filter((task) => isWanted(task.desiredState) && getState(task) !== 'complete')
 }
@@ -73,7 +73,7 @@ function meetsCondition(task: Task, policy: RestartPolicy): boolean {
 function endedByItself(task: Task): boolean {
   const state = getState(task)
   const isEnd = isTerminal(state) && state !== 'shutdown' && state !== 'orphaned'
-  return isEnd && !wasFenced(task) && !endedThroughNode(task)
+  return isEnd && !wasFenced(task) && !endedDueToNode(task)
 }
 
 /**
@@ -82,8 +82,8 @@ function endedByItself(task: Task): boolean {
  * - The managers rejected the task because the node no longer suits it, for example after a label
  *   change. This case excludes job tasks, whose rejection counts as one of the job's attempts.
  */
-export function endedThroughNode(task: Task): boolean {
-  return isUnseen(task) || (wasEnforced(task) && !isJobTask(task))
+export function endedDueToNode(task: Task): boolean {
+  return isInfraFailure(task) || (wasEnforced(task) && !isJobTask(task))
 }
 
 /**

@@ -23,18 +23,18 @@ import { isKept, wasFenced } from '../model/disconnect.ts'
 import { isGlobal } from '../model/mode.ts'
 import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
 import { isHeldBack, isWaiting, mayHaveAbandonedTasks, versionFor } from '../model/start-order.ts'
-import { getState, newTask, wasEnforced, wasUnseen, withDesired } from '../model/task.ts'
+import { getState, isExcusedFailure, newTask, wasEnforced, withDesired } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { isServing } from './disruption.ts'
-import { isLeaving, isMoved, mayRunBeside } from './draining-tasks.ts'
+import { isLeaving, isMovable, mayRunBeside } from './draining-tasks.ts'
 import { findLostMs, getGiveUpMs } from './lost-tasks.ts'
 import { waitsForRoom } from './overlap.ts'
-import { isSlotKey, type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
-import { endedThroughNode, shouldRestart } from './restart-policy.ts'
-import { isToBeUpdated, lookAtMissing } from './returning-tasks.ts'
+import { isSlotKey, type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
+import { endedDueToNode, shouldRestart } from './restart-policy.ts'
+import { reconcileMissing, willBeUpdated } from './returning-tasks.ts'
 import {
   createTask,
   endTasks,
@@ -70,7 +70,8 @@ export type SlotView = {
 export function newRestartReconciler(): Reconcile {
   return newReconciler({
     listTouched,
-    lookAt: (round, key) => (isSlotKey(key) ? lookAtSlot(round, key) : lookAtService(round, key)),
+    reconcileKey: (round, key) =>
+      isSlotKey(key) ? reconcileSlot(round, key) : reconcileService(round, key),
     subjectOf: serviceOfKey,
     keysPerRound: 100,
   })
@@ -84,7 +85,7 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
   const keys = new Set<string>()
   const touch = (task: Task | undefined): void => {
-    const key = task && concerns(view, task) ? slotKey(task) : undefined
+    const key = task && needsCheck(view, task) ? slotKey(task) : undefined
     if (key !== undefined) keys.add(key)
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
@@ -99,10 +100,10 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   return keys
 }
 
-function lookAtService({ view }: Round, serviceId: string): Look {
+function reconcileService({ view }: Round, serviceId: string): KeyOutcome {
   const more = new Set<string>()
   for (const task of view.tasks.by('service', serviceId)) {
-    const key = concerns(view, task) ? slotKey(task) : undefined
+    const key = needsCheck(view, task) ? slotKey(task) : undefined
     if (key !== undefined) more.add(key)
   }
   return { changes: [], more }
@@ -112,12 +113,12 @@ function lookAtService({ view }: Round, serviceId: string): Look {
  * Returns whether a change to this task requires checking its slot. No check is needed if the task
  * is running as intended.
  */
-function concerns(view: View, task: Task): boolean {
+function needsCheck(view: View, task: Task): boolean {
   if (task.desiredState !== 'running' || isMissing(task)) return true
   return findLostMs(view, task) !== undefined || findLoss(view, task, 0) !== undefined
 }
 
-function lookAtSlot(round: Round, key: string): Look {
+function reconcileSlot(round: Round, key: string): KeyOutcome {
   const tasks = listSlotTasks(round.view, key)
   const service = round.view.services.get(tasks[0]?.serviceId ?? '')
   if (service === undefined) return NOTHING
@@ -142,10 +143,10 @@ function lookAtSlot(round: Round, key: string): Look {
   // If a task was stopped or replaced, `tasks` is out of date, and the checks below must not use
   // it. The slot is checked again after the changes have been applied.
   if (changes.length > 0) return { changes, nextMs }
-  const missing = lookAtMissing(round, service, tasks)
+  const missing = reconcileMissing(round, service, tasks)
   nextMs = earlier(nextMs, missing.nextMs)
   if (missing.changes.length > 0) return { changes: missing.changes, nextMs }
-  const promotion = lookAtHeld(round, slot)
+  const promotion = reconcileHeld(round, slot)
   return { changes: promotion.changes, nextMs: earlier(nextMs, promotion.nextMs) }
 }
 
@@ -162,7 +163,7 @@ function lookAtSlot(round: Round, key: string): Look {
 function getReplaceMs({ view, now }: Round, { tasks }: SlotView, task: Task): number {
   if (isHeld(task)) return task.startAfterMs
   const isDelayed =
-    endedThroughNode(task) && !isOnDrained(view, task) && shouldRestart(task, tasks, now)
+    endedDueToNode(task) && !isOnDrained(view, task) && shouldRestart(task, tasks, now)
   return isDelayed ? task.endedClusterMs + getRestartDelayMs(task) : 0
 }
 
@@ -189,8 +190,8 @@ function findOwnLoss(
   task: Task,
 ): Loss | undefined {
   const loss = findLoss(view, task, now)
-  if (loss === 'drained' && isMoved(service)) return undefined
-  if (loss === 'ended') return wasUnseen(task, tasks) ? 'unseen' : loss
+  if (loss === 'drained' && isMovable(service)) return undefined
+  if (loss === 'ended') return isExcusedFailure(task, tasks) ? 'unseen' : loss
   return isGlobal(service) && loss !== 'fenced' ? undefined : loss
 }
 
@@ -208,13 +209,13 @@ export function replaceTask(
     (other) => other.createdClusterMs > task.createdClusterMs,
   )
   const isAllowed =
-    shouldRestart(task, tasks, round.now) || isOnTheMove(round, { service, tasks }, { task, loss })
+    shouldRestart(task, tasks, round.now) || isBeingMoved(round, { service, tasks }, { task, loss })
   const isToBeKept = loss === 'lost' && mayBeKept(round, service, task)
   if (!isAllowed && isToBeKept) return []
-  const isGivenUp = loss === 'ended' && isPreparedInVain(round.view, { service, tasks }, task)
+  const isGivenUp = loss === 'ended' && failedBeforeStart(round.view, { service, tasks }, task)
   const lost = isToBeKept ? updateTask({ ...task, lostClusterMs: round.now }) : ended
   if (hasSuccessor || !isAllowed || isGivenUp) return [lost]
-  const isAttempt = loss === 'ended' && !endedThroughNode(task) && !isOnDrained(round.view, task)
+  const isAttempt = loss === 'ended' && !endedDueToNode(task) && !isOnDrained(round.view, task)
   const isOfUpdate =
     task.madeByUpdate && !isTaskDirty(task, service, round.view.nodes.get(task.nodeId))
   const delayedMs = isAttempt ? round.now + getRestartDelayMs(task) : 0
@@ -245,7 +246,7 @@ export function replaceTask(
  * task was still running. In that case the old task keeps running, and the failed task is not
  * restarted. `update-failures.ts` decides how the update proceeds.
  */
-function isPreparedInVain(view: View, { service, tasks }: SlotView, task: Task): boolean {
+function failedBeforeStart(view: View, { service, tasks }: SlotView, task: Task): boolean {
   return (
     isHeld(task) &&
     task.madeByUpdate &&
@@ -268,7 +269,7 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
     node !== undefined &&
     node.spec?.availability !== 'drain' &&
     now < getGiveUpMs(view, task) &&
-    !isToBeUpdated(task, service, node)
+    !willBeUpdated(task, service, node)
   )
 }
 
@@ -280,8 +281,12 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
  *   disruption budget.
  * - Another task in the same slot is being moved to a different node.
  */
-function isOnTheMove({ view }: Round, { service, tasks }: SlotView, { task, loss }: Lost): boolean {
-  if (loss === 'drained' && isMoved(service)) return true
+function isBeingMoved(
+  { view }: Round,
+  { service, tasks }: SlotView,
+  { task, loss }: Lost,
+): boolean {
+  if (loss === 'drained' && isMovable(service)) return true
   if (wasEnforced(task) && service.spec?.disruptionBudget !== undefined) return true
   return tasks.some((other) => other !== task && isLeaving(view, service, other))
 }
@@ -302,7 +307,7 @@ function countInRowAfter(service: Service, task: Task, loss: Loss): number {
  * If the slot already has an up-to-date task with the desired state `running`, the waiting task is
  * redundant and is shut down.
  */
-function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
+function reconcileHeld(round: Round, { service, tasks }: SlotView): KeyOutcome {
   const held = tasks.findLast((task) => isHeld(task) && !isTerminal(getState(task)))
   if (held === undefined || isHeldBack(service, held)) return NOTHING
   const isDirty = (task: Task): boolean =>

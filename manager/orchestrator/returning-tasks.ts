@@ -22,7 +22,7 @@ import { findCurrentStatus, isPaused, isUnderWay } from '../model/update-status.
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import { getGiveUpMs } from './lost-tasks.ts'
-import { type Look, NOTHING } from './reconciler.ts'
+import { type KeyOutcome, NOTHING } from './reconciler.ts'
 import { endTasks, isMissing, updateTask } from './slots.ts'
 
 /** How long an agent has to report its tasks' states after its node returns. */
@@ -33,12 +33,16 @@ const RETURN_SETTLE_MS = 5 * SECOND_MS
  * has returned, the task is reinstated or stopped for good. Otherwise the task keeps waiting until
  * a deadline. If several tasks could be reinstated, the oldest wins.
  */
-export function lookAtMissing(round: Round, service: Service, tasks: readonly Task[]): Look {
+export function reconcileMissing(
+  round: Round,
+  service: Service,
+  tasks: readonly Task[],
+): KeyOutcome {
   const changes: Change[] = []
   const waits: number[] = []
   for (const task of tasks.filter(isMissing)) {
     const fate = decideFate(round, service, task)
-    if (fate === 'kept') return { changes: giveBack(round, task, tasks) }
+    if (fate === 'kept') return { changes: reinstate(round, task, tasks) }
     if (fate === 'given-up') changes.push(...endTasks([task], 'shutdown', round.now))
     else if (Number.isFinite(fate)) waits.push(fate)
   }
@@ -58,7 +62,7 @@ function decideFate(
 ): 'kept' | 'given-up' | number {
   const node = view.nodes.get(task.nodeId)
   if (node === undefined || !isKept(task) || isTerminal(getState(task))) return 'given-up'
-  if (isToBeUpdated(task, service, node)) return 'given-up'
+  if (willBeUpdated(task, service, node)) return 'given-up'
   switch (node.status?.state) {
     case 'down': {
       const giveUpMs = getGiveUpMs(view, task)
@@ -80,7 +84,7 @@ function decideFate(
  * expected to replace the task if the update is paused, is waiting for other services, or has
  * completed despite failures.
  */
-export function isToBeUpdated(task: Task, service: Service, node: Node): boolean {
+export function willBeUpdated(task: Task, service: Service, node: Node): boolean {
   const status = findCurrentStatus(service)
   const hasFailed = !isUnderWay(status) && (status?.failedTaskIds.length ?? 0) > 0
   const isHalted = isWaiting(service) || isPaused(status) || hasFailed
@@ -91,7 +95,7 @@ export function isToBeUpdated(task: Task, service: Service, node: Node): boolean
  * Returns the changes that reinstate a task after its node has come back, and that stop the slot's
  * other tasks. Older tasks that are still waiting for their own nodes to come back are left alone.
  */
-function giveBack({ now }: Round, task: Task, tasks: readonly Task[]): readonly Change[] {
+function reinstate({ now }: Round, task: Task, tasks: readonly Task[]): readonly Change[] {
   const earlier = tasks.slice(0, tasks.indexOf(task)).filter(isMissing)
   const others = tasks.filter(
     (other) => other !== task && isWanted(other.desiredState) && !earlier.includes(other),

@@ -123,7 +123,7 @@ export function getFreeMs(view: View, tasks: readonly Task[]): number | undefine
   for (const task of tasks) {
     if (isMissing(task)) continue
     if (isFenced(task)) {
-      const untilMs = isInWay(task) ? undefined : getFencedUntilMs(view, task)
+      const untilMs = blocksSlot(task) ? undefined : getFencedUntilMs(view, task)
       if (untilMs === undefined) return undefined
       freeMs = Math.max(freeMs, untilMs)
       continue
@@ -142,7 +142,7 @@ export function getFreeMs(view: View, tasks: readonly Task[]): number | undefine
  * Returns whether the task is meant to run and has not ended. A new task in the same slot has to
  * wait for such a task, without a timeout.
  */
-function isInWay(task: Task): boolean {
+function blocksSlot(task: Task): boolean {
   return isWanted(task.desiredState) && !isDead(task)
 }
 
@@ -163,7 +163,7 @@ export function isUnplaced(task: Task): boolean {
  * Returns the deadline for scheduling this replacement task, in cluster time. If the task has no
  * node by then, it is considered unschedulable.
  */
-export function getHopelessMs(task: Task): number {
+export function getPlaceDeadlineMs(task: Task): number {
   return task.createdClusterMs + PLACE_WAIT_MS
 }
 
@@ -171,7 +171,7 @@ export function getHopelessMs(task: Task): number {
  * Sorts the tasks of a slot. Running tasks come first, followed by tasks that should be running,
  * and then by all others. Within each of these groups, the newest task comes first.
  */
-export function listByMerit(tasks: readonly Task[]): readonly Task[] {
+export function listBestFirst(tasks: readonly Task[]): readonly Task[] {
   const merit = (task: Task): number =>
     (getState(task) === 'running' ? 2 : 0) + (task.desiredState === 'running' ? 1 : 0)
   return tasks.toReversed().sort((left, right) => merit(right) - merit(left))

@@ -16,7 +16,7 @@ import type { Reconcile, Round } from '../store/round.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { mayStart } from './global.ts'
-import { type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
+import { type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { findFinished, isMissing, isUnplaced, listSlots, type Slot } from './slots.ts'
 
 export function newStartOrderReconciler(): Reconcile {
@@ -30,14 +30,14 @@ export function newStartOrderReconciler(): Reconcile {
       if (round.changed.all) waiting.clear()
       return listTouched(round, waiting)
     },
-    lookAt: (round, serviceId) => {
+    reconcileKey: (round, serviceId) => {
       const service = round.view.services.get(serviceId)
       if (service === undefined || !isWaiting(service)) {
         waiting.delete(serviceId)
         return NOTHING
       }
       waiting.add(serviceId)
-      return lookAt(round, service)
+      return reconcileKey(round, service)
     },
     subjectOf: serviceOfKey,
     keysPerRound: 50,
@@ -50,14 +50,14 @@ export function newStartOrderReconciler(): Reconcile {
  */
 function listTouched({ view, changed }: Round, waiting: ReadonlySet<string>): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
-  return new Set([...changed.ids.services, ...listConcerned({ view, changed }, waiting)])
+  return new Set([...changed.ids.services, ...listAffected({ view, changed }, waiting)])
 }
 
 /**
  * Returns the services in `waiting` that must be rechecked because one of their dependencies may
  * have changed.
  */
-export function listConcerned(
+export function listAffected(
   { view, changed }: Pick<Round, 'view' | 'changed'>,
   waiting: ReadonlySet<string>,
 ): Iterable<string> {
@@ -76,7 +76,7 @@ export function listConcerned(
   return isVague || [...waiting].some(isAwaited) ? waiting : []
 }
 
-function lookAt(round: Round, service: Service): Look {
+function reconcileKey(round: Round, service: Service): KeyOutcome {
   const { spec, waitsFor } = service
   // Recheck all of the service's dependencies, even those that were already met. One dependency
   // might fail while the service is waiting for another.
@@ -117,7 +117,7 @@ function isMet(
     return tasks.filter(isCurrent).some((task) => {
       if (getState(task) === 'complete') return condition === 'completed' || task === finished
       if (condition === 'completed' || !isWanted(task.desiredState) || isMissing(task)) return false
-      return getState(task) === 'running' || (condition === 'started' && isChecked(task))
+      return getState(task) === 'running' || (condition === 'started' && isAwaitingHealth(task))
     })
   }
   if (!isGlobal(service)) return slots.filter(isFine).length >= countWanted(service)
@@ -139,7 +139,7 @@ function countWanted({ spec }: Service): number {
 /**
  * Returns whether the task's container has started but its health checks have not succeeded yet.
  */
-function isChecked(task: Task): boolean {
+function isAwaitingHealth(task: Task): boolean {
   return getState(task) === 'starting' && task.status?.container !== undefined
 }
 

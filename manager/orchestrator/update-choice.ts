@@ -9,7 +9,7 @@ import type { Task } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { getMaxAttempts } from './restart-policy.ts'
-import { isOldServing, type Room } from './update-failures.ts'
+import { type FailureBudget, isOldServing } from './update-failures.ts'
 import { hasFailed, type SlotWork } from './update-slot.ts'
 
 /**
@@ -25,7 +25,7 @@ type Limits = {
   readonly now: number
   /** The number of running tasks that the service's disruption budget allows the update to stop. */
   readonly budget: number
-  readonly room: Room
+  readonly room: FailureBudget
 }
 
 /**
@@ -36,8 +36,8 @@ type Limits = {
  */
 export function chooseSlots(works: Works, { config, now, budget, room }: Limits): Works {
   const workers = config.parallelism === 0 ? Infinity : config.parallelism
-  const going = works.filter(isGoing)
-  const due = works.filter((work) => work.kind === 'due' && !isGoing(work))
+  const going = works.filter(isInterrupted)
+  const due = works.filter((work) => work.kind === 'due' && !isInterrupted(work))
   const occupied = works.filter((work) => work.busyUntilMs > now && !due.includes(work))
   const beside = occupied.filter(isOldServing).length
   // Update the slots without a running or starting task first. When choosing these slots, count
@@ -47,13 +47,13 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
     due.filter(({ isServing, isOldUp }) => !isServing && !isOldUp),
     workers - down,
   )
-  const ended = endForPrepared(listPrepared(works, { config, now }), {
+  const ended = chooseOldToStop(listPrepared(works, { config, now }), {
     free: workers - down - idle.length,
     serving: Math.min(budget, room.left),
   })
   const starting = due.filter(({ isServing, isOldUp }) => !isServing && isOldUp)
   const serving = works.filter(
-    (work) => (due.includes(work) && work.isServing) || isToAdopt(work, now),
+    (work) => (due.includes(work) && work.isServing) || shouldAdopt(work, now),
   )
   const begun = take(
     [
@@ -81,7 +81,7 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
  *
  * Such a slot gets a task with the latest spec at once, regardless of the update's parallelism.
  */
-function isGoing({ kind, busyUntilMs, isServing }: SlotWork): boolean {
+function isInterrupted({ kind, busyUntilMs, isServing }: SlotWork): boolean {
   return kind === 'due' && busyUntilMs === Infinity && !isServing
 }
 
@@ -89,7 +89,7 @@ function isGoing({ kind, busyUntilMs, isServing }: SlotWork): boolean {
  * Chooses the slots in which to stop the old task now. The candidates are the slots whose new task
  * is ready to start. Old tasks that are still starting are stopped before running ones.
  */
-function endForPrepared(
+function chooseOldToStop(
   prepared: Works,
   { free, serving }: { readonly free: number; readonly serving: number },
 ): Works {
@@ -138,7 +138,7 @@ export function getSettledMs(works: Works): number {
  * Returns false if the update's new tasks have failed too often in this slot. The update then keeps
  * the old task.
  */
-function isToAdopt({ kind, keep, made, isOldUp, busyUntilMs }: SlotWork, now: number): boolean {
+function shouldAdopt({ kind, keep, made, isOldUp, busyUntilMs }: SlotWork, now: number): boolean {
   const isHeld = keep?.desiredState === 'ready' && !keep.madeByUpdate
   if (kind !== 'waiting' || !isHeld || !isOldUp || busyUntilMs > now) return false
   const failed = made.filter((task) => task.specVersion === keep.specVersion && hasFailed(task))

@@ -14,7 +14,7 @@ import type { Service, Task, UpdateStatus } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
-import { getState, wasEnforced, wasUnseen } from '../model/task.ts'
+import { getState, isExcusedFailure, wasEnforced } from '../model/task.ts'
 import { listWanted } from './slots.ts'
 import { earlier } from './timers.ts'
 import type { SlotWork } from './update-slot.ts'
@@ -55,7 +55,7 @@ export function countFailures(
   const isNew = (task: Task): boolean =>
     !known.has(task.id) && isFailure(task, config) && !isBefore(task)
   const failed = works.flatMap(({ made, slot, hopeless }) => [
-    ...made.filter((task) => isNew(task) && !wasUnseen(task, slot.tasks)),
+    ...made.filter((task) => isNew(task) && !isExcusedFailure(task, slot.tasks)),
     ...(hopeless === undefined || known.has(hopeless.id) ? [] : [hopeless]),
   ])
   const last = failed.at(-1)
@@ -71,7 +71,7 @@ export function countFailures(
  * Describes how many more running tasks a stop-first update can stop, given the task failures so
  * far.
  */
-export type Room = {
+export type FailureBudget = {
   /**
    * How many more running tasks the update can stop without exceeding `maxFailureRatio`. Infinity
    * if no task has failed, if the update is start-first, or if the failure action is `continue`.
@@ -87,7 +87,11 @@ export type Room = {
   readonly culprit: Task | undefined
 }
 
-const ALL_ROOM: Room = { left: Number.POSITIVE_INFINITY, nextMs: undefined, culprit: undefined }
+const UNLIMITED_BUDGET: FailureBudget = {
+  left: Number.POSITIVE_INFINITY,
+  nextMs: undefined,
+  culprit: undefined,
+}
 
 /**
  * Computes how many more running tasks an update is allowed to stop. The limit applies only after
@@ -100,9 +104,12 @@ const ALL_ROOM: Room = { left: Number.POSITIVE_INFINITY, nextMs: undefined, culp
  * update is aborted if a task fails again in one of these slots, or if none of their tasks will be
  * restarted.
  */
-export function assessRoom(now: number, { service, status, config, works }: Update): Room {
+export function assessFailureBudget(
+  now: number,
+  { service, status, config, works }: Update,
+): FailureBudget {
   const isFree = config.order === 'start-first' || config.failureAction === 'continue'
-  if (isFree || status.failedTaskIds.length === 0) return ALL_ROOM
+  if (isFree || status.failedTaskIds.length === 0) return UNLIMITED_BUDGET
   const counted = new Set(status.failedTaskIds)
   const monitorMs = getMonitorMs(config)
   const getUpMs = ({ keep, isServing }: SlotWork): number => {
@@ -155,7 +162,7 @@ function countTolerated(slots: number, ratio: number): number {
 }
 
 function findCulprit(failed: readonly SlotWork[], service: Service): Task | undefined {
-  const lasting = findLasting(failed, service)
+  const lasting = findRepeatedFailure(failed, service)
   if (lasting !== undefined) return lasting
   const isOver = failed.every(({ slot }) => listWanted(slot.tasks).length === 0)
   return isOver ? failed.at(-1)?.slot.tasks.at(-1) : undefined
@@ -166,14 +173,17 @@ function findCulprit(failed: readonly SlotWork[], service: Service): Task | unde
  * failed task in that slot, or undefined if there is no such slot. Callers report this task as the
  * cause when they abort a blocked update.
  */
-export function findLasting(works: readonly SlotWork[], service: Service): Task | undefined {
+export function findRepeatedFailure(
+  works: readonly SlotWork[],
+  service: Service,
+): Task | undefined {
   for (const { slot } of works) {
     const failed = slot.tasks.filter(
       (task) =>
         task.specVersion === service.specVersion &&
         (getState(task) === 'failed' || getState(task) === 'rejected') &&
         !wasEnforced(task) &&
-        !wasUnseen(task, slot.tasks) &&
+        !isExcusedFailure(task, slot.tasks) &&
         !wasFenced(task),
     )
     if (failed.length > 1 && failed.some((task) => task.madeByUpdate)) return failed.at(-1)

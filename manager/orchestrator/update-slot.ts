@@ -24,7 +24,7 @@ import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
-import { getState, isDead, newTask, wasEnforced, wasUnseen } from '../model/task.ts'
+import { getState, isDead, isExcusedFailure, newTask, wasEnforced } from '../model/task.ts'
 import { findCurrentStatus } from '../model/update-status.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
@@ -38,10 +38,10 @@ import {
   endTasks,
   findFinished,
   getFreeMs,
-  getHopelessMs,
+  getPlaceDeadlineMs,
   isPrepared,
   isUnplaced,
-  listByMerit,
+  listBestFirst,
   listWanted,
   PLACE_WAIT_MS,
   type Slot,
@@ -122,7 +122,7 @@ export function assessSlot(slot: Slot, context: SlotContext): SlotWork {
   // The update ignores tasks that are being moved to another node, for example by a drain.
   // `drain.ts` already replaces them with up-to-date tasks.
   const wanted = listWanted(slot.tasks).filter((task) => !isLeaving(view, service, task))
-  const [keep, ...extra] = listByMerit(wanted.filter((task) => !isDirty(task)))
+  const [keep, ...extra] = listBestFirst(wanted.filter((task) => !isDirty(task)))
   const tasks = describeTasks(slot, context, { keep, old: wanted.filter(isDirty) })
   const work = {
     ...tasks,
@@ -139,7 +139,7 @@ export function assessSlot(slot: Slot, context: SlotContext): SlotWork {
   const left = { ...tasks, old }
   if (keep === undefined) return { ...work, kind: kindWithoutNext(left, context), surplus, old }
   const kind = kindWithNext(left, keep, view)
-  const hopelessMs = isUnplaced(keep) ? getHopelessMs(keep) : findRetryEndMs(view, keep)
+  const hopelessMs = isUnplaced(keep) ? getPlaceDeadlineMs(keep) : findRetryEndMs(view, keep)
   const isHopeless = kind === 'waiting' && tasks.isOldUp && now >= (hopelessMs ?? Infinity)
   return { ...work, kind, surplus, old, hopeless: isHopeless ? keep : undefined }
 }
@@ -187,8 +187,8 @@ function isReplaced({ keep, old }: SlotTasks, { view, now }: Round): boolean {
  */
 function listSpare(tasks: SlotTasks, { view }: Round): readonly Task[] {
   const { keep, old } = tasks
-  if (isAnyAway(old, view)) return []
-  const [best, ...worse] = listByMerit(old)
+  if (isAnyDisconnected(old, view)) return []
+  const [best, ...worse] = listBestFirst(old)
   const isHeld = isStartFirst(tasks) && keep !== undefined && best?.desiredState === 'ready'
   return isHeld ? [best, ...worse] : worse
 }
@@ -200,7 +200,7 @@ function isStartFirst({ mayOverlap, isMakingRoom }: SlotTasks): boolean {
 
 /** Returns the state of a slot that has both a new task and outdated ones. */
 function kindWithNext(tasks: SlotTasks, keep: Task, view: View): Kind {
-  const isAway = isAnyAway(tasks.old, view)
+  const isAway = isAnyDisconnected(tasks.old, view)
   if (tasks.isOldUp && isUnplaced(keep)) {
     if (tasks.isMakingRoom && !isAway) return 'prepared'
     return tasks.slot.number === 0 ? 'left' : 'waiting'
@@ -231,7 +231,7 @@ function kindWithoutNext({ slot, old }: SlotTasks, { round, service, isDirty }: 
       (failedIds.includes(task.id) || hasFailed(task)),
   )
   if (isTried) return 'left'
-  return isAnyAway(old, round.view) ? 'postponed' : 'due'
+  return isAnyDisconnected(old, round.view) ? 'postponed' : 'due'
 }
 
 /** Returns whether one of the tasks is running or starting on a node that is not down. */
@@ -257,7 +257,7 @@ export function hasFailed(task: Task): boolean {
  * Returns whether any of the tasks is on a `disconnected` node, that is, an unreachable node that
  * is expected back. Such a task cannot be stopped until the node has reconnected.
  */
-function isAnyAway(tasks: readonly Task[], view: View): boolean {
+function isAnyDisconnected(tasks: readonly Task[], view: View): boolean {
   return tasks.some((task) => view.nodes.get(task.nodeId)?.status?.state === 'disconnected')
 }
 
@@ -281,7 +281,7 @@ function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
   const isBeside = config.order === 'start-first' && made.length > 0
   const freeMs = isBeside ? (getFreeMs(round.view, before) ?? Number.POSITIVE_INFINITY) : 0
   return made.reduce((busyMs, task) => {
-    const isNoFault = wasUnseen(task, slot.tasks) || wasFenced(task)
+    const isNoFault = isExcusedFailure(task, slot.tasks) || wasFenced(task)
     const isUnlucky = isNoFault && isWanted(task.desiredState)
     const upMs = task.runningClusterMs || (isUnlucky ? 0 : task.endedClusterMs)
     if (upMs > 0) return Math.max(busyMs, upMs + config.delayMs)
@@ -301,7 +301,7 @@ function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
  */
 function getUnplacedMs({ slot, isOldUp, isMakingRoom }: SlotTasks, task: Task, view: View): number {
   if (isMakingRoom) return Number.POSITIVE_INFINITY
-  if (isOldUp) return slot.number > 0 ? getHopelessMs(task) : 0
+  if (isOldUp) return slot.number > 0 ? getPlaceDeadlineMs(task) : 0
   const ended = slot.tasks.filter(({ desiredState }) => !isWanted(desiredState))
   const lastMs = Math.max(0, ...ended.map(({ endedClusterMs }) => endedClusterMs))
   const isEnding = ended.some(

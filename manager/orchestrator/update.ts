@@ -39,17 +39,17 @@ import type { Reconcile, Round } from '../store/round.ts'
 import { countDisruptionsLeft } from './disruption.ts'
 import { mayStart } from './global.ts'
 import { Handovers, needsHandover } from './handover.ts'
-import { type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
+import { type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { endTasks, isFilled, listSlots } from './slots.ts'
-import { listConcerned } from './start-order.ts'
+import { listAffected } from './start-order.ts'
 import { earlier } from './timers.ts'
 import { chooseSlots, getSettledMs, listUnused } from './update-choice.ts'
 import { assessWait, isWaitOver } from './update-dependencies.ts'
 import {
-  assessRoom,
+  assessFailureBudget,
   countFailures,
   type EarlyEnd,
-  findLasting,
+  findRepeatedFailure,
   getMonitorMs,
   type Update,
 } from './update-failures.ts'
@@ -85,9 +85,9 @@ export function newUpdateReconciler(): Reconcile {
     listTouched: (round) => {
       if (round.changed.all) memory.waiting.clear()
       memory.handovers.begin()
-      return [...listTouched(round), ...listConcerned(round, memory.waiting)]
+      return [...listTouched(round), ...listAffected(round, memory.waiting)]
     },
-    lookAt: (round, serviceId) => lookAt(round, serviceId, memory),
+    reconcileKey: (round, serviceId) => reconcileKey(round, serviceId, memory),
     subjectOf: serviceOfKey,
     keysPerRound: 10,
   })
@@ -116,7 +116,7 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   return ids
 }
 
-function lookAt(round: Round, serviceId: string, { waiting, handovers }: Memory): Look {
+function reconcileKey(round: Round, serviceId: string, { waiting, handovers }: Memory): KeyOutcome {
   waiting.delete(serviceId)
   const service = round.view.services.get(serviceId)
   // Jobs are not updated slot by slot. A changed job is rerun from scratch.
@@ -131,14 +131,14 @@ function lookAt(round: Round, serviceId: string, { waiting, handovers }: Memory)
   const update = { service, status: running, config, works: assessSlots(round, service, config) }
   if (isWaiting(service)) {
     waiting.add(serviceId)
-    return lookAtWaiting(round, update)
+    return reconcileWaiting(round, update)
   }
   const stuck = isGoing ? findStuckStop(round, update) : undefined
   if (stuck !== undefined && stuck.atMs <= round.now)
-    return endEarly(round, update, { status: running, cause: `because ${stuck.reason}` })
+    return abortUpdate(round, update, { status: running, cause: `because ${stuck.reason}` })
   const look = update.works.every(isUpToDate)
-    ? lookAtUpToDate(round, update, isGoing)
-    : lookAtWork(round, update, handovers)
+    ? reconcileUpToDate(round, update, isGoing)
+    : reconcileOutdated(round, update, handovers)
   return { ...look, nextMs: earlier(look.nextMs, stuck?.atMs) }
 }
 
@@ -146,8 +146,8 @@ function lookAt(round: Round, serviceId: string, { waiting, handovers }: Memory)
  * Handles a service with no tasks left to replace. If an update is in progress (`isGoing`), checks
  * whether it is complete. Also stops any surplus tasks.
  */
-function lookAtUpToDate(round: Round, update: Update, isGoing: boolean): Look {
-  const look = isGoing ? lookAtEnd(round, update) : forgetStale(update.service)
+function reconcileUpToDate(round: Round, update: Update, isGoing: boolean): KeyOutcome {
+  const look = isGoing ? reconcileCompletion(round, update) : forgetStale(update.service)
   return { ...look, changes: [...look.changes, ...endSurplus(update, round.now)] }
 }
 
@@ -155,7 +155,7 @@ function lookAtUpToDate(round: Round, update: Update, isGoing: boolean): Look {
  * Handles an update that must wait for other services. Running tasks are left alone. If an outdated
  * task is itself still waiting to start, it is replaced now with one that has the current spec.
  */
-function lookAtWaiting(round: Round, update: Update): Look {
+function reconcileWaiting(round: Round, update: Update): KeyOutcome {
   const { service, status, works } = update
   const idle = works.filter(
     ({ kind, old, isOldUp }) =>
@@ -169,7 +169,7 @@ function lookAtWaiting(round: Round, update: Update): Look {
   // waits for its dependencies without a time limit.
   if (changes.length > 0 || service.startedSpecVersion === 0) return { changes }
   const wait = assessWait(round, service, status)
-  if (wait.kind === 'failed') return endEarly(round, update, { status, cause: wait.cause })
+  if (wait.kind === 'failed') return abortUpdate(round, update, { status, cause: wait.cause })
   const nextMs = wait.kind === 'waiting' ? wait.untilMs : undefined
   return { changes: statusChanges(service, wait.status), nextMs }
 }
@@ -194,7 +194,7 @@ function endSurplus({ works }: Update, now: number): readonly Change[] {
  * Removes an update status that is left over from an earlier spec of the service. Called when no
  * task is outdated.
  */
-function forgetStale(service: Service): Look {
+function forgetStale(service: Service): KeyOutcome {
   if (service.updateStatus === undefined || findCurrentStatus(service)) return NOTHING
   return { changes: [updateService(service, undefined)] }
 }
@@ -235,23 +235,23 @@ function assessSlots(round: Round, service: Service, config: UpdateConfig): read
  * - the service's disruption budget, which limits how many tasks are down at once
  * - the update's `maxFailureRatio`, which applies only after a task has failed
  */
-function lookAtWork(round: Round, update: Update, handovers: Handovers): Look {
+function reconcileOutdated(round: Round, update: Update, handovers: Handovers): KeyOutcome {
   const { service, config, works } = update
   const { status, end } = countFailures({ ...update.status, convergedClusterMs: 0 }, update)
-  if (end !== undefined) return endByTask(round, update, end)
+  if (end !== undefined) return abortForTask(round, update, end)
   const budget = countDisruptionsLeft(round, service)
-  const room = assessRoom(round.now, { ...update, status })
+  const room = assessFailureBudget(round.now, { ...update, status })
   if (room.culprit !== undefined)
-    return endByTask(round, update, { status, taskId: room.culprit.id })
+    return abortForTask(round, update, { status, taskId: room.culprit.id })
   const chosen = chooseSlots(works, { config, now: round.now, budget, room })
   const isStuck = chosen.length === 0 && budget <= 0 && config.failureAction !== 'continue'
-  const culprit = isStuck ? findLasting(works, service) : undefined
-  if (culprit !== undefined) return endByTask(round, update, { status, taskId: culprit.id })
+  const culprit = isStuck ? findRepeatedFailure(works, service) : undefined
+  if (culprit !== undefined) return abortForTask(round, update, { status, taskId: culprit.id })
   const isLimited = chosen.length === 0 && Math.min(budget, room.left) <= 0
   const stall = isLimited ? findStall(round, update) : undefined
   if (stall !== undefined && stall.atMs <= round.now) {
     const limit = budget <= 0 ? 'the disruption budget' : 'its failure ratio'
-    return endEarly(round, update, { status, cause: `due to ${limit}: ${stall.reason}` })
+    return abortUpdate(round, update, { status, cause: `due to ${limit}: ${stall.reason}` })
   }
   const steps = chosen.map((work) =>
     needsHandover(work) ? handovers.handOver(round, work) : replaceInSlot(work, { round, service }),
@@ -297,21 +297,22 @@ function getNextMs(
  * replacement, a note about this is appended, unless the message already ends with that note.
  */
 function describeProgress({ message }: UpdateStatus, works: readonly SlotWork[]): string {
-  const isNew = !message.endsWith(MAKING_ROOM) && works.some(({ isMakingRoom }) => isMakingRoom)
-  return isNew ? `${message}${MAKING_ROOM}` : message
+  const isNew =
+    !message.endsWith(STOP_FIRST_SUFFIX) && works.some(({ isMakingRoom }) => isMakingRoom)
+  return isNew ? `${message}${STOP_FIRST_SUFFIX}` : message
 }
 
-const MAKING_ROOM =
+const STOP_FIRST_SUFFIX =
   ': no node has room for both an old task and the next one, so the old one ends first'
 
 /**
  * Completes the update once all tasks are replaced and the update's `monitor` period has passed.
  * During that period, new tasks are still watched for failures.
  */
-function lookAtEnd(round: Round, update: Update): Look {
+function reconcileCompletion(round: Round, update: Update): KeyOutcome {
   const { service, config, works } = update
   const { status, end } = countFailures(update.status, update)
-  if (end !== undefined) return endByTask(round, update, end)
+  if (end !== undefined) return abortForTask(round, update, end)
   if (works.some((work) => work.busyUntilMs === Infinity))
     return { changes: statusChanges(service, { ...status, convergedClusterMs: 0 }) }
   const convergedClusterMs = status.convergedClusterMs || round.now
@@ -326,7 +327,7 @@ function lookAtEnd(round: Round, update: Update): Look {
     ...status,
     convergedClusterMs,
     state: isRollback(status) ? 'rollback-completed' : 'completed',
-    message: `${what} completed${describeLeft(works)}`,
+    message: `${what} completed${describeUnreplaced(works)}`,
     completedMs: round.wallMs,
   }
   return { changes: statusChanges(service, completed) }
@@ -337,7 +338,7 @@ function lookAtEnd(round: Round, update: Update): Look {
  * replaced, and gives the reason for the last of them. Returns an empty string if all were
  * replaced.
  */
-function describeLeft(works: readonly SlotWork[]): string {
+function describeUnreplaced(works: readonly SlotWork[]): string {
   const left = works.filter(({ kind }) => kind === 'left')
   const last = left.at(-1)
   if (last === undefined) return ''
@@ -347,21 +348,21 @@ function describeLeft(works: readonly SlotWork[]): string {
 }
 
 /** Aborts an update with too many failures, and names the last failed task as the cause. */
-function endByTask(round: Round, update: Update, { status, taskId }: EarlyEnd): Look {
+function abortForTask(round: Round, update: Update, { status, taskId }: EarlyEnd): KeyOutcome {
   const cause = `due to failure or early termination of task ${taskId}${findReason(round, taskId)}`
-  return endEarly(round, update, { status, cause })
+  return abortUpdate(round, update, { status, cause })
 }
 
 /**
  * Aborts a failed update. The service is rolled back if its spec asks for that and the previous
  * spec is still usable. Otherwise the update is paused.
  */
-function endEarly(
+function abortUpdate(
   round: Round,
   { service, works }: Update,
   { status, cause }: { readonly status: UpdateStatus; readonly cause: string },
-): Look {
-  const pause = (state: 'paused' | 'rollback-paused', message: string): Look => {
+): KeyOutcome {
+  const pause = (state: 'paused' | 'rollback-paused', message: string): KeyOutcome => {
     const unused = works.flatMap((work) => listUnused(work, { isBlocked: true, now: round.now }))
     return {
       changes: [
@@ -375,7 +376,7 @@ function endEarly(
     return pause('paused', `update paused ${cause}`)
   if (status.followsRollback)
     return pause('paused', `update paused ${cause}: the service was already rolled back`)
-  const obstacle = findObstacle(round, service)
+  const obstacle = findRollbackBlocker(round, service)
   if (obstacle !== undefined)
     return pause('paused', `update paused ${cause}: the previous spec ${obstacle}`)
   const { now, wallMs } = round
@@ -399,7 +400,10 @@ function findReason({ view }: Round, taskId: string): string {
  * example, a secret may no longer exist, or another service may have published the same port in the
  * meantime.
  */
-function findObstacle({ view }: Round, { id, spec, previousSpec }: Service): string | undefined {
+function findRollbackBlocker(
+  { view }: Round,
+  { id, spec, previousSpec }: Service,
+): string | undefined {
   if (previousSpec === undefined) return undefined
   // If the previous spec has the same task spec and endpoint, a rollback would repair nothing. It
   // would only undo an unrelated change, such as scaling.

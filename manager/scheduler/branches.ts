@@ -38,11 +38,11 @@ type Branch = {
  * A set of cluster nodes that share a label value, such as a zone. This type is used only during
  * the construction of the tree that groups nodes by their labels.
  */
-type Growing = {
+type DraftBranch = {
   readonly value: string
   taskCount: number
   readonly nodes: NodeInfo[]
-  readonly branches: Map<string, Growing>
+  readonly branches: Map<string, DraftBranch>
 }
 
 export class BranchRanking implements Ranking {
@@ -64,7 +64,7 @@ export class BranchRanking implements Ranking {
     // covers all of its nodes, even unsuitable ones. So filter the nodes by the task's affinities
     // only if there are no spread preferences.
     const nodes = labels.length === 0 ? (candidates.affine ?? all) : all
-    this.#root = this.#ripen(grow(candidates, labels, nodes), labels.length)
+    this.#root = this.#finalize(buildTree(candidates, labels, nodes), labels.length)
   }
 
   next(): NodeInfo | undefined {
@@ -79,7 +79,7 @@ export class BranchRanking implements Ranking {
 
   placed(info: NodeInfo): void {
     const { pool } = this.#candidates
-    pool.judge(info)
+    pool.check(info)
     this.#touched.push(info)
     let below: Branch | undefined
     for (const branch of this.#path.toReversed()) {
@@ -97,16 +97,16 @@ export class BranchRanking implements Ranking {
   }
 
   close(): void {
-    this.#candidates.pool.seatAll(this.#touched)
+    this.#candidates.pool.enqueueAll(this.#touched)
     this.#candidates.pool.skipChanges()
   }
 
-  #ripen({ value, taskCount, nodes, branches }: Growing, levels: number): Branch {
+  #finalize({ value, taskCount, nodes, branches }: DraftBranch, levels: number): Branch {
     const isLeaf = levels === 0
     const ripe = isLeaf
       ? []
       : [...branches.values()]
-          .map((branch) => this.#ripen(branch, levels - 1))
+          .map((branch) => this.#finalize(branch, levels - 1))
           .filter((branch) => !isEmpty(branch))
     return {
       value,
@@ -117,12 +117,12 @@ export class BranchRanking implements Ranking {
   }
 }
 
-function grow(
+function buildTree(
   candidates: Candidates,
   labels: readonly string[],
   nodes: Iterable<NodeInfo>,
-): Growing {
-  const root = newGrowing('')
+): DraftBranch {
+  const root = newDraftBranch('')
   for (const info of nodes) {
     const count = candidates.countStaying(info)
     const isUsable = candidates.isUsable(info)
@@ -138,15 +138,15 @@ function grow(
   return root
 }
 
-function branchOf(above: Growing, value: string): Growing {
+function branchOf(above: DraftBranch, value: string): DraftBranch {
   const known = above.branches.get(value)
   if (known !== undefined) return known
-  const made = newGrowing(value)
+  const made = newDraftBranch(value)
   above.branches.set(value, made)
   return made
 }
 
-function newGrowing(value: string): Growing {
+function newDraftBranch(value: string): DraftBranch {
   return { value, taskCount: 0, nodes: [], branches: new Map() }
 }
 

@@ -13,7 +13,7 @@ import type { Task } from '../../proto/gen/objects.ts'
 import type { ServiceAffinity } from '../../proto/gen/specs.ts'
 import { nameKey } from '../store/schema.ts'
 import { explain, type Reason } from './filters.ts'
-import { type NodeInfo, shunnedBy } from './node-info.ts'
+import { listAntiAffinities, type NodeInfo } from './node-info.ts'
 import type { Nodes } from './nodes.ts'
 import type { Pool } from './pool.ts'
 import { type Group, listFailing, type ServiceState } from './service-state.ts'
@@ -22,7 +22,7 @@ import { type Group, listFailing, type ServiceState } from './service-state.ts'
  * The information about other tasks and services that the scheduler needs to choose nodes for a
  * group of tasks.
  */
-export type Surroundings = {
+export type PlacementContext = {
   readonly nodes: Nodes
   /** The cluster time, in milliseconds. */
   readonly now: number
@@ -75,7 +75,7 @@ export class Candidates {
     group: Group,
     task: Task,
     pool: Pool,
-    around: Surroundings,
+    around: PlacementContext,
     leaving: ReadonlyMap<NodeInfo, number> = new Map(),
   ) {
     this.#leaving = leaving
@@ -89,19 +89,19 @@ export class Candidates {
       this.affine = undefined
       this.isOpening = false
       this.#isAlone = false
-      this.#avoided = NOWHERE
+      this.#avoided = NO_NODES
       return
     }
     const own = nameKey(task.serviceAnnotations?.name ?? '')
     const near = placement?.affinities.filter(({ isAnti }) => !isAnti) ?? NONE
-    const far = shunnedBy(task)
+    const far = listAntiAffinities(task)
     this.affine = listAffine(near, own, around)
     this.isOpening = near.some((each) => isOpening(each, own, around))
     this.#isAlone = far.includes(own)
     const shunning = around.findShunning(own)
     this.#avoided =
       shunning.length + far.length === 0
-        ? NOWHERE
+        ? NO_NODES
         : new Set([...shunning, ...far.flatMap(around.findTasks)])
   }
 
@@ -138,12 +138,12 @@ export class Candidates {
    * Services with the same requirements share one cached ranking of nodes. This method returns the
    * nodes that this service must rank differently, for example because they already run its tasks.
    */
-  listApart(): NodeInfo[] {
+  listRankedApart(): NodeInfo[] {
     const { counts } = this.service
     if (counts === undefined && this.failing.size + this.#avoided.size === 0) return []
     const apart = new Set<NodeInfo>()
     const add = (info: NodeInfo): void => {
-      if (!info.isGone && this.isApart(info)) apart.add(info)
+      if (!info.isGone && this.isRankedApart(info)) apart.add(info)
     }
     for (const info of counts?.nodes() ?? NONE) add(info)
     for (const info of this.failing.keys()) add(info)
@@ -158,7 +158,7 @@ export class Candidates {
    * - The service's tasks have failed on the node too often.
    * - The replica limit, an affinity or an anti-affinity excludes the node.
    */
-  isApart(info: NodeInfo): boolean {
+  isRankedApart(info: NodeInfo): boolean {
     return (
       (this.#isSpread && this.countStaying(info) > 0) ||
       this.failing.has(info) ||
@@ -203,7 +203,7 @@ export class Candidates {
 function listAffine(
   near: readonly ServiceAffinity[],
   own: string,
-  around: Surroundings,
+  around: PlacementContext,
 ): ReadonlySet<NodeInfo> | undefined {
   let affine: ReadonlySet<NodeInfo> | undefined
   for (const each of near) {
@@ -215,9 +215,9 @@ function listAffine(
   return affine
 }
 
-function isOpening({ service }: ServiceAffinity, own: string, around: Surroundings): boolean {
+function isOpening({ service }: ServiceAffinity, own: string, around: PlacementContext): boolean {
   return nameKey(service) === own && around.findTasks(own).length === 0
 }
 
 const NONE: readonly never[] = []
-const NOWHERE: ReadonlySet<NodeInfo> = new Set()
+const NO_NODES: ReadonlySet<NodeInfo> = new Set()

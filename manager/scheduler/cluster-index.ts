@@ -13,7 +13,7 @@ import { isHolding } from '../model/reservations.ts'
 import type { Changed } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { NodeCounts } from './node-counts.ts'
-import { charge, isCounted, type NodeInfo, shunnedBy } from './node-info.ts'
+import { charge, isCounted, listAntiAffinities, type NodeInfo } from './node-info.ts'
 import { Nodes } from './nodes.ts'
 import { AHEAD, ReadAhead } from './read-ahead.ts'
 import {
@@ -23,10 +23,10 @@ import {
   type Group,
   groupOf,
   isForgettable,
-  type Known,
   newServiceState,
   noteFailure,
   type ServiceState,
+  type TrackedTask,
 } from './service-state.ts'
 
 /**
@@ -42,17 +42,17 @@ type Loading = {
 }
 
 /** The node and the service that a task belongs to. */
-type At = { readonly info: NodeInfo; readonly service: ServiceState }
+type TaskLocation = { readonly info: NodeInfo; readonly service: ServiceState }
 
 export class ClusterIndex {
   readonly nodes: Nodes = new Nodes()
-  readonly #tasks: IdTable<Known> = new IdTable(({ task }) => task.id)
+  readonly #tasks: IdTable<TrackedTask> = new IdTable(({ task }) => task.id)
   readonly #services: IdTable<ServiceState> = new IdTable(({ id }) => id)
   /**
    * For each service name, the nodes that the service must avoid. These nodes run tasks that have
    * an anti-affinity to the service.
    */
-  readonly #shunning: Map<string, NodeCounts> = new Map()
+  readonly #antiAffinities: Map<string, NodeCounts> = new Map()
   /**
    * Groups with new pending tasks that are not in the scheduler's queue yet. A group contains the
    * pending tasks of one service that have the same spec.
@@ -125,7 +125,11 @@ export class ClusterIndex {
    * `claimed`. To save memory, the index does not store the updated task object. The old object is
    * sufficient, because the assignment changes none of the fields that the index reads.
    */
-  place(known: Known, claimed: Known['claimed'], { info, service }: At): void {
+  place(
+    known: TrackedTask,
+    claimed: TrackedTask['claimed'],
+    { info, service }: TaskLocation,
+  ): void {
     known.isWaiting = false
     known.claimed = claimed
     this.#charge(known, info, service)
@@ -144,20 +148,20 @@ export class ClusterIndex {
 
   /** Returns the nodes where the service's tasks run or will run. */
   nodesOf(serviceId: string | undefined): readonly NodeInfo[] {
-    return listThere(this.#services.get(serviceId ?? '')?.counts)
+    return listExistingNodes(this.#services.get(serviceId ?? '')?.counts)
   }
 
   /** Whether any task has an anti-affinity, that is, must not share a node with some service. */
-  get isAnyShunning(): boolean {
-    return this.#shunning.size > 0
+  get hasAntiAffinities(): boolean {
+    return this.#antiAffinities.size > 0
   }
 
   /**
    * Returns the nodes that the service `name` must avoid. Each of them runs a task with an
    * anti-affinity to that service.
    */
-  shunning(name: string): readonly NodeInfo[] {
-    return listThere(this.#shunning.get(name))
+  nodesToAvoid(name: string): readonly NodeInfo[] {
+    return listExistingNodes(this.#antiAffinities.get(name))
   }
 
   #observeNode(id: string, view: View): void {
@@ -185,23 +189,23 @@ export class ClusterIndex {
       return
     }
     if (known !== undefined) this.#forgetTask(id)
-    if (task !== undefined) this.#takeOver(task)
+    if (task !== undefined) this.#addTask(task)
   }
 
   #loadTask(task: Task, changed: ReadonlySet<string>): void {
-    if (changed.size === 0) this.#takeOver(task)
+    if (changed.size === 0) this.#addTask(task)
     else if (!changed.has(task.id)) this.#observeTask(task.id, task)
   }
 
   /** Adds a task to the index, and updates the data of its node and its service. */
-  #takeOver(task: Task): void {
+  #addTask(task: Task): void {
     const state = task.status?.state
     const info = isHolding(task) ? this.nodes.get(task.nodeId) : undefined
     const isFailed = (state === 'failed' || state === 'rejected') && !wasFenced(task)
     const isWaiting = state === 'pending' && isWanted(task.desiredState)
     if (info === undefined && !isFailed && !isWaiting) return
     const claimed = task.assignedGeneric
-    const known: Known = { task, isWaiting, claimed, info: undefined, service: undefined }
+    const known: TrackedTask = { task, isWaiting, claimed, info: undefined, service: undefined }
     this.#tasks.set(known)
     if (info !== undefined) this.#charge(known, info)
     if (isFailed) known.service = this.#service(task)
@@ -228,7 +232,7 @@ export class ClusterIndex {
     if (service !== undefined) this.#forget(service)
   }
 
-  #charge(known: Known, info: NodeInfo, service?: ServiceState): void {
+  #charge(known: TrackedTask, info: NodeInfo, service?: ServiceState): void {
     const { task } = known
     known.info = info
     known.service = isCounted(task) ? (service ?? this.#service(task)) : undefined
@@ -237,15 +241,15 @@ export class ClusterIndex {
     this.nodes.touch(info)
   }
 
-  #count(task: Task, { info, service }: At, sign: 1 | -1): void {
+  #count(task: Task, { info, service }: TaskLocation, sign: 1 | -1): void {
     info.taskCount += sign
     assert(info.taskCount >= 0, 'a node has at least no tasks', { node: info.node.id })
     countOn(service, info, sign)
-    for (const name of shunnedBy(task)) {
-      const nodes = this.#shunning.get(name) ?? new NodeCounts()
+    for (const name of listAntiAffinities(task)) {
+      const nodes = this.#antiAffinities.get(name) ?? new NodeCounts()
       nodes.adjust(info, sign)
-      if (nodes.isEmpty) this.#shunning.delete(name)
-      else this.#shunning.set(name, nodes)
+      if (nodes.isEmpty) this.#antiAffinities.delete(name)
+      else this.#antiAffinities.set(name, nodes)
     }
   }
 
@@ -267,11 +271,11 @@ export class ClusterIndex {
  * Returns the nodes that have at least one task in `counts`, skipping nodes that were removed from
  * the cluster.
  */
-function listThere(counts: NodeCounts | undefined): readonly NodeInfo[] {
-  return counts === undefined ? NOWHERE : [...counts.nodes()].filter((info) => !info.isGone)
+function listExistingNodes(counts: NodeCounts | undefined): readonly NodeInfo[] {
+  return counts === undefined ? NO_NODES : [...counts.nodes()].filter((info) => !info.isGone)
 }
 
-const NOWHERE: readonly NodeInfo[] = []
+const NO_NODES: readonly NodeInfo[] = []
 const NO_GROUPS: readonly Group[] = []
 
 /**
@@ -279,7 +283,7 @@ const NO_GROUPS: readonly Group[] = []
  * task's spec and assigned node never change, so only changes to its observed or desired state
  * matter.
  */
-function isSame({ isWaiting, info, service }: Known, task: Task): boolean {
+function isSame({ isWaiting, info, service }: TrackedTask, task: Task): boolean {
   if (isWaiting) return task.status?.state === 'pending' && isWanted(task.desiredState)
   if (info === undefined) return false
   return (

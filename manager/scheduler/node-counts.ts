@@ -31,7 +31,7 @@ export class NodeCounts {
 
   nodes(): Iterable<NodeInfo> {
     if (this.#all !== undefined) return this.#all.keys()
-    return this.#node === undefined ? NOWHERE : [this.#node]
+    return this.#node === undefined ? NO_NODES : [this.#node]
   }
 
   adjust(info: NodeInfo, by: number): void {
@@ -49,4 +49,4 @@ export class NodeCounts {
   }
 }
 
-const NOWHERE: readonly NodeInfo[] = []
+const NO_NODES: readonly NodeInfo[] = []

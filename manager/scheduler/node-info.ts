@@ -83,7 +83,7 @@ export function charge(info: NodeInfo, { task, claimed }: Charge, sign: 1 | -1):
  * Returns the names of the services that must not run on the same node as this task
  * (anti-affinity). The names are in lower case.
  */
-export function shunnedBy(task: Task): readonly string[] {
+export function listAntiAffinities(task: Task): readonly string[] {
   const affinities = task.spec?.placement?.affinities
   return affinities === undefined || affinities.length === 0
     ? NONE

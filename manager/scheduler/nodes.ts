@@ -81,7 +81,7 @@ export class Nodes {
   /**
    * Returns the positions in `list()` of the nodes that have changed, possibly with duplicates.
    * `version` is an earlier value of `this.version`, and only later changes are included. Call
-   * `remembers` first, because old changes are discarded.
+   * `hasLogSince` first, because old changes are discarded.
    */
   *touchedSince(version: number): Generator<number, undefined> {
     for (let at = version - this.#logStart; at < this.#log.length; at++) yield this.#log[at] ?? 0
@@ -91,7 +91,7 @@ export class Nodes {
    * Returns whether all changes to nodes since `version` are still on record. `version` is an
    * earlier value of the change counter `this.version`.
    */
-  remembers(version: number): boolean {
+  hasLogSince(version: number): boolean {
     return version >= this.#logStart
   }
 

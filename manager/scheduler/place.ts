@@ -13,13 +13,13 @@ import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import { nameKey } from '../store/schema.ts'
 import { BranchRanking } from './branches.ts'
-import { Candidates, type Surroundings } from './candidates.ts'
+import { Candidates, type PlacementContext } from './candidates.ts'
 import type { ClusterIndex } from './cluster-index.ts'
 import { explain, type Requirement } from './filters.ts'
 import type { NodeInfo } from './node-info.ts'
 import type { Pools } from './pool.ts'
 import { PoolRanking, type Ranking } from './ranking.ts'
-import type { Group, Known, ServiceState } from './service-state.ts'
+import type { Group, ServiceState, TrackedTask } from './service-state.ts'
 
 const ASSIGNED = 'scheduler assigned task to node'
 const CONFIRMED = 'scheduler confirmed task can run on preassigned node'
@@ -36,14 +36,14 @@ const NODES_PER_WORK = 64
  * - `waiting`: some tasks fit on no node right now.
  * - `none`: no task is left to place.
  */
-export type Rest = 'untried' | 'waiting' | 'none'
+export type GroupStatus = 'untried' | 'waiting' | 'none'
 
 /** One run of the scheduler, with its input and the resulting changes. */
 export type Work = {
   readonly round: Round
   readonly index: ClusterIndex
   readonly pools: Pools
-  readonly around: Surroundings
+  readonly around: PlacementContext
   readonly changes: Change[]
   /**
    * The remaining work budget of this scheduler run. Placing a task costs one unit, and so does
@@ -57,15 +57,15 @@ export type Work = {
  * task costs one unit of it.
  */
 export function newWork(round: Round, index: ClusterIndex, pools: Pools, left: number): Work {
-  const around: Surroundings = {
+  const around: PlacementContext = {
     nodes: index.nodes,
     now: round.now,
     findTasks: (name) => {
       const [service] = round.view.services.by('name', nameKey(name))
       return index.nodesOf(service?.id)
     },
-    isAnyShunning: () => index.isAnyShunning,
-    findShunning: (name) => index.shunning(name),
+    isAnyShunning: () => index.hasAntiAffinities,
+    findShunning: (name) => index.nodesToAvoid(name),
   }
   return { round, index, pools, around, changes: [], left }
 }
@@ -75,7 +75,7 @@ export function newWork(round: Round, index: ClusterIndex, pools: Pools, left: n
  * A group holds one service's pending tasks with the same spec. Returns whether any of them still
  * need a node.
  */
-export function placeGroup(group: Group, work: Work): Rest {
+export function placeGroup(group: Group, work: Work): GroupStatus {
   work.left -= 1
   sortFree(group)
   const task = findFirst(group)
@@ -90,7 +90,7 @@ export function placeGroup(group: Group, work: Work): Rest {
  * Checks tasks whose node is predetermined, such as those of global services. If the node can run a
  * task, the task is assigned. Otherwise it stays pending, and its status gives the reason.
  */
-function confirmFixed(group: Group, first: Task, work: Work): Rest {
+function confirmFixed(group: Group, first: Task, work: Work): GroupStatus {
   const candidates = new Candidates(
     group,
     first,
@@ -107,7 +107,7 @@ function confirmFixed(group: Group, first: Task, work: Work): Rest {
   return group.fixed.length === 0 ? 'none' : 'waiting'
 }
 
-function confirm(known: Known, candidates: Candidates, work: Work): void {
+function confirm(known: TrackedTask, candidates: Candidates, work: Work): void {
   work.left -= 1
   const { pool } = candidates
   const info = work.index.nodes.get(known.task.nodeId)
@@ -118,13 +118,13 @@ function confirm(known: Known, candidates: Candidates, work: Work): void {
   }
   const { service } = candidates
   assign(known, { info, service, message: CONFIRMED, requirement: pool.requirement }, work)
-  pool.seat(info.ordinal)
+  pool.enqueue(info.ordinal)
 }
 
 /**
  * Chooses nodes for unassigned tasks, one at a time. Each task gets the best node at that moment.
  */
-function placeFree(group: Group, first: Task, work: Work): Rest {
+function placeFree(group: Group, first: Task, work: Work): GroupStatus {
   const candidates = new Candidates(
     group,
     first,
@@ -199,7 +199,7 @@ type Assignment = {
   readonly requirement: Requirement
 }
 
-function assign(known: Known, at: Assignment, work: Work): void {
+function assign(known: TrackedTask, at: Assignment, work: Work): void {
   const { info, message, requirement } = at
   const { generic } = requirement
   const total = info.node.description?.resources?.generic ?? []
@@ -217,7 +217,7 @@ function assign(known: Known, at: Assignment, work: Work): void {
  * Marks the group's remaining tasks as unschedulable, by writing the reason into each task's
  * status.
  */
-function refuseAll(group: Group, candidates: Candidates, work: Work): Rest {
+function refuseAll(group: Group, candidates: Candidates, work: Work): GroupStatus {
   const error = candidates.explain()
   for (const known of group.free) {
     if (!known.isWaiting || known.task.status?.error === error) continue
@@ -232,7 +232,7 @@ function refuseAll(group: Group, candidates: Candidates, work: Work): Rest {
  * Records in the task's status why it cannot be scheduled, unless the status already gives that
  * reason.
  */
-function refuse(known: Known, error: string, { round, changes }: Work): void {
+function refuse(known: TrackedTask, error: string, { round, changes }: Work): void {
   if (known.task.status?.error === error) return
   const { now, wallMs } = round
   const said = { now, wallMs, message: PENDING, error }
@@ -259,6 +259,6 @@ const NONE: never[] = []
 function findFirst({ free, fixed }: Group): Task | undefined {
   const [first] = free
   if (first?.isWaiting) return first.task
-  const waits = ({ isWaiting }: Known): boolean => isWaiting
+  const waits = ({ isWaiting }: TrackedTask): boolean => isWaiting
   return (free.find(waits) ?? fixed.find(waits))?.task
 }

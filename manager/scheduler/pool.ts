@@ -32,7 +32,7 @@ export class Pool {
    * A priority queue of the suitable nodes, ordered by `keyOf`. `ranking.ts` can temporarily take
    * nodes out of it.
    */
-  readonly #seats: Tournament
+  readonly #queue: Tournament
   /**
    * Why each node is unsuitable, indexed by the node's position in the list of all nodes. 0 means
    * that the node is suitable. Any other value n stands for `REASONS[n - 1]`.
@@ -44,7 +44,7 @@ export class Pool {
    * valid until the node is updated in the store.
    */
   readonly #fixed: Uint8Array
-  readonly #judged: (Node | undefined)[]
+  readonly #checkedNodes: (Node | undefined)[]
   /**
    * The number of nodes with each check result. Element 0 counts the suitable nodes. Element n
    * counts the nodes that are unsuitable because of `REASONS[n - 1]`.
@@ -61,10 +61,10 @@ export class Pool {
     this.requirement = requirement
     this.generation = nodes.generation
     this.#nodes = nodes
-    this.#seats = new Tournament(this.#infos.length)
+    this.#queue = new Tournament(this.#infos.length)
     this.#reasons = new Uint8Array(this.#infos.length)
     this.#fixed = new Uint8Array(this.#infos.length)
-    this.#judged = new Array(this.#infos.length)
+    this.#checkedNodes = new Array(this.#infos.length)
     this.#counts = new Int32Array(REASONS.length + 1)
     this.#counts[0] = this.#infos.length
     this.#version = nodes.version
@@ -79,8 +79,8 @@ export class Pool {
   refresh(): void {
     const version = this.#nodes.version
     if (version === this.#version) return
-    if (this.#nodes.remembers(this.#version))
-      for (const ordinal of this.#nodes.touchedSince(this.#version)) this.seat(ordinal)
+    if (this.#nodes.hasLogSince(this.#version))
+      for (const ordinal of this.#nodes.touchedSince(this.#version)) this.enqueue(ordinal)
     else this.#refreshAll()
     this.#version = version
   }
@@ -98,7 +98,7 @@ export class Pool {
    * temporarily set aside are skipped.
    */
   first(): NodeInfo | undefined {
-    const ordinal = this.#seats.first()
+    const ordinal = this.#queue.first()
     return ordinal < 0 ? undefined : this.#infos[ordinal]
   }
 
@@ -119,18 +119,18 @@ export class Pool {
    * Rechecks whether a node is suitable, and updates its place in the priority queue of suitable
    * nodes. `ordinal` is the node's position in the list of all nodes.
    */
-  seat(ordinal: number): void {
+  enqueue(ordinal: number): void {
     const info = this.#infos[ordinal]
     if (info === undefined) return
-    this.judge(info)
-    this.#seats.set(ordinal, this.isFit(info) ? this.keyOf(info) : Number.POSITIVE_INFINITY)
+    this.check(info)
+    this.#queue.set(ordinal, this.isFit(info) ? this.keyOf(info) : Number.POSITIVE_INFINITY)
   }
 
   /**
    * Rechecks whether the node meets the task requirements in `this.requirement`, and records the
    * result. Does not update the priority queue of nodes.
    */
-  judge(info: NodeInfo): void {
+  check(info: NodeInfo): void {
     const { ordinal } = info
     const reason = findReason(this.requirement, info, this.#fixedReason(info))
     const code = reason === undefined ? 0 : REASONS.indexOf(reason) + 1
@@ -143,9 +143,9 @@ export class Pool {
 
   /**
    * Temporarily takes nodes out of the priority queue of suitable nodes, so that `first` skips
-   * them. `seat` or `seatAll` puts them back.
+   * them. `enqueue` or `enqueueAll` puts them back.
    */
-  unseat(infos: readonly NodeInfo[]): void {
+  dequeueAll(infos: readonly NodeInfo[]): void {
     this.#change(infos, () => Number.POSITIVE_INFINITY)
   }
 
@@ -153,9 +153,9 @@ export class Pool {
    * Rechecks whether these nodes are suitable, and updates their places in the priority queue of
    * suitable nodes.
    */
-  seatAll(infos: readonly NodeInfo[]): void {
+  enqueueAll(infos: readonly NodeInfo[]): void {
     this.#change(infos, (info) => {
-      this.judge(info)
+      this.check(info)
       return this.isFit(info) ? this.keyOf(info) : Number.POSITIVE_INFINITY
     })
   }
@@ -170,7 +170,7 @@ export class Pool {
   }
 
   #refreshAll(): void {
-    this.seatAll(this.#infos)
+    this.enqueueAll(this.#infos)
   }
 
   /**
@@ -179,21 +179,21 @@ export class Pool {
    */
   #change(infos: readonly NodeInfo[], keyOf: (info: NodeInfo) => number): void {
     if (infos.length === 0) return
-    if (infos.length * CLIMB < this.#infos.length) {
-      for (const info of infos) this.#seats.set(info.ordinal, keyOf(info))
+    if (infos.length * REPOSITION_COST < this.#infos.length) {
+      for (const info of infos) this.#queue.set(info.ordinal, keyOf(info))
       return
     }
-    for (const info of infos) this.#seats.put(info.ordinal, keyOf(info))
-    this.#seats.restore()
+    for (const info of infos) this.#queue.put(info.ordinal, keyOf(info))
+    this.#queue.restore()
   }
 
   #fixedReason(info: NodeInfo): Reason | undefined {
     const { constraints, networks, platforms } = this.requirement
     if (constraints.length + networks.length + platforms.length === 0) return undefined
     const { ordinal } = info
-    if (this.#judged[ordinal] !== info.node) {
+    if (this.#checkedNodes[ordinal] !== info.node) {
       const reason = findUnmetDemand(this.requirement, info.node)
-      this.#judged[ordinal] = info.node
+      this.#checkedNodes[ordinal] = info.node
       this.#fixed[ordinal] = reason === undefined ? 0 : REASONS.indexOf(reason) + 1
     }
     return REASONS[(this.#fixed[ordinal] ?? 0) - 1]
@@ -204,13 +204,13 @@ export class Pool {
  * If at least 1/CLIMB of the nodes have changed, the priority queue is rebuilt. A rebuild is then
  * cheaper than repositioning each changed node.
  */
-const CLIMB = 8
+const REPOSITION_COST = 8
 /**
  * Constants for the sort key of the `binpack` strategy. The key combines a node's resource usage
- * and its task count. Usage ranges from 0 to `SHARE` (100%), and the task count is capped at
+ * and its task count. Usage ranges from 0 to `FULL_SHARE` (100%), and the task count is capped at
  * `TASKS_MAX`.
  */
-const SHARE = 1_000_000
+const FULL_SHARE = 1_000_000
 const TASKS_MAX = 2 ** 20 - 1
 
 /**
@@ -222,12 +222,12 @@ function packKeyOf({ node, nanoCpus, memoryBytes, taskCount }: NodeInfo): number
   const total = node.description?.resources
   const used =
     shareOf(nanoCpus, total?.nanoCpus ?? 0) + shareOf(memoryBytes, total?.memoryBytes ?? 0)
-  const free = SHARE - Math.floor(used / 2)
+  const free = FULL_SHARE - Math.floor(used / 2)
   return free * (TASKS_MAX + 1) + TASKS_MAX - Math.min(taskCount, TASKS_MAX)
 }
 
 function shareOf(used: number, total: number): number {
-  return total <= 0 ? 0 : Math.min(SHARE, Math.floor((used / total) * SHARE))
+  return total <= 0 ? 0 : Math.min(FULL_SHARE, Math.floor((used / total) * FULL_SHARE))
 }
 
 /**

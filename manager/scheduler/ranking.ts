@@ -46,12 +46,12 @@ export class PoolRanking implements Ranking {
 
   constructor(candidates: Candidates) {
     this.#candidates = candidates
-    this.#apart = candidates.listApart()
-    candidates.pool.unseat(this.#apart)
+    this.#apart = candidates.listRankedApart()
+    candidates.pool.dequeueAll(this.#apart)
   }
 
   next(): NodeInfo | undefined {
-    this.#takeOver()
+    this.#rerankLast()
     return this.#candidates.pool.first() ?? this.#heapOfApart().peek()
   }
 
@@ -62,25 +62,25 @@ export class PoolRanking implements Ranking {
 
   close(): void {
     const { pool } = this.#candidates
-    pool.seatAll(this.#apart)
-    if (this.#last !== undefined) pool.seat(this.#last.ordinal)
+    pool.enqueueAll(this.#apart)
+    if (this.#last !== undefined) pool.enqueue(this.#last.ordinal)
     pool.skipChanges()
   }
 
-  #takeOver(): void {
+  #rerankLast(): void {
     const info = this.#last
     if (info === undefined) return
     this.#last = undefined
     const { pool } = this.#candidates
     const isFromHeap = this.#heap?.peek() === info
     if (isFromHeap) this.#heap?.pop()
-    pool.judge(info)
-    if (!isFromHeap && !this.#candidates.isApart(info)) {
-      pool.seat(info.ordinal)
+    pool.check(info)
+    if (!isFromHeap && !this.#candidates.isRankedApart(info)) {
+      pool.enqueue(info.ordinal)
       return
     }
     if (!isFromHeap) {
-      pool.unseat([info])
+      pool.dequeueAll([info])
       this.#apart.push(info)
     }
     if (this.#candidates.isUsable(info)) this.#heap?.push(info)

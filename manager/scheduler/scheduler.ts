@@ -11,7 +11,7 @@
  */
 import type { Outcome, Problem, Round } from '../store/round.ts'
 import { ClusterIndex } from './cluster-index.ts'
-import { newWork, placeGroup, type Rest } from './place.ts'
+import { type GroupStatus, newWork, placeGroup } from './place.ts'
 import { Pools } from './pool.ts'
 import { AHEAD, ReadAhead } from './read-ahead.ts'
 import type { Group } from './service-state.ts'
@@ -137,7 +137,7 @@ export class Scheduler {
     }
   }
 
-  #keep(group: Group, rest: Rest, index: ClusterIndex): void {
+  #keep(group: Group, rest: GroupStatus, index: ClusterIndex): void {
     if (rest === 'untried') this.#enqueue(group)
     else if (rest === 'waiting') this.#waiting.push(group)
     else index.drop(group)

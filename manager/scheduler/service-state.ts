@@ -5,7 +5,7 @@
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import type { GenericResource } from '../../proto/gen/types.ts'
-import { hasGrownFully } from '../model/restart-delay.ts'
+import { isAtMaxBackoff } from '../model/restart-delay.ts'
 import { NodeCounts } from './node-counts.ts'
 import type { NodeInfo } from './node-info.ts'
 import type { Nodes } from './nodes.ts'
@@ -35,7 +35,7 @@ export type ServiceState = {
  * A task that the scheduler tracks because it is waiting for a node, holds resources on its node,
  * or has failed.
  */
-export type Known = {
+export type TrackedTask = {
   /**
    * The task as the scheduler last read it from the store. If the scheduler has assigned a node to
    * the task since then, this object does not contain the node yet.
@@ -64,13 +64,13 @@ export type Group = {
    * The tasks that need a node. The list is cleaned up lazily, so it can contain tasks that no
    * longer need one. The first `sortedCount` tasks are sorted by slot.
    */
-  free: Known[]
+  free: TrackedTask[]
   sortedCount: number
   /**
    * Pending tasks whose node is predetermined, as in global services. The scheduler only has to
    * confirm that they fit there. The list may include tasks that are no longer pending.
    */
-  fixed: Known[]
+  fixed: TrackedTask[]
   /**
    * The position in `fixed` at which the next scheduler run resumes. The tasks before it have
    * already been checked against their predetermined nodes.
@@ -129,7 +129,7 @@ export function groupOf(service: ServiceState, { specVersion }: Task): Group {
   return made
 }
 
-export function addToGroup(group: Group, known: Known): void {
+export function addToGroup(group: Group, known: TrackedTask): void {
   // Create a new array for the first task instead of calling push(), which would reserve memory for
   // many elements. Most groups have only one task.
   if (known.task.nodeId !== '')
@@ -151,7 +151,7 @@ export function noteFailure(service: ServiceState, task: Task): void {
     specVersion: task.specVersion,
     nodeId: task.nodeId,
     atMs: task.endedClusterMs,
-    weight: hasGrownFully(task) ? FAILURES_MAX : 1,
+    weight: isAtMaxBackoff(task) ? FAILURES_MAX : 1,
   })
 }
 

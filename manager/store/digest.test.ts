@@ -7,7 +7,7 @@ import { expect, test } from 'vitest'
 import { applyTo, node, storeWith, task } from '../../test/build.ts'
 import { changeFor, type Wish, wish } from '../../test/changes.ts'
 import type { Change } from './change.ts'
-import { type Cut, Digest } from './digest.ts'
+import { Digest, type DigestRequest } from './digest.ts'
 import { newEntry } from './entry.ts'
 import { SCHEMA } from './schema.ts'
 import { DIGEST_INTERVAL, HASHES_PER_ENTRY, Store } from './store.ts'
@@ -68,11 +68,11 @@ test('a cut is of its moment, however late it is counted and whatever changes me
   })
   const property = fc.property(fc.array(step, { maxLength: 40, size: 'max' }), (steps) => {
     const store = new Store()
-    const cuts: { readonly cut: Cut; readonly view: View }[] = []
+    const cuts: { readonly cut: DigestRequest; readonly view: View }[] = []
 
     for (const { wishes, act } of steps) {
       applyTo(store, changesFor(store, wishes))
-      if (act === 'cut') cuts.push({ cut: store.cutDigest(), view: store.view() })
+      if (act === 'cut') cuts.push({ cut: store.requestDigest(), view: store.view() })
       if (act === 'hash') store.hashSome(2)
       if (act === 'digest') expect(store.digest()).toEqual(countedAnew(store.view()))
     }

@@ -12,7 +12,7 @@
 import { defined } from '../../lib/assert.ts'
 import { sha256 } from '../../lib/crypto.ts'
 import { type StoreChange, writeStoreChange } from '../../proto/gen/store.ts'
-import { encodePassing } from '../../proto/wire.ts'
+import { encodeTransient } from '../../proto/wire.ts'
 import { TABLE_NAMES } from './schema.ts'
 import type { TableName } from './view.ts'
 
@@ -36,15 +36,15 @@ export type FindBody = (table: TableName, id: string) => Body
 type Stale = ReadonlyMap<TableName, Set<string>>
 
 /** A request for the digest of the store at a certain moment. */
-export interface Cut {
+export interface DigestRequest {
   /**
-   * The hash of the store's state at the moment when this `Cut` was created. It is computed in
+   * The hash of the store's state at the moment when this `DigestRequest` was created. It is computed in
    * steps, and is undefined until the last step is done.
    */
   readonly digest: Uint8Array | undefined
 }
 
-class Pending implements Cut {
+class Pending implements DigestRequest {
   digest: Uint8Array | undefined
   /** The objects that must be rehashed before this digest is complete. */
   readonly stale: Stale
@@ -82,7 +82,7 @@ export class Digest {
    */
   #stale: Stale = newByTable(() => new Set())
   /** The unfinished requests for a digest (hash) of the store, oldest first. */
-  #cuts: readonly Pending[] = []
+  #requests: readonly Pending[] = []
 
   /** Adds a new object to the digest and hashes it immediately. */
   add(table: TableName, id: string, body: NonNullable<Body>): void {
@@ -102,10 +102,10 @@ export class Digest {
    * the callback `find`. That callback must therefore read from a frozen copy of the current state.
    * Do not call this method while a log entry is only partly applied.
    */
-  cut(find: FindBody): Cut {
+  request(find: FindBody): DigestRequest {
     const made = new Pending(this.#stale, find)
     this.#stale = newByTable(() => new Set())
-    this.#cuts = [...this.#cuts, made]
+    this.#requests = [...this.#requests, made]
     return made
   }
 
@@ -115,11 +115,11 @@ export class Digest {
    */
   settle(count: number): void {
     let left = count
-    for (let cut = this.#cuts[0]; cut !== undefined; cut = this.#cuts[0]) {
+    for (let cut = this.#requests[0]; cut !== undefined; cut = this.#requests[0]) {
       left -= this.#settleSome(cut, left)
       if (left <= 0 && !isSettled(cut.stale)) return
       cut.digest = this.#sum()
-      this.#cuts = this.#cuts.slice(1)
+      this.#requests = this.#requests.slice(1)
     }
   }
 
@@ -129,7 +129,7 @@ export class Digest {
    * current contents.
    */
   bytes(find: FindBody): Uint8Array {
-    const now = this.cut(find)
+    const now = this.request(find)
     this.settle(Number.POSITIVE_INFINITY)
     return defined(now.digest, 'nothing is left to be counted')
   }
@@ -171,7 +171,7 @@ export class Digest {
   }
 
   #count(slot: number, object: NonNullable<Body>): void {
-    const hash = sha256(encodePassing({ kind: 'create', object }, writeStoreChange))
+    const hash = sha256(encodeTransient({ kind: 'create', object }, writeStoreChange))
     const words = new DataView(hash.buffer, hash.byteOffset)
     for (let i = 0; i < WORDS; i++) {
       const word = words.getUint32(i * 4, true)

@@ -88,7 +88,8 @@ export function splitChanges(
   let entryBytes = 0
   for (const group of groups) {
     const bytes = sizeOf(group)
-    if (group.length > ENTRY_CHANGES_MAX || bytes > CHANGES_BYTES_MAX) throw tooMuch(group, bytes)
+    if (group.length > ENTRY_CHANGES_MAX || bytes > CHANGES_BYTES_MAX)
+      throw newTooLargeError(group, bytes)
     if (entry.length + group.length > ENTRY_CHANGES_MAX || entryBytes + bytes > CHANGES_BYTES_MAX) {
       entries.push(entry)
       entry = []
@@ -115,7 +116,7 @@ function sizeOf(changes: readonly Change[]): number {
   return bytes
 }
 
-function tooMuch(group: readonly Change[], bytes: number): SwarmError {
+function newTooLargeError(group: readonly Change[], bytes: number): SwarmError {
   const first = group[0]
   const what = first === undefined ? '' : ` from ${first.table}/${changedId(first)} on`
   return new SwarmError(

@@ -6,11 +6,11 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import {
   type IndexTree,
-  type LateIndex,
+  type LazyIndex,
   type Link,
-  newLateIndex,
+  newLazyIndex,
   treeOf,
-  withLateLink,
+  withLazyLink,
   withLinks,
 } from './index-tree.ts'
 import { findValue, hashedKey, newEdit, newTree, orderedKey, walkTexts } from './tree.ts'
@@ -21,7 +21,7 @@ const KEYS = ['a', 'b', 'c']
  * Two implementations of the same index: `late` is updated lazily, and `prompt` eagerly. `edit` is
  * the copy-on-write token that the test passes with each change.
  */
-type Fork = { late: LateIndex; prompt: IndexTree; edit: ReturnType<typeof newEdit> }
+type Fork = { late: LazyIndex; prompt: IndexTree; edit: ReturnType<typeof newEdit> }
 
 const command = fc.oneof(
   { weight: 8, arbitrary: fc.record({ kind: fc.constant('link' as const), ...picks() }) },
@@ -31,7 +31,7 @@ const command = fc.oneof(
 
 test('a late index has what a prompt one has, on every fork', () => {
   const property = fc.property(fc.array(command, { maxLength: 300, size: 'max' }), (commands) => {
-    const forks: Fork[] = [{ late: newLateIndex(), prompt: newTree(), edit: newEdit() }]
+    const forks: Fork[] = [{ late: newLazyIndex(), prompt: newTree(), edit: newEdit() }]
 
     for (const { kind, at, id, key } of commands) {
       const fork = forks[at % forks.length]
@@ -50,13 +50,13 @@ test('a late index has what a prompt one has, on every fork', () => {
 })
 
 test('a late index that nobody asks for holds a bounded number of links', () => {
-  let late = newLateIndex()
+  let late = newLazyIndex()
 
   for (let i = 0; i < 20_000; i++)
-    late = withLateLink(late, { key: 'a', id: orderedKey(`id${i}`), isLinked: true }, newEdit())
+    late = withLazyLink(late, { key: 'a', id: orderedKey(`id${i}`), isLinked: true }, newEdit())
 
   let waiting = 0
-  for (let each: LateIndex | undefined = late; each?.tree === undefined; each = each?.before)
+  for (let each: LazyIndex | undefined = late; each?.tree === undefined; each = each?.before)
     waiting += each?.links.length ?? 0
   expect(waiting).toBeLessThanOrEqual(4_096)
   expect(contentOf(treeOf(late))['a']?.length).toBe(20_000)
@@ -71,7 +71,7 @@ function picks() {
 }
 
 function add(fork: Fork, link: Link): void {
-  fork.late = withLateLink(fork.late, link, fork.edit)
+  fork.late = withLazyLink(fork.late, link, fork.edit)
   fork.prompt = withLinks(fork.prompt, [link], fork.edit)
 }
 

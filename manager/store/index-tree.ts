@@ -1,6 +1,6 @@
 /**
  * A secondary index of the store, which maps each key to the ids of the objects with that key. An
- * eager index is updated on every change. A lazy index (`LateIndex`) buffers changes in a list and
+ * eager index is updated on every change. A lazy index (`LazyIndex`) buffers changes in a list and
  * applies them on the next read. Lazy updates are faster for indexes that change often and are
  * rarely read, such as tasks by node (see docs/store.md).
  *
@@ -50,7 +50,7 @@ export function withLinks(tree: IndexTree, links: readonly Link[], edit: Edit): 
 }
 
 /** A lazy index, which buffers changes and applies them to its tree only when it is read. */
-export type LateIndex = {
+export type LazyIndex = {
   /**
    * The index is copy-on-write, and this is the token of the write that created this version.
    * Further writes with the same token modify this version in place, until the version is read.
@@ -63,7 +63,7 @@ export type LateIndex = {
    * The version of the index to which the buffered changes must be applied. Undefined once a read
    * has applied them.
    */
-  before: LateIndex | undefined
+  before: LazyIndex | undefined
   /**
    * The contents of the index, with all buffered changes applied. This tree is built on the first
    * read after a change, and is undefined until then.
@@ -77,7 +77,7 @@ export type LateIndex = {
  */
 const LINKS_MAX = 4_096
 
-export function newLateIndex(): LateIndex {
+export function newLazyIndex(): LazyIndex {
   return { edit: newEdit(), links: [], count: 0, before: undefined, tree: newTree() }
 }
 
@@ -85,7 +85,7 @@ export function newLateIndex(): LateIndex {
  * Adds a change to the buffer of a lazy index, and returns the updated index. The change is
  * normally applied on the next read (`treeOf`).
  */
-export function withLateLink(index: LateIndex, link: Link, edit: Edit): LateIndex {
+export function withLazyLink(index: LazyIndex, link: Link, edit: Edit): LazyIndex {
   if (index.count >= LINKS_MAX) treeOf(index)
   if (index.edit !== edit || index.tree !== undefined) {
     const count = index.tree === undefined ? index.count + 1 : 1
@@ -100,9 +100,9 @@ export function withLateLink(index: LateIndex, link: Link, edit: Edit): LateInde
  * Returns the current contents of a lazy index as a tree. Any buffered changes are applied first,
  * and the result is cached for later calls.
  */
-export function treeOf(index: LateIndex): IndexTree {
+export function treeOf(index: LazyIndex): IndexTree {
   if (index.tree !== undefined) return index.tree
-  const late: LateIndex[] = []
+  const late: LazyIndex[] = []
   let known = index
   for (; known.tree === undefined; known = defined(known.before, 'the first one has a tree'))
     late.push(known)

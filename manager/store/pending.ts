@@ -41,7 +41,7 @@ export class PendingTable<K extends TableName> {
   constructor(base: Table<K>) {
     this.#base = base
     this.table = base.fork()
-    this.table.remember()
+    this.table.enableCache()
   }
 
   /** The number of objects with changes that have not been proposed yet. */
@@ -80,7 +80,7 @@ export class PendingTable<K extends TableName> {
     const last = this.#open.get(id)
     if (last === undefined) return []
     this.#open.delete(id)
-    const change = changeBetween(this.table.schema.name, this.#beneath(id), last.object)
+    const change = changeBetween(this.table.schema.name, this.#findProposed(id), last.object)
     if (change === undefined) return []
     push(this.#proposed, id, last.object)
     return [change]
@@ -116,7 +116,7 @@ export class PendingTable<K extends TableName> {
   #settle(id: string): void {
     const open = this.#open.get(id)
     const before = this.table.get(id)
-    const after = open === undefined ? this.#beneath(id) : open.object
+    const after = open === undefined ? this.#findProposed(id) : open.object
     if (before === after) return
     if (after === undefined) this.table.remove(id)
     else if (before === undefined) this.table.create(after)
@@ -127,7 +127,7 @@ export class PendingTable<K extends TableName> {
    * Returns the object as it will be once the store has applied everything proposed to Raft so far.
    * Changes that the leader is still preparing are left out.
    */
-  #beneath(id: string): Tables[K] | undefined {
+  #findProposed(id: string): Tables[K] | undefined {
     const proposed = this.#proposed.get(id)
     return proposed === undefined ? this.#base.get(id) : proposed.object
   }

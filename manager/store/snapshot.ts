@@ -20,7 +20,7 @@ import {
 } from '../../proto/gen/store.ts'
 import { EMPTY_BYTES } from '../../proto/wire.ts'
 import { fromStoreChange, type Put } from './change.ts'
-import { type Cut, Digest } from './digest.ts'
+import { Digest, type DigestRequest } from './digest.ts'
 import { SCHEMA, TABLE_NAMES } from './schema.ts'
 import { Store } from './store.ts'
 import { newTableSet, type TableSet } from './table-set.ts'
@@ -50,7 +50,7 @@ const RECORD_BYTES_MAX = 2_097_152
  * being read, but `replaceBy` must not be called.
  */
 export function saveSnapshot(store: Store): Generator<Uint8Array, undefined> {
-  return stepsOf(store, store.view(), store.cutDigest())
+  return stepsOf(store, store.view(), store.requestDigest())
 }
 
 /**
@@ -58,7 +58,7 @@ export function saveSnapshot(store: Store): Generator<Uint8Array, undefined> {
  * takes several steps to compute. Each of those steps yields an empty chunk, so that the caller can
  * do other work in between.
  */
-function* stepsOf(store: Store, view: View, cut: Cut): Generator<Uint8Array, undefined> {
+function* stepsOf(store: Store, view: View, cut: DigestRequest): Generator<Uint8Array, undefined> {
   while (cut.digest === undefined) {
     store.hashSome(HASHES_PER_STEP)
     yield EMPTY_BYTES

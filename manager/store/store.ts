@@ -13,9 +13,9 @@ import { equalBytes } from '../../lib/crypto.ts'
 import { emptyMeta, type Meta, type Task } from '../../proto/gen/objects.ts'
 import { type DigestCheck, emptyDigestCheck, type StoreEntry } from '../../proto/gen/store.ts'
 import { type Change, fromStoreChange, type Put, type Remove, type Step } from './change.ts'
-import { type Body, type Cut, Digest, type FindBody } from './digest.ts'
+import { type Body, Digest, type DigestRequest, type FindBody } from './digest.ts'
 import { forkTableSet, newTableSet, type TableSet, viewOf } from './table-set.ts'
-import { takeTaskStep } from './task-step.ts'
+import { applyTaskStep } from './task-step.ts'
 import type { TableName, View } from './view.ts'
 import { type StoreEvent, WatchFeed } from './watch.ts'
 import { Working } from './working.ts'
@@ -67,7 +67,7 @@ export class Store {
   /** The most recent digests (hashes) of this manager's state, oldest first. */
   #digests: readonly DigestCheck[] = []
   /** The state digest (hash) currently being computed, and the log index it covers. */
-  #counting: { readonly index: number; readonly cut: Cut } | undefined
+  #pendingDigest: { readonly index: number; readonly cut: DigestRequest } | undefined
   /**
    * The cached read-only copy of the current state that `view()` returns. Undefined if `view()` has
    * not been called since the last log entry.
@@ -147,13 +147,13 @@ export class Store {
    * Requests a digest (hash) of the state as it is now. Later calls to `hashSome` compute the
    * digest incrementally. Changes made in the meantime do not affect the result.
    */
-  cutDigest(): Cut {
+  requestDigest(): DigestRequest {
     const tables = forkTableSet(this.#tables)
-    return this.#digest.cut((table, id) => bodyIn(tables, table, id))
+    return this.#digest.request((table, id) => bodyIn(tables, table, id))
   }
 
   /**
-   * Performs one step of computing the digests of the store that were requested with `cutDigest`. A
+   * Performs one step of computing the digests of the store that were requested with `requestDigest`. A
    * step hashes at most `count` objects.
    */
   hashSome(count: number): void {
@@ -176,7 +176,7 @@ export class Store {
   findDigest(index: number): Uint8Array | undefined {
     // If the digest for this index is still being computed, finish it now. Returning undefined
     // would lose the digest, because the caller does not ask again.
-    if (this.#counting?.index === index) this.hashSome(Number.POSITIVE_INFINITY)
+    if (this.#pendingDigest?.index === index) this.hashSome(Number.POSITIVE_INFINITY)
     return this.#digests.find((check) => check.index === index)?.digest
   }
 
@@ -196,7 +196,7 @@ export class Store {
     this.#timeMs = other.#timeMs
     this.#digest = other.#digest
     this.#digests = []
-    this.#counting = undefined
+    this.#pendingDigest = undefined
     this.#view = undefined
     this.feed.reset(this.#index)
   }
@@ -222,7 +222,7 @@ export class Store {
 
   #step(step: Task, wallMs: number): StoreEvent<'tasks'> {
     const { before, after } = this.#tables.tasks.replace(step.id, (there) =>
-      withMeta(takeTaskStep(there, step), this.#metaAfter(there, wallMs)),
+      withMeta(applyTaskStep(there, step), this.#metaAfter(there, wallMs)),
     )
     // Put the stored task's id into the event, rather than the id from the log entry. The two are
     // equal but separate strings, and this lets the garbage collector free the duplicate.
@@ -255,15 +255,15 @@ export class Store {
    * hashed again.
    */
   #beginDigest(): void {
-    this.#counting ??= { index: this.#index, cut: this.cutDigest() }
+    this.#pendingDigest ??= { index: this.#index, cut: this.requestDigest() }
   }
 
   #keepDigest(): void {
-    const digest = this.#counting?.cut.digest
-    if (this.#counting === undefined || digest === undefined) return
-    const check = { ...emptyDigestCheck, index: this.#counting.index, digest }
+    const digest = this.#pendingDigest?.cut.digest
+    if (this.#pendingDigest === undefined || digest === undefined) return
+    const check = { ...emptyDigestCheck, index: this.#pendingDigest.index, digest }
     this.#digests = [...this.#digests, check].slice(-DIGESTS_MAX)
-    this.#counting = undefined
+    this.#pendingDigest = undefined
   }
 
   #checkDigest(check: DigestCheck | undefined): CheckResult {

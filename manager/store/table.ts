@@ -9,11 +9,11 @@ import type { StoreChange } from '../../proto/gen/store.ts'
 import {
   type Ids,
   type IndexTree,
-  type LateIndex,
+  type LazyIndex,
   type Link,
-  newLateIndex,
+  newLazyIndex,
   treeOf,
-  withLateLink,
+  withLazyLink,
   withLinks,
 } from './index-tree.ts'
 import type { TableSchema } from './schema.ts'
@@ -38,20 +38,20 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   #size = 0
   #rows: Node<Tables[K]> = newTree()
   /**
-   * A lookup cache of every object read or written since `remember` was called, keyed by id. It
-   * makes lookups about ten times faster. Undefined until `remember` turns it on.
+   * A lookup cache of every object read or written since `enableCache` was called, keyed by id. It
+   * makes lookups about ten times faster. Undefined until `enableCache` turns it on.
    */
   #recent: Map<string, Tables[K]> | undefined
   /**
    * One tree for each of the schema's indexes, in the same order. Each tree maps keys to object
-   * ids. A lazy index has only an empty placeholder here, and keeps its data in `#late`.
+   * ids. A lazy index has only an empty placeholder here, and keeps its data in `#lazy`.
    */
   readonly #trees: IndexTree[]
   /**
    * The table's lazy indexes, which apply changes only when they are read. The array is parallel to
    * `schema.indexes`, with undefined in place of each non-lazy index.
    */
-  readonly #late: (LateIndex | undefined)[]
+  readonly #lazy: (LazyIndex | undefined)[]
   /**
    * The positions of the unique indexes in the schema's list of indexes. Most tables have no unique
    * index.
@@ -67,7 +67,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   constructor(schema: TableSchema<K>) {
     this.schema = schema
     this.#trees = schema.indexes.map(() => newTree())
-    this.#late = schema.indexes.map(({ isLate }) => (isLate ? newLateIndex() : undefined))
+    this.#lazy = schema.indexes.map(({ isLate }) => (isLate ? newLazyIndex() : undefined))
     this.#uniques = schema.indexes.flatMap((index, i) => (index.unique ? [i] : []))
   }
 
@@ -118,7 +118,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
    * Turns on caching of the objects that are read or written. This helps tables with frequent
    * lookups by id.
    */
-  remember(): void {
+  enableCache(): void {
     this.#recent = new Map()
   }
 
@@ -188,7 +188,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   /** Removes an existing object and returns it. */
   remove(id: string): Tables[K] {
     const key = orderedKey(id)
-    const before = this.#getThere(id)
+    const before = this.#getExisting(id)
     this.#rows = removeValue(this.#rows, key, this.#edit)
     this.#recent?.delete(id)
     this.#size -= 1
@@ -204,14 +204,14 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   }
 
   #tree(position: number): IndexTree {
-    const late = this.#late[position]
+    const late = this.#lazy[position]
     if (late !== undefined) return treeOf(late)
     return defined(this.#trees[position], 'every index of the schema has a tree')
   }
 
   #adoptIndexes(other: Table<K>): void {
     for (let i = 0; i < this.#trees.length; i++) {
-      this.#late[i] = other.#late[i]
+      this.#lazy[i] = other.#lazy[i]
       this.#trees[i] = defined(other.#trees[i], 'every index of the schema has a tree')
     }
   }
@@ -231,7 +231,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
     }
   }
 
-  #getThere(id: string): Tables[K] {
+  #getExisting(id: string): Tables[K] {
     const object = this.get(id)
     assert(object !== undefined, 'a changed object is there', { table: this.schema.name, id })
     return object
@@ -249,8 +249,8 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   }
 
   #link(position: number, link: Link): void {
-    const late = this.#late[position]
-    if (late !== undefined) this.#late[position] = withLateLink(late, link, this.#edit)
+    const late = this.#lazy[position]
+    if (late !== undefined) this.#lazy[position] = withLazyLink(late, link, this.#edit)
     else this.#trees[position] = withLinks(this.#tree(position), [link], this.#edit)
   }
 }

@@ -29,7 +29,7 @@ export function findTaskStep(before: Task, after: Task): Task | undefined {
         : after.assignedGeneric,
     networks: after.networks === before.networks ? emptyTask.networks : after.networks,
   } as const
-  return isSame(takeTaskStep(before, step), after) ? step : undefined
+  return isSame(applyTaskStep(before, step), after) ? step : undefined
 }
 
 /**
@@ -38,7 +38,7 @@ export function findTaskStep(before: Task, after: Task): Task | undefined {
  * Do not add a task field to the delta format until every supported tsswarm version can read that
  * field from a delta. An older manager would ignore the field.
  */
-export function takeTaskStep(before: Task, step: Task): Task {
+export function applyTaskStep(before: Task, step: Task): Task {
   return {
     ...before,
     nodeId: step.nodeId === '' ? before.nodeId : step.nodeId,

@@ -156,7 +156,7 @@ export function readBatches(
         const reason = `records ${sequence} to ${options.nextFirstSequence - 1} are missing`
         throw newDamageError(path, at, reason)
       }
-      return judgeEnd(head, bytes, { at, lastAt, sequence, frame })
+      return checkEnd(head, bytes, { at, lastAt, sequence, frame })
     }
     if (frame.type !== 'batch') throw newDamageError(path, at, `a ${frame.type} is not a batch`)
     options.visit(decodeBatch(openRecord(path, head.cipher, { at, frame })), at)
@@ -195,7 +195,7 @@ type Stop = {
  * Decides what follows the last valid record of the newest segment: nothing, an incomplete record,
  * or damage.
  */
-function judgeEnd(head: SegmentHead, bytes: Uint8Array, stop: Stop): SegmentEnd {
+function checkEnd(head: SegmentHead, bytes: Uint8Array, stop: Stop): SegmentEnd {
   const { at, lastAt, sequence, frame } = stop
   const { path, metadata } = head
   // A file of the wrong length is damaged. A crash cannot explain it, because a segment is

@@ -373,7 +373,7 @@ export class Wal {
     const sizeBytes = Math.max(segmentBytes, HEAD_BYTES_MAX + recordBytes(plaintextBytes))
     while (this.#fillSpare(sizeBytes));
     this.#isCommitDeferred = false
-    return this.#run(() => this.#nameSpare())
+    return this.#run(() => this.#finishSpare())
   }
 
   /**
@@ -403,7 +403,7 @@ export class Wal {
    * Completes the new segment file: writes its header and its metadata, syncs the file, and gives
    * it its final name.
    */
-  #nameSpare(): SegmentWriter {
+  #finishSpare(): SegmentWriter {
     const spare = `${this.#directory}/${SPARE_NAME}`
     const path = `${this.#directory}/${formatSegmentName(this.#number)}`
     const { header, cipher } = newFileStart('segment', this.#keys, this.#options.random)

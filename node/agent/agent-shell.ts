@@ -6,7 +6,7 @@
 import { readFileSync } from 'node:fs'
 import { Agent, type AgentOutput } from '../../agent/agent.ts'
 import type { ProbeResult } from '../../agent/health.ts'
-import type { NetworkNews } from '../../agent/networks.ts'
+import type { NetworkUpdate } from '../../agent/networks.ts'
 import type { PullProgress, Runtime } from '../../agent/runtime/runtime.ts'
 import type { Operation, OperationResult } from '../../agent/task.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -151,7 +151,7 @@ export class AgentShell implements LoopPart {
     const { monotonicMs: nowMs, wallMs } = time
     this.#agent.tick({ nowMs, wallMs, bootMs: readBootMs() })
     for (let outputs = this.#agent.ready(); outputs !== undefined; outputs = this.#agent.ready()) {
-      for (const output of outputs) this.#carryOut(output)
+      for (const output of outputs) this.#apply(output)
       this.#agent.advance(outputs)
     }
   }
@@ -186,7 +186,7 @@ export class AgentShell implements LoopPart {
     this.#connections = new Map()
   }
 
-  #carryOut(output: AgentOutput): void {
+  #apply(output: AgentOutput): void {
     switch (output.kind) {
       case 'dial':
         this.#dial(output.session, output.addr)
@@ -233,7 +233,7 @@ export class AgentShell implements LoopPart {
    * Configures the node's networks. A failure is only logged, because the periodic repair pass will
    * retry.
    */
-  async #setNetworks({ told, mark }: NetworkNews): Promise<void> {
+  async #setNetworks({ told, mark }: NetworkUpdate): Promise<void> {
     try {
       await this.#options.runtime.networks?.set(told)
     } catch (error) {
@@ -365,7 +365,7 @@ export class AgentShell implements LoopPart {
           { task: operation.task.id, operation: operation.kind, error },
           'operation failed because of a bug',
         )
-      done({ kind: 'failed', error: refusalOf(error) })
+      done({ kind: 'failed', error: toSwarmError(error) })
     })
   }
 
@@ -379,7 +379,7 @@ export class AgentShell implements LoopPart {
       this.#options.loop.wake()
     }
     this.#options.runtime.probe(task, probe, abort.signal).then(done, (error: unknown) => {
-      const refusal = refusalOf(error)
+      const refusal = toSwarmError(error)
       this.#options.log.warn(
         { task: task.id, error: refusal.message },
         'could not run a health check',
@@ -431,7 +431,7 @@ export class AgentShell implements LoopPart {
   }
 }
 
-function refusalOf(error: unknown): SwarmError {
+function toSwarmError(error: unknown): SwarmError {
   if (error instanceof SwarmError) return error
   return new SwarmError('internal', error instanceof Error ? error.message : String(error), {
     cause: error,

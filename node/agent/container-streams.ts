@@ -29,9 +29,9 @@ import type { BidiStream, ClientStream } from '../../proto/rpc.ts'
 import { newStreamPair } from '../stream-pair.ts'
 import { REPORT_MS, UsageMeter } from '../usage/usage-meter.ts'
 import { connectApi } from './api-connection.ts'
-import { type Examined, examine } from './examinations.ts'
+import { type ExamineOptions, examine } from './examinations.ts'
 
-export type ContainerStreamsOptions = Examined & {
+export type ContainerStreamsOptions = ExamineOptions & {
   readonly runtime: Pick<Runtime, 'exec' | 'inspection'>
   readonly log: Log
   readonly dial: (addr: string) => Channel
@@ -41,7 +41,7 @@ export type ContainerStreamsOptions = Examined & {
 }
 
 type Stream = BidiStream<ToContainer, FromContainer>
-type Orders = AsyncIterator<ToContainer>
+type ClientMessages = AsyncIterator<ToContainer>
 
 /**
  * The maximum number of changed files listed in one message. Longer lists are split to stay under
@@ -77,7 +77,7 @@ export class ContainerStreams {
    * Returns a stream for a request that a client has sent to this node's own API. Both ends of the
    * stream are in this process, so no connection to a manager is needed.
    */
-  openHere(): ClientStream<FromContainer, ToContainer> {
+  openLocal(): ClientStream<FromContainer, ToContainer> {
     const { near, far } = newStreamPair<FromContainer, ToContainer>()
     this.#serve(far).catch((error: unknown) => {
       this.#options.log.debug({ error: String(error) }, 'local container stream failed')
@@ -108,7 +108,7 @@ export class ContainerStreams {
     try {
       const { value, done } = await orders.next()
       if (done === true) return
-      await this.#carryOut(value.body, stream, orders)
+      await this.#runRequest(value.body, stream, orders)
     } catch (error) {
       if (stream.signal.aborted) return
       if (!(error instanceof SwarmError))
@@ -124,7 +124,11 @@ export class ContainerStreams {
     }
   }
 
-  async #carryOut(wanted: ToContainer['body'], stream: Stream, orders: Orders): Promise<void> {
+  async #runRequest(
+    wanted: ToContainer['body'],
+    stream: Stream,
+    orders: ClientMessages,
+  ): Promise<void> {
     if (wanted?.kind === 'exec') return this.#exec(wanted.exec, stream, orders)
     if (wanted?.kind === 'connectApi') return connectApi(this.#options.apiSocket, stream, orders)
     if (wanted?.kind === 'followNodeUsage') return this.#reportUsage(stream)
@@ -196,16 +200,20 @@ export class ContainerStreams {
     }
   }
 
-  async #exec(wanted: ContainerExec, stream: Stream, orders: Orders): Promise<void> {
+  async #exec(wanted: ContainerExec, stream: Stream, orders: ClientMessages): Promise<void> {
     const session = await this.#options.runtime.exec(wanted.taskId, toExec(wanted))
-    await this.#beAt(session, stream, { orders, isDetached: wanted.detached, isKept: true })
+    await this.#bridgeSession(session, stream, {
+      orders,
+      isDetached: wanted.detached,
+      isKept: true,
+    })
   }
 
   async #attach(
     inspection: ContainerInspection,
     wanted: ContainerAttach,
     stream: Stream,
-    orders: Orders,
+    orders: ClientMessages,
   ): Promise<void> {
     const { taskId, hasInput, hasStdout, hasStderr, fromStart: isFromStart, size, sinceMs } = wanted
     const session = await inspection.attach(taskId, {
@@ -213,17 +221,21 @@ export class ContainerStreams {
       ...(sinceMs > 0 && { sinceMs }),
     })
     if (size !== undefined) await session.resize(size)
-    await this.#beAt(session, stream, { orders, isDetached: false, isKept: false })
+    await this.#bridgeSession(session, stream, { orders, isDetached: false, isKept: false })
   }
 
   /**
    * Connects the client's stream to a process in a container. When the client detaches, the process
    * is terminated unless `isKept` is true.
    */
-  async #beAt(
+  async #bridgeSession(
     session: Session,
     stream: Stream,
-    given: { readonly orders: Orders; readonly isDetached: boolean; readonly isKept: boolean },
+    given: {
+      readonly orders: ClientMessages
+      readonly isDetached: boolean
+      readonly isKept: boolean
+    },
   ): Promise<void> {
     const { signal } = stream
     let { isDetached } = given
@@ -241,7 +253,7 @@ export class ContainerStreams {
       isDetached ? Promise.resolve() : send({ kind: 'output', output: { kind, data } })
     try {
       await send({ kind: 'started', started: { pid: session.pid } })
-      void obey(given.orders, session, () => {
+      void forwardInput(given.orders, session, () => {
         isDetached = true
         if (!given.isKept) this.#kill(session)
       })
@@ -278,7 +290,7 @@ async function measure(
 }
 
 /** Yields the client's input for the process until EOF. Throws if the connection is lost first. */
-async function* inputOf(orders: Orders): AsyncGenerator<Uint8Array> {
+async function* inputOf(orders: ClientMessages): AsyncGenerator<Uint8Array> {
   for (;;) {
     const { value, done } = await orders.next()
     if (done === true) throw new SwarmError('cancelled', 'the connection was lost')
@@ -292,7 +304,11 @@ async function* inputOf(orders: Orders): AsyncGenerator<Uint8Array> {
  * Forwards the client's input, signals and terminal resizes to the process, in order, until the
  * stream ends.
  */
-async function obey(orders: Orders, session: Session, detach: () => void): Promise<void> {
+async function forwardInput(
+  orders: ClientMessages,
+  session: Session,
+  detach: () => void,
+): Promise<void> {
   try {
     for (;;) {
       const { value, done } = await orders.next()
@@ -306,7 +322,7 @@ async function obey(orders: Orders, session: Session, detach: () => void): Promi
       else if (body?.kind === 'detach') detach()
     }
   } catch {
-    // The client has disconnected, so there is nobody to report the error to. `#beAt` notices the
+    // The client has disconnected, so there is nobody to report the error to. `#bridgeSession` notices the
     // disconnect and terminates the process in the container.
   }
 }

@@ -20,12 +20,12 @@ import { parseAddress } from '../address.ts'
 import { systemClock } from '../io/clock.ts'
 import { listDamagedFiles } from './damaged-files.ts'
 
-export type Examined = {
+export type ExamineOptions = {
   readonly runtime: Pick<Runtime, 'describe' | 'diagnosis'>
   readonly stateDirectory: string
 }
 
-type Asker = {
+type DoctorClient = {
   readonly stream: BidiStream<ToContainer, FromContainer>
   readonly orders: AsyncIterator<ToContainer>
 }
@@ -37,8 +37,8 @@ const CONNECT_MS = 2_000
  */
 export async function examine(
   wanted: ToContainer['body'],
-  node: Examined,
-  asker: Asker,
+  node: ExamineOptions,
+  asker: DoctorClient,
 ): Promise<boolean> {
   const { stream } = asker
   switch (wanted?.kind) {
@@ -61,14 +61,14 @@ export async function examine(
       return true
     }
     case 'openProbe':
-      await beProbed(getDiagnosis(node), wanted.openProbe, asker)
+      await serveProbe(getDiagnosis(node), wanted.openProbe, asker)
       return true
     default:
       return false
   }
 }
 
-function getDiagnosis({ runtime }: Examined): Diagnosis {
+function getDiagnosis({ runtime }: ExamineOptions): Diagnosis {
   if (runtime.diagnosis !== undefined) return runtime.diagnosis
   throw new SwarmError(
     'unimplemented',
@@ -77,7 +77,7 @@ function getDiagnosis({ runtime }: Examined): Diagnosis {
 }
 
 async function reportHost(
-  { runtime, stateDirectory }: Examined,
+  { runtime, stateDirectory }: ExamineOptions,
   addrs: readonly string[],
 ): Promise<HostReport> {
   await runtime.diagnosis?.testFeatures()
@@ -116,10 +116,10 @@ function tryToConnect(addr: string): Promise<Connection> {
  * node to that network, and probes other nodes on request. The node stays attached until the
  * requester ends its stream, because other nodes might still be probing this one.
  */
-async function beProbed(
+async function serveProbe(
   diagnosis: Diagnosis,
   wanted: OpenProbe,
-  { stream, orders }: Asker,
+  { stream, orders }: DoctorClient,
 ): Promise<void> {
   const end = await diagnosis.openProbe(wanted)
   try {

@@ -12,7 +12,7 @@ import type {
   StepFiles,
 } from '../../agent/runtime/image-building.ts'
 import {
-  formatWithDocuments,
+  formatWithHeredocs,
   type Instruction,
   parseArray,
   parseTrigger,
@@ -132,7 +132,9 @@ export class Build {
     }
     const unused = this.#args.listUnused()
     if (unused.length > 0)
-      await this.#say(`[Warning] One or more build-args [${unused.join(' ')}] were not consumed\n`)
+      await this.#print(
+        `[Warning] One or more build-args [${unused.join(' ')}] were not consumed\n`,
+      )
     const image = stage?.image
     if (image === undefined)
       throw new SwarmError('invalid-argument', 'No image was generated. Is your Dockerfile empty?')
@@ -198,8 +200,8 @@ export class Build {
   async #runTriggers(stage: Stage, triggers: readonly Instruction[]): Promise<void> {
     if (triggers.length === 0) return
     const noun = triggers.length === 1 ? 'trigger' : 'triggers'
-    await this.#say(`# Executing ${triggers.length} build ${noun}`)
-    await this.#say('\n')
+    await this.#print(`# Executing ${triggers.length} build ${noun}`)
+    await this.#print('\n')
     for (const trigger of triggers) await this.#run(stage, trigger)
   }
 
@@ -242,11 +244,11 @@ export class Build {
       const args = this.#listArgs(instruction, expansion.find)
       for (const [key, value] of args) this.#args.declare(key, value)
       const shown = args.map(([key, value]) => (value === undefined ? key : `${key}=${value}`))
-      return this.#setting(note(`ARG ${shown.join(' ')}`))
+      return this.#newMetadataOutcome(note(`ARG ${shown.join(' ')}`))
     }
     if (name === 'MAINTAINER') {
       stage.author = instruction.text
-      return this.#setting(note(`MAINTAINER ${instruction.text}`))
+      return this.#newMetadataOutcome(note(`MAINTAINER ${instruction.text}`))
     }
     if (!isSetting(name)) throw refusal(`${name} is not allowed here`)
     const applied = applySetting(stage.config, instruction, expansion)
@@ -256,12 +258,12 @@ export class Build {
     // A new ENTRYPOINT removes the inherited CMD, because that CMD was written for the base image's
     // ENTRYPOINT.
     if (name === 'ENTRYPOINT' && !stage.hasCommand) stage.config = { ...stage.config, Cmd: null }
-    if (name !== 'WORKDIR') return this.#setting(note(applied.note))
+    if (name !== 'WORKDIR') return this.#newMetadataOutcome(note(applied.note))
     const path = textAt(stage.config, 'WorkingDir')
     // Choose the owner of a folder that WORKDIR creates. With BuildKit it is the current USER, and
     // with the classic builder it is root.
     const user = this.#parts.request.buildx === undefined ? '' : textAt(stage.config, 'User')
-    const outcome = this.#setting(note(applied.note, ' '), {
+    const outcome = this.#newMetadataOutcome(note(applied.note, ' '), {
       kind: 'change',
       change: async (root) => {
         await makeFolder(root, path, { owner: user === '' ? ROOT : await findOwner(root, user) })
@@ -274,17 +276,17 @@ export class Build {
    * Returns the result of a Dockerfile instruction that runs no command, such as ENV. To match
    * Docker's build output, it prints a made-up container id.
    */
-  #setting(createdBy: string, files: StepFiles = { kind: 'none' }): Outcome {
+  #newMetadataOutcome(createdBy: string, files: StepFiles = { kind: 'none' }): Outcome {
     const id = newHexId(systemRandom).slice(0, SHORT_ID_LENGTH)
     return {
       createdBy,
       files: async () => {
-        await this.#say(` ---> Running in ${id}\n`)
+        await this.#print(` ---> Running in ${id}\n`)
         return files
       },
       finish: async () => {
         if (this.#parts.request.removal !== 'never')
-          await this.#say(`Removing intermediate container ${id}\n`)
+          await this.#print(`Removing intermediate container ${id}\n`)
       },
     }
   }
@@ -313,9 +315,7 @@ export class Build {
     }
     const [document] = documents
     const isScript = document !== undefined && /^<<-?["']?[\w.-]+["']?$/.test(text)
-    const line = isScript
-      ? formatScript(document.content)
-      : formatWithDocuments({ text, documents })
+    const line = isScript ? formatScript(document.content) : formatWithHeredocs({ text, documents })
     const command = parseArray(text) ?? parseCommand(config, line)
     const { all, keyed } = this.#args.listFor(envOf(stage))
     // Use JSON for the command in the cache key. The image history's format joins arguments with
@@ -337,7 +337,7 @@ export class Build {
         const runReport = {
           begun: async (id: string): Promise<void> => {
             this.#containers.push(id)
-            await this.#say(` ---> Running in ${id.slice(0, SHORT_ID_LENGTH)}\n`)
+            await this.#print(` ---> Running in ${id.slice(0, SHORT_ID_LENGTH)}\n`)
           },
           output: (output: string, isError: boolean): Promise<void> =>
             report({ kind: 'output', text: output, isError }),
@@ -472,7 +472,7 @@ export class Build {
 
   async #removeContainer(id: string): Promise<void> {
     await this.#options.standalone.remove(id, { isForced: true, hasVolumes: true })
-    await this.#say(`Removing intermediate container ${id.slice(0, SHORT_ID_LENGTH)}\n`)
+    await this.#print(`Removing intermediate container ${id.slice(0, SHORT_ID_LENGTH)}\n`)
   }
 
   async #begin({ source }: Instruction): Promise<void> {
@@ -482,10 +482,10 @@ export class Build {
 
   async #showImage({ image }: Stage): Promise<void> {
     const id = image?.id.replace('sha256:', '').slice(0, SHORT_ID_LENGTH) ?? ''
-    await this.#say(` ---> ${id}\n`)
+    await this.#print(` ---> ${id}\n`)
   }
 
-  #say(text: string): Promise<void> {
+  #print(text: string): Promise<void> {
     return this.#parts.report({ kind: 'text', text })
   }
 }

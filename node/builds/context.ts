@@ -25,7 +25,7 @@ export type ContextSource = AsyncIterable<Uint8Array> | URL | undefined
 export const FILES_MS: number = 6 * 3_600_000
 const HEAD_BYTES = 512
 /** The magic bytes of gzip, bzip2, xz and zstd files. */
-const PACKED = ['1f8b', '425a68', 'fd377a585a00', '28b52ffd']
+const COMPRESSION_MAGICS = ['1f8b', '425a68', 'fd377a585a00', '28b52ffd']
 
 export class Context {
   /** The folder for all temporary files of the build. */
@@ -130,7 +130,7 @@ export async function isArchive(path: string): Promise<boolean> {
   await using file = await open(path, 'r')
   const { buffer, bytesRead } = await file.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0)
   const head = buffer.toString('hex', 0, 6)
-  if (PACKED.some((start) => head.startsWith(start))) return true
+  if (COMPRESSION_MAGICS.some((start) => head.startsWith(start))) return true
   if (bytesRead < HEAD_BYTES) return false
   const isField = (_: number, at: number): boolean => at >= 148 && at < 156
   const sum = buffer.reduce((total, byte, at) => total + (isField(byte, at) ? 0x20 : byte), 0)

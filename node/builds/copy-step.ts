@@ -100,7 +100,7 @@ export async function planCopy(parts: CopyParts): Promise<PlannedCopy> {
   const { image } = origin
   const digest = hash('sha256', JSON.stringify([image.id, given]))
   const change = (root: string): Promise<void> =>
-    images.look(image, async (source) => copy(await find(source), root))
+    images.withImageRoot(image, async (source) => copy(await find(source), root))
   return { note: note(`file:${digest}`), files: { kind: 'change', change } }
 }
 

@@ -148,7 +148,8 @@ async function planBind(target: string, options: Options, parts: MountParts): Pr
   const { image } = origin
   return {
     ...{ key: image.id, lock: '' },
-    use: (run) => parts.images.look(image, async (root) => run(await mountOf(await find(root)))),
+    use: (run) =>
+      parts.images.withImageRoot(image, async (root) => run(await mountOf(await find(root)))),
   }
 }
 

@@ -7,7 +7,7 @@ import type { BuildImage } from '../../agent/runtime/image-building.ts'
 import type { Attach, Session } from '../../agent/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { JsonObject } from '../../lib/json.ts'
-import type { StandaloneContainers, StandaloneEnd } from '../../manager/api/backend.ts'
+import type { StandaloneContainers, StandaloneExit } from '../../manager/api/backend.ts'
 import { containerRequest } from '../../manager/api/http/shape/standalone-request.ts'
 import { newWantedStandalone } from '../../manager/api/http/shape/standalone-spec.ts'
 
@@ -18,7 +18,7 @@ export type RunTools = {
   }
 }
 
-export type RunWish = {
+export type RunRequest = {
   readonly image: BuildImage
   /** The image's JSON configuration, which supplies the settings for running the command. */
   readonly document: JsonObject
@@ -39,10 +39,10 @@ export type RunReport = {
  */
 export async function runStep(
   { standalone, inspection }: RunTools,
-  { image, document, command, env, hostConfig }: RunWish,
+  { image, document, command, env, hostConfig }: RunRequest,
   report: RunReport,
   signal: AbortSignal,
-): Promise<StandaloneEnd & { readonly containerId: string }> {
+): Promise<StandaloneExit & { readonly containerId: string }> {
   signal.throwIfAborted()
   const bytes = new TextEncoder().encode(JSON.stringify(document))
   const details = parseImageDetails(bytes, `the config of ${image.name}`)

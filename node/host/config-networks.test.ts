@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
-import type { WantedConfigNetwork } from '../../proto/config-network.ts'
+import type { ConfigNetworkSpec } from '../../proto/config-network.ts'
 import { ConfigNetworks } from './config-networks.ts'
 
 let stateDirectory = ''
@@ -20,7 +20,7 @@ afterEach(() => {
 const open = (isUsed = false): ConfigNetworks =>
   new ConfigNetworks({ stateDirectory, isUsed: () => isUsed, log: silentLog })
 
-const wanted: WantedConfigNetwork = {
+const wanted: ConfigNetworkSpec = {
   ...{ name: 'lan-config', labels: new Map([['of', 'office']]) },
   options: new Map([['parent', 'eth0.100']]),
   ipam: {

@@ -10,7 +10,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { Fields } from '../../lib/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import type { LocalNetworks } from '../../manager/api/backend.ts'
-import type { ConfigNetwork, WantedConfigNetwork } from '../../proto/config-network.ts'
+import type { ConfigNetwork, ConfigNetworkSpec } from '../../proto/config-network.ts'
 
 const FILE = 'config-networks.json'
 const ID_BYTES = 32
@@ -62,7 +62,7 @@ export class ConfigNetworks implements LocalNetworks {
     return this.#networks.find((network) => network.name === name)
   }
 
-  create(wanted: WantedConfigNetwork): ConfigNetwork {
+  create(wanted: ConfigNetworkSpec): ConfigNetwork {
     if (this.damage !== undefined)
       throw new SwarmError(
         'data-loss',

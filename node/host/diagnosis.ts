@@ -6,7 +6,7 @@
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { findBarriers } from '../../agent/network/barriers.ts'
-import { inNamespace, runSettings } from '../../agent/network/command.ts'
+import { inNamespace, runSysctls } from '../../agent/network/command.ts'
 import { compareNetwork, type KernelPart, readVirtualIps } from '../../agent/network/comparison.ts'
 import { linkPrefix, NAMESPACE_TABLE, segmentName, tableName } from '../../agent/network/names.ts'
 import type { TaskLink } from '../../agent/network/plan.ts'
@@ -47,7 +47,9 @@ const here = fileURLToPath(import.meta.url)
  * The path of the program that tests connectivity to other nodes. It has the same extension as this
  * file: `.ts` in a checkout, `.js` in a release.
  */
-const REACH = fileURLToPath(new URL(`../keeper/reach-worker${extname(here)}`, import.meta.url))
+const REACH_WORKER = fileURLToPath(
+  new URL(`../keeper/reach-worker${extname(here)}`, import.meta.url),
+)
 
 export class HostDiagnosis implements Diagnosis {
   readonly #options: HostDiagnosisOptions
@@ -106,7 +108,7 @@ export class HostDiagnosis implements Diagnosis {
       networkId: PROBE_ID,
       addresses: [`${own?.address ?? ''}/${length}`],
     })
-    await applyCommands(keeper, [runSettings(namespace, '0', [RATE_LIMIT])])
+    await applyCommands(keeper, [runSysctls(namespace, '0', [RATE_LIMIT])])
     return {
       reach: (nodeIds) => this.#reach(namespace, probe, nodeIds),
       close: () => network.closeProbe(),
@@ -121,7 +123,13 @@ export class HostDiagnosis implements Diagnosis {
     const peers = members.filter(({ nodeId }) => nodeIds.includes(nodeId))
     if (peers.length === 0) return []
     const addresses = peers.map(({ address }) => address)
-    const argv = [...inNamespace(namespace), process.execPath, REACH, String(mtu), ...addresses]
+    const argv = [
+      ...inNamespace(namespace),
+      process.execPath,
+      REACH_WORKER,
+      String(mtu),
+      ...addresses,
+    ]
     const { exitCode, stdout, stderr } = await this.#options.keeper.run(argv)
     if (exitCode !== 0) throw newCommandFailure(argv, stderr)
     const longest = stdout.split('\n').map(Number)

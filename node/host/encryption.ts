@@ -17,7 +17,7 @@ import {
   formatPathLinkRemoval,
   formatPathsNamespace,
   formatPathsRemoval,
-  isMoving,
+  isRotatingKeys,
   listIdleLinks,
   PATH_PORTS,
   type PathLink,
@@ -26,7 +26,7 @@ import {
   planPaths,
 } from '../../agent/network/encryption.ts'
 import { pathLinkName, pathsName } from '../../agent/network/names.ts'
-import { soundTable } from '../../agent/network/sound-table.ts'
+import { sanitizeTable } from '../../agent/network/sanitize-table.ts'
 import type { PathsDescription } from '../../agent/runtime/containerd/host.ts'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -46,14 +46,14 @@ export type EncryptionOptions = {
 }
 
 /** The directory where `wireguard-go` keeps one socket per interface. */
-const PROGRAMS = '/var/run/wireguard'
-const SLOW =
+const SOCKET_DIRECTORY = '/var/run/wireguard'
+const SLOW_WARNING =
   'encrypted networks are slow (0.5 Gb/s): the kernel has no WireGuard, so wireguard-go is used; load the module wireguard'
 /**
  * How often the node checks, during a key rotation, whether it can switch its traffic to the new
  * keys.
  */
-const LOOK_MS = 1_000
+const CHECK_INTERVAL_MS = 1_000
 /**
  * How long an old WireGuard interface is kept after this node stops sending on it, in milliseconds.
  * Other nodes may still be using it.
@@ -68,16 +68,16 @@ export class Encryption {
    * Whether this node has received its network configuration from a manager since the daemon
    * started. Until then, WireGuard interfaces left by the previous daemon are not changed.
    */
-  #isTold = false
+  #hasConfig = false
   /**
    * Whether any of this node's WireGuard interfaces may exist in the kernel. It starts as true,
    * because a previous daemon may have left some behind.
    */
-  #isThere = true
+  #mayHaveLinks = true
   #keys: readonly PathKey[] = []
   #onKeys: () => void = () => undefined
   /** For each idle WireGuard interface, the time at which this node stopped using it. */
-  readonly #idleMs: Map<string, number> = new Map()
+  readonly #idleSinceMs: Map<string, number> = new Map()
   #timer: NodeJS.Timeout | undefined
 
   constructor(options: EncryptionOptions) {
@@ -90,9 +90,9 @@ export class Encryption {
    */
   describe(): PathsDescription {
     const isSlow = this.#keys.some(({ generation }) =>
-      existsSync(join(PROGRAMS, `${pathLinkName(this.#options.hash, generation)}.sock`)),
+      existsSync(join(SOCKET_DIRECTORY, `${pathLinkName(this.#options.hash, generation)}.sock`)),
     )
-    return { keys: this.#keys, warnings: isSlow ? [SLOW] : [] }
+    return { keys: this.#keys, warnings: isSlow ? [SLOW_WARNING] : [] }
   }
 
   /**
@@ -114,38 +114,38 @@ export class Encryption {
    * encrypted. Throws a SwarmError if an interface cannot be created.
    */
   async setTables(tables: readonly NetworkTable[], nodeId: string): Promise<void> {
-    this.#isTold = true
-    this.#paths = planPaths(tables.map(soundTable), nodeId)
-    await this.settle()
+    this.#hasConfig = true
+    this.#paths = planPaths(tables.map(sanitizeTable), nodeId)
+    await this.reconcile()
   }
 
   /**
    * Restores WireGuard interfaces that other programs have removed, and continues an unfinished key
    * rotation.
    */
-  settle(): Promise<void> {
-    return this.#lock.run('', () => this.#settle())
+  reconcile(): Promise<void> {
+    return this.#lock.run('', () => this.#reconcile())
   }
 
   async remove(): Promise<void> {
-    this.#isTold = true
+    this.#hasConfig = true
     this.#paths = undefined
-    await this.settle()
+    await this.reconcile()
   }
 
-  async #settle(): Promise<void> {
+  async #reconcile(): Promise<void> {
     const { hash } = this.#options
     const paths = this.#paths
     clearTimeout(this.#timer)
-    if (!this.#isTold) return
+    if (!this.#hasConfig) return
     if (paths === undefined) {
-      if (!this.#isThere) return
+      if (!this.#mayHaveLinks) return
       await this.#apply(formatPathsRemoval(hash))
-      this.#isThere = false
+      this.#mayHaveLinks = false
       this.#setKeys([])
       return
     }
-    this.#isThere = true
+    this.#mayHaveLinks = true
     await this.#apply(formatPathsNamespace(hash, paths))
     let found = await this.#read()
     if (!found.links.some((link) => link.generation === paths.generation)) {
@@ -156,15 +156,15 @@ export class Encryption {
     const idle = await this.#dropIdle(found, paths)
     const links = found.links.filter((link) => !idle.includes(link))
     this.#setKeys(listKeys(links))
-    if (isMoving({ ...found, links }, paths)) this.#lookAgain()
+    if (isRotatingKeys({ ...found, links }, paths)) this.#scheduleCheck()
   }
 
-  #lookAgain(): void {
+  #scheduleCheck(): void {
     this.#timer = setTimeout(() => {
-      this.settle().catch((error: unknown) => {
+      this.reconcile().catch((error: unknown) => {
         this.#options.log.warn({ error }, 'could not switch encrypted networks to new keys')
       })
-    }, LOOK_MS).unref()
+    }, CHECK_INTERVAL_MS).unref()
   }
 
   /**
@@ -209,11 +209,11 @@ export class Encryption {
   async #dropIdle(found: FoundPaths, paths: Paths): Promise<readonly PathLink[]> {
     const nowMs = performance.now()
     const idle = listIdleLinks(found, paths)
-    for (const name of this.#idleMs.keys())
-      if (!idle.some((link) => link.name === name)) this.#idleMs.delete(name)
+    for (const name of this.#idleSinceMs.keys())
+      if (!idle.some((link) => link.name === name)) this.#idleSinceMs.delete(name)
     const dropped = idle.filter(({ name }) => {
-      const sinceMs = this.#idleMs.get(name) ?? nowMs
-      this.#idleMs.set(name, sinceMs)
+      const sinceMs = this.#idleSinceMs.get(name) ?? nowMs
+      this.#idleSinceMs.set(name, sinceMs)
       return nowMs - sinceMs >= IDLE_MS
     })
     for (const { name } of dropped)

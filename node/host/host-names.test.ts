@@ -30,13 +30,13 @@ test('the resolver gets names when the first task needs them, and then only chan
     },
   })
 
-  await host.tell(told)
+  await host.setNetworks(told)
   const before = [...ports]
   askers.push({ taskId: 't1', address: '172.28.0.2', networkIds: ['front'] })
-  await host.settle()
-  await host.settle()
+  await host.reconcile()
+  await host.reconcile()
   askers.pop()
-  await host.settle()
+  await host.reconcile()
 
   expect(before).toEqual([])
   expect(new Set(ports)).toEqual(new Set([5_300]))

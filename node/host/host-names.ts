@@ -5,7 +5,7 @@
  */
 import { planNames } from '../../agent/network/name-table.ts'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
-import type { BridgeNetworks, ToldNetworks } from '../../agent/runtime/runtime.ts'
+import type { BridgeNetworks, DesiredNetworks } from '../../agent/runtime/runtime.ts'
 import type { HostNetwork } from './host-network.ts'
 import type { KeeperClient } from './keeper-client.ts'
 
@@ -17,62 +17,65 @@ export type HostNamesOptions = {
 export class HostNames {
   readonly #options: HostNamesOptions
   readonly #lock = new KeyedLock()
-  #told: ToldNetworks | undefined
+  #desired: DesiredNetworks | undefined
   #bridges: BridgeNetworks = { tables: [], nameServers: new Map() }
   /**
    * The DNS table that was last sent to the resolver, in serialised form. It is kept so that an
    * unchanged table is not sent again.
    */
-  #known = ''
+  #lastSent = ''
 
   constructor(options: HostNamesOptions) {
     this.#options = options
   }
 
   /** Updates the DNS resolver's records for the services and tasks in the swarm's networks. */
-  async tell(told: ToldNetworks): Promise<void> {
-    this.#told = told
-    await this.settle()
+  async setNetworks(told: DesiredNetworks): Promise<void> {
+    this.#desired = told
+    await this.reconcile()
   }
 
   /**
    * Updates the resolver's names for user-created local networks. Names in swarm networks are
    * unaffected.
    */
-  async tellBridges(bridges: BridgeNetworks): Promise<void> {
+  async setBridges(bridges: BridgeNetworks): Promise<void> {
     this.#bridges = bridges
-    await this.settle()
+    await this.reconcile()
   }
 
   /**
    * Sends the current DNS names to the resolver that serves this node's tasks. The resolver runs in
    * the keeper (the daemon's helper process), and reuses its port after a keeper restart.
    */
-  settle(): Promise<void> {
-    return this.#lock.run('', () => this.#settle())
+  reconcile(): Promise<void> {
+    return this.#lock.run('', () => this.#reconcile())
   }
 
-  async #settle(): Promise<void> {
+  async #reconcile(): Promise<void> {
     const { keeper, network } = this.#options
     const askers = network.listDnsClients()
-    if (askers.length === 0 && this.#known === '') return
+    if (askers.length === 0 && this.#lastSent === '') return
     await network.redirectDns(await keeper.openResolver(network.gateway))
     // A newly started daemon does not know the swarm's networks yet. Until they arrive, the DNS
     // resolver keeps answering from the previous daemon's table. The resolver runs in a helper
     // process that outlives the daemon.
-    const tables = [...(this.#told?.tables ?? []), ...this.#bridges.tables]
+    const tables = [...(this.#desired?.tables ?? []), ...this.#bridges.tables]
     const known = new Set(tables.map(({ network }) => network.id))
     const isKnown = askers.every(({ networkIds }) => networkIds.every((id) => known.has(id)))
-    if (this.#told === undefined && !isKnown) return
-    const nameServers = new Map([...(this.#told?.nameServers ?? []), ...this.#bridges.nameServers])
+    if (this.#desired === undefined && !isKnown) return
+    const nameServers = new Map([
+      ...(this.#desired?.nameServers ?? []),
+      ...this.#bridges.nameServers,
+    ])
     const tasks = askers.map(({ taskId, address, networkIds }) => ({
       ...{ id: taskId, address, networkIds, nameServers: nameServers.get(taskId) ?? [] },
       links: this.#bridges.links?.get(taskId) ?? [],
     }))
     const table = planNames(tables, tasks)
     const text = JSON.stringify(table)
-    if (text === this.#known) return
+    if (text === this.#lastSent) return
     await keeper.setNames(table)
-    this.#known = text
+    this.#lastSent = text
   }
 }

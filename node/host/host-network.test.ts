@@ -161,7 +161,7 @@ test('remove() leaves nothing until another task starts', async () => {
   await network.attach('t1')
 
   await network.remove()
-  await network.mend()
+  await network.repair()
 
   expect(kernel.state()).toEqual({ gateways: [], tables: [], tasks: [], segments: [] })
   await network.attach('t2')
@@ -198,7 +198,7 @@ test('a task with only internal networks is confined, also after a restart', asy
   const { address } = await network.attach('t1', on(1, 'inner'))
   await network.attach('t2', [...on(2, 'inner'), ...on(2)])
 
-  await (await open(kernel)).settle()
+  await (await open(kernel)).reconcile()
 
   expect(kernel.table('tsswarm-abc1234')).toContain(`ip saddr { ${address} } ct state new drop`)
 })
@@ -252,14 +252,14 @@ test('removed parts are restored, and the task keeps its namespace', async () =>
   kernel.flush()
   kernel.dropSegment('ts-abc1234-net-front')
   kernel.dropLink(namespace)
-  await network.mend()
+  await network.repair()
   expect(kernel.state()).toEqual(state)
 
   kernel.flush(namespace)
-  for (let round = 0; round < 6; round++) await network.mend()
+  for (let round = 0; round < 6; round++) await network.repair()
   expect(kernel.state()).toEqual(state)
   const done = kernel.done.length
-  await network.mend()
+  await network.repair()
   expect(kernel.done).toHaveLength(done)
 })
 
@@ -306,7 +306,7 @@ test('changes do not wait for a read of the kernel, and removed parts are restor
   kernel.whileReading = () => network.attach(`other${count++}`)
 
   kernel.dropLink(namespace)
-  await network.mend()
+  await network.repair()
 
   kernel.whileReading = () => Promise.resolve()
   const links = (await kernel.read()).links.map(({ taskId }) => taskId)
@@ -333,7 +333,7 @@ test('reading the kernel during a change has no side effects', async () => {
         if (kind === 'detach') asked.push(network.detach(id))
         if (kind === 'publish') asked.push(network.publish(id, [publishedPort({ backends: [] })]))
         if (kind === 'tell') asked.push(network.setTables([table([1, 2, 3, 4, 100 + task])], 'n1'))
-        if (kind === 'look') asked.push(network.mend())
+        if (kind === 'look') asked.push(network.repair())
         if (kind === 'attach') wanted.add(id)
         if (kind === 'detach') wanted.delete(id)
         await pass(pause)
@@ -344,7 +344,7 @@ test('reading the kernel during a change has no side effects', async () => {
       expect(links.map(({ taskId }) => taskId).toSorted()).toEqual([...wanted].toSorted())
       expect([...segmentLinks.keys()].toSorted()).toEqual([...wanted].toSorted())
       const done = kernel.done.length
-      for (let round = 0; round < 6; round++) await network.mend()
+      for (let round = 0; round < 6; round++) await network.repair()
       expect(kernel.done.slice(done)).toEqual([])
     }),
   )
@@ -414,7 +414,7 @@ test('a new daemon knows which networks a container has joined and left', async 
   await next.attach(id, on(1, 'inside'), true)
   expect(await linkOf(next)).toMatchObject({ isConfined: false, isOnBridge: true })
   const count = kernel.done.length
-  await next.mend()
+  await next.repair()
   expect(kernel.done.slice(count).map(({ kind }) => kind)).not.toContain('set-mark')
 })
 
@@ -434,7 +434,7 @@ test('chosen addresses are in the neighbor table, and a new daemon repairs their
   const after = await open(kernel)
   await after.setBridges(tables)
   kernel.dropSegment('ts-abc1234-net-app')
-  await after.mend()
+  await after.repair()
 
   expect((await kernel.read()).segmentLinks.get(id)).toMatchObject([{ settings }])
   const { macAddress } = settings
@@ -457,7 +457,7 @@ test('the link to the host keeps its chosen MAC when its alias changes or it is 
 
   expect((await network.change(id, interfaces, false))?.networks).toEqual([])
   kernel.dropLink(namespace)
-  await network.mend()
+  await network.repair()
 
   expect(kernel.done.filter((change) => 'link' in change)).toMatchObject(
     ['add-link', 'set-mark', 'add-link'].map((kind) => ({ kind, settings })),
@@ -525,10 +525,10 @@ test('links on macvlan networks are restored when their parent is back, without 
   const state = kernel.state()
 
   kernel.dropLink(namespace)
-  await network.mend()
+  await network.repair()
   expect(kernel.state()).toEqual(state)
   kernel.dropParent('uplink.7')
-  await network.mend()
+  await network.repair()
   expect(kernel.state()).toEqual(state)
 })
 
@@ -606,7 +606,7 @@ test('tasks get their links and the kernel its rules, also for unusual tables', 
         await network.setTables(tables, 'n1')
         await network.attach('t2', on(2))
         for (const [id, port] of network.ingressPorts ?? []) await network.publish(id, [port])
-        expect(await network.look()).toEqual([])
+        expect(await network.tryRepair()).toEqual([])
       }
     }),
     { numRuns: 100 },

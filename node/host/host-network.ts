@@ -1,8 +1,8 @@
 /**
  * HostNetwork manages networking for this node's tasks. It configures the kernel from three inputs:
  * the tasks' interfaces, their published ports, and the networks sent by the managers.
- * `agent/network` computes the desired state, and `known-kernel.ts` applies the changes in batches.
- * `mend()` restores anything that other programs removed.
+ * `agent/network` computes the desired state, and `kernel-cache.ts` applies the changes in batches.
+ * `repair()` restores anything that other programs removed.
  *
  * A restarted daemon reads the interfaces back from the kernel. It gets the published ports from
  * the keeper (the daemon's helper process). Some of these can belong to tasks that have exited.
@@ -17,7 +17,7 @@ import {
   SANDBOX,
 } from '../../agent/network/ingress.ts'
 import type { FailedChange, Kernel, KernelView } from '../../agent/network/kernel.ts'
-import { isMadeFrom, isOnLan, listLans } from '../../agent/network/lan.ts'
+import { isOnLan, listLans, matchesConfig } from '../../agent/network/lan.ts'
 import { MARK_LENGTH_MAX } from '../../agent/network/lan-commands.ts'
 import { namespaceName, segmentName } from '../../agent/network/names.ts'
 import {
@@ -27,12 +27,12 @@ import {
   type TaskLink,
 } from '../../agent/network/plan.ts'
 import { findFreeAddress, gatewayOf } from '../../agent/network/pool.ts'
-import { findOpenOn, type PublishedPort } from '../../agent/network/published.ts'
+import { findListenAddresses, type PublishedPort } from '../../agent/network/published.ts'
+import { sanitizeTable } from '../../agent/network/sanitize-table.ts'
 import { planSegments, type Segment } from '../../agent/network/segment.ts'
 import { planVirtualIps, type VirtualIp } from '../../agent/network/segment-table.ts'
 import { listSiteRoutes } from '../../agent/network/site-routes.ts'
-import { soundTable } from '../../agent/network/sound-table.ts'
-import type { BridgeAddresses, ToldNetworks } from '../../agent/runtime/runtime.ts'
+import type { BridgeAddresses, DesiredNetworks } from '../../agent/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type ConfigNetwork, parseMacvlanOptions } from '../../proto/config-network.ts'
 import { type ContainerInterface, DEFAULT_NETWORK } from '../../proto/container-interface.ts'
@@ -41,7 +41,7 @@ import type { LinkOptions } from '../../proto/link-options.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 import { isStandaloneId } from '../../proto/standalone-id.ts'
 import { HostLans } from './host-lans.ts'
-import { KnownKernel, withNetworks } from './known-kernel.ts'
+import { KernelCache, withNetworks } from './kernel-cache.ts'
 import { Rounds } from './rounds.ts'
 import { createStored, findStored, type StoredNetwork } from './stored-network.ts'
 
@@ -80,7 +80,7 @@ export const VXLAN_PORT = 4_789
  * The first index for interfaces that are added to a container while it is running. The interfaces
  * that the container started with have lower indexes.
  */
-const CHANGED_PLACE = 10
+const HOTPLUG_INDEX_FIRST = 10
 /**
  * The task id of the temporary test endpoint of `tsswarm doctor`. The endpoint is attached to a
  * network in the same way as a task. No real task has this id.
@@ -88,7 +88,7 @@ const CHANGED_PLACE = 10
 const PROBE = 'doctor'
 const NOT_TASKS: readonly string[] = [SANDBOX, PROBE]
 
-export type NetworkSight = {
+export type NetworkState = {
   /** The latest description of the swarm's networks received from a manager. */
   readonly tables: readonly NetworkTable[]
   /** The overlay networks that should exist in this node's kernel. */
@@ -98,11 +98,11 @@ export type NetworkSight = {
 }
 
 /** The latest network configuration received from a manager, plus data derived from it. */
-type Told = {
+type DesiredConfig = {
   readonly tables: readonly NetworkTable[]
   /** The id of this node. It identifies this node's own endpoint in the ingress network. */
   readonly nodeId: string
-  readonly linkOptions: NonNullable<ToldNetworks['linkOptions']>
+  readonly linkOptions: NonNullable<DesiredNetworks['linkOptions']>
   readonly virtualIps: ReadonlyMap<string, readonly VirtualIp[]>
   readonly ingress: Ingress | undefined
 }
@@ -116,11 +116,11 @@ export async function openHostNetwork(options: HostNetworkOptions): Promise<Host
   const stored = findStored(options, view) ?? (await createStored(options, view))
   const network = new HostNetwork(options, view, stored)
   // Start the DNS resolver first, for tasks that kept running through the daemon restart. If no
-  // resolver were set, the `settle` call below would remove the firewall rules that redirect their
+  // resolver were set, the `reconcile` call below would remove the firewall rules that redirect their
   // DNS queries.
   if (network.listDnsClients().length > 0)
     await network.redirectDns(await options.openResolver(network.gateway))
-  throwFirst(await network.settle())
+  throwFirst(await network.reconcile())
   return network
 }
 
@@ -130,14 +130,14 @@ export class HostNetwork {
   readonly #links: Map<string, TaskLink>
   readonly #ports: Map<string, readonly PublishedPort[]>
   readonly #lans: HostLans
-  readonly #kernel: KnownKernel
-  readonly #rounds: Rounds<readonly FailedChange[]> = new Rounds(() => this.#carryOut())
+  readonly #kernel: KernelCache
+  readonly #rounds: Rounds<readonly FailedChange[]> = new Rounds(() => this.#apply())
   #segments: readonly Segment[]
   /**
    * The latest description of the swarm's networks from a manager, or undefined if none has arrived
    * yet. While it is undefined, existing networks in the kernel are left alone.
    */
-  #told: Told | undefined
+  #desired: DesiredConfig | undefined
   /** The networks that users created on this node with `docker network create`. */
   #bridges: readonly NetworkTable[] = []
   /** The temporary test network for `tsswarm doctor`. Undefined unless a check is running. */
@@ -166,7 +166,7 @@ export class HostNetwork {
     this.#links = new Map(withNetworks(view).map((link) => [link.taskId, link]))
     this.#ports = new Map(published)
     this.#lans = new HostLans(findConfig)
-    this.#kernel = new KnownKernel(kernel, view, { hash, gateway: this.gateway })
+    this.#kernel = new KernelCache(kernel, view, { hash, gateway: this.gateway })
     this.#segments = view.segments
   }
 
@@ -194,7 +194,7 @@ export class HostNetwork {
     try {
       // Fail only on errors that affect this task. These are errors in the host's namespace, the
       // task's namespace or the task's networks. Errors in other tasks' namespaces are ignored.
-      throwFirst(await this.settle(), ['', namespace, ...segments])
+      throwFirst(await this.reconcile(), ['', namespace, ...segments])
     } catch (error) {
       this.#links.delete(taskId)
       throw error
@@ -221,17 +221,17 @@ export class HostNetwork {
     const added = networks.filter(({ networkId }) =>
       kept.every((network) => network.networkId !== networkId),
     )
-    const place = Math.max(CHANGED_PLACE, ...kept.map((network) => network.place + 1))
+    const place = Math.max(HOTPLUG_INDEX_FIRST, ...kept.map((network) => network.place + 1))
     const link = {
       ...before,
-      ...{ isOnBridge, isConfined: this.#isConfined(networks) && !isOnBridge },
+      ...{ isOnBridge, isConfined: this.#isInternalOnly(networks) && !isOnBridge },
       networks: [...kept, ...added.map((network, at) => ({ ...network, place: place + at }))],
     }
     this.#links.set(taskId, link)
     const { hash } = this.#options
     const segments = link.networks.map((network) => segmentName(hash, network.networkId))
     try {
-      throwFirst(await this.settle(), ['', namespaceName(hash, taskId), ...segments])
+      throwFirst(await this.reconcile(), ['', namespaceName(hash, taskId), ...segments])
     } catch (error) {
       if (this.#links.get(taskId) === link) this.#links.set(taskId, before)
       throw error
@@ -259,11 +259,11 @@ export class HostNetwork {
 
   /** Configures the networks that users created on this node with `docker network create`. */
   async setBridges(told: readonly NetworkTable[]): Promise<void> {
-    this.#bridges = told.map(soundTable)
+    this.#bridges = told.map(sanitizeTable)
     const segments = told.map(({ network }) => segmentName(this.#options.hash, network.id))
     // Throw only for errors in the host's network namespace or in the networks passed to this
     // method. Errors in other networks are unrelated to the user's request.
-    throwFirst(await this.settle(), ['', ...segments])
+    throwFirst(await this.reconcile(), ['', ...segments])
   }
 
   /**
@@ -271,23 +271,23 @@ export class HostNetwork {
    * network.
    */
   isUsed(config: ConfigNetwork): boolean {
-    return listLans([...this.#links.values()]).some((link) => isMadeFrom(config, link))
+    return listLans([...this.#links.values()]).some((link) => matchesConfig(config, link))
   }
 
   async detach(taskId: string): Promise<void> {
     this.#links.delete(taskId)
     this.#live?.delete(taskId)
-    throwFirst(await this.settle(), [namespaceName(this.#options.hash, taskId)])
+    throwFirst(await this.reconcile(), [namespaceName(this.#options.hash, taskId)])
   }
 
   async publish(taskId: string, ports: readonly PublishedPort[]): Promise<void> {
     this.#ports.set(taskId, ports)
-    throwFirst(await this.settle(), [''])
+    throwFirst(await this.reconcile(), [''])
   }
 
   async unpublish(taskId: string): Promise<void> {
     if (!this.#ports.delete(taskId)) return
-    throwFirst(await this.settle(), [''])
+    throwFirst(await this.reconcile(), [''])
   }
 
   /**
@@ -298,21 +298,21 @@ export class HostNetwork {
   async setTables(
     told: readonly NetworkTable[],
     nodeId: string,
-    linkOptions: ToldNetworks['linkOptions'] = new Map(),
+    linkOptions: DesiredNetworks['linkOptions'] = new Map(),
   ): Promise<void> {
-    const tables = told.map(soundTable)
-    const before = new Map(this.#told?.tables.map((table) => [table.network.id, table]))
+    const tables = told.map(sanitizeTable)
+    const before = new Map(this.#desired?.tables.map((table) => [table.network.id, table]))
     const virtualIps = new Map(
       tables.map((table) => {
         const { id } = table.network
-        const known = before.get(id) === table ? this.#told?.virtualIps.get(id) : undefined
+        const known = before.get(id) === table ? this.#desired?.virtualIps.get(id) : undefined
         return [id, known ?? planVirtualIps(table)]
       }),
     )
     const ingress = planIngress(tables, nodeId)
-    this.#told = { tables, nodeId, linkOptions, virtualIps, ingress }
+    this.#desired = { tables, nodeId, linkOptions, virtualIps, ingress }
     this.#setSandbox(ingress)
-    throwFirst(await this.settle())
+    throwFirst(await this.reconcile())
   }
 
   /**
@@ -326,7 +326,7 @@ export class HostNetwork {
         'failed-precondition',
         'another examination of this node is running: try again when it has finished',
       )
-    this.#probe = soundTable(table)
+    this.#probe = sanitizeTable(table)
     try {
       return (await this.attach(PROBE, [address])).namespace
     } catch (error) {
@@ -341,11 +341,11 @@ export class HostNetwork {
   }
 
   /** Returns this host's desired and actual network configuration, for comparison. */
-  async observe(): Promise<NetworkSight> {
+  async observe(): Promise<NetworkState> {
     await this.#rounds.untilIdle()
     const view = await this.#options.kernel.read()
     return {
-      tables: this.#told?.tables ?? [],
+      tables: this.#desired?.tables ?? [],
       segments: this.#segments,
       links: [...this.#links.values()],
       view,
@@ -358,18 +358,18 @@ export class HostNetwork {
    * from a manager.
    */
   get ingressPorts(): ReadonlyMap<string, PublishedPort> | undefined {
-    if (this.#told === undefined) return undefined
+    if (this.#desired === undefined) return undefined
     const addresses = new Map([...this.#links.values()].map((link) => [link.taskId, link.address]))
-    const ports = planIngressPorts(this.#told.tables, addresses)
+    const ports = planIngressPorts(this.#desired.tables, addresses)
     return new Map([...ports].map(([id, port]) => [id, { ...port, openOn: this.findOpenOn(port) }]))
   }
 
   /**
    * Returns the host addresses that a published port should listen on, or undefined for all
-   * addresses. Does not read the kernel, but uses the addresses that `look()` last cached.
+   * addresses. Does not read the kernel, but uses the addresses that `tryRepair()` last cached.
    */
   findOpenOn(port: Omit<PublishedPort, 'openOn'>): readonly string[] | undefined {
-    return findOpenOn(port, this.#kernel.view.linkAddresses, this.gateway)
+    return findListenAddresses(port, this.#kernel.view.linkAddresses, this.gateway)
   }
 
   /** The MTU of the interface that carries the default route, in bytes. */
@@ -379,7 +379,7 @@ export class HostNetwork {
 
   /**
    * The subnets that the host can reach without its default route. The address pool for tasks is
-   * one of them. The value comes from the routes that `look()` last read from the kernel.
+   * one of them. The value comes from the routes that `tryRepair()` last read from the kernel.
    */
   get siteRoutes(): readonly string[] {
     return listSiteRoutes([...this.#kernel.view.routes, this.#stored.pool])
@@ -426,7 +426,7 @@ export class HostNetwork {
   async redirectDns(port: number): Promise<void> {
     if (this.#dnsPort === port) return
     this.#dnsPort = port
-    throwFirst(await this.settle(), [''])
+    throwFirst(await this.reconcile(), [''])
   }
 
   /**
@@ -444,15 +444,15 @@ export class HostNetwork {
       if (!taskIds.has(taskId) && taskId !== SANDBOX) this.#links.delete(taskId)
     for (const taskId of this.#ports.keys())
       if (!taskIds.has(taskId) && !isIngressPortId(taskId)) this.#ports.delete(taskId)
-    throwFirst(await this.settle())
+    throwFirst(await this.reconcile())
   }
 
   /**
    * Restores network settings that other programs removed from the kernel. Each call checks the
    * namespaces of only some tasks, so a complete check takes several calls.
    */
-  async mend(): Promise<void> {
-    throwFirst(await this.look())
+  async repair(): Promise<void> {
+    throwFirst(await this.tryRepair())
   }
 
   /**
@@ -460,8 +460,8 @@ export class HostNetwork {
    * addresses. Safe to run concurrently with other network changes. Returns the changes that
    * failed.
    */
-  look(): Promise<readonly FailedChange[]> {
-    return this.#kernel.check(() => this.settle())
+  tryRepair(): Promise<readonly FailedChange[]> {
+    return this.#kernel.check(() => this.reconcile())
   }
 
   /**
@@ -485,17 +485,17 @@ export class HostNetwork {
    * Applies all pending network changes to the kernel, and returns those that failed. This does not
    * flush the conntrack entries of removed tasks. Call `flushRemovedBackends` for that.
    */
-  settle(): Promise<readonly FailedChange[]> {
+  reconcile(): Promise<readonly FailedChange[]> {
     return this.#rounds.request()
   }
 
-  async #carryOut(): Promise<readonly FailedChange[]> {
+  async #apply(): Promise<readonly FailedChange[]> {
     await this.#kernel.begin()
-    return this.#isRemoved ? [] : this.#kernel.carryOut(this.#plan(), this.#live)
+    return this.#isRemoved ? [] : this.#kernel.applyPlan(this.#plan(), this.#live)
   }
 
   #plan(): NetworkPlan {
-    const [told, { view }] = [this.#told, this.#kernel]
+    const [told, { view }] = [this.#desired, this.#kernel]
     const links = [...this.#links.values()].map((link) =>
       withOptions(link, told?.linkOptions.get(link.taskId)),
     )
@@ -537,7 +537,7 @@ export class HostNetwork {
 
   #listTables(): readonly NetworkTable[] {
     const probes = this.#probe === undefined ? [] : [this.#probe]
-    return [...(this.#told?.tables ?? []), ...this.#bridges, ...probes]
+    return [...(this.#desired?.tables ?? []), ...this.#bridges, ...probes]
   }
 
   #newLink(taskId: string, interfaces: readonly ContainerInterface[]): TaskLink {
@@ -560,7 +560,7 @@ export class HostNetwork {
     this.#isRemoved = false
     const link = {
       ...{ taskId, address, mtu: this.#kernel.view.mtu, ...(settings && { settings }) },
-      isConfined: this.#isConfined(networks),
+      isConfined: this.#isInternalOnly(networks),
       networks: networks.map((network, place) =>
         this.#newNetworkLink(known.get(network.networkId), network, place),
       ),
@@ -576,7 +576,7 @@ export class HostNetwork {
     return link
   }
 
-  #isConfined(networks: readonly NetworkAddress[]): boolean {
+  #isInternalOnly(networks: readonly NetworkAddress[]): boolean {
     const internal = this.#listTables().filter(({ network }) => network.spec?.internal === true)
     const ids = new Set(internal.map(({ network }) => network.id))
     return networks.length > 0 && networks.every(({ networkId }) => ids.has(networkId))
@@ -600,7 +600,7 @@ export class HostNetwork {
 
   #lacksParent(networks: readonly NetworkAddress[]): boolean {
     return networks.some(({ networkId }) => {
-      const table = this.#told?.tables.find(({ network }) => network.id === networkId)
+      const table = this.#desired?.tables.find(({ network }) => network.id === networkId)
       return (
         table !== undefined && this.#lans.lacksParent(table.network, this.#kernel.view.linkNames)
       )

@@ -90,21 +90,21 @@ async function publish(part: Partial<PortConfig>): Promise<void> {
     services: new Map([['web', { ...emptyNetworkService, id: 'web', ports: [config] }]]),
   }
   await network.setTables([table], 'n1')
-  await ingressPorts.settle()
+  await ingressPorts.reconcile()
 }
 
 async function setAddresses(...addresses: readonly string[]): Promise<void> {
   kernel.linkAddresses.set('eth1', addresses)
-  await network.mend()
-  await ports.follow()
-  await ingressPorts.settle()
+  await network.repair()
+  await ports.followAddresses()
+  await ingressPorts.reconcile()
 }
 
 const openOn = (id: string) => held.get(id)?.ports[0]?.openOn
 
 test('a port of an interface is open on its addresses, and a missing address is logged once', async () => {
   await publish({ interface: 'eth1' })
-  await ingressPorts.settle()
+  await ingressPorts.reconcile()
   expect(held.size).toBe(0)
   expect(said).toEqual(['port not published on this node, which has no such address'])
 
@@ -123,7 +123,7 @@ test('a port that another program has is reported with that program, until it is
   ingressPorts.watch(onChange)
   taken.set(8_080, 'tcp LISTEN 0 9 *:8080 *:* users:(("httpd",pid=77,fd=3))')
   await publish({})
-  await ingressPorts.settle()
+  await ingressPorts.reconcile()
 
   expect(ingressPorts.closed).toEqual([
     { protocol: 'tcp', publishedPort: 8_080, reason: 'httpd (pid 77) uses it' },
@@ -131,7 +131,7 @@ test('a port that another program has is reported with that program, until it is
   expect(onChange).toHaveBeenCalledTimes(1)
 
   taken.clear()
-  await ingressPorts.settle()
+  await ingressPorts.reconcile()
   expect(ingressPorts.closed).toEqual([])
   expect(onChange).toHaveBeenCalledTimes(2)
 })
@@ -142,7 +142,7 @@ test('if tasks must see client addresses, a port leads only to local tasks, and 
   expect(kernel.table('tsswarm-abc1234')).toContain('    tcp dport 8080 ct state new jump refuse')
 
   const { address } = await network.attach('t1')
-  await ingressPorts.settle()
+  await ingressPorts.reconcile()
 
   expect(held.get('ingress-tcp-8080')?.backends).toEqual([address])
   expect(kernel.table('tsswarm-abc1234')).toContain(`tcp . 8080 : ${address} . 80`)

@@ -42,7 +42,7 @@ export class HostPorts {
    * The ids of tasks whose ports could not be opened on a new host address. Tracked so that each
    * failure is logged only once.
    */
-  #behind: ReadonlySet<string> = new Set()
+  #failedIds: ReadonlySet<string> = new Set()
 
   constructor(options: HostPortsOptions) {
     this.#options = options
@@ -80,7 +80,7 @@ export class HostPorts {
    * Opens the tasks' ports on any new host addresses. If another program is using a port on a new
    * address, the port stays closed on that address.
    */
-  async follow(): Promise<void> {
+  async followAddresses(): Promise<void> {
     const { network, log } = this.#options
     const behind = new Set<string>()
     const ids = [...network.published.keys()].filter((id) => !isIngressPortId(id))
@@ -93,7 +93,7 @@ export class HostPorts {
       } catch (error) {
         if (!(error instanceof SwarmError)) throw error
         behind.add(id)
-        if (!this.#behind.has(id))
+        if (!this.#failedIds.has(id))
           log.warn(
             { task: id, error },
             'could not update published ports after the node addresses changed',
@@ -101,7 +101,7 @@ export class HostPorts {
       }
     }
     await Promise.all(ids.map((id) => this.#lock.run(id, () => follow(id))))
-    this.#behind = behind
+    this.#failedIds = behind
   }
 
   /**
@@ -116,7 +116,7 @@ export class HostPorts {
     const busy = new Set(this.#options.refusedPorts.keys())
     for (;;) {
       const chosen = this.#choose(id, ports, lastPorts, busy)
-      for (const port of chosen) await this.#refuse(port)
+      for (const port of chosen) await this.#checkPublishable(port)
       try {
         return await this.#open(id, chosen)
       } catch (error) {
@@ -177,7 +177,7 @@ export class HostPorts {
     await this.#options.keeper.closePorts(id)
   }
 
-  async #refuse({ protocol, publishedPort }: PublishedPort): Promise<void> {
+  async #checkPublishable({ protocol, publishedPort }: PublishedPort): Promise<void> {
     const name = `port ${publishedPort}/${protocol}`
     const owner = this.#options.refusedPorts.get(`${publishedPort}/${protocol}`)
     if (owner !== undefined) {

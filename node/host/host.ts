@@ -5,7 +5,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
-import { findGivenAddress } from '../../agent/attachments.ts'
+import { findAssignedAddress } from '../../agent/attachments.ts'
 import { PATH_PORT_FIRST } from '../../agent/network/encryption.ts'
 import { isIngressPortId } from '../../agent/network/ingress.ts'
 import type { PublishedPort } from '../../agent/network/published.ts'
@@ -22,7 +22,7 @@ import type {
   RunOptions,
   RunResult,
 } from '../../agent/runtime/containerd/host.ts'
-import type { BridgeNetworks, ToldNetworks } from '../../agent/runtime/runtime.ts'
+import type { BridgeNetworks, DesiredNetworks } from '../../agent/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ClosedPort, NetworkAddress } from '../../proto/gen/objects.ts'
@@ -109,7 +109,7 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
     warnings: probe.warnings,
   }
   const host = new KeeperHost(options, facts, { network, configNetworks })
-  await host.adoptPaths()
+  await host.adoptEncryption()
   return host
 }
 
@@ -117,7 +117,7 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
  * The number of network repair passes between checks of the host's features. At one pass every ten
  * seconds, that is five minutes.
  */
-const FEATURE_ROUNDS = 30
+const REPAIRS_PER_FEATURE_TEST = 30
 
 export class KeeperHost implements Host {
   #facts: HostFacts
@@ -132,9 +132,9 @@ export class KeeperHost implements Host {
   readonly #probe: PeerProbe
   readonly #log: Log
   /** The latest description of the swarm's networks received from a manager. */
-  #told: ToldNetworks | undefined
+  #desired: DesiredNetworks | undefined
   #onChange: () => void = () => undefined
-  #mendCount = 0
+  #repairCount = 0
   /**
    * The configuration of the swarm's networks that was last applied to the kernel. In this copy,
    * tasks on unreachable nodes are marked as not accepting connections.
@@ -208,7 +208,7 @@ export class KeeperHost implements Host {
   }
 
   findAddress(id: string, network: string): NetworkAddress | undefined {
-    return findGivenAddress(this.#tables, id, network)
+    return findAssignedAddress(this.#tables, id, network)
   }
 
   findLinkAddress(id: string): string | undefined {
@@ -221,14 +221,14 @@ export class KeeperHost implements Host {
 
   async setBridges(networks: BridgeNetworks): Promise<void> {
     await this.#network.setBridges(networks.tables)
-    await this.#names.tellBridges(networks)
+    await this.#names.setBridges(networks)
   }
 
   async #describe(
     { address, namespace, networks }: Attached,
     resolvConf: string,
   ): Promise<NetworkAttachment> {
-    if (networks.length > 0) await this.#names.settle()
+    if (networks.length > 0) await this.#names.reconcile()
     return {
       netnsPath: `/run/netns/${namespace}`,
       address,
@@ -245,13 +245,13 @@ export class KeeperHost implements Host {
    * Configures the swarm's networks on this host. If encryption fails, for example because
    * WireGuard is missing, the other networks are still configured before the error is thrown.
    */
-  async setNetworks(told: ToldNetworks): Promise<void> {
+  async setNetworks(told: DesiredNetworks): Promise<void> {
     const encrypted = await Promise.allSettled([
       this.#encryption.setTables(told.tables, told.nodeId),
     ])
-    this.#told = told
+    this.#desired = told
     this.#probe.setPeers(listPeers(told.tables, told.nodeId))
-    await this.#lead(told)
+    await this.#updateBackends(told)
     for (const result of encrypted) if (result.status === 'rejected') throw result.reason
   }
 
@@ -259,12 +259,12 @@ export class KeeperHost implements Host {
    * Updates the virtual IPs, published ports and DNS names, so that new connections go only to
    * tasks on reachable nodes.
    */
-  async #lead(told: ToldNetworks): Promise<void> {
+  async #updateBackends(told: DesiredNetworks): Promise<void> {
     const tables = skipUnreachable(told.tables, this.#probe.unreachable)
     await this.#network.setTables(tables, told.nodeId, told.linkOptions)
-    await this.#names.tell({ ...told, tables })
+    await this.#names.setNetworks({ ...told, tables })
     this.#tables = tables
-    await this.#ingressPorts.settle()
+    await this.#ingressPorts.reconcile()
     this.#network.flushRemovedBackends()
   }
 
@@ -272,8 +272,8 @@ export class KeeperHost implements Host {
     const unreachable = [...this.#probe.unreachable]
     if (unreachable.length === 0) this.#log.info({}, 'all nodes answer again')
     else this.#log.warn({ unreachable }, 'new connections skip nodes that do not answer')
-    if (this.#told === undefined) return
-    this.#lead(this.#told).catch((error: unknown) => {
+    if (this.#desired === undefined) return
+    this.#updateBackends(this.#desired).catch((error: unknown) => {
       this.#log.warn({ error }, 'new connections may still go to nodes that do not answer')
     })
   }
@@ -282,7 +282,7 @@ export class KeeperHost implements Host {
    * Reuses the previous daemon's WireGuard keys, so that other nodes can keep using this node's
    * current public keys.
    */
-  adoptPaths(): Promise<void> {
+  adoptEncryption(): Promise<void> {
     return this.#encryption.adopt()
   }
 
@@ -317,24 +317,24 @@ export class KeeperHost implements Host {
    * Restores the parts of tsswarm's network configuration that other programs have removed from the
    * kernel, such as network links and firewall rules. Must be called every ten seconds.
    */
-  async mendNetwork(): Promise<void> {
-    await this.#encryption.settle()
+  async repairNetwork(): Promise<void> {
+    await this.#encryption.reconcile()
     try {
-      await this.#network.mend()
+      await this.#network.repair()
     } finally {
       // Refresh the MTU and routes, because interfaces and routes can change while the daemon runs,
       // for example when a VPN connects.
       const { mtu, siteRoutes: routes } = this.#network
       this.#changeFacts({ mtu, routes })
     }
-    await this.#names.settle()
-    await this.#ports.follow()
-    await this.#ingressPorts.settle()
+    await this.#names.reconcile()
+    await this.#ports.followAddresses()
+    await this.#ingressPorts.reconcile()
     this.#network.flushRemovedBackends()
-    this.#mendCount += 1
+    this.#repairCount += 1
     const { warnings, hasWireGuard } = this.#facts
     const isLacking = warnings.length > 0 || !hasWireGuard
-    if (isLacking && this.#mendCount % FEATURE_ROUNDS === 0) await this.#testFeatures()
+    if (isLacking && this.#repairCount % REPAIRS_PER_FEATURE_TEST === 0) await this.#testFeatures()
   }
 
   /** Tests the host's features again, because the user may have installed missing programs. */
@@ -357,7 +357,7 @@ export class KeeperHost implements Host {
   async openPorts(taskId: string, options: PortOptions): Promise<readonly PortConfig[]> {
     const backends = [options.address]
     const wanted: PublishedPort[] = []
-    for (const port of options.ports) wanted.push(await this.#place({ ...port, backends }))
+    for (const port of options.ports) wanted.push(await this.#resolvePort({ ...port, backends }))
     const opened = await this.#ports
       .open(taskId, wanted, options.lastPorts)
       .catch(async (error: unknown) => {
@@ -390,7 +390,7 @@ export class KeeperHost implements Host {
    * containers listed in `kept` keep their networks.
    */
   async removeNetwork(kept: ReadonlySet<string> = new Set()): Promise<void> {
-    this.#told = undefined
+    this.#desired = undefined
     this.#tables = []
     this.#probe.setPeers({ addresses: new Set(), nodeCount: 0 })
     for (const taskId of this.#network.published.keys())
@@ -406,7 +406,7 @@ export class KeeperHost implements Host {
    * Determines which host addresses a published port should listen on. Throws a SwarmError if the
    * port is bound to an address or interface that this node does not have.
    */
-  async #place(
+  async #resolvePort(
     config: PortConfig & { readonly backends: readonly string[] },
   ): Promise<PublishedPort> {
     const { protocol, publishedPort, targetPort, backends } = config
@@ -418,7 +418,7 @@ export class KeeperHost implements Host {
     if (known?.length !== 0) return { ...port, openOn: known }
     // The cached list of host addresses has no address for this port to listen on. The host might
     // have gained the address recently, so refresh the list.
-    await this.#network.look()
+    await this.#network.tryRepair()
     const openOn = this.#network.findOpenOn(port)
     if (openOn?.length !== 0) return { ...port, openOn }
     const place =

@@ -5,7 +5,7 @@
  * (`agent/network/ingress.ts`).
  *
  * A port stays closed on this node if another program is using it, or if its bind address is not on
- * this host. The failure is logged once, and every call to `settle` tries to open the port again.
+ * this host. The failure is logged once, and every call to `reconcile` tries to open the port again.
  * The name of the conflicting program is reported to the managers.
  */
 import { isDeepStrictEqual } from 'node:util'
@@ -54,16 +54,16 @@ export class IngressPorts {
    * Opens the ingress ports that services publish, and closes any other ingress ports. Does nothing
    * until this node has received its network configuration from a manager.
    */
-  settle(): Promise<void> {
-    return this.#lock.run('', () => this.#settle())
+  reconcile(): Promise<void> {
+    return this.#lock.run('', () => this.#reconcile())
   }
 
-  async #settle(): Promise<void> {
+  async #reconcile(): Promise<void> {
     const { network, ports } = this.#options
     const wanted = network.ingressPorts
     if (wanted === undefined) return
     const gone = [...network.published.keys()].filter(
-      (id) => isIngressPortId(id) && !isSomewhere(wanted.get(id)),
+      (id) => isIngressPortId(id) && !hasListenAddress(wanted.get(id)),
     )
     await Promise.all(gone.map((id) => ports.close(id)))
     const missing = new Set<string>()
@@ -99,7 +99,7 @@ export class IngressPorts {
     const { network, ports, log } = this.#options
     const { publishedPort, protocol, hostAddress, hostInterface } = port
     const isNews = !this.#missing.has(id)
-    if (!isSomewhere(port)) {
+    if (!hasListenAddress(port)) {
       const facts = { port: publishedPort, protocol, on: hostAddress || hostInterface }
       if (isNews) log.info(facts, 'port not published on this node, which has no such address')
       return 'elsewhere'
@@ -117,6 +117,6 @@ export class IngressPorts {
 }
 
 /** Whether the published port should be open on at least one address of this host. */
-function isSomewhere(port: PublishedPort | undefined): boolean {
+function hasListenAddress(port: PublishedPort | undefined): boolean {
   return port !== undefined && port.openOn?.length !== 0
 }

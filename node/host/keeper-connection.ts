@@ -35,12 +35,12 @@ const LAUNCH_AFTER_MS = 500
  * How long the daemon waits for a newly launched keeper (its helper process) to respond before
  * launching another one.
  */
-const LAUNCH_PATIENCE_MS = 5_000
+const LAUNCH_TIMEOUT_MS = 5_000
 /**
  * How long a request waits for a connection to the daemon's helper process (the keeper), in
  * milliseconds.
  */
-const SEND_PATIENCE_MS = 15_000
+const SEND_TIMEOUT_MS = 15_000
 const REQUESTS_MAX = 20_000
 
 export type ConnectionOptions = {
@@ -100,7 +100,7 @@ export class KeeperConnection {
         if (this.#pending.get(id)?.frame === undefined) return
         this.#pending.delete(id)
         reject(newUnavailable(`it does not answer; see ${this.#options.paths.keeperLog}`))
-      }, SEND_PATIENCE_MS)
+      }, SEND_TIMEOUT_MS)
       this.#pending.set(id, {
         resolve: (result) => {
           clearTimeout(timer)
@@ -153,7 +153,7 @@ export class KeeperConnection {
         this.#options.log.info({ hash: this.#options.paths.hash }, 'keeper started')
         const launch = this.#options.launch ?? launchKeeper
         launch(this.#options.paths)
-        launchAfterMs = performance.now() + LAUNCH_PATIENCE_MS
+        launchAfterMs = performance.now() + LAUNCH_TIMEOUT_MS
       }
       await new Promise((resolve) => {
         setTimeout(resolve, ATTEMPT_MS)
@@ -174,9 +174,9 @@ export class KeeperConnection {
     socket.on('data', (bytes) => {
       try {
         for (const fields of reader.push(bytes)) {
-          if (fields.has('event')) this.#takeEvent(fields)
-          else if (fields.integer('id') === helloId) this.#takeHello(socket, fields)
-          else this.#takeAnswer(fields)
+          if (fields.has('event')) this.#receiveEvent(fields)
+          else if (fields.integer('id') === helloId) this.#receiveHello(socket, fields)
+          else this.#receiveAnswer(fields)
         }
       } catch (error) {
         this.#options.log.error({ error }, 'invalid answer from the keeper')
@@ -197,7 +197,7 @@ export class KeeperConnection {
     })
   }
 
-  #takeHello(socket: Socket, fields: Fields): void {
+  #receiveHello(socket: Socket, fields: Fields): void {
     const protocol = fields.object('result', (result) => result.integer('protocol'))
     if (protocol !== PROTOCOL_VERSION) {
       this.#options.log.info({ protocol }, 'replacing a keeper that runs another version')
@@ -212,12 +212,12 @@ export class KeeperConnection {
     for (const listener of this.#connectListeners) listener()
   }
 
-  #takeEvent(fields: Fields): void {
+  #receiveEvent(fields: Fields): void {
     const process = fields.object('event', (event) => event.object('process', readProcessStatus))
     for (const listener of this.#exitListeners) listener(process)
   }
 
-  #takeAnswer(fields: Fields): void {
+  #receiveAnswer(fields: Fields): void {
     const id = fields.integer('id')
     const pending = this.#pending.get(id)
     this.#pending.delete(id)

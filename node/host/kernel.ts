@@ -174,10 +174,10 @@ async function applyCommand(keeper: KeeperClient, command: NetworkCommand): Prom
     case 'ensure': {
       const check = await keeper.run(command.check)
       if (check.exitCode === 0) return
-      return runWhole(keeper, command.argv, '')
+      return runOrThrow(keeper, command.argv, '')
     }
     case 'run':
-      if (!command.mayFail) return runWhole(keeper, command.argv, command.input)
+      if (!command.mayFail) return runOrThrow(keeper, command.argv, command.input)
       // Ignore a missing `conntrack` program. The host feature check has already warned the user
       // about it.
       await keeper.run(command.argv, { input: command.input }).catch(ignoreMissingProgram)
@@ -187,7 +187,7 @@ async function applyCommand(keeper: KeeperClient, command: NetworkCommand): Prom
   }
 }
 
-async function runWhole(
+async function runOrThrow(
   keeper: KeeperClient,
   argv: readonly string[],
   input: string,

@@ -23,7 +23,7 @@ export function readChains(text: string, isOwn: (table: string) => boolean): rea
   const items = listAt(list, 'nftables')
   const rules = Map.groupBy(
     items.flatMap((item) => at(item, 'rule') ?? []),
-    (rule) => placeOf(rule, textAt(rule, 'chain')),
+    (rule) => chainKeyOf(rule, textAt(rule, 'chain')),
   )
   return items
     .flatMap((item) => at(item, 'chain') ?? [])
@@ -35,14 +35,14 @@ export function readChains(text: string, isOwn: (table: string) => boolean): rea
         // NAT chains are ignored, because they drop no packets.
         hook: type === 'filter' ? textAt(chain, 'hook') : '',
         policy: textAt(chain, 'policy'),
-        rules: (rules.get(placeOf(chain, name)) ?? []).flatMap((rule) =>
+        rules: (rules.get(chainKeyOf(chain, name)) ?? []).flatMap((rule) =>
           readRules(listAt(rule, 'expr')),
         ),
       }
     })
 }
 
-function placeOf(of: Json, chain: string): string {
+function chainKeyOf(of: Json, chain: string): string {
   return [textAt(of, 'family'), textAt(of, 'table'), chain].join(' ')
 }
 
@@ -61,7 +61,7 @@ function readRules(statements: readonly Json[]): readonly Rule[] {
       return listAt(map, 'data', 'set').map((pair) => {
         const [value, verdict] = Array.isArray(pair) ? pair : []
         const match = { ...UNKNOWN, ...key.at(-1), values: readValues(value) }
-        return { matches: [...matches, match], verdict: readVerdict(verdict) ?? GOES_ON }
+        return { matches: [...matches, match], verdict: readVerdict(verdict) ?? CONTINUE }
       })
     }
     const verdict = readVerdict(statement)
@@ -70,7 +70,7 @@ function readRules(statements: readonly Json[]): readonly Rule[] {
   return []
 }
 
-const GOES_ON: Verdict = { kind: 'continue' }
+const CONTINUE: Verdict = { kind: 'continue' }
 
 function readVerdict(statement: Json): Verdict | undefined {
   for (const kind of ['accept', 'drop', 'return'] as const)

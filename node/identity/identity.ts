@@ -96,7 +96,7 @@ export function loadIdentity(vault: KeyVault): Identity | undefined {
   const { folder } = vault
   if (!hasIdentity(vault)) return undefined
   const pair = vault.read('node.pem')
-  if (pair === undefined) throw newLoss(folder, 'node.pem')
+  if (pair === undefined) throw newDataLoss(folder, 'node.pem')
   const { keyPem, certificatePem } = splitPair(new TextDecoder().decode(pair), folder)
   const rootPem = read(folder, 'root.crt')
   if (!isKeyOf(keyPem, certificatePem))
@@ -157,11 +157,11 @@ function read(folder: string, name: string): string {
   try {
     return readFileSync(join(folder, name), 'utf8')
   } catch (cause) {
-    throw newLoss(folder, name, cause)
+    throw newDataLoss(folder, name, cause)
   }
 }
 
-function newLoss(folder: string, name: string, cause?: unknown): SwarmError {
+function newDataLoss(folder: string, name: string, cause?: unknown): SwarmError {
   return new SwarmError('data-loss', `${folder}/${name} cannot be read: ${REMEDY}`, { cause })
 }
 

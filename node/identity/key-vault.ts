@@ -25,11 +25,11 @@ export type SecretName = 'node.pem' | 'raft.key' | 'agent.key'
  * the encrypted form otherwise. So the marker is written last when decrypting, and removed first
  * when encrypting.
  */
-const FIRST: SecretName = 'node.pem'
-const NAMES: readonly SecretName[] = [FIRST, 'raft.key', 'agent.key']
+const MARKER_SECRET: SecretName = 'node.pem'
+const NAMES: readonly SecretName[] = [MARKER_SECRET, 'raft.key', 'agent.key']
 export const IDENTITY_FOLDER = 'identity'
 const LOCKED_FILE = 'locked'
-const CODING = 'base64'
+const ENCODING = 'base64'
 
 type Lock = { readonly key: Uint8Array; readonly secrets: Map<SecretName, Uint8Array> }
 
@@ -47,7 +47,7 @@ export class KeyVault {
 
   /** Whether `unlock` must be called before secrets can be read. */
   get isLocked(): boolean {
-    return this.#lock === undefined && this.#has(LOCKED_FILE) && !this.#has(FIRST)
+    return this.#lock === undefined && this.#has(LOCKED_FILE) && !this.#has(MARKER_SECRET)
   }
 
   /** Whether the secrets on disk are encrypted with the unlock key. */
@@ -135,7 +135,10 @@ export class KeyVault {
   }
 
   #seal({ key, secrets }: Lock): void {
-    const texts = [...secrets].map(([name, secret]) => [name, Buffer.from(secret).toString(CODING)])
+    const texts = [...secrets].map(([name, secret]) => [
+      name,
+      Buffer.from(secret).toString(ENCODING),
+    ])
     const plain = Buffer.from(JSON.stringify(Object.fromEntries(texts)))
     writeFileSafely(this.#path(LOCKED_FILE), newStateSeal(key).seal(plain))
   }
@@ -164,7 +167,7 @@ function openSecrets(sealed: Uint8Array, key: Uint8Array): Map<SecretName, Uint8
   return new Map(
     NAMES.flatMap((name) => {
       const text = texts[name]
-      return text === undefined ? [] : [[name, Buffer.from(text, CODING)] as const]
+      return text === undefined ? [] : [[name, Buffer.from(text, ENCODING)] as const]
     }),
   )
 }

@@ -53,7 +53,7 @@ const KEEPALIVE_MS = 10_000
  * block the node's port permanently, and every pull would then wait for a timeout. The node is
  * still tried if the registry also fails.
  */
-const SILENT_MS = 300_000
+const AVOID_MS = 300_000
 
 export class ImageReader implements ImagePeers {
   readonly #options: ImageReaderOptions
@@ -62,7 +62,7 @@ export class ImageReader implements ImagePeers {
    * The recently unreachable nodes, each mapped to the time when it stops being avoided as an image
    * source.
    */
-  readonly #silent = new Map<string, number>()
+  readonly #avoidUntilMs = new Map<string, number>()
 
   constructor(options: ImageReaderOptions) {
     this.#options = options
@@ -80,7 +80,7 @@ export class ImageReader implements ImagePeers {
       )
       return peers.map((peer) => ({
         nodeId: peer.nodeId,
-        isSilent: performance.now() < (this.#silent.get(peer.nodeId) ?? 0),
+        isSilent: performance.now() < (this.#avoidUntilMs.get(peer.nodeId) ?? 0),
         read: (part, each) => this.#read(peer, part, each),
       }))
     } catch (error) {
@@ -133,10 +133,10 @@ export class ImageReader implements ImagePeers {
     const { answerMs, silenceMs, stallMs } = this.#timeouts
     let message = await next(messages, answerMs).catch((error: unknown) => {
       if (error instanceof SwarmError && error.code === 'unavailable')
-        this.#silent.set(nodeId, performance.now() + SILENT_MS)
+        this.#avoidUntilMs.set(nodeId, performance.now() + AVOID_MS)
       throw error
     })
-    this.#silent.delete(nodeId)
+    this.#avoidUntilMs.delete(nodeId)
     let changedMs = performance.now()
     while (message !== undefined && message.digest === '') {
       const { progress } = message

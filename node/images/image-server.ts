@@ -35,14 +35,14 @@ const TRANSFERS_MAX = 12
  * How long a manager's permission for an image transfer is cached, in milliseconds. An image is
  * requested in several parts, and the cache avoids asking the manager for each one.
  */
-const CHECKED_MS = 10_000
-const CHECKED_MAX = 1_000
+const PERMISSION_TTL_MS = 10_000
+const PERMISSIONS_MAX = 1_000
 
-type Checked = { readonly reader: Promise<ImageReader>; readonly untilMs: number }
+type CachedPermission = { readonly reader: Promise<ImageReader>; readonly untilMs: number }
 
 export class ImageServer {
   readonly #options: ImageServerOptions
-  readonly #checked = new Map<string, Checked>()
+  readonly #permissions = new Map<string, CachedPermission>()
   #transfers = 0
 
   constructor(options: ImageServerOptions) {
@@ -124,14 +124,14 @@ export class ImageServer {
   #check(nodeId: string, image: string): Promise<ImageReader> {
     const key = `${nodeId} ${image}`
     const nowMs = performance.now()
-    const known = this.#checked.get(key)
+    const known = this.#permissions.get(key)
     if (known !== undefined && known.untilMs > nowMs) return known.reader
     const reader = this.#options.checkReader(nodeId, image)
-    if (this.#checked.size >= CHECKED_MAX) this.#checked.clear()
-    this.#checked.set(key, { reader, untilMs: nowMs + CHECKED_MS })
+    if (this.#permissions.size >= PERMISSIONS_MAX) this.#permissions.clear()
+    this.#permissions.set(key, { reader, untilMs: nowMs + PERMISSION_TTL_MS })
     // Cache only successful permission checks. After a refusal or an error, the next request asks
     // the manager again.
-    const forget = (): void => void this.#checked.delete(key)
+    const forget = (): void => void this.#permissions.delete(key)
     reader.then(({ allowed }) => {
       if (!allowed) forget()
     }, forget)

@@ -13,8 +13,8 @@ const DIGEST_LENGTH = 50
  * A cache of parsed certificates, keyed by their contents. Every request on a connection presents
  * the same certificate.
  */
-const known = new Map<string, CertificateClaims>()
-const KNOWN_MAX = 256
+const claimsCache = new Map<string, CertificateClaims>()
+const CACHED_MAX = 256
 
 /**
  * Returns the node id, role, cluster and lifetime from a node's certificate. Throws
@@ -23,11 +23,11 @@ const KNOWN_MAX = 256
 export function readClaims(certificate: Uint8Array | string): CertificateClaims {
   const bytes =
     typeof certificate === 'string' ? certificate : Buffer.from(certificate).toString('latin1')
-  const before = known.get(bytes)
+  const before = claimsCache.get(bytes)
   if (before !== undefined) return before
   const claims = claimsOf(parse(certificate))
-  if (known.size >= KNOWN_MAX) known.clear()
-  known.set(bytes, claims)
+  if (claimsCache.size >= CACHED_MAX) claimsCache.clear()
+  claimsCache.set(bytes, claims)
   return claims
 }
 

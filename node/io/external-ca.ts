@@ -26,14 +26,14 @@ export function newExternalSigner(identity: () => TransportIdentity): ExternalSi
         },
       )
       const certificatePem = findCertificate(answer)
-      if (!isAsWanted(readClaims(certificatePem), claims) || !isIssuedBy(certificatePem, rootPem))
+      if (!claimsMatch(readClaims(certificatePem), claims) || !isIssuedBy(certificatePem, rootPem))
         throw refusal('it signed a different certificate from the one requested')
       return certificatePem
     },
   }
 }
 
-function isAsWanted(has: CertificateClaims, wanted: CertificateClaims): boolean {
+function claimsMatch(has: CertificateClaims, wanted: CertificateClaims): boolean {
   return (
     has.nodeId === wanted.nodeId && has.role === wanted.role && has.clusterId === wanted.clusterId
   )

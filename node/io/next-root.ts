@@ -54,7 +54,7 @@ export async function planNextRoot(
   try {
     const crossSignedPem = await signer.crossSign(next.certificatePem, present)
     if (next.keyPem !== '')
-      await tryOut(signer, { present, next: { ...next, crossSignedPem }, nowMs })
+      await testRotation(signer, { present, next: { ...next, crossSignedPem }, nowMs })
     return { ...next, digest, crossSignedPem }
   } catch (cause) {
     if (cause instanceof SwarmError) throw cause
@@ -68,7 +68,7 @@ type Trial = {
   readonly nowMs: number
 }
 
-async function tryOut(signer: Signer, { present, next, nowMs }: Trial): Promise<void> {
+async function testRotation(signer: Signer, { present, next, nowMs }: Trial): Promise<void> {
   const { keyPem, csrPem } = await signer.createRequest()
   const claims: CertificateClaims = {
     ...{ nodeId: 'trial', clusterId: 'trial', role: 'manager' },
@@ -82,7 +82,8 @@ async function tryOut(signer: Signer, { present, next, nowMs }: Trial): Promise<
   const after = next.certificatePem
 
   const meet = async (outcome: string, one: Side, other: Side): Promise<void> => {
-    const reason = (await shakeHands(keyPem, one, other)) ?? (await shakeHands(keyPem, other, one))
+    const reason =
+      (await testHandshake(keyPem, one, other)) ?? (await testHandshake(keyPem, other, one))
     if (reason === undefined) return
     throw refusal(`${outcome} (${reason})`)
   }
@@ -106,7 +107,7 @@ async function tryOut(signer: Signer, { present, next, nowMs }: Trial): Promise<
 /**
  * Runs a TLS handshake in memory. Returns why one side rejected the other, or undefined on success.
  */
-async function shakeHands(key: string, server: Side, client: Side): Promise<string | undefined> {
+async function testHandshake(key: string, server: Side, client: Side): Promise<string | undefined> {
   const [near, far] = duplexPair()
   const common = { key, minVersion: 'TLSv1.3' } as const
   const accepting = createServer({ ...common, ...server, requestCert: true })

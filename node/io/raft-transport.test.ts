@@ -153,7 +153,7 @@ test('a member is dialled at the host where it answers, even if the group has an
   one.transport.setMembers([one.member(), before])
   two.transport.setMembers([one.member(), before])
 
-  one.transport.found('n2', '127.0.0.1')
+  one.transport.overrideAddress('n2', '127.0.0.1')
   await until(() => one.peers.includes('2 connected'))
   one.transport.setMembers([one.member(), before])
   one.transport.send([message(1, 2)])
@@ -295,7 +295,7 @@ test.for([
   await until(() => a.got.length === 1)
 
   a.isAdmitting = isAdmitting
-  if (barred) a.transport.bar([['n9', Number.MAX_SAFE_INTEGER]])
+  if (barred) a.transport.updateDenyList([['n9', Number.MAX_SAFE_INTEGER]])
   first.write(frame(1, encodeMessage(message(9, 1))))
   await until(() => first.destroyed)
   const second = await dial(a.port, identity)
@@ -309,7 +309,7 @@ test.for([
 test('a demoted node is accepted again with a newer certificate', async () => {
   const [a, b] = [await newEnd(1), await newEnd(2)]
   a.transport.setMembers([a.member(), b.member()])
-  a.transport.bar([['n9', Date.now()]])
+  a.transport.updateDenyList([['n9', Date.now()]])
 
   const socket = await dial(a.port, await identityOf('n9'))
   socket.write(hello(9))

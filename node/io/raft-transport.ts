@@ -30,20 +30,20 @@ const RECONNECT_MIN_MS = 50
 const RECONNECT_MAX_MS = 1_000
 const PING_MS = 500
 /** The connection is closed if the peer does not respond for this long. */
-const SILENCE_MS = 2_000
+const PEER_TIMEOUT_MS = 2_000
 const HELLO_BYTES_MAX = 1_024
 /**
  * Only a limited number of TLS handshakes run at once. After this time, a slow handshake no longer
  * counts toward that limit. The time is short, because the latency between managers is low.
  */
-const TURN_MS = 250
+const HANDSHAKE_SLOT_MS = 250
 /** The TLS server name (SNI) that managers request. Every manager's certificate contains it. */
 const SERVER_NAME = 'swarm-manager'
 /**
  * How long connections to a removed member stay open, so that the member still learns of its
  * removal.
  */
-const FAREWELL_MS = 500
+const REMOVAL_GRACE_MS = 500
 /**
  * The maximum number of connections from one node. It allows for one message connection, several
  * snapshot connections, and stale ones left over from a network failure.
@@ -122,7 +122,7 @@ export class RaftTransport {
    * Address overrides for members that have moved. `addr` is the member's new address. `insteadOf`
    * is its old address, which the Raft configuration still lists.
    */
-  #elsewhere = new Map<number, { readonly insteadOf: string; readonly addr: string }>()
+  #addrOverrides = new Map<number, { readonly insteadOf: string; readonly addr: string }>()
   /** The Raft ids of members removed since this process started. Raft ids are never reused. */
   #removed = new Set<number>()
   /**
@@ -130,17 +130,17 @@ export class RaftTransport {
    * known certificate, in milliseconds. A newer certificate is accepted, because the node might
    * have been promoted again.
    */
-  #barred = new Map<string, number>()
+  #denyList = new Map<string, number>()
   /** Incoming connections from other managers, oldest first. */
   #incoming = new Map<TLSSocket, Incoming>()
-  #farewells = new Set<NodeJS.Timeout>()
+  #removalTimers = new Set<NodeJS.Timeout>()
   /** The connections used to send snapshots. */
   #snapshots = new Set<TLSSocket>()
   /**
    * The latest incoming connection from each member, keyed by Raft id. Replies use it if this
    * manager does not know the member's address yet.
    */
-  #callers = new Map<number, TLSSocket>()
+  #replySockets = new Map<number, TLSSocket>()
   #pingTimer: NodeJS.Timeout | undefined
   #isClosed = false
 
@@ -156,7 +156,7 @@ export class RaftTransport {
     )
     this.#server = server
     this.#gate = new TlsGate({
-      ...{ server, names: [SERVER_NAME], turnMs: TURN_MS, log: this.#config.log },
+      ...{ server, names: [SERVER_NAME], turnMs: HANDSHAKE_SLOT_MS, log: this.#config.log },
     })
     const port = await this.#gate.listen(parseAddress(this.#config.listen))
     this.#pingTimer = setInterval(() => this.#ping(), PING_MS)
@@ -174,14 +174,14 @@ export class RaftTransport {
     for (const raftId of gone) {
       this.#removed.add(raftId)
       this.#addrs.delete(raftId)
-      this.#elsewhere.delete(raftId)
+      this.#addrOverrides.delete(raftId)
     }
-    if (gone.length > 0) this.#endLater()
+    if (gone.length > 0) this.#closeRemovedLater()
     for (const member of members) {
       if (member.raftId === this.#config.raftId) continue
       const known = this.#peers.get(member.raftId)
       this.#addrs.set(member.raftId, member.raftAddr)
-      const elsewhere = this.#elsewhere.get(member.raftId)
+      const elsewhere = this.#addrOverrides.get(member.raftId)
       const addr = elsewhere?.insteadOf === member.raftAddr ? elsewhere.addr : member.raftAddr
       if (known === undefined) this.#dial(this.#addPeer(member.raftId, addr))
       else this.#move(known, addr)
@@ -193,25 +193,25 @@ export class RaftTransport {
    * last known certificate. A newer certificate is accepted, because the node might have been
    * promoted again. A time of 0 removes the node from the list.
    */
-  bar(untilMs: Iterable<readonly [nodeId: string, untilMs: number]>): void {
+  updateDenyList(untilMs: Iterable<readonly [nodeId: string, untilMs: number]>): void {
     for (const [nodeId, until] of untilMs)
-      if (until === 0) this.#barred.delete(nodeId)
-      else this.#barred.set(nodeId, until)
+      if (until === 0) this.#denyList.delete(nodeId)
+      else this.#denyList.set(nodeId, until)
     for (const [socket, { raftId, claims }] of this.#incoming)
-      if (raftId !== 0 && this.#barredRefusal(raftId, claims) !== undefined) socket.destroy()
+      if (raftId !== 0 && this.#denyListRefusal(raftId, claims) !== undefined) socket.destroy()
   }
 
   /**
    * Records that a node's address has changed to `host`, and connects to the new address. The new
    * address is used until the node's address in the Raft configuration changes.
    */
-  found(nodeId: string, host: string): void {
+  overrideAddress(nodeId: string, host: string): void {
     for (const peer of this.#peers.values()) {
       const insteadOf = this.#addrs.get(peer.raftId)
       if (this.#nodeOf.get(peer.raftId) !== nodeId || peer.isReady || insteadOf === undefined)
         continue
       const addr = formatAddress({ host, port: parseAddress(insteadOf).port })
-      this.#elsewhere.set(peer.raftId, { insteadOf, addr })
+      this.#addrOverrides.set(peer.raftId, { insteadOf, addr })
       this.#move(peer, addr)
     }
   }
@@ -245,7 +245,7 @@ export class RaftTransport {
       const peer = this.#peers.get(to)
       // A new member does not know the other managers' addresses until it receives its first
       // snapshot. Until then, it replies on the incoming connection.
-      const socket = peer?.isReady ? peer.socket : this.#callers.get(to)
+      const socket = peer?.isReady ? peer.socket : this.#replySockets.get(to)
       if (socket === undefined || socket.writableLength > QUEUE_BYTES_MAX) {
         this.#config.onUnreachable(to)
         continue
@@ -257,7 +257,7 @@ export class RaftTransport {
   close(): void {
     this.#isClosed = true
     clearInterval(this.#pingTimer)
-    for (const timer of this.#farewells) clearTimeout(timer)
+    for (const timer of this.#removalTimers) clearTimeout(timer)
     void this.#gate?.close()
     for (const socket of [...this.#incoming.keys(), ...this.#snapshots]) socket.destroy()
     for (const peer of [...this.#peers.values()]) this.#dropPeer(peer)
@@ -267,15 +267,15 @@ export class RaftTransport {
    * Closes connections to removed members after a delay, so that they can learn of their removal
    * first.
    */
-  #endLater(): void {
+  #closeRemovedLater(): void {
     const timer = setTimeout(() => {
-      this.#farewells.delete(timer)
+      this.#removalTimers.delete(timer)
       for (const [socket, { raftId }] of this.#incoming)
         if (this.#removed.has(raftId)) socket.destroy()
       for (const peer of [...this.#peers.values()])
         if (this.#removed.has(peer.raftId)) this.#dropPeer(peer)
-    }, FAREWELL_MS)
-    this.#farewells.add(timer)
+    }, REMOVAL_GRACE_MS)
+    this.#removalTimers.add(timer)
   }
 
   #tlsOptions(): { cert: string; key: string; ca: string; minVersion: 'TLSv1.3' } {
@@ -310,7 +310,7 @@ export class RaftTransport {
     peer.heardMs = performance.now()
     // Set a connect timeout. Without one, an attempt to reach a powered-off host would hang for
     // minutes, even if the host came back sooner.
-    const timer = setTimeout(() => socket.destroy(), SILENCE_MS)
+    const timer = setTimeout(() => socket.destroy(), PEER_TIMEOUT_MS)
     socket.on('secureConnect', () => {
       clearTimeout(timer)
       const refusal = this.#refusalOf(socket, peer.raftId)
@@ -362,7 +362,7 @@ export class RaftTransport {
       checkServerIdentity: () => undefined,
     })
     socket.setNoDelay(true)
-    socket.setTimeout(SILENCE_MS * 5)
+    socket.setTimeout(PEER_TIMEOUT_MS * 5)
     return socket
   }
 
@@ -381,11 +381,11 @@ export class RaftTransport {
     const nodeId = this.#nodeOf.get(raftId)
     if (nodeId !== undefined && nodeId !== claims.nodeId)
       return `member ${raftId} is node ${nodeId}, not ${claims.nodeId}`
-    return this.#barredRefusal(raftId, claims)
+    return this.#denyListRefusal(raftId, claims)
   }
 
-  #barredRefusal(raftId: number, { nodeId, notAfterMs }: CertificateClaims): string | undefined {
-    if (this.#nodeOf.has(raftId) || notAfterMs > (this.#barred.get(nodeId) ?? 0)) return undefined
+  #denyListRefusal(raftId: number, { nodeId, notAfterMs }: CertificateClaims): string | undefined {
+    if (this.#nodeOf.has(raftId) || notAfterMs > (this.#denyList.get(nodeId) ?? 0)) return undefined
     return `node ${nodeId} is no longer a manager`
   }
 
@@ -441,7 +441,7 @@ export class RaftTransport {
     const incoming: Incoming = { claims, raftId: 0 }
     this.#incoming.set(socket, incoming)
     socket.setNoDelay(true)
-    socket.setTimeout(SILENCE_MS * 5, () => socket.destroy())
+    socket.setTimeout(PEER_TIMEOUT_MS * 5, () => socket.destroy())
     socket.on('error', () => socket.destroy())
     // Set a timer that closes the connection when the peer's certificate expires, so that the peer
     // reconnects with a renewed one.
@@ -453,7 +453,8 @@ export class RaftTransport {
       leftMs > 0 ? setTimeout(() => socket.destroy(), Math.min(leftMs, 2 ** 31 - 1)) : undefined
     socket.on('close', () => {
       clearTimeout(expiry)
-      if (this.#callers.get(incoming.raftId) === socket) this.#callers.delete(incoming.raftId)
+      if (this.#replySockets.get(incoming.raftId) === socket)
+        this.#replySockets.delete(incoming.raftId)
       this.#incoming.delete(socket)
     })
     const bytesMax = (): number => (incoming.raftId === 0 ? HELLO_BYTES_MAX : SNAPSHOT_BYTES_MAX)
@@ -476,7 +477,7 @@ export class RaftTransport {
   ): void {
     const from = incoming.raftId
     if (from === 0) {
-      const said = kind === KIND.hello ? this.#greet(socket, body) : undefined
+      const said = kind === KIND.hello ? this.#checkHello(socket, body) : undefined
       // Use `destroySoon`, so that the reason for the refusal is flushed to the peer before the
       // connection closes.
       if (said === undefined) socket.destroySoon()
@@ -485,7 +486,7 @@ export class RaftTransport {
     }
     // Remember this connection so that replies to the peer can use it. Skip a connection that
     // carries a snapshot, because it is closed right after the transfer.
-    if (kind !== KIND.snapshot) this.#callers.set(from, socket)
+    if (kind !== KIND.snapshot) this.#replySockets.set(from, socket)
     if (kind === KIND.ping) socket.write(frameOf(KIND.pong, NO_BODY))
     if (kind !== KIND.message && kind !== KIND.snapshot) return
     // While this manager knows no leader, it accepts unknown senders, because one of them might be
@@ -498,7 +499,7 @@ export class RaftTransport {
    * Validates the first frame on an incoming connection. Returns the peer's Raft id, or undefined
    * if the connection is refused.
    */
-  #greet(socket: TLSSocket, body: Buffer): number | undefined {
+  #checkHello(socket: TLSSocket, body: Buffer): number | undefined {
     const hello = parseHello(body)
     const isOwn = hello?.cluster === this.#config.clusterId
     const from = isOwn ? hello.from : undefined
@@ -593,7 +594,7 @@ export class RaftTransport {
     const now = performance.now()
     for (const peer of this.#peers.values()) {
       if (!peer.isReady || peer.socket === undefined) continue
-      if (now - peer.heardMs > SILENCE_MS) peer.socket.destroy()
+      if (now - peer.heardMs > PEER_TIMEOUT_MS) peer.socket.destroy()
       else peer.socket.write(frameOf(KIND.ping, NO_BODY))
     }
   }

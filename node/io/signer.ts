@@ -90,7 +90,7 @@ async function readRoot(
     certificatePem: `${pem.trimEnd()}\n`,
     keyPem: keyPem === '' ? '' : toPkcs8(keyPem),
   }
-  return isOwnIssuer(new x509.X509Certificate(pem)) ? kept : signAnew(kept)
+  return isOwnIssuer(new x509.X509Certificate(pem)) ? kept : reissueRoot(kept)
 }
 
 /**
@@ -108,7 +108,10 @@ function isOwnIssuer(root: x509.X509Certificate): boolean {
  * OpenSSL rejects a root whose authority key identifier differs from its subject key identifier.
  * `openssl req -x509 -addext subjectKeyIdentifier=…` produces such certificates.
  */
-async function signAnew({ certificatePem, keyPem }: KeyAndCertificate): Promise<KeyAndCertificate> {
+async function reissueRoot({
+  certificatePem,
+  keyPem,
+}: KeyAndCertificate): Promise<KeyAndCertificate> {
   if (keyPem === '')
     throw refusal(
       'its authority key identifier is not its own subject key identifier: recreate it with "-addext authorityKeyIdentifier=none"',
@@ -117,7 +120,7 @@ async function signAnew({ certificatePem, keyPem }: KeyAndCertificate): Promise<
   const certificate = await x509.X509CertificateGenerator.create({
     ...{ serialNumber: root.serialNumber, subject: root.subject, issuer: root.subject },
     ...{ notBefore: root.notBefore, notAfter: root.notAfter, publicKey: root.publicKey },
-    ...(await signingBy(root, keyPem)),
+    ...(await signingParamsOf(root, keyPem)),
     extensions: root.extensions.filter(
       (extension) => !(extension instanceof x509.AuthorityKeyIdentifierExtension),
     ),
@@ -157,7 +160,7 @@ async function crossSign(rootPem: string, by: KeyAndCertificate): Promise<string
     notBefore: root.notBefore,
     notAfter: root.notAfter,
     publicKey: root.publicKey,
-    ...(await signingBy(issuer, by.keyPem)),
+    ...(await signingParamsOf(issuer, by.keyPem)),
     extensions: [
       new x509.BasicConstraintsExtension(true, 0, true),
       new x509.KeyUsagesExtension(
@@ -195,7 +198,7 @@ async function sign(
     notBefore: new Date(claims.notBeforeMs),
     notAfter: new Date(claims.notAfterMs),
     publicKey: request.publicKey,
-    ...(await signingBy(issuer, root.keyPem)),
+    ...(await signingParamsOf(issuer, root.keyPem)),
     extensions: [
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(
@@ -229,7 +232,7 @@ async function issue(
     notBefore: new Date(nowMs - BACKDATE_MS),
     notAfter: notAfterMs === undefined ? issuer.notAfter : new Date(notAfterMs),
     publicKey: keys.publicKey,
-    ...(await signingBy(issuer, ca.keyPem)),
+    ...(await signingParamsOf(issuer, ca.keyPem)),
     extensions: [
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
@@ -279,7 +282,7 @@ async function exportKey(key: webcrypto.CryptoKey): Promise<string> {
 }
 
 /** Returns the signing parameters for the issuer's key type. */
-async function signingBy(
+async function signingParamsOf(
   issuer: x509.X509Certificate,
   keyPem: string,
 ): Promise<{

@@ -10,9 +10,9 @@ import { join } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
 
 /** Locks the state directory for this process. Throws if another daemon is using it. */
-export async function holdStateDirectory(directory: string): Promise<void> {
+export async function lockStateDirectory(directory: string): Promise<void> {
   const path = join(directory, 'daemon.lock')
-  if (await isAnswered(path))
+  if (await isListening(path))
     throw new SwarmError('failed-precondition', `another daemon runs with --state-dir ${directory}`)
   rmSync(path, { force: true })
   const server = createServer((socket) => socket.end())
@@ -26,7 +26,7 @@ export async function holdStateDirectory(directory: string): Promise<void> {
   server.unref()
 }
 
-function isAnswered(path: string): Promise<boolean> {
+function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = createConnection(path)
     socket.once('connect', () => {

@@ -2,14 +2,14 @@
  * TlsGate protects a TLS server from connection floods. It listens on the TCP port, waits for a
  * client's complete ClientHello, and then queues the connection for the TLS server. A client that
  * sends nothing ties up a socket for only five seconds. Connections whose handshake fails or times
- * out are closed. `arrivals.ts` decides which connection goes next, and which are dropped under
+ * out are closed. `handshake-queue.ts` decides which connection goes next, and which are dropped under
  * overload.
  */
 import { createServer, type Server as NetServer, type Socket } from 'node:net'
 import type { TLSSocket, Server as TlsServer } from 'node:tls'
 import type { Log } from '../../lib/log.ts'
 import type { Address } from '../address.ts'
-import { type Arrival, Arrivals } from './arrivals.ts'
+import { type Arrival, HandshakeQueue } from './handshake-queue.ts'
 import { explainListenError } from './ports.ts'
 
 const SWEEP_MS = 50
@@ -36,7 +36,7 @@ export type TlsGateOptions = {
   readonly names: readonly string[] | undefined
   /**
    * Only a limited number of TLS handshakes run at once. After this many milliseconds, a slow
-   * handshake stops counting toward that limit, but keeps running (see `arrivals.ts`).
+   * handshake stops counting toward that limit, but keeps running (see `handshake-queue.ts`).
    */
   readonly turnMs: number
   readonly log: Log
@@ -47,18 +47,18 @@ type Waiting = Arrival<Socket>
 export class TlsGate {
   readonly #options: TlsGateOptions
   readonly #listener: NetServer
-  readonly #arrivals: Arrivals<Socket>
+  readonly #arrivals: HandshakeQueue<Socket>
   /**
    * The connections that are queued or handshaking, keyed by client address and port. The socket
    * cannot be the key, because the TLS server wraps it in a new object.
    */
-  readonly #byEnd: Map<string, Waiting> = new Map()
+  readonly #byRemoteAddr: Map<string, Waiting> = new Map()
   /**
    * Maps each connection to a function that prepares it for handover to the TLS server. The
    * function stops reading from the socket and pushes back the bytes already read. The TLS server
    * then sees the stream from the beginning.
    */
-  readonly #hearings: WeakMap<Socket, () => void> = new WeakMap()
+  readonly #handovers: WeakMap<Socket, () => void> = new WeakMap()
   #sweepTimer: NodeJS.Timeout | undefined
   /**
    * The number of connections dropped per client address because too many TLS handshakes were
@@ -69,7 +69,7 @@ export class TlsGate {
 
   constructor(options: TlsGateOptions) {
     this.#options = options
-    this.#arrivals = new Arrivals(options.turnMs)
+    this.#arrivals = new HandshakeQueue(options.turnMs)
     this.#listener = createServer((socket) => this.#accept(socket))
     options.server.on('secureConnection', (socket: TLSSocket) => this.#finish(socket))
     options.server.on('tlsClientError', (error: Error, socket: TLSSocket) => {
@@ -105,60 +105,60 @@ export class TlsGate {
   /** Stops listening, and closes all connections that have not finished their TLS handshake. */
   close(): Promise<void> {
     clearInterval(this.#sweepTimer)
-    for (const { connection } of this.#byEnd.values()) connection.destroy()
+    for (const { connection } of this.#byRemoteAddr.values()) connection.destroy()
     return new Promise((resolve) => this.#listener.close(() => resolve()))
   }
 
   #accept(socket: Socket): void {
-    const end = endOf(socket)
+    const end = remoteAddrOf(socket)
     const now = performance.now()
     const { arrival, given } = this.#arrivals.add(socket, socket.remoteAddress ?? '', now)
-    this.#byEnd.set(end, arrival)
+    this.#byRemoteAddr.set(end, arrival)
     socket.on('error', () => socket.destroy())
     socket.once('close', () => {
-      if (this.#byEnd.get(end) === arrival) this.#byEnd.delete(end)
+      if (this.#byRemoteAddr.get(end) === arrival) this.#byRemoteAddr.delete(end)
       this.#arrivals.delete(arrival)
-      this.#giveTurns()
+      this.#startHandshakes()
     })
-    this.#hearings.set(
+    this.#handovers.set(
       socket,
-      hear(socket, (hello) => this.#greeted(arrival, hello)),
+      readHello(socket, (hello) => this.#receiveHello(arrival, hello)),
     )
     this.#drop(given)
     this.#sweepTimer ??= setInterval(() => this.#sweep(), SWEEP_MS).unref()
   }
 
-  #greeted(arrival: Waiting, hello: Buffer): void {
+  #receiveHello(arrival: Waiting, hello: Buffer): void {
     const { names } = this.#options
     const isNamed = names?.some((name) => hello.includes(name)) ?? true
-    this.#drop(this.#arrivals.greeted(arrival, isNamed, performance.now()))
-    this.#giveTurns()
+    this.#drop(this.#arrivals.receiveHello(arrival, isNamed, performance.now()))
+    this.#startHandshakes()
   }
 
-  #giveTurns(): void {
+  #startHandshakes(): void {
     for (;;) {
       const next = this.#arrivals.next(performance.now())
       if (next === undefined) return
       this.#drop(next.given)
       const { connection } = next.arrival
       if (connection.destroyed) continue
-      this.#hearings.get(connection)?.()
+      this.#handovers.get(connection)?.()
       this.#options.server.emit('connection', connection)
     }
   }
 
   #finish(socket: TLSSocket): void {
-    const end = endOf(socket)
-    const arrival = this.#byEnd.get(end)
+    const end = remoteAddrOf(socket)
+    const arrival = this.#byRemoteAddr.get(end)
     if (arrival === undefined) return
-    this.#byEnd.delete(end)
+    this.#byRemoteAddr.delete(end)
     this.#arrivals.delete(arrival)
-    this.#giveTurns()
+    this.#startHandshakes()
   }
 
   #sweep(): void {
     for (const { connection } of this.#arrivals.expire(performance.now())) connection.destroy()
-    this.#giveTurns()
+    this.#startHandshakes()
     if (!this.#arrivals.isEmpty) return
     clearInterval(this.#sweepTimer)
     this.#sweepTimer = undefined
@@ -185,7 +185,7 @@ export class TlsGate {
  * The caller must call the returned function before the TLS handshake. That function stops the
  * reading and pushes all received bytes back into the socket.
  */
-function hear(socket: Socket, onHello: (hello: Buffer) => void): () => void {
+function readHello(socket: Socket, onHello: (hello: Buffer) => void): () => void {
   let heard: Buffer = Buffer.alloc(0)
   let isWhole = false
   const stop = (): void => {
@@ -193,7 +193,7 @@ function hear(socket: Socket, onHello: (hello: Buffer) => void): () => void {
   }
   const onData = (chunk: Buffer): void => {
     heard = heard.length === 0 ? chunk : Buffer.concat([heard, chunk])
-    const state = judgeHello(heard)
+    const state = checkHello(heard)
     if (state === 'refused') {
       stop()
       if (HTTP_REQUEST.test(heard.toString('latin1', 0, 12))) socket.resume().end(HTTP_ANSWER)
@@ -218,7 +218,7 @@ function hear(socket: Socket, onHello: (hello: Buffer) => void): () => void {
  * Classifies the first bytes from a client as a partial or a whole TLS ClientHello. Other protocols
  * and oversized messages are classified as refused.
  */
-function judgeHello(heard: Buffer): 'partial' | 'whole' | 'refused' {
+function checkHello(heard: Buffer): 'partial' | 'whole' | 'refused' {
   if (heard[0] !== HANDSHAKE_RECORD) return 'refused'
   if (heard.length < RECORD_HEADER_BYTES) return 'partial'
   const length = heard.readUInt16BE(3)
@@ -230,6 +230,6 @@ function judgeHello(heard: Buffer): 'partial' | 'whole' | 'refused' {
   return heard.length >= RECORD_HEADER_BYTES + length ? 'whole' : 'partial'
 }
 
-function endOf(socket: Socket): string {
+function remoteAddrOf(socket: Socket): string {
   return `${socket.remoteAddress}/${socket.remotePort}`
 }

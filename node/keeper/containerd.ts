@@ -32,7 +32,7 @@ const RETRY_MS = 1_000
 const STOP_TIMEOUT_MS = 10_000
 const LOG_BYTES_MAX: number = 10 * 1024 * 1024
 /** How often to check the size of containerd's log file. */
-const LOG_LOOK_MS = 10_000
+const LOG_CHECK_MS = 10_000
 
 export class Containerd {
   readonly #paths: HostPaths
@@ -52,7 +52,7 @@ export class Containerd {
     // earlier instance of this program might have crashed during a rotation.
     const identity = this.#readIdentity()
     if (identity !== undefined) resume(identity)
-    this.#logTimer = setInterval(() => this.#rotateLog(), LOG_LOOK_MS)
+    this.#logTimer = setInterval(() => this.#rotateLog(), LOG_CHECK_MS)
   }
 
   /** Whether containerd has been started on this host, possibly by a previous keeper. */
@@ -73,11 +73,11 @@ export class Containerd {
   }
 
   /** Starts containerd in the background, retrying until it responds. */
-  keep(): void {
+  keepRunning(): void {
     if (this.#hasEnded) return
     void this.ensure().catch((error: unknown) => {
       this.#log.error({ error }, 'containerd could not be started')
-      setTimeout(() => this.keep(), RETRY_MS)
+      setTimeout(() => this.keepRunning(), RETRY_MS)
     })
   }
 
@@ -95,7 +95,7 @@ export class Containerd {
     if (identity === undefined) return
     if (isAlive(identity)) process.kill(identity.pid, 'SIGTERM')
     const deadline = performance.now() + STOP_TIMEOUT_MS
-    while (isAlive(identity) && performance.now() < deadline) await rest()
+    while (isAlive(identity) && performance.now() < deadline) await pause()
     if (isAlive(identity)) process.kill(identity.pid, 'SIGKILL')
     rmSync(this.#pidFile(), { force: true })
   }
@@ -105,14 +105,14 @@ export class Containerd {
     let socket = await tryConnect(this.#paths.containerdSocket)
     if (socket === undefined) this.#spawnUnlessAlive()
     while (socket === undefined && performance.now() < deadline) {
-      await rest()
+      await pause()
       socket = await tryConnect(this.#paths.containerdSocket)
       // Stop waiting for the socket if containerd crashed during startup. Its log has the reason.
       const identity = this.#readIdentity()
       if (socket === undefined && (identity === undefined || !isAlive(identity))) break
     }
     if (socket === undefined) throw this.#newFailure()
-    this.#watchOver(socket)
+    this.#watchForCrash(socket)
   }
 
   /**
@@ -120,13 +120,13 @@ export class Containerd {
    * tries to reconnect, because containerd also closes idle connections on its own. If reconnecting
    * fails, restarts containerd.
    */
-  #watchOver(socket: Socket): void {
+  #watchForCrash(socket: Socket): void {
     this.#watch = socket
     socket.on('error', () => undefined)
     socket.resume()
     socket.on('close', () => {
       this.#watch = undefined
-      this.keep()
+      this.keepRunning()
     })
   }
 
@@ -195,7 +195,7 @@ export class Containerd {
   }
 }
 
-function rest(): Promise<void> {
+function pause(): Promise<void> {
   return new Promise((resolve) => {
     setTimeout(resolve, ATTEMPT_MS)
   })

@@ -10,23 +10,23 @@ import { createSocket, type Socket } from 'node:dgram'
  * The maximum number of concurrent clients per published UDP port. Datagrams from additional
  * clients are dropped.
  */
-const CALLERS_MAX = 1_024
+const CLIENTS_MAX = 1_024
 /** The idle timeout of a UDP client. It matches the kernel's nf_conntrack_udp_timeout_stream. */
 const IDLE_MS = 120_000
 
 type Target = { readonly host: string; readonly port: number }
-type Caller = { readonly socket: Socket; readonly timer: NodeJS.Timeout; target: Target }
+type Client = { readonly socket: Socket; readonly timer: NodeJS.Timeout; target: Target }
 
 /**
  * Forwards each datagram that arrives on the socket to the task that `choose` returns. `choose`
  * receives the address of the task that got the same client's previous datagram, if there was one.
  * Returns a function that stops forwarding.
  */
-export function passDatagrams(
+export function proxyDatagrams(
   outside: Socket,
   choose: (known: string | undefined) => Target | undefined,
 ): () => void {
-  const callers = new Map<string, Caller>()
+  const callers = new Map<string, Client>()
 
   const forget = (key: string): void => {
     const caller = callers.get(key)
@@ -34,7 +34,7 @@ export function passDatagrams(
     clearTimeout(caller?.timer)
     caller?.socket.close()
   }
-  const remember = (key: string, target: Target, answer: (message: Buffer) => void): Caller => {
+  const remember = (key: string, target: Target, answer: (message: Buffer) => void): Client => {
     const socket = createSocket('udp4')
     const caller = { socket, target, timer: setTimeout(() => forget(key), IDLE_MS) }
     // Socket errors are ignored, because UDP clients must cope with lost datagrams anyway.
@@ -51,7 +51,7 @@ export function passDatagrams(
     const key = `${from.address} ${from.port}`
     const known = callers.get(key)
     const target = choose(known?.target.host)
-    if (target === undefined || (known === undefined && callers.size >= CALLERS_MAX)) return
+    if (target === undefined || (known === undefined && callers.size >= CLIENTS_MAX)) return
     const caller =
       known ??
       remember(key, target, (answer) => outside.send(answer, from.port, from.address, ignore))

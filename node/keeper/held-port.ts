@@ -9,7 +9,7 @@
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { SwarmError } from '../../lib/errors.ts'
-import { passDatagrams } from './datagram-proxy.ts'
+import { proxyDatagrams } from './datagram-proxy.ts'
 import type { HostPort } from './protocol.ts'
 
 /**
@@ -18,7 +18,7 @@ import type { HostPort } from './protocol.ts'
  */
 const CONNECTIONS_MAX = 1_024
 /** The IPv6 wildcard address. A socket bound to it also receives IPv4 traffic. */
-const EVERYWHERE = '::'
+const ANY_ADDRESS = '::'
 
 type Listener = { readonly publishedPort: number; readonly close: () => void }
 
@@ -50,11 +50,11 @@ export class HeldPort {
    * Throws a SwarmError if an address is unavailable. The port then keeps its previous addresses.
    */
   async set(port: HostPort, backends: readonly string[]): Promise<void> {
-    const addresses = port.protocol === 'sctp' ? [] : (port.openOn ?? [EVERYWHERE])
+    const addresses = port.protocol === 'sctp' ? [] : (port.openOn ?? [ANY_ADDRESS])
     const before = [...this.#listeners.keys()]
     // A wildcard socket and a socket on a single address cannot bind the same port. When the port
     // switches between the two, the old sockets must be closed first.
-    if (addresses.includes(EVERYWHERE) !== this.#listeners.has(EVERYWHERE)) this.close()
+    if (addresses.includes(ANY_ADDRESS) !== this.#listeners.has(ANY_ADDRESS)) this.close()
     try {
       await this.#listenOnAll(port, addresses)
     } catch (error) {
@@ -98,7 +98,7 @@ export class HeldPort {
 
   #listen(port: HostPort, address: string): Promise<Listener> {
     return port.protocol === 'tcp'
-      ? openTcp(port, address, (socket) => this.#passOn(socket))
+      ? openTcp(port, address, (socket) => this.#connectBackend(socket))
       : openUdp(port, address, (known) => this.#chooseFor(known))
   }
 
@@ -122,7 +122,7 @@ export class HeldPort {
    * if there is no task. Also returns undefined if the task must see the address of a remote
    * client, which proxying would hide.
    */
-  #passOn(socket: Socket): Socket | undefined {
+  #connectBackend(socket: Socket): Socket | undefined {
     const { preserveSource, targetPort } = this.#port
     // With `preserveSource`, the task must see the client's address, which this proxy would hide.
     // So proxy only clients on this host, which are recognized by equal source and destination
@@ -182,7 +182,7 @@ async function listenOn(server: Server, port: HostPort, address: string): Promis
   try {
     return await listen(server, port, address)
   } catch (error) {
-    const isWithoutIpv6 = address === EVERYWHERE && hasCode(error, 'EAFNOSUPPORT', 'EADDRNOTAVAIL')
+    const isWithoutIpv6 = address === ANY_ADDRESS && hasCode(error, 'EAFNOSUPPORT', 'EADDRNOTAVAIL')
     if (!isWithoutIpv6) throw newBindError(port, error)
   }
   try {
@@ -207,20 +207,20 @@ function listen(server: Server, port: HostPort, host: string): Promise<number> {
 async function openUdp(
   port: HostPort,
   address: string,
-  choose: Parameters<typeof passDatagrams>[1],
+  choose: Parameters<typeof proxyDatagrams>[1],
 ): Promise<Listener> {
   let socket: UdpSocket
   try {
     socket = await bindUdp(port, address)
   } catch (error) {
     const isWithoutIpv6 =
-      address === EVERYWHERE && hasCode(error, 'EAFNOSUPPORT', 'EADDRNOTAVAIL', 'EINVAL')
+      address === ANY_ADDRESS && hasCode(error, 'EAFNOSUPPORT', 'EADDRNOTAVAIL', 'EINVAL')
     if (!isWithoutIpv6) throw newBindError(port, error)
     socket = await bindUdp(port, '0.0.0.0').catch((cause: unknown) => {
       throw newBindError(port, cause)
     })
   }
-  const forgetCallers = passDatagrams(socket, choose)
+  const forgetCallers = proxyDatagrams(socket, choose)
   const close = (): void => {
     socket.close()
     forgetCallers()

@@ -47,20 +47,20 @@ test('a keeper without a daemon and without tasks is useless after a minute', ()
   const nowMs = performance.now()
   const idle = watch()
 
-  expect(idle.look(nowMs + MINUTE_MS - 1_000)).toBeUndefined()
-  expect(idle.look(nowMs + MINUTE_MS + 1_000)).toBe('idle')
+  expect(idle.check(nowMs + MINUTE_MS - 1_000)).toBeUndefined()
+  expect(idle.check(nowMs + MINUTE_MS + 1_000)).toBe('idle')
 })
 
 test('each connected daemon restarts the minute', () => {
   const nowMs = performance.now()
   let isConnected = true
   const idle = watch({ isConnected: () => isConnected })
-  const connected = idle.look(nowMs + 10 * MINUTE_MS)
+  const connected = idle.check(nowMs + 10 * MINUTE_MS)
   isConnected = false
 
   expect(connected).toBeUndefined()
-  expect(idle.look(nowMs + 11 * MINUTE_MS - 1)).toBeUndefined()
-  expect(idle.look(nowMs + 11 * MINUTE_MS)).toBe('idle')
+  expect(idle.check(nowMs + 11 * MINUTE_MS - 1)).toBeUndefined()
+  expect(idle.check(nowMs + 11 * MINUTE_MS)).toBe('idle')
 })
 
 test.each<[string, () => Partial<IdleWatchOptions>]>([
@@ -83,7 +83,7 @@ test.each<[string, () => Partial<IdleWatchOptions>]>([
 ])('it stays while %s', (_name, prepare) => {
   const idle = watch(prepare())
 
-  expect(idle.look(performance.now() + 10 * MINUTE_MS)).toBeUndefined()
+  expect(idle.check(performance.now() + 10 * MINUTE_MS)).toBeUndefined()
 })
 
 test.each<[string, (path: string) => void]>([
@@ -101,11 +101,11 @@ test.each<[string, (path: string) => void]>([
     const idle = watch()
     addContainer(process.pid)
     change(paths.stateDirectory)
-    const living = idle.look(performance.now())
+    const living = idle.check(performance.now())
 
     addContainer(DEAD_PID)
 
     expect(living).toBeUndefined()
-    expect(idle.look(performance.now())).toBe('abandoned')
+    expect(idle.check(performance.now())).toBe('abandoned')
   },
 )

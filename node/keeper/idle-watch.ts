@@ -12,7 +12,7 @@ import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { HostPaths } from './host-paths.ts'
 
-const LOOK_MS = 5_000
+const CHECK_INTERVAL_MS = 5_000
 /**
  * How long the keeper waits without a connected daemon before it may exit. This is longer than a
  * daemon restart or upgrade takes.
@@ -23,7 +23,7 @@ const IDLE_MS = 60_000
  * The reason why the keeper is no longer needed. `abandoned` means that the state directory was
  * deleted, so the keeper's own files can be deleted too.
  */
-export type Uselessness = 'idle' | 'abandoned'
+export type ExitReason = 'idle' | 'abandoned'
 
 export type IdleWatchOptions = {
   readonly paths: HostPaths
@@ -34,7 +34,7 @@ export type IdleWatchOptions = {
   /** Returns whether this keeper manages its own containerd rather than using an external one. */
   readonly hasContainerd: () => boolean
   /** Called once, when the keeper is no longer needed. */
-  readonly onUseless: (why: Uselessness) => void
+  readonly onUseless: (why: ExitReason) => void
 }
 
 export class IdleWatch {
@@ -51,11 +51,11 @@ export class IdleWatch {
 
   start(): void {
     this.#timer = setInterval(() => {
-      const why = this.look(performance.now())
+      const why = this.check(performance.now())
       if (why === undefined) return
       this.end()
       this.#options.onUseless(why)
-    }, LOOK_MS)
+    }, CHECK_INTERVAL_MS)
   }
 
   end(): void {
@@ -66,12 +66,12 @@ export class IdleWatch {
    * Returns why the keeper is no longer needed, or undefined if it still is. `nowMs` is monotonic
    * time.
    */
-  look(nowMs: number): Uselessness | undefined {
+  check(nowMs: number): ExitReason | undefined {
     const { paths, isConnected, hasProcess, hasPort, hasContainerd } = this.#options
     if (isConnected()) this.#connectedMs = nowMs
     const bundles = listBundles(paths)
     const hasForeignPipe = !hasContainerd() && listNames(paths.pipeDirectory).length > 0
-    if (hasProcess() || hasForeignPipe || bundles.some(isLiving)) return undefined
+    if (hasProcess() || hasForeignPipe || bundles.some(isRunning)) return undefined
     const inode = findInode(paths.stateDirectory)
     // A different inode means that the state directory was deleted and created again for a new
     // node. That node's daemon starts its own keeper, so this one is no longer needed.
@@ -97,7 +97,7 @@ function listBundles({ runDirectory }: HostPaths): readonly string[] {
  * Whether the container is running. One that is still starting and has no process yet counts as
  * running.
  */
-function isLiving(bundle: string): boolean {
+function isRunning(bundle: string): boolean {
   try {
     return existsSync(`/proc/${readFileSync(join(bundle, 'init.pid'), 'utf8').trim()}`)
   } catch {

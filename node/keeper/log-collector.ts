@@ -28,7 +28,7 @@ import {
 import { Socket } from 'node:net'
 import { join } from 'node:path'
 import {
-  COMPRESSED_END,
+  COMPRESSED_SUFFIX,
   encodeLogPiece,
   LOG_HEAD_BYTES,
   LOG_PIECE_BYTES,
@@ -41,7 +41,13 @@ import { Fields } from '../../lib/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import { LOG_LIMITS, type LogLimits } from '../../proto/log-driver.ts'
 import type { CommandRunner } from './command-runner.ts'
-import { LogJournal, type LogPlace, type LogStream, readJournal, stampOf } from './log-journal.ts'
+import {
+  type LogDestination,
+  LogJournal,
+  type LogStream,
+  readJournal,
+  stampOf,
+} from './log-journal.ts'
 import { type CommandResult, readLogLimits } from './protocol.ts'
 
 /**
@@ -53,14 +59,14 @@ import { type CommandResult, readLogLimits } from './protocol.ts'
  * collection to half a CPU, which matters because this process runs at real-time priority
  * (`launch.ts`).
  */
-const REST_MS = 20
-const BUSY_REST_MS = 1
+const PAUSE_MS = 20
+const BUSY_PAUSE_MS = 1
 /**
- * Thresholds that adapt the pause between reads of a pipe. A read of more than `LATE_BYTES`
- * shortens the next pause, and a read of less than `EARLY_BYTES` lengthens it.
+ * Thresholds that adapt the pause between reads of a pipe. A read of more than `LARGE_READ_BYTES`
+ * shortens the next pause, and a read of less than `SMALL_READ_BYTES` lengthens it.
  */
-const LATE_BYTES: number = LOG_PIECE_BYTES / 2
-const EARLY_BYTES: number = LOG_PIECE_BYTES / 16
+const LARGE_READ_BYTES: number = LOG_PIECE_BYTES / 2
+const SMALL_READ_BYTES: number = LOG_PIECE_BYTES / 16
 /**
  * The maximum number of consecutive reads from one pipe before moving on to the next. The collector
  * waits `REFILL_MS` between them, so that the container can refill the pipe.
@@ -73,7 +79,7 @@ const COMMAND_TIMEOUT_MS = 10_000
  * The script calls `fcntl` with F_SETPIPE_SZ (1031). The pipe keeps the larger buffer as long as it
  * is open. Without Perl, the pipe keeps its default size.
  */
-const WIDEN = 'open F, "+<", shift and fcntl F, 1031, 1 << 20'
+const GROW_PIPE_SCRIPT = 'open F, "+<", shift and fcntl F, 1031, 1 << 20'
 const STREAMS = ['stdout', 'stderr'] as const
 /** The maximum size of a record in a log file. Each record contains the data of one read. */
 const RECORD_BYTES_MAX: number = LOG_HEAD_BYTES + LOG_PIECE_BYTES + LOG_TAIL_BYTES
@@ -81,7 +87,7 @@ const RECORD_BYTES_MAX: number = LOG_HEAD_BYTES + LOG_PIECE_BYTES + LOG_TAIL_BYT
  * A dummy array for sleeping synchronously. Its value never changes, so `Atomics.wait` on it blocks
  * until the timeout.
  */
-const NEVER = new Int32Array(new SharedArrayBuffer(4))
+const SLEEP_ARRAY = new Int32Array(new SharedArrayBuffer(4))
 
 export type LogCollectorOptions = {
   readonly commands: CommandRunner
@@ -139,7 +145,7 @@ export class LogCollector {
    * The container output pipes that are pausing between two reads, so that small writes can
    * accumulate. Each pipe's `leftMs` field is the rest of its pause.
    */
-  #resting: { readonly task: TaskLog; readonly pipe: Pipe }[] = []
+  #paused: { readonly task: TaskLog; readonly pipe: Pipe }[] = []
   #hasEnded = false
 
   /**
@@ -150,7 +156,7 @@ export class LogCollector {
   constructor(options: LogCollectorOptions) {
     this.#options = options
     mkdirSync(options.pipeDirectory, { recursive: true, mode: 0o700 })
-    this.#writeJournaledPiece()
+    this.#replayJournal()
     this.#journal = new LogJournal(options.journalPath, {
       bufferBytes: LOG_PIECE_BYTES,
       wallMs: options.now(),
@@ -297,7 +303,7 @@ export class LogCollector {
     this.#tasks.set(taskId, task)
     for (const pipe of pipes) {
       const sizeBytes = this.#read(task, pipe)
-      if (sizeBytes > 0) this.#rest(task, pipe, sizeBytes)
+      if (sizeBytes > 0) this.#pause(task, pipe, sizeBytes)
       else pipe.socket.resume()
     }
   }
@@ -314,13 +320,13 @@ export class LogCollector {
         buffer: this.#journal.buffer,
         callback: (sizeBytes) => {
           this.#write(task, this.#begin(task, stream), sizeBytes)
-          this.#rest(task, pipe, sizeBytes)
+          this.#pause(task, pipe, sizeBytes)
           return false
         },
       },
     })
     socket.pause()
-    const pipe: Pipe = { stream, file, socket, restMs: REST_MS, leftMs: 0, isWide: false }
+    const pipe: Pipe = { stream, file, socket, restMs: PAUSE_MS, leftMs: 0, isWide: false }
     socket.on('error', (error) => {
       this.#options.log.error({ task: task.taskId, stream, error: error.message }, 'pipe failed')
     })
@@ -334,42 +340,42 @@ export class LogCollector {
    * get the output saved. Speed matters because a crash loses any unsaved output. The socket is
    * used only to detect new output on an idle pipe.
    */
-  #rest(task: TaskLog, pipe: Pipe, sizeBytes: number): void {
-    beginRest(pipe, sizeBytes)
-    this.#resting.push({ task, pipe })
-    if (this.#resting.length === 1) this.#wait(pipe.leftMs)
+  #pause(task: TaskLog, pipe: Pipe, sizeBytes: number): void {
+    beginPause(pipe, sizeBytes)
+    this.#paused.push({ task, pipe })
+    if (this.#paused.length === 1) this.#wait(pipe.leftMs)
   }
 
   #wait(ms: number): void {
-    setTimeout(() => this.#goOn(ms), ms)
+    setTimeout(() => this.#readDuePipes(ms), ms)
   }
 
-  #goOn(waitedMs: number): void {
+  #readDuePipes(waitedMs: number): void {
     const beginMs = this.#options.now()
-    this.#resting = this.#resting.filter(({ task, pipe }) => {
+    this.#paused = this.#paused.filter(({ task, pipe }) => {
       if (pipe.socket.destroyed) return false
       pipe.leftMs -= waitedMs
       if (pipe.leftMs > 0) return true
-      const sizeBytes = this.#readOn(task, pipe)
-      if (sizeBytes >= LOG_PIECE_BYTES) this.#widen(task, pipe)
-      const isQuiet = sizeBytes === 0 && pipe.restMs === REST_MS
+      const sizeBytes = this.#drain(task, pipe)
+      if (sizeBytes >= LOG_PIECE_BYTES) this.#growPipe(task, pipe)
+      const isQuiet = sizeBytes === 0 && pipe.restMs === PAUSE_MS
       if (isQuiet) pipe.socket.resume()
-      else beginRest(pipe, sizeBytes)
+      else beginPause(pipe, sizeBytes)
       return !isQuiet
     })
-    if (this.#resting.length === 0) return
+    if (this.#paused.length === 0) return
     const tookMs = Math.ceil(Math.max(0, this.#options.now() - beginMs))
-    this.#wait(Math.max(tookMs, Math.min(...this.#resting.map(({ pipe }) => pipe.leftMs))))
+    this.#wait(Math.max(tookMs, Math.min(...this.#paused.map(({ pipe }) => pipe.leftMs))))
   }
 
   /**
    * Enlarges the kernel buffer of a container's output pipe. This spawns a process and uses kernel
    * memory, so it is done only for containers that log heavily.
    */
-  #widen(task: TaskLog, pipe: Pipe): void {
+  #growPipe(task: TaskLog, pipe: Pipe): void {
     if (pipe.isWide) return
     pipe.isWide = true
-    const argv = ['perl', '-e', WIDEN, this.#fifo(task.taskId, pipe.stream)]
+    const argv = ['perl', '-e', GROW_PIPE_SCRIPT, this.#fifo(task.taskId, pipe.stream)]
     this.#run(argv).catch(() => undefined)
   }
 
@@ -382,7 +388,7 @@ export class LogCollector {
    * Reads a container's output pipe until it is empty, but at most `READS_MAX` times, so that other
    * pipes do not starve. Returns the number of bytes read.
    */
-  #readOn(task: TaskLog, pipe: Pipe): number {
+  #drain(task: TaskLog, pipe: Pipe): number {
     let sumBytes = 0
     for (let reads = 0; reads < READS_MAX; reads++) {
       const sizeBytes = this.#read(task, pipe)
@@ -390,7 +396,7 @@ export class LogCollector {
       if (sizeBytes < LOG_PIECE_BYTES) break
       // Sleep briefly, so that the container can refill its pipe. This blocks the thread on
       // purpose: a timer takes at least 1 ms, which is too long for a container writing 50 MB/s.
-      Atomics.wait(NEVER, 0, 0, REFILL_MS)
+      Atomics.wait(SLEEP_ARRAY, 0, 0, REFILL_MS)
     }
     return sumBytes
   }
@@ -405,7 +411,7 @@ export class LogCollector {
     return sizeBytes
   }
 
-  #begin(task: TaskLog, stream: LogStream): LogPlace {
+  #begin(task: TaskLog, stream: LogStream): LogDestination {
     const { taskId, fileIndex, offset } = task
     const place = { taskId, stream, fileIndex, offset, timestampMs: this.#options.now() }
     this.#journal.begin(place)
@@ -416,7 +422,7 @@ export class LogCollector {
    * Saves the container output that was just read: first to the crash-recovery journal, then to the
    * log file.
    */
-  #write(task: TaskLog, place: LogPlace, sizeBytes: number): void {
+  #write(task: TaskLog, place: LogDestination, sizeBytes: number): void {
     // With the log driver `none`, the output is read but not stored.
     if (task.limits.fileBytes === 0) return
     try {
@@ -446,7 +452,7 @@ export class LogCollector {
     task.isClosed = false
     for (const index of listLogFiles(directory).slice(0, -task.limits.fileCount)) {
       const path = join(directory, logFileName(index))
-      for (const each of [path, path + COMPRESSED_END]) rmSync(each, { force: true })
+      for (const each of [path, path + COMPRESSED_SUFFIX]) rmSync(each, { force: true })
     }
   }
 
@@ -455,7 +461,7 @@ export class LogCollector {
    * recorded offset in the log file. The write is idempotent, so output that was already saved is
    * not duplicated.
    */
-  #writeJournaledPiece(): void {
+  #replayJournal(): void {
     const piece = readJournal(this.#options.journalPath)
     if (piece === undefined) return
     const { taskId, fileIndex, offset } = piece.place
@@ -479,9 +485,9 @@ function writeAll(file: number, offset: number, bytes: Uint8Array): number {
  * Sets how long to wait until a container's output pipe is read again. The wait shrinks after a
  * large read and grows after a small one.
  */
-function beginRest(pipe: Pipe, sizeBytes: number): void {
-  if (sizeBytes > LATE_BYTES) pipe.restMs = BUSY_REST_MS
-  else if (sizeBytes < EARLY_BYTES) pipe.restMs = Math.min(2 * pipe.restMs, REST_MS)
+function beginPause(pipe: Pipe, sizeBytes: number): void {
+  if (sizeBytes > LARGE_READ_BYTES) pipe.restMs = BUSY_PAUSE_MS
+  else if (sizeBytes < SMALL_READ_BYTES) pipe.restMs = Math.min(2 * pipe.restMs, PAUSE_MS)
   pipe.leftMs = pipe.restMs
 }
 

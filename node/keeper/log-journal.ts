@@ -29,7 +29,7 @@ const NUMBER_BYTES = 8
 
 export type LogStream = 'stdout' | 'stderr'
 
-export type LogPlace = {
+export type LogDestination = {
   /** The task's id: at most 64 ASCII characters. */
   readonly taskId: string
   readonly stream: LogStream
@@ -42,7 +42,7 @@ export type LogPlace = {
 
 const NANOSECONDS_PER_MS = 1_000_000
 
-export type JournaledPiece = { readonly place: LogPlace; readonly data: Buffer }
+export type JournaledPiece = { readonly place: LogDestination; readonly data: Buffer }
 
 export class LogJournal {
   /** The buffer into which the caller must read a container's output. */
@@ -71,7 +71,7 @@ export class LogJournal {
    * it there. The caller must then read the container's pipe and call `put` immediately. A crash
    * between the read and `put` loses the output.
    */
-  begin(place: LogPlace): void {
+  begin(place: LogDestination): void {
     this.#number += 1
     this.#view.setFloat64(0, this.#number, true)
     this.#view.setFloat64(8, place.timestampMs, true)
@@ -98,7 +98,7 @@ export class LogJournal {
    * Returns the buffered container output as a log file record. The record shares memory with the
    * buffer, so it is valid only until `begin()` is called for the next chunk of output.
    */
-  record(place: LogPlace, sizeBytes: number): Uint8Array {
+  record(place: LogDestination, sizeBytes: number): Uint8Array {
     frameLogPiece(this.#view, HEAD_BYTES, sizeBytes, stampOf(place))
     return this.#whole.subarray(
       HEAD_BYTES - LOG_HEAD_BYTES,
@@ -115,7 +115,7 @@ export class LogJournal {
  * Returns the stream name (stdout or stderr) and the timestamp of a chunk of output, in log file
  * format. The timestamp is split into whole milliseconds and the nanoseconds beyond them.
  */
-export function stampOf({ stream, timestampMs }: LogPlace): Omit<LogPiece, 'text'> {
+export function stampOf({ stream, timestampMs }: LogDestination): Omit<LogPiece, 'text'> {
   const wholeMs = Math.floor(timestampMs)
   const timestampNs = Math.floor((timestampMs - wholeMs) * NANOSECONDS_PER_MS)
   return { stream, timestampMs: wholeMs, timestampNs }
@@ -133,7 +133,7 @@ export function readJournal(path: string): JournaledPiece | undefined {
   if (bytes.length < end + NUMBER_BYTES || bytes.readDoubleLE(end) !== bytes.readDoubleLE(0)) {
     return undefined
   }
-  const place: LogPlace = {
+  const place: LogDestination = {
     taskId: bytes.toString('latin1', ID_OFFSET, ID_OFFSET + bytes.readUInt8(33)),
     stream: bytes.readUInt8(32) === 0 ? 'stdout' : 'stderr',
     fileIndex: bytes.readUInt32LE(24),

@@ -15,7 +15,7 @@ import { CommandRunner } from './command-runner.ts'
 import { Containerd } from './containerd.ts'
 import { Resolver } from './dns/resolver.ts'
 import { type HostPaths, openHostPaths } from './host-paths.ts'
-import { IdleWatch, type Uselessness } from './idle-watch.ts'
+import { type ExitReason, IdleWatch } from './idle-watch.ts'
 import { newKeeperLog } from './keeper-log.ts'
 import { LogCollector } from './log-collector.ts'
 import { PortHolder } from './port-holder.ts'
@@ -48,12 +48,12 @@ const ownPids: readonly number[] =
 
 const stateDirectory = values['state-dir']
 if (stateDirectory === undefined) throw new Error('option --state-dir is missing')
-await keep(openHostPaths(stateDirectory, values['run-dir']))
+await runKeeper(openHostPaths(stateDirectory, values['run-dir']))
 
-async function keep(paths: HostPaths): Promise<void> {
+async function runKeeper(paths: HostPaths): Promise<void> {
   const log = newKeeperLog(paths.keeperLog)
-  await endWhereAnotherLives(paths)
-  setApart(paths)
+  await exitIfAlreadyRunning(paths)
+  isolateProcess(paths)
   const containerd = new Containerd(paths, log)
   const commands = new CommandRunner()
   const collector = new LogCollector({
@@ -91,7 +91,7 @@ async function keep(paths: HostPaths): Promise<void> {
   resolver.reopen()
   await ports.reopen()
   await relay.reopen()
-  if (containerd.isWanted()) containerd.keep()
+  if (containerd.isWanted()) containerd.keepRunning()
   idle.start()
   log.info({ hash: paths.hash, protocol: PROTOCOL_VERSION }, 'keeper started')
 
@@ -157,7 +157,7 @@ async function keep(paths: HostPaths): Promise<void> {
   }
 
   /** Shuts down the keeper and its containerd once nothing needs them. */
-  async function endUseless(why: Uselessness): Promise<void> {
+  async function endUseless(why: ExitReason): Promise<void> {
     log.info({ why }, 'the keeper is no longer needed and ends')
     server.close()
     await containerd.stop()
@@ -194,7 +194,7 @@ async function keep(paths: HostPaths): Promise<void> {
  * Exits if another keeper (the daemon's helper process) is already listening on the keeper socket.
  * On systems without `flock`, only this check prevents a second keeper.
  */
-async function endWhereAnotherLives(paths: HostPaths): Promise<void> {
+async function exitIfAlreadyRunning(paths: HostPaths): Promise<void> {
   const socket = await tryConnect(paths.keeperSocket)
   if (socket !== undefined) process.exit(LOCKED_STATUS)
 }
@@ -203,7 +203,7 @@ async function endWhereAnotherLives(paths: HostPaths): Promise<void> {
  * Moves the keeper out of the daemon's cgroup, and lowers its OOM score so that the kernel kills
  * other processes first.
  */
-function setApart(paths: HostPaths): void {
+function isolateProcess(paths: HostPaths): void {
   if (process.getuid?.() !== 0) return
   for (const pid of ownPids) enterCgroup(`tsswarm/keeper-${paths.hash}`, pid)
   try {

@@ -71,8 +71,8 @@ export class PeerProbe {
 
   #noteError(address: string, error: Error | null): void {
     if (error === null || !('code' in error) || error.code !== REFUSED) return
-    this.#reachability.noteAnswer(address, performance.now())
-    this.#tell()
+    this.#reachability.recordReply(address, performance.now())
+    this.#notify()
   }
 
   #wait(): void {
@@ -88,7 +88,7 @@ export class PeerProbe {
 
   #probe(): void {
     for (const address of this.#reachability.takeDue(performance.now())) this.#send(address)
-    this.#tell()
+    this.#notify()
     this.#wait()
   }
 
@@ -103,7 +103,7 @@ export class PeerProbe {
     }
   }
 
-  #tell(): void {
+  #notify(): void {
     const { unreachable } = this.#reachability
     if (unreachable === this.#known) return
     this.#known = unreachable

@@ -20,7 +20,7 @@ export class PortHolder {
    * For each task, a promise for the latest request to open or close its ports. New requests are
    * chained onto the promise, so that they run one at a time per task.
    */
-  readonly #turns: Map<string, Promise<unknown>> = new Map()
+  readonly #queues: Map<string, Promise<unknown>> = new Map()
 
   constructor(directory: string, log: Log) {
     this.#directory = directory
@@ -42,7 +42,7 @@ export class PortHolder {
    * `already-exists`, naming the port.
    */
   open(request: TaskPorts): Promise<readonly HostPort[]> {
-    return this.#inTurn(request.taskId, async () => {
+    return this.#runLocked(request.taskId, async () => {
       const ports = await this.#open(request)
       this.#save({ ...request, ports })
       return ports
@@ -51,7 +51,7 @@ export class PortHolder {
 
   /** Closes the task's ports and the connections that are forwarded through them. */
   close(taskId: string): Promise<void> {
-    return this.#inTurn(taskId, () => {
+    return this.#runLocked(taskId, () => {
       rmSync(join(this.#directory, `${taskId}.json`), { force: true })
       this.#closeAll(this.#tasks.get(taskId) ?? [])
       this.#tasks.delete(taskId)
@@ -86,7 +86,7 @@ export class PortHolder {
   async #reopen(name: string): Promise<void> {
     const request = this.#read(name)
     try {
-      await this.#inTurn(request.taskId, () => this.#open(request))
+      await this.#runLocked(request.taskId, () => this.#open(request))
     } catch (error) {
       // Binding the published port has failed, probably because another program took the port while
       // this process was down. Most connections still reach the task through the kernel's NAT
@@ -118,14 +118,14 @@ export class PortHolder {
     for (const port of ports) port.close()
   }
 
-  async #inTurn<T>(taskId: string, work: () => Promise<T>): Promise<T> {
-    const before = this.#turns.get(taskId) ?? Promise.resolve()
+  async #runLocked<T>(taskId: string, work: () => Promise<T>): Promise<T> {
+    const before = this.#queues.get(taskId) ?? Promise.resolve()
     const turn = before.then(work, work)
-    this.#turns.set(taskId, turn)
+    this.#queues.set(taskId, turn)
     try {
       return await turn
     } finally {
-      if (this.#turns.get(taskId) === turn) this.#turns.delete(taskId)
+      if (this.#queues.get(taskId) === turn) this.#queues.delete(taskId)
     }
   }
 }

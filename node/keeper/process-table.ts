@@ -35,7 +35,7 @@ import type { StartProcessRequest } from './protocol.ts'
  * How often to check for the exit of task processes that were started before this process
  * restarted.
  */
-const LOOK_MS = 250
+const CHECK_INTERVAL_MS = 250
 const KILLED_CODE = 137
 
 /**
@@ -84,7 +84,7 @@ export class ProcessTable {
       this.#running.set(taskId, this.#readRecord(taskId))
       this.#adopted.add(taskId)
     }
-    this.#lookAtAdopted()
+    this.#checkAdopted()
   }
 
   /**
@@ -98,7 +98,7 @@ export class ProcessTable {
     try {
       const { label } = request
       const record = { ...identityOf(this.#spawn(request, output)), label }
-      writeWhole(this.#path(taskId, 'process.json'), record)
+      writeAtomically(this.#path(taskId, 'process.json'), record)
       this.#running.set(taskId, record)
     } catch (error) {
       rmSync(this.#path(taskId), { recursive: true, force: true })
@@ -215,13 +215,14 @@ export class ProcessTable {
     }
   }
 
-  #lookAtAdopted(): void {
+  #checkAdopted(): void {
     for (const taskId of this.#adopted) {
       const identity = this.#running.get(taskId)
       if (identity !== undefined && isAlive(identity)) continue
       this.#noteExit(taskId, undefined)
     }
-    if (this.#adopted.size > 0) this.#timer = setTimeout(() => this.#lookAtAdopted(), LOOK_MS)
+    if (this.#adopted.size > 0)
+      this.#timer = setTimeout(() => this.#checkAdopted(), CHECK_INTERVAL_MS)
   }
 
   /** Saves the exit code of the task's process to disk, and calls `onExit`. */
@@ -229,7 +230,7 @@ export class ProcessTable {
     const record = this.#running.get(taskId)
     if (record === undefined) return
     const exitCode = this.#exitCode(taskId, waiterCode)
-    writeWhole(this.#path(taskId, 'exit.json'), {
+    writeAtomically(this.#path(taskId, 'exit.json'), {
       label: record.label,
       pid: record.pid,
       exitCode: exitCode ?? -1,
@@ -275,7 +276,7 @@ function splitVariable(variable: string): readonly [string, string] {
 }
 
 /** Writes a file atomically. After a crash, the file is either complete or does not exist. */
-function writeWhole(path: string, value: object): void {
+function writeAtomically(path: string, value: object): void {
   writeFileSync(`${path}.new`, JSON.stringify(value), { mode: 0o600 })
   renameSync(`${path}.new`, path)
 }

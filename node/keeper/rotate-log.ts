@@ -30,7 +30,7 @@ const CHECK_MS = 0.1
  * A dummy array for sleeping synchronously. Its value never changes, so `Atomics.wait` on it blocks
  * until the timeout.
  */
-const NEVER = new Int32Array(new SharedArrayBuffer(4))
+const SLEEP_ARRAY = new Int32Array(new SharedArrayBuffer(4))
 
 export type Rotation = {
   readonly path: string
@@ -71,7 +71,7 @@ function stop(writer: ProcessIdentity): boolean {
   process.kill(writer.pid, 'SIGSTOP')
   for (let check = 0; check < CHECKS_MAX; check++) {
     if (isStopped(writer.pid)) return true
-    Atomics.wait(NEVER, 0, 0, CHECK_MS)
+    Atomics.wait(SLEEP_ARRAY, 0, 0, CHECK_MS)
   }
   return false
 }

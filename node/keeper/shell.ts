@@ -70,8 +70,8 @@ export class Shell {
     child.stderr.on('data', (piece: Buffer) => this.#collect('stderr', piece))
     // Ignore errors writing to the shell, because the `exit` event reports why it died.
     child.stdin.on('error', () => undefined)
-    child.on('error', (cause) => this.#lose(newLoss(cause)))
-    child.on('exit', () => this.#lose(newLoss()))
+    child.on('error', (cause) => this.#fail(newShellEnded(cause)))
+    child.on('exit', () => this.#fail(newShellEnded()))
     child.unref()
   }
 
@@ -137,10 +137,10 @@ export class Shell {
     } catch {
       // Killing fails if the command's processes have already exited, which is harmless.
     }
-    this.#lose(error)
+    this.#fail(error)
   }
 
-  #lose(error: SwarmError): void {
+  #fail(error: SwarmError): void {
     this.#isGone = true
     clearTimeout(this.#running?.timer)
     this.#running?.reject(error)
@@ -198,7 +198,7 @@ function newOutputTooLong(argv: readonly string[]): SwarmError {
   )
 }
 
-function newLoss(cause?: Error): SwarmError {
+function newShellEnded(cause?: Error): SwarmError {
   return new SwarmError('internal', 'the shell that starts programs has ended: try again', {
     ...{ retriable: true, cause },
   })

@@ -49,9 +49,9 @@ export class ConnectionSender implements LogSender {
           error ? reject(error) : resolve(),
         )
       })
-      await this.#within(written, writeMs, 'does not accept log lines')
+      await this.#withTimeout(written, writeMs, 'does not accept log lines')
       if (acks.length > 0)
-        await this.#within(this.#untilAcked(acks), ackMs, 'does not acknowledge log lines')
+        await this.#withTimeout(this.#untilAcked(acks), ackMs, 'does not acknowledge log lines')
       this.#lost = []
       this.#last = acks.length > 0 ? [] : packets
     } catch (error) {
@@ -94,7 +94,7 @@ export class ConnectionSender implements LogSender {
       socket.once(isTls ? 'secureConnect' : 'connect', () => resolve()),
     )
     try {
-      await this.#within(opened, CONNECT_MS, 'does not answer')
+      await this.#withTimeout(opened, CONNECT_MS, 'does not answer')
     } catch (error) {
       socket.destroy()
       throw error
@@ -120,7 +120,7 @@ export class ConnectionSender implements LogSender {
     })
   }
 
-  async #within<T>(work: Promise<T>, ms: number, complaint: string): Promise<T> {
+  async #withTimeout<T>(work: Promise<T>, ms: number, complaint: string): Promise<T> {
     const late = Promise.withResolvers<never>()
     const timer = setTimeout(() => late.reject(new Error(`the server ${complaint}`)), ms)
     try {

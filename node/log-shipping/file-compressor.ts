@@ -9,7 +9,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
-import { COMPRESSED_END, logFileName, parseLogFileName } from '../../agent/runtime/log-file.ts'
+import { COMPRESSED_SUFFIX, logFileName, parseLogFileName } from '../../agent/runtime/log-file.ts'
 
 /**
  * Compresses all log files except the newest, and removes the oldest if there are more than
@@ -22,7 +22,7 @@ export async function compressFullFiles(folder: string, fileCount: number): Prom
     .sort((a, b) => a - b)
   for (const index of indexes.slice(0, -fileCount)) {
     const path = join(folder, logFileName(index))
-    for (const each of [path, path + COMPRESSED_END]) await rm(each, { force: true })
+    for (const each of [path, path + COMPRESSED_SUFFIX]) await rm(each, { force: true })
   }
   for (const index of indexes.slice(-fileCount, -1)) {
     const path = join(folder, logFileName(index))
@@ -32,14 +32,14 @@ export async function compressFullFiles(folder: string, fileCount: number): Prom
 }
 
 async function compress(path: string): Promise<void> {
-  const unfinished = `${path}${COMPRESSED_END}.new`
+  const unfinished = `${path}${COMPRESSED_SUFFIX}.new`
   try {
     await pipeline(
       createReadStream(path),
       createGzip({ level: 1 }),
       createWriteStream(unfinished, { mode: 0o600 }),
     )
-    renameSync(unfinished, `${path}${COMPRESSED_END}`)
+    renameSync(unfinished, `${path}${COMPRESSED_SUFFIX}`)
     await rm(path, { force: true })
   } catch (error) {
     await rm(unfinished, { force: true })

@@ -16,12 +16,12 @@ const CHUNKS_MAX = 128
 const CHUNK_MAGIC = [0x1e, 0x0f]
 const CHUNK_ID_BYTES = 8
 
-export type GelfPlace = { readonly isDatagram: boolean; readonly random: Random }
+export type GelfContext = { readonly isDatagram: boolean; readonly random: Random }
 
 export function newGelfFormat(
   protocol: Extract<LogProtocol, { readonly kind: 'gelf' }>,
   source: ShippedSource,
-  { isDatagram, random }: GelfPlace,
+  { isDatagram, random }: GelfContext,
 ): LineFormat {
   const created = { timestampMs: source.createdMs, timestampNs: 0 }
   const fields = {

@@ -15,8 +15,8 @@ import { formatTag, type LogOrigin, listAttributes } from '../../proto/log-attri
 import { isShipped } from '../../proto/log-driver.ts'
 import { formatLogAddress, type LogAddress } from '../../proto/log-target.ts'
 import { DRIVER_FILE, writeDriverFile } from './driver-file.ts'
-import { ENDED_FILE, type ShipmentNews } from './shipment.ts'
-import { ShippingNews } from './shipping-news.ts'
+import { ENDED_FILE, type ShipmentReport } from './shipment.ts'
+import { ShippingWarnings } from './shipping-warnings.ts'
 
 export type ShippingStart = { readonly logDirectory: string }
 
@@ -25,7 +25,7 @@ export type FromShipping =
       readonly kind: 'news'
       readonly taskId: string
       readonly address: LogAddress
-    } & ShipmentNews)
+    } & ShipmentReport)
   | { readonly kind: 'failed'; readonly taskId: string; readonly reason: string }
   | { readonly kind: 'ended'; readonly taskId: string }
 
@@ -37,7 +37,7 @@ const END_MS = 1_000
 export class NodeLogShipping implements LogShipping {
   readonly #logDirectory: string
   readonly #log: Log
-  readonly #news = new ShippingNews()
+  readonly #news = new ShippingWarnings()
   #thread: Worker | undefined
   #hasEnded = false
 
@@ -49,7 +49,7 @@ export class NodeLogShipping implements LogShipping {
     const hasWork = readdirSync(logDirectory).some((taskId) =>
       existsSync(join(logDirectory, taskId, DRIVER_FILE)),
     )
-    if (hasWork) this.#look()
+    if (hasWork) this.#requestScan()
   }
 
   get warnings(): readonly string[] {
@@ -69,7 +69,7 @@ export class NodeLogShipping implements LogShipping {
     const folder = join(this.#logDirectory, id)
     mkdirSync(folder, { recursive: true, mode: 0o700 })
     writeDriverFile(folder, { driver, source })
-    this.#look()
+    this.#requestScan()
   }
 
   end(taskId: string): void {
@@ -88,7 +88,7 @@ export class NodeLogShipping implements LogShipping {
     await thread.terminate()
   }
 
-  #look(): void {
+  #requestScan(): void {
     if (this.#thread === undefined) this.#start()
     else this.#thread.postMessage('look')
   }
@@ -100,15 +100,16 @@ export class NodeLogShipping implements LogShipping {
       resourceLimits: { maxOldGenerationSizeMb: MEMORY_MB },
     })
     this.#thread = thread
-    thread.on('message', (message: FromShipping) => this.#note(message))
+    thread.on('message', (message: FromShipping) => this.#receive(message))
     thread.on('error', (error) => this.#log.error({ error }, 'log drivers failed'))
     thread.on('exit', () => {
       this.#thread = undefined
-      if (!this.#hasEnded) setTimeout(() => !this.#hasEnded && this.#look(), RESTART_MS).unref()
+      if (!this.#hasEnded)
+        setTimeout(() => !this.#hasEnded && this.#requestScan(), RESTART_MS).unref()
     })
   }
 
-  #note(message: FromShipping): void {
+  #receive(message: FromShipping): void {
     const { taskId: task } = message
     if (message.kind === 'ended') this.#news.forget(task)
     else if (message.kind === 'failed')

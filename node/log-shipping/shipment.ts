@@ -25,7 +25,7 @@ const RETRY_MS_MAX = 10_000
  * How long the node keeps trying to send a container's last lines after its log files are removed,
  * in milliseconds. After that, the lines are dropped.
  */
-const FAREWELL_MS = 10_000
+const REMOVAL_GRACE_MS = 10_000
 /**
  * The minimum interval between two reports of dropped log lines to the main thread, in
  * milliseconds.
@@ -37,7 +37,7 @@ const REPORT_MS = 2_000
  */
 export const ENDED_FILE = 'ended'
 
-export type ShipmentNews = {
+export type ShipmentReport = {
   /** Why the log server is unreachable, or an empty string if it is accepting lines. */
   readonly error: string
   readonly dropped: number
@@ -49,7 +49,7 @@ export type ShipmentOptions = {
   readonly target: Pick<LogTarget, 'retryMs' | 'retriesMax' | 'linesMax' | 'waitingBytesMax'>
   readonly format: LineFormat
   readonly sender: LogSender
-  readonly report: (news: ShipmentNews) => void
+  readonly report: (news: ShipmentReport) => void
   readonly signal: AbortSignal
 }
 
@@ -100,7 +100,7 @@ export class Shipment {
         const isLast = this.#isOver()
         const read = await this.#read()
         if (read !== undefined) await this.#ship(read)
-        else if (sender.hasLost && !this.#isTooLate()) await this.#deliver([])
+        else if (sender.hasLost && !this.#mustDrop()) await this.#deliver([])
         else if (isLast) {
           for (const piece of this.#joiner.end()) await this.#shipPiece(piece)
           if (!signal.aborted) this.#save({ isDone: true })
@@ -128,7 +128,7 @@ export class Shipment {
 
   async #read(): Promise<ReadPieces | undefined> {
     if (!this.#files.isOpen && !(await this.#open())) return undefined
-    if (!this.#hasNews()) return undefined
+    if (!this.#hasNewOutput()) return undefined
     const { index } = this.#files.position
     const read = await this.#files.read()
     if (read?.isAfterGap) this.#noteGap(this.#files.position.index - index - 1, read)
@@ -162,7 +162,7 @@ export class Shipment {
    * Whether the log files might contain new output. The check is kept to one or two system calls,
    * because it usually finds nothing.
    */
-  #hasNews(): boolean {
+  #hasNewOutput(): boolean {
     const { index, offset } = this.#files.position
     const path = join(this.#options.folder, logFileName(index))
     const size = statSync(path, { throwIfNoEntry: false })?.size
@@ -244,11 +244,11 @@ export class Shipment {
       if (!(await this.#untilRetry())) break
       try {
         if (packets.length > 0 || sender.hasLost) await sender.send({ packets, acks })
-        this.#noteReached()
+        this.#noteSuccess()
         this.#save({ lines: this.#state.lines + lines.length })
         return
       } catch (error) {
-        this.#noteAway(error)
+        this.#noteFailure(error)
         if (attempt >= (target.retriesMax ?? Number.POSITIVE_INFINITY)) break
       }
     }
@@ -260,11 +260,11 @@ export class Shipment {
 
   /**
    * Waits before the next attempt to send log lines. Returns false if the lines must be dropped
-   * instead (see `#isTooLate`), or if shipping is aborted.
+   * instead (see `#mustDrop`), or if shipping is aborted.
    */
   async #untilRetry(): Promise<boolean> {
     for (;;) {
-      if (this.#options.signal.aborted || this.#isTooLate()) return false
+      if (this.#options.signal.aborted || this.#mustDrop()) return false
       const leftMs = this.#retryAtMs - performance.now()
       if (this.#error === '' || leftMs <= 0) return true
       await this.#pause(Math.min(leftMs, POLL_MS))
@@ -274,13 +274,13 @@ export class Shipment {
   /**
    * Whether to stop retrying and drop the current log lines. This happens in two cases:
    * - The backlog of unsent bytes is too large.
-   * - The container's log files were removed more than `FAREWELL_MS` ago, and sending still fails.
+   * - The container's log files were removed more than `REMOVAL_GRACE_MS` ago, and sending still fails.
    */
-  #isTooLate(): boolean {
+  #mustDrop(): boolean {
     const { folder } = this.#options
     if (!existsSync(folder)) {
       this.#removedAtMs ??= performance.now()
-      return this.#error !== '' && performance.now() - this.#removedAtMs > FAREWELL_MS
+      return this.#error !== '' && performance.now() - this.#removedAtMs > REMOVAL_GRACE_MS
     }
     const { index: reading, offset } = this.#files.position
     let waitingBytes = this.#unsentBytes - offset
@@ -292,7 +292,7 @@ export class Shipment {
     return waitingBytes > this.#waitingBytesMax
   }
 
-  #noteAway(error: unknown): void {
+  #noteFailure(error: unknown): void {
     const { retryMs } = this.#options.target
     const isNew = this.#error === ''
     this.#error = describe(error)
@@ -302,7 +302,7 @@ export class Shipment {
     this.#report(isNew)
   }
 
-  #noteReached(): void {
+  #noteSuccess(): void {
     if (this.#error === '') return
     this.#error = ''
     this.#failures = 0

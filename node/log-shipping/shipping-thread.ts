@@ -39,16 +39,16 @@ const compressed = new Map<string, number>()
 const abort = new AbortController()
 
 main.on('message', (message: 'look' | 'end') => {
-  if (message === 'look') look()
+  if (message === 'look') scanFolders()
   else {
     abort.abort()
     main.close()
   }
 })
-look()
+scanFolders()
 compressAll()
 
-function look(): void {
+function scanFolders(): void {
   for (const taskId of readdirSync(logDirectory)) {
     const folder = join(logDirectory, taskId)
     if (running.has(taskId) || readShipped(folder).isDone) continue

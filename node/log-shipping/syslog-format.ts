@@ -15,7 +15,7 @@ import {
 
 const MONTHS = 'Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec'.split(' ')
 
-export type SyslogPlace = {
+export type SyslogContext = {
   readonly transport: LogAddress['kind']
   readonly pid: number
   /** Returns how many minutes the node's time zone is ahead of UTC at this time. */
@@ -25,7 +25,7 @@ export type SyslogPlace = {
 export function newSyslogFormat(
   { facility, format }: Extract<LogProtocol, { readonly kind: 'syslog' }>,
   { hostname, tag }: ShippedSource,
-  { transport, pid, offsetMinutes }: SyslogPlace,
+  { transport, pid, offsetMinutes }: SyslogContext,
 ): LineFormat {
   const isCounted = transport === 'tls' && format.startsWith('rfc5424')
   const headOf = (line: ShippedLine): string => {

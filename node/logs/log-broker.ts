@@ -70,7 +70,7 @@ export class LogBroker implements LoopPart {
     const first = await stream.next()
     const start = first.done === true ? undefined : first.value.body
     const ask = start?.kind === 'start' ? start.start.subscriptionId : ''
-    const taskIds = this.#logs.findAsked(ask, nodeId)
+    const taskIds = this.#logs.findRequested(ask, nodeId)
     const reader = this.#readers.get(subscriptionOf(ask))
     // The log request id is unknown, because either the client disconnected or the agent made it
     // up. End the stream the same way in both cases, so that agents cannot probe for valid ids.
@@ -82,7 +82,7 @@ export class LogBroker implements LoopPart {
         if (body?.kind === 'lines' && taskIds.has(body.lines.taskId)) {
           const { taskId, lines } = body.lines
           for (const line of lines) {
-            if (reader.positions.isKnown(taskId, line)) continue
+            if (reader.positions.isDuplicate(taskId, line)) continue
             reader.positions.note(taskId, line)
             await reader.push(ask, { kind: 'line', nodeId, taskId, line })
           }
@@ -134,12 +134,12 @@ export class LogBroker implements LoopPart {
 
   #pump(): void {
     for (let outputs = this.#logs.ready(); outputs !== undefined; outputs = this.#logs.ready()) {
-      for (const output of outputs) this.#carryOut(output)
+      for (const output of outputs) this.#apply(output)
       this.#logs.advance(outputs)
     }
   }
 
-  #carryOut(output: LogsOutput): void {
+  #apply(output: LogsOutput): void {
     if (output.kind === 'end') {
       this.#readers.get(output.id)?.end(output.warning)
       return

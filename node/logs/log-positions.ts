@@ -28,7 +28,7 @@ export class LogPositions {
   /**
    * Whether the client had already received this line before the node's log stream was interrupted.
    */
-  isKnown(taskId: string, line: LogLine): boolean {
+  isDuplicate(taskId: string, line: LogLine): boolean {
     const last = this.#known.get(taskId)?.[line.stream]
     if (last === undefined || line.timestampMs > last.timestampMs) return false
     if (line.timestampMs < last.timestampMs || line.timestampNs < last.timestampNs) return true

@@ -150,7 +150,7 @@ async function* inBatches(parts: AsyncIterable<Part>): AsyncGenerator<readonly P
   let next = iterator.next()
   try {
     for (;;) {
-      const result = batch.length === 0 ? await next : await orAfter(next, FLUSH_MS)
+      const result = batch.length === 0 ? await next : await raceTimeout(next, FLUSH_MS)
       const part = result?.done === true ? undefined : result?.value
       const isFull = batch.length >= PIECES_MAX || bytes >= BYTES_MAX
       if (batch.length > 0 && (isFull || part?.taskId !== batch[0]?.taskId)) {
@@ -170,7 +170,7 @@ async function* inBatches(parts: AsyncIterable<Part>): AsyncGenerator<readonly P
   }
 }
 
-async function orAfter<T>(promise: Promise<T>, ms: number): Promise<T | undefined> {
+async function raceTimeout<T>(promise: Promise<T>, ms: number): Promise<T | undefined> {
   let timer: NodeJS.Timeout | undefined
   const late = new Promise<undefined>((resolve) => {
     timer = setTimeout(() => resolve(undefined), ms)

@@ -113,7 +113,7 @@ export class ConsensusPort {
       // startup nobody is waiting, so a failure terminates the daemon.
       const fail = (error: Error, reason: string): void => {
         if (isListening && !this.#isClosing) handlers.onFatal(reason)
-        else reject(refusalOf(error, start.directory))
+        else reject(restoreError(error, start.directory))
       }
       this.#worker.on('error', (error) => fail(error, error.stack ?? error.message))
       this.#worker.on('message', (message: FromThread) => {
@@ -162,11 +162,11 @@ export class ConsensusPort {
     this.#post({ kind: 'identity', identity })
   }
 
-  bar(nodes: readonly (readonly [string, number])[]): void {
+  updateDenyList(nodes: readonly (readonly [string, number])[]): void {
     this.#post({ kind: 'bar', nodes })
   }
 
-  found(nodeId: string, host: string): void {
+  overrideAddress(nodeId: string, host: string): void {
     this.#post({ kind: 'found', nodeId, host })
   }
 
@@ -199,7 +199,7 @@ export class ConsensusPort {
  * Rebuilds a SwarmError that the consensus thread threw, because errors lose their class when they
  * cross threads. If the Raft log is damaged, the new error includes the damaged file's full path.
  */
-function refusalOf(error: Error, directory: string): Error {
+function restoreError(error: Error, directory: string): Error {
   const fields = new Map<string, unknown>(Object.entries(error))
   const code = CODES.find((known) => known === fields.get('code'))
   if (error.name !== 'SwarmError' || code === undefined) return error

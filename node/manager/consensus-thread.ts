@@ -42,7 +42,7 @@ const ROUNDS_MAX = 64
 const RETRY_TICKS = 10
 const WARN_TICKS = 1_200
 /** How often the consensus thread polls for free space if the disk is full at startup. */
-const SPACE_LOOK_MS = 1_000
+const SPACE_CHECK_MS = 1_000
 
 const STDERR = 2
 
@@ -106,17 +106,17 @@ function feed(step: () => void): void {
   isScheduled = true
   setImmediate(() => {
     isScheduled = false
-    guarded(carryOut)
+    guarded(processReady)
   })
 }
 
-function carryOut(): void {
+function processReady(): void {
   for (let round = 0; round < ROUNDS_MAX; round++) {
     const ready = consensus.ready()
     if (ready === undefined) return
     // Delivers committed entries to the main thread before sending messages to other managers,
     // because users are waiting on those entries.
-    tellMain(ready.events)
+    notifyMain(ready.events)
     send(ready.send)
     if (ready.fatal !== undefined) endProcess(ready.fatal)
     if (ready.persist.length > 0) {
@@ -211,7 +211,7 @@ function transmit(messages: readonly Message[]): void {
  * Sends events to the main thread. On the leader they are sent immediately, because clients are
  * waiting for them. On a follower, committed log entries are briefly buffered and sent as a batch.
  */
-function tellMain(events: readonly MainEvent[]): void {
+function notifyMain(events: readonly MainEvent[]): void {
   const isLeader = consensus.status().role === 'leader'
   postEvents(notifier.add(events, { isLeader, nowMs: performance.now() }))
   armHold()
@@ -266,10 +266,10 @@ function receive(message: ToThread): void {
       transport.setIdentity(message.identity)
       break
     case 'bar':
-      transport.bar(message.nodes)
+      transport.updateDenyList(message.nodes)
       break
     case 'found':
-      transport.found(message.nodeId, message.host)
+      transport.overrideAddress(message.nodeId, message.host)
       break
     case 'keys':
       newKeys = message.keys
@@ -287,7 +287,7 @@ function close(): void {
   if (isClosing) return
   isClosing = true
   clearInterval(timer)
-  guarded(carryOut)
+  guarded(processReady)
   clearTimeout(coalescerTimer)
   transmit(coalescer.flush())
   clearTimeout(notifierTimer)
@@ -383,7 +383,7 @@ async function openWithSpace(): Promise<OpenedWal> {
           'disk full: this manager waits for 32 MB of free space and then starts',
         )
       await new Promise((resolve) => {
-        setTimeout(resolve, SPACE_LOOK_MS)
+        setTimeout(resolve, SPACE_CHECK_MS)
       })
     }
   }

@@ -17,21 +17,21 @@ import { parseAddress } from '../address.ts'
 import type { TransportIdentity } from '../io/raft-transport.ts'
 import { TlsGate } from '../io/tls-gate.ts'
 
-const STRANGERS_MAX = 64
-const STRANGERS_PER_ADDRESS_MAX = 4
-const STRANGER_MS = 5_000
+const GUESTS_MAX = 64
+const GUESTS_PER_ADDRESS_MAX = 4
+const GUEST_TIMEOUT_MS = 5_000
 /**
  * How long a client without a certificate is guaranteed to keep its connection. After that, it may
  * be disconnected to make room for another client.
  */
-const STRANGER_CALL_MS = 1_000
-const STRANGER_BYTES_MAX = 64 * 1024
+const GUEST_GRACE_MS = 1_000
+const GUEST_BYTES_MAX = 64 * 1024
 /**
  * Only a limited number of TLS handshakes run at once. After this time, a slow handshake no longer
  * counts toward that limit. Otherwise thousands of agents on slow hosts could hold up the queue
  * when they connect at once.
  */
-const TURN_MS = 1_000
+const HANDSHAKE_SLOT_MS = 1_000
 /**
  * The TLS server name (SNI) that all managers share. Other managers send it, and so do nodes that
  * are joining the swarm. Agents send the manager's node id instead.
@@ -56,7 +56,7 @@ export type ListenerOptions = {
 /** A connected node, and its role at the time it connected. */
 type Member = { readonly claims: CertificateClaims; readonly role: NodeRole }
 
-type Stranger = { readonly socket: TLSSocket; readonly addr: string; readonly sinceMs: number }
+type Guest = { readonly socket: TLSSocket; readonly addr: string; readonly sinceMs: number }
 
 export class Listener {
   /** The gRPC server for calls that require a node certificate. */
@@ -65,7 +65,7 @@ export class Listener {
   readonly strangers: RpcServer
   #options: ListenerOptions
   #injectMember: (socket: TLSSocket) => void
-  #injectStranger: (socket: TLSSocket) => void
+  #injectGuest: (socket: TLSSocket) => void
   #gate: TlsGate | undefined
   #server: Server | undefined
   #sockets = new Set<TLSSocket>()
@@ -73,7 +73,7 @@ export class Listener {
   /**
    * Connections from clients that have not authenticated as current cluster members, oldest first.
    */
-  #strangers = new Set<Stranger>()
+  #guests = new Set<Guest>()
 
   constructor(options: ListenerOptions) {
     this.#options = options
@@ -82,11 +82,11 @@ export class Listener {
       keepaliveTimeMs: 10_000,
       keepaliveTimeoutMs: 5_000,
     })
-    const strangers = newInjectedServer({ messageBytesMax: STRANGER_BYTES_MAX, streamsMax: 4 })
+    const strangers = newInjectedServer({ messageBytesMax: GUEST_BYTES_MAX, streamsMax: 4 })
     this.members = members.server
     this.strangers = strangers.server
     this.#injectMember = members.inject
-    this.#injectStranger = strangers.inject
+    this.#injectGuest = strangers.inject
   }
 
   /** Starts listening for connections. Resolves with the port number. */
@@ -105,7 +105,7 @@ export class Listener {
     )
     this.#server = server
     this.#gate = new TlsGate({
-      ...{ server, turnMs: TURN_MS, log: this.#options.log },
+      ...{ server, turnMs: HANDSHAKE_SLOT_MS, log: this.#options.log },
       names: [SERVER_NAME, this.#options.nodeId],
     })
     return this.#gate.listen(parseAddress(this.#options.listen))
@@ -147,7 +147,7 @@ export class Listener {
     socket.on('error', () => socket.destroy())
     socket.on('close', () => this.#sockets.delete(socket))
     const certificate = socket.getPeerX509Certificate()
-    if (certificate === undefined) this.#acceptBriefly(socket, this.#injectStranger)
+    if (certificate === undefined) this.#acceptGuest(socket, this.#injectGuest)
     else this.#acceptMember(socket, certificate)
   }
 
@@ -165,7 +165,7 @@ export class Listener {
     if (role === undefined) {
       // The connecting node was removed from the cluster. Accept the connection briefly anyway, so
       // that the node receives an error message to show to the operator.
-      this.#acceptBriefly(socket, this.#injectMember)
+      this.#acceptGuest(socket, this.#injectMember)
       return
     }
     const member: Member = { claims, role }
@@ -205,25 +205,25 @@ export class Listener {
    * join or receive an error message. The connection is closed after a few seconds, or sooner if
    * the client sends too much data.
    */
-  #acceptBriefly(socket: TLSSocket, inject: (socket: TLSSocket) => void): void {
-    const stranger: Stranger = {
+  #acceptGuest(socket: TLSSocket, inject: (socket: TLSSocket) => void): void {
+    const stranger: Guest = {
       ...{ socket, addr: socket.remoteAddress ?? '', sinceMs: performance.now() },
     }
     if (!this.#makeRoomFor(stranger)) {
       socket.destroy()
       return
     }
-    this.#strangers.add(stranger)
-    const timer = setTimeout(() => socket.destroy(), STRANGER_MS)
+    this.#guests.add(stranger)
+    const timer = setTimeout(() => socket.destroy(), GUEST_TIMEOUT_MS)
     timer.unref()
     const meter = setInterval(() => {
-      if (socket.bytesRead > STRANGER_BYTES_MAX) socket.destroy()
+      if (socket.bytesRead > GUEST_BYTES_MAX) socket.destroy()
     }, 50)
     meter.unref()
     socket.on('close', () => {
       clearTimeout(timer)
       clearInterval(meter)
-      this.#strangers.delete(stranger)
+      this.#guests.delete(stranger)
     })
     inject(socket)
   }
@@ -233,14 +233,14 @@ export class Listener {
    * the oldest unauthenticated client. If even the oldest one has only just connected, nobody is
    * disconnected, and the method returns false.
    */
-  #makeRoomFor({ addr, sinceMs }: Stranger): boolean {
-    const all = [...this.#strangers]
+  #makeRoomFor({ addr, sinceMs }: Guest): boolean {
+    const all = [...this.#guests]
     const sameAddr = all.filter((other) => other.addr === addr)
-    const isFull = sameAddr.length >= STRANGERS_PER_ADDRESS_MAX
-    const oldest = isFull ? sameAddr[0] : all.length >= STRANGERS_MAX ? all[0] : undefined
+    const isFull = sameAddr.length >= GUESTS_PER_ADDRESS_MAX
+    const oldest = isFull ? sameAddr[0] : all.length >= GUESTS_MAX ? all[0] : undefined
     if (oldest === undefined) return true
-    if (sinceMs - oldest.sinceMs < STRANGER_CALL_MS) return false
-    this.#strangers.delete(oldest)
+    if (sinceMs - oldest.sinceMs < GUEST_GRACE_MS) return false
+    this.#guests.delete(oldest)
     oldest.socket.destroy()
     return true
   }

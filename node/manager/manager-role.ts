@@ -78,7 +78,7 @@ export class ManagerRole {
    * time of the node's last known certificate, in milliseconds. A newer certificate is accepted,
    * because the node might have been promoted again.
    */
-  #barred = new Map<string, number>()
+  #denyList = new Map<string, number>()
   #isClosed = false
 
   constructor(options: ManagerRoleOptions) {
@@ -161,11 +161,15 @@ export class ManagerRole {
         this.#listener.recheck()
         const [cluster] = view.clusters.list()
         const nodeIds = [...view.nodes.list()].map(({ id }) => id)
-        this.#bar(view, [...this.#barred.keys(), ...(cluster?.revoked.keys() ?? []), ...nodeIds])
+        this.#updateDenyList(view, [
+          ...this.#denyList.keys(),
+          ...(cluster?.revoked.keys() ?? []),
+          ...nodeIds,
+        ])
       } else {
         const nodeIds = changes.filter(({ table }) => table === 'nodes').map(changedId)
         this.#listener.recheck(nodeIds)
-        this.#bar(view, nodeIds)
+        this.#updateDenyList(view, nodeIds)
       }
     })
     options.loop.add(this.logs)
@@ -178,16 +182,16 @@ export class ManagerRole {
    * Tells the consensus thread which of these nodes are no longer managers, so that it refuses
    * their connections.
    */
-  #bar(view: View, nodeIds: readonly string[]): void {
+  #updateDenyList(view: View, nodeIds: readonly string[]): void {
     const changed: (readonly [string, number])[] = []
     for (const nodeId of new Set(nodeIds)) {
       const untilMs = barredUntilMs(view, nodeId)
-      if (untilMs === (this.#barred.get(nodeId) ?? 0)) continue
-      if (untilMs === 0) this.#barred.delete(nodeId)
-      else this.#barred.set(nodeId, untilMs)
+      if (untilMs === (this.#denyList.get(nodeId) ?? 0)) continue
+      if (untilMs === 0) this.#denyList.delete(nodeId)
+      else this.#denyList.set(nodeId, untilMs)
       changed.push([nodeId, untilMs])
     }
-    if (changed.length > 0) this.#port?.bar(changed)
+    if (changed.length > 0) this.#port?.updateDenyList(changed)
   }
 
   /**
@@ -227,8 +231,8 @@ export class ManagerRole {
    * Records that the manager `nodeId` has moved to `host`. This address is used until the Raft
    * configuration is updated.
    */
-  found(nodeId: string, host: string): void {
-    this.#port?.found(nodeId, host)
+  overrideAddress(nodeId: string, host: string): void {
+    this.#port?.overrideAddress(nodeId, host)
   }
 
   /** Sets the Raft log's encryption keys. New data is encrypted with the newest key. */

@@ -138,7 +138,7 @@ export class ManagerShell implements LoopPart {
       outputs !== undefined;
       outputs = this.#manager.ready()
     )
-      for (const output of outputs) this.#carryOut(output)
+      for (const output of outputs) this.#apply(output)
     this.#port?.flush(time)
   }
 
@@ -289,7 +289,7 @@ export class ManagerShell implements LoopPart {
     // errors, because only it knows which writes can be reported as safe to retry.
     this.#manager.step({ kind: 'close' })
     for (const output of this.#manager.ready() ?? [])
-      if (output.kind === 'answer') this.#carryOut(output)
+      if (output.kind === 'answer') this.#apply(output)
     for (const waiting of [this.#reads, this.#relays, this.#commands, this.#digests])
       for (const waiter of waiting.values()) waiter.reject(over)
     for (const call of this.#forwards) call.cancel(newStopped())
@@ -324,7 +324,7 @@ export class ManagerShell implements LoopPart {
     })
   }
 
-  #carryOut(output: ManagerOutput): void {
+  #apply(output: ManagerOutput): void {
     switch (output.kind) {
       case 'consensus':
         this.#port?.push(output.input)
@@ -352,7 +352,7 @@ export class ManagerShell implements LoopPart {
         this.#relayTo(output.id, output.to, output.request)
         break
       case 'pass':
-        this.#pass(output)
+        this.#forwardCommand(output)
         break
       case 'send':
         this.#sessions.get(output.session)?.send(output.message)
@@ -463,7 +463,7 @@ export class ManagerShell implements LoopPart {
       )
   }
 
-  #pass(output: Extract<ManagerOutput, { readonly kind: 'pass' }>): void {
+  #forwardCommand(output: Extract<ManagerOutput, { readonly kind: 'pass' }>): void {
     const { id, to, nodeId, command, hops } = output
     const done = (isDelivered: boolean): void => {
       this.#manager.step({ kind: 'pass-done', id, isDelivered })

@@ -18,7 +18,7 @@ import { FOLLOWED_NODES_MAX } from '../usage/usage-collector.ts'
  * How long a manager waits for an agent to connect back after asking it to open a stream, in
  * milliseconds. This leaves time for a leader election.
  */
-const COMING_MS = 10_000
+const CONNECT_BACK_MS = 10_000
 const RETRY_MS = 200
 /**
  * The maximum number of open streams between this manager and agents. It allows 1,000 streams for
@@ -63,10 +63,10 @@ export class StreamBroker {
     this.#waiting.set(id, { nodeId, come: coming.resolve })
     const late = new AbortController()
     try {
-      const isTold = this.#tell(nodeId, id, late.signal)
+      const isTold = this.#sendOpenCommand(nodeId, id, late.signal)
       const stream = await Promise.race([
         coming.promise,
-        delay(this.#options.comingMs ?? COMING_MS, undefined, { signal: late.signal }),
+        delay(this.#options.comingMs ?? CONNECT_BACK_MS, undefined, { signal: late.signal }),
       ])
       if (stream !== undefined) return stream
       late.abort()
@@ -120,7 +120,7 @@ export class StreamBroker {
    * Tells the agent to connect to this manager, retrying until the command is delivered. Returns
    * false if `signal` is aborted first.
    */
-  async #tell(nodeId: string, id: string, signal: AbortSignal): Promise<boolean> {
+  async #sendOpenCommand(nodeId: string, id: string, signal: AbortSignal): Promise<boolean> {
     const { addr, command } = this.#options
     while (!signal.aborted) {
       const body = { kind: 'openStream', openStream: { id, addr: addr() } } as const

@@ -82,7 +82,7 @@ export class ForwardCall {
   tick(nowMs: number): void {
     for (const [id, untilMs] of this.#waiting) {
       if (untilMs > nowMs) return
-      this.#done(id, newLate())
+      this.#done(id, newDeadlineError())
     }
   }
 
@@ -115,13 +115,13 @@ export class ForwardCall {
 
   #finish(error: unknown): void {
     this.#isOpen = false
-    const reason = this.#reason ?? (error instanceof SwarmError ? error : newUnknown(error))
+    const reason = this.#reason ?? (error instanceof SwarmError ? error : newUnknownOutcome(error))
     for (const id of this.#waiting.keys()) this.#done(id, reason)
     this.#options.onEnd()
   }
 }
 
-export type ForwardsServed = {
+export type ForwardHandlers = {
   /** Carries out a request on the leader. Rejects with a SwarmError if the request is refused. */
   readonly write: (request: WriteRequest) => Promise<WriteReply>
   /** Called for every error that is not a SwarmError. Such errors are bugs. */
@@ -134,7 +134,7 @@ export type ForwardsServed = {
  */
 export async function serveForwards(
   stream: BidiStream<ForwardedWrite, ForwardOutcome>,
-  served: ForwardsServed,
+  served: ForwardHandlers,
 ): Promise<void> {
   let unanswered = 0
   let wake = (): void => undefined
@@ -162,7 +162,7 @@ export async function serveForwards(
 
 async function answer(
   request: WriteRequest | undefined,
-  { write, onBug }: ForwardsServed,
+  { write, onBug }: ForwardHandlers,
 ): Promise<ForwardOutcome['outcome']> {
   try {
     if (request === undefined) throw new SwarmError('invalid-argument', 'a forward has no request')
@@ -177,18 +177,18 @@ async function answer(
 
 function outcomeOf(outcome: ForwardOutcome['outcome']): Outcome {
   if (outcome?.kind === 'reply') return outcome.reply
-  if (outcome === undefined) return newUnknown(undefined)
+  if (outcome === undefined) return newUnknownOutcome(undefined)
   const { code, message, retriable } = outcome.refusal
   return new SwarmError(CODES[code] ?? 'unknown', message, { retriable })
 }
 
-function newLate(): SwarmError {
+function newDeadlineError(): SwarmError {
   return new SwarmError(
     'deadline-exceeded',
     `the leader did not answer within ${DEADLINE_MS / 1_000} s, outcome unknown`,
   )
 }
 
-function newUnknown(cause: unknown): SwarmError {
+function newUnknownOutcome(cause: unknown): SwarmError {
   return new SwarmError('unavailable', 'the leader did not answer, outcome unknown', { cause })
 }

@@ -31,7 +31,7 @@ export class AddressExchange {
    * Announces this manager's address if it has changed, and looks for other managers if there is no
    * leader. Both run in the background. Call this method about once a second.
    */
-  look(role: ManagerRole, identity: Identity): void {
+  check(role: ManagerRole, identity: Identity): void {
     this.#announce(role, identity)
     this.#findManagers(role, identity)
   }
@@ -67,7 +67,7 @@ export class AddressExchange {
     const find = async (addr: string): Promise<void> => {
       const claims = await identify(addr, transportOf(identity))
       if (claims?.clusterId === identity.claims.clusterId)
-        role.found(claims.nodeId, parseAddress(addr).host)
+        role.overrideAddress(claims.nodeId, parseAddress(addr).host)
     }
     void Promise.allSettled(this.#options.managerAddrs.map(find)).finally(() => {
       this.#isFinding = false

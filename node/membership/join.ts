@@ -144,7 +144,7 @@ export function joinMembers(options: {
 }
 
 /** Tells the managers that this node has left the cluster and will not return. */
-export async function sayLeave(
+export async function notifyLeave(
   managers: readonly string[],
   identity: TransportIdentity,
 ): Promise<void> {

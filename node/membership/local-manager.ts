@@ -136,10 +136,10 @@ export class LocalManager {
     this.#role = role
     // Tell watchers to reload everything, because the manager rebuilds its state from the Raft log
     // when it starts.
-    this.#tellWatchers(role, RESET)
+    this.#notifyWatchers(role, RESET)
     const feed = role.shell.subscribe({ eventsMax: WATCHED_EVENTS_MAX })
     role.shell.watch((changes, view) => {
-      this.#tellWatchers(role, feed.drain())
+      this.#notifyWatchers(role, feed.drain())
       if (changes === undefined || changes.some(({ table }) => table === 'clusters'))
         this.#lock.follow(view)
     })
@@ -160,7 +160,7 @@ export class LocalManager {
   async stop(): Promise<void> {
     const role = this.#role
     this.#role = undefined
-    if (role !== undefined) this.#tellWatchers(role, RESET)
+    if (role !== undefined) this.#notifyWatchers(role, RESET)
     await role?.close()
     this.#options.exchangeImages()?.reclaimPort()
   }
@@ -251,7 +251,7 @@ export class LocalManager {
     )
   }
 
-  #tellWatchers({ shell }: ManagerRole, deliveries: readonly Delivery[]): void {
+  #notifyWatchers({ shell }: ManagerRole, deliveries: readonly Delivery[]): void {
     for (const watcher of this.#watchers) watcher(deliveries, shell.view())
   }
 }

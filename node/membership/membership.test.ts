@@ -6,7 +6,7 @@
  * - `force-new-cluster` has created a new group without it.
  */
 import { expect, test } from 'vitest'
-import { judgeMembership } from './membership.ts'
+import { checkMembership } from './membership.ts'
 
 const OWN = { raftId: 7, epoch: 2 }
 
@@ -21,5 +21,5 @@ test.each([
   ['a later group shuts it out', { raftId: undefined, epoch: 3 }, 'shut-out'],
   ['an earlier group says nothing of it', { raftId: undefined, epoch: 1 }, 'stays'],
 ] as const)('membership: %s', (_, answer, verdict) => {
-  expect(judgeMembership(OWN, answer)).toBe(verdict)
+  expect(checkMembership(OWN, answer)).toBe(verdict)
 })

@@ -29,7 +29,7 @@ export type MembershipVerdict =
  * `answer.raftId` is the Raft id under which the other manager lists this manager, or undefined if
  * this manager is not listed.
  */
-export function judgeMembership(
+export function checkMembership(
   own: { readonly raftId: number; readonly epoch: number },
   answer: { readonly raftId: number | undefined; readonly epoch: number },
 ): MembershipVerdict {

@@ -18,7 +18,7 @@ import type { MainLoop } from '../main-loop.ts'
 import { AddressExchange } from './address-exchange.ts'
 import type { GroupMember } from './group-member.ts'
 import type { LocalManager } from './local-manager.ts'
-import { judgeMembership, type MembershipVerdict } from './membership.ts'
+import { checkMembership, type MembershipVerdict } from './membership.ts'
 import { findRelocation } from './relocation.ts'
 import { RoleFollower, type RoleStep } from './role-follower.ts'
 
@@ -53,12 +53,12 @@ export class RoleChanges {
     return this.#isChanging
   }
 
-  certified(claims: CertificateClaims): void {
-    this.#follower.certified(claims, systemRandom.integer(2 ** 20) / 2 ** 20)
+  setCertificate(claims: CertificateClaims): void {
+    this.#follower.setCertificate(claims, systemRandom.integer(2 ** 20) / 2 ** 20)
   }
 
-  wanted(change: NodeChange): void {
-    this.#follower.told(change)
+  setDesired(change: NodeChange): void {
+    this.#follower.setDesired(change)
   }
 
   /** Clears the node's desired role after the node has left its cluster. */
@@ -81,12 +81,12 @@ export class RoleChanges {
    * `isActive` is true once the node has finished starting. If a step fails, this method throws,
    * and the next call retries the step.
    */
-  async look(isActive: boolean): Promise<void> {
+  async reconcile(isActive: boolean): Promise<void> {
     const { identity, manager, loop } = this.#options
     // Exchange addresses with the other managers even if this node has not finished starting. A
     // manager that has just started might need their current addresses to find a leader.
     if (manager.role !== undefined && identity.present !== undefined)
-      this.#addresses.look(manager.role, identity.present)
+      this.#addresses.check(manager.role, identity.present)
     if (!isActive) return
     this.relocate()
     // Applies the cluster's autolock setting. This fails while there is no leader. The error is
@@ -97,7 +97,7 @@ export class RoleChanges {
     await this.exclusively(async () => {
       try {
         for (let step = this.nextStep(); step !== undefined; step = this.nextStep())
-          await this.#take(step)
+          await this.#runStep(step)
       } catch (error) {
         this.#follower.failed(loop.now().wallMs)
         throw error
@@ -136,7 +136,7 @@ export class RoleChanges {
     )
   }
 
-  async #take(step: RoleStep): Promise<void> {
+  async #runStep(step: RoleStep): Promise<void> {
     const { identity, manager, loop, log, listManagers } = this.#options
     const { present } = identity
     const { role } = manager
@@ -177,12 +177,12 @@ export class RoleChanges {
     const isMember = status?.members.some(({ raftId }) => raftId === asking?.record.raftId)
     const isAlone = status?.leaderId === 0 || isMember === false
     const isManager = status !== undefined
-    const isDue = this.#follower.isQuestionDue({ isManager, isAlone }, loop.now().wallMs)
+    const isDue = this.#follower.isMemberCheckDue({ isManager, isAlone }, loop.now().wallMs)
     if (!isDue || asking === undefined) return
     member.ask(asking).then(
       (answer) => {
         const isSame = identity.present?.record.raftId === asking.record.raftId
-        if (isSame) this.#followMembership(judgeMembership(asking.record, answer), answer.epoch)
+        if (isSame) this.#followMembership(checkMembership(asking.record, answer), answer.epoch)
       },
       (error: unknown) => {
         if (error instanceof SwarmError) this.#follower.refused(error.code)

@@ -24,7 +24,7 @@ const manager: RoleFacts = {
  */
 function follower(): RoleFollower {
   const made = new RoleFollower()
-  made.certified({ notBeforeMs: 0, notAfterMs: 1_000 }, 0)
+  made.setCertificate({ notBeforeMs: 0, notAfterMs: 1_000 }, 0)
   return made
 }
 
@@ -81,7 +81,7 @@ test('next() renews an old certificate, and waits for a while after a failure', 
 test('next() renews while the cluster wants another role, until there is a new certificate', () => {
   const made = follower()
 
-  made.told({ role: 'manager', renewCertificate: true })
+  made.setDesired({ role: 'manager', renewCertificate: true })
   const before = made.next(worker, 0)
   made.failed(0)
   const again = made.next(worker, 0)
@@ -94,7 +94,7 @@ test('next() renews while the cluster wants another role, until there is a new c
 test('next() renews if the cluster’s record is ahead of the node’s certificate', () => {
   const made = follower()
 
-  made.told({ role: 'manager', renewCertificate: false })
+  made.setDesired({ role: 'manager', renewCertificate: false })
 
   expect(made.next(worker, 0)).toBe('renew')
 })
@@ -102,7 +102,7 @@ test('next() renews if the cluster’s record is ahead of the node’s certifica
 test('a manager without a leader asks repeatedly whether it is a member', () => {
   const made = follower()
   const at = (wallMs: number, isAlone: boolean): boolean =>
-    made.isQuestionDue({ isManager: true, isAlone }, wallMs)
+    made.isMemberCheckDue({ isManager: true, isAlone }, wallMs)
 
   const asked = [at(0, true), at(9_999, true), at(10_000, true), at(10_001, true)]
   const again = [at(15_000, false), at(20_000, true), at(29_999, true), at(30_000, true)]
@@ -128,9 +128,9 @@ test('a removed member that should be a manager again forgets its old membership
 test('renewed() keeps wishes that arrived during the renewal', () => {
   const made = follower()
 
-  made.told({ role: 'manager', renewCertificate: true })
+  made.setDesired({ role: 'manager', renewCertificate: true })
   made.next(worker, 0)
-  made.told({ role: 'worker', renewCertificate: true })
+  made.setDesired({ role: 'worker', renewCertificate: true })
   made.renewed(0)
 
   expect(made.next({ ...worker, claims: { role: 'manager' } }, 0)).toBe('renew')
@@ -158,7 +158,7 @@ test('next() does not wait longer after a failure if the clock was set back', ()
 test('a manager without a leader asks soon even if its clock was set back', () => {
   const made = follower()
   const at = (wallMs: number): boolean =>
-    made.isQuestionDue({ isManager: true, isAlone: true }, wallMs)
+    made.isMemberCheckDue({ isManager: true, isAlone: true }, wallMs)
 
   expect([at(9_000_000), at(500), at(501), at(10_500)]).toEqual([false, true, false, true])
 })
@@ -179,15 +179,15 @@ test('a manager whose question is refused renews its certificate and takes the n
 
 test('renewals that are not urgent are spread over the period from the cluster', () => {
   const spread = new RoleFollower()
-  spread.certified({ notBeforeMs: 0, notAfterMs: 1_000_000 }, 0.5)
-  spread.told({ role: 'worker', renewCertificate: true, renewWithinMs: 1_000 })
+  spread.setCertificate({ notBeforeMs: 0, notAfterMs: 1_000_000 }, 0.5)
+  spread.setDesired({ role: 'worker', renewCertificate: true, renewWithinMs: 1_000 })
 
   expect([10, 509, 510].map((wallMs) => spread.next(worker, wallMs))).toEqual([
     undefined,
     undefined,
     'renew',
   ])
-  spread.told({ role: 'manager', renewCertificate: true, renewWithinMs: 0 })
+  spread.setDesired({ role: 'manager', renewCertificate: true, renewWithinMs: 0 })
   expect(spread.next(worker, 10)).toBe('renew')
 })
 
@@ -196,8 +196,8 @@ test('a manager that was shut out joins again when it is demoted and promoted at
   const shutOut = { ...manager, isManager: false, isShutOut: true }
   expect(roles.next(shutOut, 0)).toBeUndefined()
 
-  roles.told({ role: 'worker', renewCertificate: true })
-  roles.told({ role: 'manager', renewCertificate: false })
+  roles.setDesired({ role: 'worker', renewCertificate: true })
+  roles.setDesired({ role: 'manager', renewCertificate: false })
 
   expect(roles.next(shutOut, 1)).toBe('forget-member')
   expect(roles.next({ ...shutOut, isShutOut: false, raftId: 0, hasLog: false }, 2)).toBe(
@@ -207,8 +207,8 @@ test('a manager that was shut out joins again when it is demoted and promoted at
 
 test('a demotion from before the shut-out does not remove a manager’s log', () => {
   const roles = follower()
-  roles.told({ role: 'worker', renewCertificate: true })
-  roles.told({ role: 'manager', renewCertificate: false })
+  roles.setDesired({ role: 'worker', renewCertificate: true })
+  roles.setDesired({ role: 'manager', renewCertificate: false })
 
   expect(roles.next({ ...manager, isManager: false, isShutOut: true }, 0)).toBeUndefined()
 })

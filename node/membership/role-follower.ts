@@ -12,7 +12,7 @@
  * "demoted" also apply if the node learns of its demotion only from a refused request.
  */
 import type { Code } from '../../lib/errors.ts'
-import { type Life, renewalMs } from '../../manager/ca/certificate-life.ts'
+import { renewalMs, type Validity } from '../../manager/ca/certificate-life.ts'
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
 import type { NodeChange } from '../../proto/gen/dispatcher.ts'
 
@@ -28,7 +28,7 @@ const RENEW_AGAIN_MS = 600_000
  * How long a manager must be without a leader before it asks other managers whether it is still a
  * member of the Raft group.
  */
-const ALONE_MS = 10_000
+const LEADERLESS_MS = 10_000
 
 /** The inputs that RoleFollower uses to choose the next step toward the node's desired role. */
 export type RoleFacts = {
@@ -88,25 +88,25 @@ export class RoleFollower {
    * `force-new-cluster`. The log is obsolete then, but it is kept until an operator gives it up by
    * demoting this node. A later promotion does not clear the flag.
    */
-  #isLogGivenUp = false
+  #canDeleteLog = false
   /**
    * The wall-clock time at which this manager lost its leader. After a delay, the manager asks the
    * others whether it is still a Raft member. Each such question resets this time. Undefined while
    * there is a leader.
    */
-  #aloneSinceMs: number | undefined
+  #leaderlessSinceMs: number | undefined
   /** When the certificate is due for routine renewal, in wall-clock time. */
   #renewAtMs = Number.POSITIVE_INFINITY
   /**
    * The wall-clock time at which this node first learned that the managers want it to renew its
    * certificate. Not set for a renewal that is part of a role change.
    */
-  #toRenewSinceMs: number | undefined
+  #renewRequestedMs: number | undefined
   /**
    * A per-node jitter from 0 to 1, so that nodes do not all renew their certificates at the same
    * time.
    */
-  #fraction = 0
+  #jitter = 0
   /** The wall-clock time at which a role change or certificate renewal last failed. */
   #failedMs = Number.NEGATIVE_INFINITY
   #renewedMs = Number.NEGATIVE_INFINITY
@@ -115,18 +115,18 @@ export class RoleFollower {
    * Records the validity period of the node's current certificate. `fraction` is a per-node jitter
    * from 0 to 1, so that nodes do not all renew their certificates at the same time.
    */
-  certified(claims: Life, fraction: number): void {
+  setCertificate(claims: Validity, fraction: number): void {
     this.#renewAtMs = renewalMs(claims, fraction)
-    this.#fraction = fraction
+    this.#jitter = fraction
   }
 
   /**
    * Records the node's desired role and whether it must renew its certificate. The agent receives
    * both from a manager.
    */
-  told(wanted: Wanted): void {
+  setDesired(wanted: Wanted): void {
     this.#wanted = wanted
-    if (this.#isShutOut && wanted.role === 'worker') this.#isLogGivenUp = true
+    if (this.#isShutOut && wanted.role === 'worker') this.#canDeleteLog = true
   }
 
   /**
@@ -139,11 +139,11 @@ export class RoleFollower {
     if (claims.role === 'worker' && raftId !== 0) return 'forget-member'
     this.#isShutOut = isShutOut
     if (isShutOut && isManager) return 'stop'
-    if (!isShutOut) this.#isLogGivenUp = false
-    if (this.#isLogGivenUp) return 'forget-member'
+    if (!isShutOut) this.#canDeleteLog = false
+    if (this.#canDeleteLog) return 'forget-member'
     if (raftId === 0) this.#isRemoved = false
     if (this.#isRemoved && !isShutOut) return isManager ? 'stop' : 'forget-member'
-    if (this.#isOld(wallMs) || this.#isAnotherWanted(claims.role, wallMs)) {
+    if (this.#isRoutineRenewalDue(wallMs) || this.#isRequestedRenewalDue(claims.role, wallMs)) {
       this.#renewing = this.#wanted
       return 'renew'
     }
@@ -158,17 +158,17 @@ export class RoleFollower {
    * Whether it is time for this manager to ask the others if it is still a Raft member. Polling is
    * necessary because a removed member gets no notification. The checks are rate-limited.
    */
-  isQuestionDue(
+  isMemberCheckDue(
     facts: { readonly isManager: boolean; readonly isAlone: boolean },
     wallMs: number,
   ): boolean {
     if (!facts.isManager || !facts.isAlone) {
-      this.#aloneSinceMs = undefined
+      this.#leaderlessSinceMs = undefined
       return false
     }
-    this.#aloneSinceMs ??= wallMs
-    if (isWithin(ALONE_MS, this.#aloneSinceMs, wallMs)) return false
-    this.#aloneSinceMs = wallMs
+    this.#leaderlessSinceMs ??= wallMs
+    if (isWithin(LEADERLESS_MS, this.#leaderlessSinceMs, wallMs)) return false
+    this.#leaderlessSinceMs = wallMs
     return true
   }
 
@@ -194,7 +194,7 @@ export class RoleFollower {
     this.#renewedMs = wallMs
     if (this.#wanted === this.#renewing) this.#wanted = undefined
     this.#renewing = undefined
-    this.#toRenewSinceMs = undefined
+    this.#renewRequestedMs = undefined
   }
 
   /**
@@ -205,7 +205,7 @@ export class RoleFollower {
     this.#failedMs = wallMs
   }
 
-  #isOld(wallMs: number): boolean {
+  #isRoutineRenewalDue(wallMs: number): boolean {
     return (
       wallMs >= this.#renewAtMs &&
       !isWithin(RENEW_RETRY_MS, this.#failedMs, wallMs) &&
@@ -218,14 +218,14 @@ export class RoleFollower {
    * the node renews immediately. After a root CA rotation, each node first waits for its own delay,
    * so that the renewals do not overload the managers.
    */
-  #isAnotherWanted(role: CertificateClaims['role'], wallMs: number): boolean {
+  #isRequestedRenewalDue(role: CertificateClaims['role'], wallMs: number): boolean {
     const wanted = this.#wanted
     if (wanted === undefined) return false
     if (wanted.role !== role) return true
     if (!wanted.renewCertificate) return false
-    this.#toRenewSinceMs ??= wallMs
-    const waitMs = this.#fraction * (wanted.renewWithinMs ?? 0)
-    return !isWithin(waitMs, this.#toRenewSinceMs, wallMs)
+    this.#renewRequestedMs ??= wallMs
+    const waitMs = this.#jitter * (wanted.renewWithinMs ?? 0)
+    return !isWithin(waitMs, this.#renewRequestedMs, wallMs)
   }
 }
 

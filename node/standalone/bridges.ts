@@ -88,7 +88,7 @@ export class Bridges {
    * Sets up these containers' networks on the host, and updates the DNS names that the containers
    * use to reach each other.
    */
-  async tell(containers: readonly StandaloneContainer[]): Promise<void> {
+  async apply(containers: readonly StandaloneContainer[]): Promise<void> {
     const tables = planBridgeTables(this.list(), containers)
     const nameServers = new Map(
       containers.map(({ id, task }) => [id, task?.spec?.container?.dns?.nameservers ?? []]),

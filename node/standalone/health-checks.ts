@@ -5,12 +5,12 @@
 import {
   beginProbe,
   endProbe,
-  isNews,
+  type HealthMonitor,
   type Now,
-  newWatch,
+  newHealthMonitor,
   type ProbeResult,
   schedule,
-  type Watch,
+  shouldReport,
 } from '../../agent/health.ts'
 import type { Probe, ProbeOutcome } from '../../agent/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -33,13 +33,17 @@ const TIMER_MS_MAX = 2 ** 31 - 1
 export class HealthChecks {
   readonly #options: HealthChecksOptions
   readonly #ended = new AbortController()
-  #watch: Watch
+  #watch: HealthMonitor
   #timer: NodeJS.Timeout | undefined
 
   constructor(options: HealthChecksOptions) {
     this.#options = options
-    this.#watch = schedule(newWatch(options.check, options.health), options.startedMs, readNow())
-    this.#plan()
+    this.#watch = schedule(
+      newHealthMonitor(options.check, options.health),
+      options.startedMs,
+      readNow(),
+    )
+    this.#schedule()
   }
 
   stop(): void {
@@ -47,7 +51,7 @@ export class HealthChecks {
     this.#ended.abort()
   }
 
-  #plan(): void {
+  #schedule(): void {
     const { nextMs = 0 } = this.#watch.schedule ?? {}
     const delayMs = Math.min(TIMER_MS_MAX, Math.max(0, nextMs - readNow().nowMs))
     this.#timer = setTimeout(() => void this.#check(), delayMs)
@@ -61,8 +65,8 @@ export class HealthChecks {
     if (this.#ended.signal.aborted) return
     const before = this.#watch.health
     this.#watch = endProbe(this.#watch, result, readNow())
-    if (isNews(before, this.#watch.health)) onHealth(this.#watch.health)
-    this.#plan()
+    if (shouldReport(before, this.#watch.health)) onHealth(this.#watch.health)
+    this.#schedule()
   }
 }
 

@@ -8,7 +8,7 @@ import type { Config } from '../config.ts'
 import { Bridges } from './bridges.ts'
 import { newContainerFiles, newNetworkFiles } from './record-files.ts'
 import { NodeStandalone } from './standalone-containers.ts'
-import { SwarmPlaces } from './swarm-places.ts'
+import { SwarmAttachments } from './swarm-attachments.ts'
 
 /**
  * Loads this node's containers and networks, and returns the object that manages them. Returns
@@ -25,7 +25,7 @@ export async function openStandalone({
 }): Promise<NodeStandalone | undefined> {
   const { standalone, inspection, volumes } = runtime
   if (standalone === undefined || inspection === undefined) return undefined
-  const places = new SwarmPlaces(standalone)
+  const places = new SwarmAttachments(standalone)
   const ownLog = log.child({ component: 'standalone' })
   const containers = new NodeStandalone({
     places,

@@ -86,7 +86,7 @@ test('a container starts, ends with its exit code, starts again and is removed',
 
 test('a container with automatic removal stays until its output was read', async () => {
   const { id } = await containers.create(wanted('', { autoRemove: true }))
-  const visit = containers.visit(id, 0, forever)
+  const visit = containers.waitForStart(id, 0, forever)
   const removed = containers.wait(id, 'removed', forever)
   await containers.start(id)
   const { end } = await visit

@@ -4,7 +4,7 @@
  * `agent/standalone.ts` defines the rules. Containers keep running while the daemon is down, and
  * the daemon adopts them when it restarts.
  */
-import { withAddresses, withJoined, withoutAddresses } from '../../agent/attachments.ts'
+import { withAddresses, withJoinedNetworks, withoutAddresses } from '../../agent/attachments.ts'
 import { holdsAddress, newAddressConflict, withBridgeAddresses } from '../../agent/bridges.ts'
 import { findCheck } from '../../agent/health.ts'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
@@ -33,11 +33,11 @@ import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type {
   StandaloneContainers,
-  StandaloneEnd,
   StandaloneEvent,
+  StandaloneExit,
+  StandaloneRun,
   StandaloneStop,
   StandaloneUpdate,
-  StandaloneVisit,
   StandaloneWait,
   WantedEndpoint,
   WantedStandalone,
@@ -78,7 +78,7 @@ import { inStartOrder, isLinkVariable, withLinks, withLiveLinks } from './links.
 import { newContainer } from './new-container.ts'
 import type { RecordFiles } from './record-files.ts'
 import { newStartFailure } from './start-failure.ts'
-import type { SwarmPlaces } from './swarm-places.ts'
+import type { SwarmAttachments } from './swarm-attachments.ts'
 
 export type StandaloneContainersOptions = {
   readonly runtime: Pick<Runtime, 'list' | 'probe' | 'remove'> & {
@@ -89,7 +89,7 @@ export type StandaloneContainersOptions = {
   readonly removeVolume: (name: string) => Promise<void>
   readonly files: RecordFiles<StandaloneContainer>
   readonly bridges: Bridges
-  readonly places: SwarmPlaces
+  readonly places: SwarmAttachments
   readonly log: Log
 }
 
@@ -169,7 +169,7 @@ export class NodeStandalone implements StandaloneContainers {
     // even on a node without local networks.
     const all = this.#listPlanned()
     if (this.listNetworks().length + all.length > 0)
-      await this.#options.bridges.tell(all).catch((error: unknown) => {
+      await this.#options.bridges.apply(all).catch((error: unknown) => {
         log.warn({ error }, 'could not set up the networks of this node')
       })
     void this.#startAll()
@@ -227,15 +227,15 @@ export class NodeStandalone implements StandaloneContainers {
     const { runtime, files } = this.#options
     const name = wanted.name || newRandomName(systemRandom, (each) => this.#hasName(each))
     this.#refuseName(name)
-    const container = this.#place(
+    const container = this.#allocateAddresses(
       newContainer({ ...wanted, name }, systemRandom, Date.now()),
       wanted.endpoints,
     )
     const { id, task = emptyTask, options = emptyStandaloneOptions } = container
     this.#planned.set(id, container)
     try {
-      if (task.networks.length > 0) await this.#options.bridges.tell(this.#listPlanned())
-      await runtime.standalone.prepare(withJoined(task), options)
+      if (task.networks.length > 0) await this.#options.bridges.apply(this.#listPlanned())
+      await runtime.standalone.prepare(withJoinedNetworks(task), options)
       files.save(container)
     } catch (error) {
       await runtime.remove(id).catch(() => undefined)
@@ -246,7 +246,7 @@ export class NodeStandalone implements StandaloneContainers {
     }
     const held = new HeldContainer(container)
     this.#held.set(id, held)
-    this.#tell(held, 'create')
+    this.#emit(held, 'create')
     return container
   }
 
@@ -270,7 +270,7 @@ export class NodeStandalone implements StandaloneContainers {
     if (await this.#cancelRestart(held)) return true
     if (!isAlive(held.status)) return false
     await this.#end(held, stop)
-    this.#tell(held, 'stop')
+    this.#emit(held, 'stop')
     return true
   }
 
@@ -283,7 +283,7 @@ export class NodeStandalone implements StandaloneContainers {
     } finally {
       held.isRestarting = false
     }
-    this.#tell(held, 'restart')
+    this.#emit(held, 'restart')
   }
 
   async signal(id: string, number: number): Promise<void> {
@@ -300,7 +300,7 @@ export class NodeStandalone implements StandaloneContainers {
     // Resume a paused container so that it can act on the signal. If the signal was SIGKILL, the
     // container's processes may already be gone. Resuming then fails, and the error can be ignored.
     if (isEnd && held.status.state === 'paused') await this.resume(id).catch(() => undefined)
-    this.#tell(held, 'kill', { signal: String(number) })
+    this.#emit(held, 'kill', { signal: String(number) })
     if (number === SIGKILL) await untilEnded(held)
   }
 
@@ -314,7 +314,7 @@ export class NodeStandalone implements StandaloneContainers {
       // Health checks are stopped, because they cannot run in a paused container.
       held.checks?.stop()
       this.#setStatus(held, { ...held.status, state: 'paused' })
-      this.#tell(held, 'pause')
+      this.#emit(held, 'pause')
     })
   }
 
@@ -328,7 +328,7 @@ export class NodeStandalone implements StandaloneContainers {
       await this.#options.runtime.standalone.resume(id)
       this.#setStatus(held, { ...held.status, state: 'running' })
       await this.#watchHealth(held)
-      this.#tell(held, 'unpause')
+      this.#emit(held, 'unpause')
     })
   }
 
@@ -349,9 +349,9 @@ export class NodeStandalone implements StandaloneContainers {
       const renamed = { ...held.container, name, task: { ...task, serviceAnnotations } }
       if (isOnSwarm(renamed)) this.#options.places.check(renamed)
       this.#change(held, renamed)
-      if (isAlive(held.status)) await this.#tellNames(held)
+      if (isAlive(held.status)) await this.#updateNames(held)
       if (isAlive(held.status)) this.#options.places.hold(held.container)
-      this.#tell(held, 'rename', { oldName: `/${oldName}` })
+      this.#emit(held, 'rename', { oldName: `/${oldName}` })
     })
   }
 
@@ -375,7 +375,7 @@ export class NodeStandalone implements StandaloneContainers {
       const task = { ...emptyTask, ...held.container.task, spec: { ...spec, resources } }
       await this.#options.runtime.standalone.update(task, options)
       this.#change(held, { ...held.container, task, options, hostConfig })
-      this.#tell(held, 'update')
+      this.#emit(held, 'update')
     })
   }
 
@@ -401,7 +401,7 @@ export class NodeStandalone implements StandaloneContainers {
     }
   }
 
-  async wait(id: string, condition: StandaloneWait, signal: AbortSignal): Promise<StandaloneEnd> {
+  async wait(id: string, condition: StandaloneWait, signal: AbortSignal): Promise<StandaloneExit> {
     const held = this.#get(id)
     const { runs, finishedMs } = held.status
     const first = { runs, finishedMs, wasAlive: isAlive(held.status) }
@@ -417,7 +417,7 @@ export class NodeStandalone implements StandaloneContainers {
     }, signal)
   }
 
-  async visit(id: string, runs: number, signal: AbortSignal): Promise<StandaloneVisit> {
+  async waitForStart(id: string, runs: number, signal: AbortSignal): Promise<StandaloneRun> {
     const held = this.#get(id)
     held.visits += 1
     let isOver = false
@@ -457,7 +457,7 @@ export class NodeStandalone implements StandaloneContainers {
     for (const container of this.list())
       if (isOn(container, id)) await this.disconnect(container.id, id)
     bridges.remove(id)
-    await bridges.tell(this.#listPlanned())
+    await bridges.apply(this.#listPlanned())
   }
 
   async connect(id: string, { settings, ...endpoint }: WantedConnection): Promise<void> {
@@ -478,9 +478,11 @@ export class NodeStandalone implements StandaloneContainers {
           `endpoint with name ${container.name} already exists in network ${this.#networkName(networkId)}`,
         )
       this.#refuseLiveMacvlan(held, networkId)
-      const placed = this.#place(withSettings(container, networkId, settings), [endpoint])
+      const placed = this.#allocateAddresses(withSettings(container, networkId, settings), [
+        endpoint,
+      ])
       await this.#reconnect(held, isAlive(held.status) ? this.#withAllAddresses(placed) : placed)
-      this.#tell(held, 'connect', { networkId, network: this.#networkName(networkId) })
+      this.#emit(held, 'connect', { networkId, network: this.#networkName(networkId) })
     })
   }
 
@@ -503,7 +505,7 @@ export class NodeStandalone implements StandaloneContainers {
         endpoints: container.endpoints.filter(isOther),
         options: { ...options, onBridge: options.onBridge && networkId !== DEFAULT_NETWORK },
       })
-      this.#tell(held, 'disconnect', { networkId, network: this.#networkName(networkId) })
+      this.#emit(held, 'disconnect', { networkId, network: this.#networkName(networkId) })
     })
   }
 
@@ -578,7 +580,7 @@ export class NodeStandalone implements StandaloneContainers {
    * already holds a requested static address, allocation on that network is postponed until this
    * container starts.
    */
-  #place(
+  #allocateAddresses(
     container: StandaloneContainer,
     endpoints: readonly WantedEndpoint[],
   ): StandaloneContainer {
@@ -617,8 +619,8 @@ export class NodeStandalone implements StandaloneContainers {
       this.#planned.set(container.id, container)
       // Set up both the container's old and new networks on the host. The new ones must exist
       // before the container joins them. The old ones must remain until it has left them.
-      await bridges.tell(this.#listPlanned())
-      await runtime.standalone.connect(withJoined(task), options)
+      await bridges.apply(this.#listPlanned())
+      await runtime.standalone.connect(withJoinedNetworks(task), options)
       this.#change(held, { ...container, status: held.status })
     } finally {
       this.#planned.delete(wanted.id)
@@ -653,7 +655,7 @@ export class NodeStandalone implements StandaloneContainers {
     const { id, options = emptyStandaloneOptions } = held.container
     const task = withLiveLinks(held.container, this.list())
     await this.#options.runtime.standalone
-      .connect(withJoined(task), options)
+      .connect(withJoinedNetworks(task), options)
       .catch((error: unknown) => {
         this.#options.log.warn({ container: id, error }, 'container still has a link to the swarm')
       })
@@ -661,9 +663,9 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /** Updates the DNS names on the container's networks after it starts or exits. */
-  async #tellNames({ container }: HeldContainer): Promise<void> {
+  async #updateNames({ container }: HeldContainer): Promise<void> {
     if ((container.task?.networks.length ?? 0) === 0) return
-    await this.#options.bridges.tell(this.#listPlanned()).catch((error: unknown) => {
+    await this.#options.bridges.apply(this.#listPlanned()).catch((error: unknown) => {
       this.#options.log.warn({ container: container.id, error }, 'could not update DNS names')
     })
   }
@@ -736,10 +738,10 @@ export class NodeStandalone implements StandaloneContainers {
       const placed = this.#withAllAddresses(before)
       if (placed !== before) {
         this.#change(held, placed)
-        await this.#options.bridges.tell(this.#listPlanned())
+        await this.#options.bridges.apply(this.#listPlanned())
       }
       const container = await this.#join(placed)
-      const task = withJoined(withLinks(container, this.list()))
+      const task = withJoinedNetworks(withLinks(container, this.list()))
       if (container !== before) {
         this.#change(held, container)
         await standalone.connect(task, options)
@@ -747,9 +749,9 @@ export class NodeStandalone implements StandaloneContainers {
       const started = await standalone.start(task, options)
       const hasCheck = findCheckOf(container, started.imageCheck) !== undefined
       this.#setStatus(held, afterStart(held.status, started, { wallMs, isByUser, hasCheck }))
-      await this.#tellNames(held)
+      await this.#updateNames(held)
       await this.#watchHealth(held, started.imageCheck)
-      this.#tell(held, 'start')
+      this.#emit(held, 'start')
     } catch (cause) {
       const failure = newStartFailure(cause, held.container, this.list())
       // Record the failed start, unless a user interrupted it. A user can stop or remove a
@@ -770,7 +772,7 @@ export class NodeStandalone implements StandaloneContainers {
     if (held.status.state === 'paused') await this.resume(id)
     const own = task?.spec?.container?.stopGraceMs
     const { stopSignal = '' } = task?.spec?.container ?? {}
-    this.#tell(held, 'kill', { signal: String(signal ?? parseSignal(stopSignal)) })
+    this.#emit(held, 'kill', { signal: String(signal ?? parseSignal(stopSignal)) })
     await this.#options.runtime.inspection.stop(id, { signal, graceMs: graceMs ?? own })
     await untilEnded(held)
   }
@@ -804,14 +806,14 @@ export class NodeStandalone implements StandaloneContainers {
       const isAgain = !held.isRestarting && mustRestart(container, held.isEnding)
       this.#setStatus(held, isAgain ? toRestart(status) : status)
       const seconds = Math.max(0, Math.floor((status.finishedMs - status.startedMs) / 1_000))
-      if (exit.oomKilled) this.#tell(held, 'oom')
-      this.#tell(held, 'die', {
+      if (exit.oomKilled) this.#emit(held, 'oom')
+      this.#emit(held, 'die', {
         execDuration: String(seconds),
         exitCode: String(status.exitCode),
       })
       if (isAgain) this.#planRestart(held)
       else if (!held.isRestarting) this.#leave(held)
-      await this.#tellNames(held)
+      await this.#updateNames(held)
     })
     const { autoRemove } = held.container.options ?? emptyStandaloneOptions
     if (autoRemove && !held.isRestarting && !isAlive(held.status)) await this.#autoRemove(held)
@@ -872,7 +874,7 @@ export class NodeStandalone implements StandaloneContainers {
     this.#held.delete(container.id)
     held.isRemoved = true
     if (hasVolumes) await this.#removeVolumes(container)
-    this.#tell(held, 'destroy')
+    this.#emit(held, 'destroy')
     held.changed()
   }
 
@@ -906,7 +908,7 @@ export class NodeStandalone implements StandaloneContainers {
   #setHealth(held: HeldContainer, health: Health): void {
     const before = held.status.health?.state
     this.#setStatus(held, withHealth(held.status, health))
-    if (health.state !== before) this.#tell(held, `health_status: ${health.state}`)
+    if (health.state !== before) this.#emit(held, `health_status: ${health.state}`)
   }
 
   #setStatus(held: HeldContainer, status: StandaloneStatus): void {
@@ -964,7 +966,7 @@ export class NodeStandalone implements StandaloneContainers {
     )
   }
 
-  #tell(
+  #emit(
     held: HeldContainer,
     action: string,
     attributes: Readonly<Record<string, string>> = {},

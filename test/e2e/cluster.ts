@@ -15,7 +15,7 @@ import {
   type Host,
   mustTsswarm,
   newState,
-  type QuickstartPlace,
+  type QuickstartLocation,
   removeAll,
   type Size,
   type State,
@@ -363,7 +363,7 @@ export async function openCluster(
   number: number,
   { strangers = 0, runtime = 'containerd', program, flags = [], prepare, ...size }: ClusterOptions,
 ): Promise<Cluster> {
-  const place: QuickstartPlace = {
+  const place: QuickstartLocation = {
     folder: `/var/tmp/tsswarm-cluster-${number}`,
     net: { prefix: `tse${number}`, number: 80 + 2 * number },
   }

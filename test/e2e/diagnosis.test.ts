@@ -142,7 +142,7 @@ test('a deleted entry is reported as missing in the kernel', async () => {
   ip('-n', `ts-${hash}-net-front`, 'neighbour', 'delete', '10.9.0.3', 'dev', 'vx0')
   expect(await compare()).toContain('missing endpoint 10.9.0.3')
 
-  await host.mendNetwork()
+  await host.repairNetwork()
   expect(await compare()).toEqual([])
   await host.detachNetwork('t0')
 })

@@ -371,11 +371,11 @@ test.each([
     start()
     const before = outputIn(HOST, ...list)
     expect(await callBlocked(namespace, INTERNET_ADDRESS, 7000)).not.toBe(HOST_ADDRESS)
-    await host.mendNetwork()
+    await host.repairNetwork()
     expect(await look()).toEqual(open)
 
     reload()
-    await host.mendNetwork()
+    await host.repairNetwork()
     expect(await look()).toEqual(open)
     await host.removeNetwork()
     expect(outputIn(HOST, ...list)).toBe(before)
@@ -665,11 +665,11 @@ test('a new route of the host is reported', async () => {
   const host = await openHost()
   const onChange = vi.fn()
   host.watchNetworks(onChange)
-  await host.mendNetwork()
+  await host.repairNetwork()
   expect(onChange).not.toHaveBeenCalled()
 
   ip('-n', HOST, 'route', 'add', '10.0.0.0/16', 'via', INTERNET_ADDRESS)
-  await host.mendNetwork()
+  await host.repairNetwork()
   expect(onChange).toHaveBeenCalledOnce()
 
   ip('-n', HOST, 'route', 'delete', '10.0.0.0/16')

@@ -143,7 +143,7 @@ test('a task keeps its address over a restart of the daemon, and a missing link 
   expect((await attach(host, 't2')).ownAddress).not.toBe(before.ownAddress)
 
   ip('-n', before.namespace, 'link', 'delete', 'eth0')
-  await host.host.mendNetwork()
+  await host.host.repairNetwork()
   await serve(before.namespace, 80)
   expect(await call(ROUTER, before.ownAddress ?? '', 80)).toBe(ROUTER_ADDRESS)
   const [config] = host.host.configNetworks.list()

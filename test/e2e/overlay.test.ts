@@ -57,7 +57,7 @@ test('nodes with IPv6 addresses use a tunnel over IPv6, which follows address ch
   const addresses = hosts.map((_, at) => `fd99::${at + 1}`)
   for (const [at, { namespace }] of hosts.entries())
     ip('-n', namespace, 'address', 'add', `${addresses[at]}/64`, 'dev', 'eth0', 'nodad')
-  for (const { host } of hosts) await host.mendNetwork()
+  for (const { host } of hosts) await host.repairNetwork()
 
   told.members = told.members.map((member) => {
     const nodeAddr = addresses[hosts.indexOf(member.host)] ?? ''
@@ -111,7 +111,7 @@ test('a route that a VPN adds later belongs to the networks that the swarm avoid
   ip('-n', namespace, 'route', 'add', '10.77.0.0/16', 'via', OUTSIDE_ADDRESS)
   onTestFinished(() => void ip('-n', namespace, 'route', 'del', '10.77.0.0/16'))
 
-  await host.mendNetwork()
+  await host.repairNetwork()
 
   expect(host.facts.routes).toContain('10.77.0.0/16')
 })
@@ -179,7 +179,7 @@ test('an encrypted network refuses unencrypted packets, and outlives the daemon 
   if (here === undefined) throw new Error('there are three hosts')
   const before = here.host.describePaths().keys
   await restartDaemon(here)
-  await here.host.mendNetwork()
+  await here.host.repairNetwork()
   expect(here.host.describePaths().keys).toEqual(before)
   expect(await call(first, '10.9.0.3', 80)).toBe('10.9.0.2')
 })
@@ -190,7 +190,7 @@ test('tasks of a host with ufw find names, and do not reach other ports of the h
   onTestFinished(() => disableUfw(namespace))
   addNetwork('front')
   const [task = ''] = await addTasks('front', [[0, 2]])
-  await host?.mendNetwork()
+  await host?.repairNetwork()
   await serve(namespace, 7_001)
 
   expect(lookUp(task, 't2')).toContain('10.9.0.2')
@@ -262,13 +262,13 @@ test('a new daemon adopts existing networks, and restores deleted parts', async 
 
   outputIn(host.namespace, 'nft', 'flush', 'ruleset')
   ip('-n', segment, 'link', 'delete', 'vx0')
-  await host.host.mendNetwork()
+  await host.host.repairNetwork()
   expect(outputIn(host.namespace, 'nft', 'list', 'ruleset')).toBe(before[2])
   expect(await call(first, '10.9.0.3', 80)).toBe('10.9.0.2')
 
   ip('netns', 'delete', segment)
   await vi.waitFor(() => expect(ip('-n', first, 'link')).not.toContain('eth0'))
-  await host.host.mendNetwork()
+  await host.host.repairNetwork()
   expect(await call(first, '10.9.0.3', 80)).toBe('10.9.0.2')
 })
 

@@ -7,7 +7,7 @@ import { spawn } from 'node:child_process'
 import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { type ApiAnswer, callApi } from '../../deploy/quickstart/api.ts'
+import { type ApiResponse, callApi } from '../../deploy/quickstart/api.ts'
 import { TSSWARM, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { isAlive, kill, killAll, removeFolder } from '../../deploy/quickstart/processes.ts'
 import { asJson, asList, messageOf } from './cluster.ts'
@@ -175,7 +175,7 @@ export class ProcessCluster {
     method: 'GET' | 'POST' | 'DELETE',
     path: string,
     body?: unknown,
-  ): Promise<ApiAnswer> {
+  ): Promise<ApiResponse> {
     return callApi({ socket: host.socket, method, path, body, timeoutMs: CONVERGE_MS })
   }
 

@@ -121,7 +121,7 @@ test('a port for an address or interface is open only there, and follows changes
     ])
   const change = async (...words: readonly string[]): Promise<void> => {
     ip('-n', first.namespace, 'address', ...words)
-    await first.host.mendNetwork()
+    await first.host.repairNetwork()
   }
   expect(await call(OUTSIDE, first.address, 8_080)).toBe('ECONNREFUSED')
 
@@ -168,7 +168,7 @@ test('in mode host a port is refused if the node lacks the address, and follows 
   await open({ interface: 'eth0' })
   expect(await call(OUTSIDE, first.address, 8_080)).toBe(OUTSIDE_ADDRESS)
   ip('-n', first.namespace, 'address', 'add', '198.18.246.42/32', 'dev', 'eth0')
-  await first.host.mendNetwork()
+  await first.host.repairNetwork()
   expect(await call(OUTSIDE, '198.18.246.42', 8_080)).toBe(OUTSIDE_ADDRESS)
 })
 

@@ -15,7 +15,7 @@ import {
   Offers,
 } from '../../manager/ca/certificate-life.ts'
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
-import { judgeMembership } from '../../node/membership/membership.ts'
+import { checkMembership } from '../../node/membership/membership.ts'
 import { RoleFollower, type RoleStep } from '../../node/membership/role-follower.ts'
 import type { Caller as Asker, WriteReply } from '../../proto/gen/control.ts'
 import type { NodeChange } from '../../proto/gen/dispatcher.ts'
@@ -39,7 +39,7 @@ export class Life {
     this.#world = world
     this.#node = node
     this.#random = random
-    if (node.claims !== undefined) this.#roles.certified(node.claims, random.fraction())
+    if (node.claims !== undefined) this.#roles.setCertificate(node.claims, random.fraction())
   }
 
   /** Whether a role, membership or certificate change is in progress. */
@@ -57,7 +57,7 @@ export class Life {
 
   told(change: NodeChange): void {
     this.#trust(change.trustRootPem)
-    this.#roles.told(change)
+    this.#roles.setDesired(change)
   }
 
   /**
@@ -136,7 +136,7 @@ export class Life {
       isManager: manager !== undefined,
       isAlone: status?.leaderId === 0 || isMember === false,
     }
-    if (!this.#roles.isQuestionDue(facts, this.#node.wallMs())) return
+    if (!this.#roles.isMemberCheckDue(facts, this.#node.wallMs())) return
     let epoch = 0
     this.#askManagers<WriteReply>(
       MEMBERS_MS,
@@ -153,7 +153,7 @@ export class Life {
   }
 
   #followMembership(answer: { readonly raftId: number | undefined; readonly epoch: number }): void {
-    const verdict = judgeMembership(this.#node, answer)
+    const verdict = checkMembership(this.#node, answer)
     switch (verdict) {
       case 'stays':
         break
@@ -188,7 +188,7 @@ export class Life {
 
   #certified(claims: SimCertificate): void {
     this.#node.claims = claims
-    this.#roles.certified(claims, this.#random.fraction())
+    this.#roles.setCertificate(claims, this.#random.fraction())
     this.#roles.renewed(this.#node.wallMs())
     this.#world.trace(`${this.#node.id} has the certificate of a ${claims.role}`)
     this.#node.describe()

@@ -5,7 +5,7 @@
  * the containers too.
  */
 import { Agent, type AgentOutput } from '../../agent/agent.ts'
-import type { NetworkNews } from '../../agent/networks.ts'
+import type { NetworkUpdate } from '../../agent/networks.ts'
 import { isDiskError } from '../../lib/disk.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -1357,7 +1357,7 @@ export class SimNode {
    * the kernel. The delay is constant, so configurations take effect in the order in which they
    * arrived.
    */
-  #setNetworks({ told, mark }: NetworkNews): void {
+  #setNetworks({ told, mark }: NetworkUpdate): void {
     const daemon = this.#daemon
     this.#world.schedule.after(KERNEL_MS, () => {
       if (this.#daemon !== daemon) return

@@ -33,7 +33,7 @@ export type AttachmentOptions = {
 }
 
 /** How often an attached client checks that the container still exists, in milliseconds. */
-const LOOK_MS = 5_000
+const CHECK_INTERVAL_MS = 5_000
 
 /**
  * Creates the named pipe (FIFO) for the container's input in the task's folder and returns its
@@ -53,7 +53,7 @@ export class Attachment implements Session {
   readonly pid: number
   readonly #options: AttachmentOptions
   readonly #input: Socket | undefined
-  readonly #left = new AbortController()
+  readonly #detached = new AbortController()
   readonly #exitCode: Promise<number>
 
   constructor(options: AttachmentOptions) {
@@ -67,7 +67,7 @@ export class Attachment implements Session {
     const { logFolder: folder, lifecycle, taskId, attach } = this.#options
     if (!attach.hasStdout && !attach.hasStderr) return
     const isOver = async (): Promise<boolean> => !lifecycle.isLive(taskId)
-    const options = { ...attach, signal: this.#left.signal }
+    const options = { ...attach, signal: this.#detached.signal }
     for await (const { stream, text } of followPieces({ folder, isOver }, options))
       await take({ kind: stream, data: text })
   }
@@ -106,7 +106,7 @@ export class Attachment implements Session {
 
   /** Detaches the client from the container. The container's process keeps running. */
   async kill(): Promise<void> {
-    this.#left.abort()
+    this.#detached.abort()
     this.#input?.destroy()
   }
 
@@ -116,11 +116,11 @@ export class Attachment implements Session {
 
   async #wait(): Promise<number> {
     const { lifecycle, processes, taskId } = this.#options
-    while (!this.#left.signal.aborted) {
+    while (!this.#detached.signal.aborted) {
       // If the container had already exited when the client attached, skip the wait and only look
       // up the recorded exit code.
       const isOver = this.pid === 0 && !lifecycle.isLive(taskId)
-      const exit = isOver ? undefined : await lifecycle.waitForExit(taskId, LOOK_MS)
+      const exit = isOver ? undefined : await lifecycle.waitForExit(taskId, CHECK_INTERVAL_MS)
       if (exit !== undefined) return exit.exitCode
       try {
         const known = findExit(taskId, (await processes.getRecord(taskId)).labels)

@@ -9,13 +9,13 @@ import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
 import {
+  choiceOf,
   findCount,
   type JsonPlace,
   listOf,
   membersOf,
   refuse,
   textOf,
-  wordOf,
 } from '../../../lib/json-place.ts'
 import { parseJsonText } from '../../../lib/json-text.ts'
 import { decodeText } from '../../../lib/text-file.ts'
@@ -168,7 +168,7 @@ async function readNode(
   const minor = findCount(at('minor')) ?? 0
   const isSaid = textOf(at('type')) !== '' && major + minor > 0
   const numbers = isSaid
-    ? { type: wordOf(at('type'), ['b', 'c']), major, minor }
+    ? { type: choiceOf(at('type'), ['b', 'c']), major, minor }
     : await findNode(hostPath, path)
   if (numbers === undefined) throw refuse(at('path'), `there is no device at ${hostPath}`)
   const device: OciDevice = {
@@ -198,7 +198,7 @@ function parseHook(place: JsonPlace): {
   const at = membersOf(place, ['hookName', 'path', 'args', 'env', 'timeout'])
   const timeout = findCount(at('timeout'))
   return {
-    name: wordOf(at('hookName'), HOOK_NAMES),
+    name: choiceOf(at('hookName'), HOOK_NAMES),
     hook: {
       path: textOf(at('path')),
       args: listOf(at('args'), textOf),

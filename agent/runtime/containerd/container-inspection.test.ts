@@ -1,6 +1,6 @@
 /** Tests which container states allow access to the container's processes. */
 import { expect, test } from 'vitest'
-import { ContainerdInspection, type InsideOptions } from './container-inspection.ts'
+import { ContainerdInspection, type InspectionOptions } from './container-inspection.ts'
 
 function inspect(status: string, signals: number[]): ContainerdInspection {
   const options = {
@@ -9,7 +9,7 @@ function inspect(status: string, signals: number[]): ContainerdInspection {
       tasks: { kill: async ({ signal }: { signal: number }) => void signals.push(signal) },
     },
   }
-  return new ContainerdInspection(options as unknown as InsideOptions)
+  return new ContainerdInspection(options as unknown as InspectionOptions)
 }
 
 test('a paused container gets signals like a running one, and an ended one gets none', async () => {

@@ -19,7 +19,7 @@ import { isStandaloneId } from '../../../proto/standalone-id.ts'
 import type {
   Attach,
   ContainerInspection,
-  FileTaker,
+  FileReceiver,
   FileWriting,
   Session,
   Stop,
@@ -30,7 +30,13 @@ import { type ContainerdClient, inNamespace } from './client.ts'
 import type { ContainerRoot } from './container-root.ts'
 import { EndedMounts } from './ended-mounts.ts'
 import type { ExecProcesses } from './exec-processes.ts'
-import { type FindMounted, type Found, itself, O_PATH, openInRoot } from './files/open-in-root.ts'
+import {
+  type FindMounted,
+  fdPathOf,
+  O_PATH,
+  type OpenedFile,
+  openInRoot,
+} from './files/open-in-root.ts'
 import { pack } from './files/pack.ts'
 import { usingPlainArchive } from './files/plain-archive.ts'
 import { type UnpackRules, unpack } from './files/unpack.ts'
@@ -47,7 +53,7 @@ import { parseCounters, parseUsage } from './usage.ts'
 import { isWithin } from './volume/mount-table.ts'
 import type { VolumeStore } from './volume/volume-store.ts'
 
-export type InsideOptions = {
+export type InspectionOptions = {
   readonly client: ContainerdClient
   /** The parent directory of the per-task folders. */
   readonly taskDirectory: string
@@ -65,9 +71,9 @@ export type InsideOptions = {
 const PS_ARGS_DEFAULT = '-ef'
 
 export class ContainerdInspection implements ContainerInspection {
-  readonly #options: InsideOptions
+  readonly #options: InspectionOptions
 
-  constructor(options: InsideOptions) {
+  constructor(options: InspectionOptions) {
     this.#options = options
   }
 
@@ -111,11 +117,11 @@ export class ContainerdInspection implements ContainerInspection {
   }
 
   async findFile(taskId: string, path: string): Promise<FileStat> {
-    return this.#look(taskId, path, async (found) => newFileStat(found, path))
+    return this.#withFile(taskId, path, async (found) => newFileStat(found, path))
   }
 
-  async readFiles(taskId: string, path: string, take: FileTaker): Promise<void> {
-    await this.#look(taskId, path, async (found, findMounted) => {
+  async readFiles(taskId: string, path: string, take: FileReceiver): Promise<void> {
+    await this.#withFile(taskId, path, async (found, findMounted) => {
       const stat = await newFileStat(found, path)
       await take.found(stat)
       for await (const data of pack(found.handle, { ...found, name: stat.name, findMounted }))
@@ -123,7 +129,7 @@ export class ContainerdInspection implements ContainerInspection {
     })
   }
 
-  async exportFiles(taskId: string, take: FileTaker['data']): Promise<void> {
+  async exportFiles(taskId: string, take: FileReceiver['data']): Promise<void> {
     await this.#options.root.export(taskId, take)
   }
 
@@ -143,8 +149,8 @@ export class ContainerdInspection implements ContainerInspection {
       { host, folder: join(taskDirectory, taskId) },
       async (archive) => {
         await using root = await this.#openRunning(taskId)
-        if (root === undefined) await this.#writeKept(taskId, folder, archive, rules)
-        else await unpack(itself(root), folder, archive, rules)
+        if (root === undefined) await this.#writeToStopped(taskId, folder, archive, rules)
+        else await unpack(fdPathOf(root), folder, archive, rules)
       },
     )
   }
@@ -161,7 +167,7 @@ export class ContainerdInspection implements ContainerInspection {
    * Unpacks an archive in a standalone container (created by `docker run` or `docker create`) that
    * is not running.
    */
-  async #writeKept(
+  async #writeToStopped(
     taskId: string,
     folder: string,
     archive: AsyncIterable<Uint8Array>,
@@ -174,17 +180,17 @@ export class ContainerdInspection implements ContainerInspection {
     const planned = decodeMounts(spec?.value ?? new Uint8Array())
     const mounts = new EndedMounts({ store, taskDirectory })
     try {
-      await rootfs.writeInto({ taskId, key, roots }, async (root) => {
-        await mounts.place(root, planned)
+      await rootfs.withWritableRoot({ taskId, key, roots }, async (root) => {
+        await mounts.register(root, planned)
         const rules = { isLastFollowed: true, findMounted: mounts.find }
         const found = await openInRoot(root, folder, rules)
         try {
-          mounts.requireKept(found.path)
+          mounts.requireAvailable(found.path)
           const mount = planned.findLast(({ destination }) => isWithin(found.path, destination))
           if (mount?.options.some((option) => option === 'ro' || option === 'rro') === true)
             throw new SwarmError('permission-denied', 'mounted volume is marked read-only')
           if (mount === undefined) await unpack(root, folder, archive, unpacking)
-          else await unpack(itself(found.handle), '/', archive, unpacking)
+          else await unpack(fdPathOf(found.handle), '/', archive, unpacking)
         } finally {
           await found.handle.close()
         }
@@ -235,15 +241,15 @@ export class ContainerdInspection implements ContainerInspection {
    * Looks up a path in the container, passes the file to the `use` callback, and returns the
    * callback's result.
    */
-  async #look<T>(
+  async #withFile<T>(
     taskId: string,
     path: string,
-    use: (found: Found, findMounted?: FindMounted) => Promise<T>,
+    use: (found: OpenedFile, findMounted?: FindMounted) => Promise<T>,
   ): Promise<T> {
     const running = await this.#openRunning(taskId)
     if (running !== undefined) {
       try {
-        return await usingFound(itself(running), path, { use })
+        return await withOpenFile(fdPathOf(running), path, { use })
       } finally {
         await running.close()
       }
@@ -258,14 +264,17 @@ export class ContainerdInspection implements ContainerInspection {
     const mounts = new EndedMounts({ store, taskDirectory })
     const { find: findMounted } = mounts
     try {
-      return await rootfs.lookInto({ taskId, key: record.snapshotKey, roots }, async (root) => {
-        await mounts.place(root, decodeMounts(record.spec?.value ?? new Uint8Array()))
-        const useKept = (found: Found): Promise<T> => {
-          mounts.requireKept(found.path)
-          return use(found, findMounted)
-        }
-        return usingFound(root, path, { use: useKept, findMounted })
-      })
+      return await rootfs.withReadOnlyRoot(
+        { taskId, key: record.snapshotKey, roots },
+        async (root) => {
+          await mounts.register(root, decodeMounts(record.spec?.value ?? new Uint8Array()))
+          const useKept = (found: OpenedFile): Promise<T> => {
+            mounts.requireAvailable(found.path)
+            return use(found, findMounted)
+          }
+          return withOpenFile(root, path, { use: useKept, findMounted })
+        },
+      )
     } finally {
       await store.unmountUnused()
     }
@@ -294,12 +303,12 @@ export class ContainerdInspection implements ContainerInspection {
   }
 }
 
-type Using<T> = {
-  readonly use: (found: Found) => Promise<T>
+type OpenFileOptions<T> = {
+  readonly use: (found: OpenedFile) => Promise<T>
   readonly findMounted?: FindMounted
 }
 
-async function usingFound<T>(root: string, path: string, using: Using<T>): Promise<T> {
+async function withOpenFile<T>(root: string, path: string, using: OpenFileOptions<T>): Promise<T> {
   const { use, ...rules } = using
   const found = await openInRoot(root, path, { ...rules, isLastFollowed: false })
   try {
@@ -309,7 +318,7 @@ async function usingFound<T>(root: string, path: string, using: Using<T>): Promi
   }
 }
 
-async function newFileStat({ handle, target }: Found, path: string): Promise<FileStat> {
+async function newFileStat({ handle, target }: OpenedFile, path: string): Promise<FileStat> {
   const { size, mode, mtimeMs } = await handle.stat()
   const modifiedMs = Math.max(0, Math.floor(mtimeMs))
   return { name: posix.basename(posix.normalize(path)), sizeBytes: size, mode, modifiedMs, target }

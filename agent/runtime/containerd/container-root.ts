@@ -15,7 +15,7 @@ import type { Host } from './host.ts'
 import { ignoreNotFound } from './image/content.ts'
 import { isAlive, type Lifecycle } from './lifecycle.ts'
 import type { LimitedRoots } from './limited-roots.ts'
-import { findWritten, type Rootfs } from './rootfs.ts'
+import { findUpperDir, type Rootfs } from './rootfs.ts'
 import { parseMountTable } from './volume/mount-table.ts'
 
 export type ContainerRootOptions = {
@@ -36,7 +36,7 @@ export class ContainerRoot {
 
   /** Streams a tar archive of all the container's files to the `take` callback. */
   async export(taskId: string, take: (data: Uint8Array) => Promise<void>): Promise<void> {
-    await this.#look(taskId, await this.#getKey(taskId), async (root) => {
+    await this.#withRoot(taskId, await this.#getKey(taskId), async (root) => {
       await using folder = await open(root, O_PATH | constants.O_DIRECTORY)
       for await (const data of packContents(folder)) await take(data)
     })
@@ -51,9 +51,9 @@ export class ContainerRoot {
     // Scanning only the container's writable layer is the fast way to find changes. With a disk
     // quota, that layer is on a separate file system, which might not be mounted now. In that case,
     // leave `written` undefined, so that all of the container's files are compared with the image.
-    const written = (await roots.has(taskId)) ? undefined : findWritten(mounts)
-    return this.#look(taskId, key, (whole) =>
-      rootfs.look(info?.parent ?? '', (image) => listChanges({ whole, image, written })),
+    const written = (await roots.has(taskId)) ? undefined : findUpperDir(mounts)
+    return this.#withRoot(taskId, key, (whole) =>
+      rootfs.withImageRoot(info?.parent ?? '', (image) => listChanges({ whole, image, written })),
     )
   }
 
@@ -64,14 +64,14 @@ export class ContainerRoot {
     throw new SwarmError('not-found', `No such container: ${taskId}`)
   }
 
-  async #look<T>(taskId: string, key: string, use: (root: string) => Promise<T>): Promise<T> {
+  async #withRoot<T>(taskId: string, key: string, use: (root: string) => Promise<T>): Promise<T> {
     const { lifecycle, rootfs, roots } = this.#options
     const process = await lifecycle.findProcess(taskId)
     const isRunning = process !== undefined && isAlive(process)
     const live = isRunning ? await findLiveRoot(taskId) : undefined
     if (live !== undefined) return use(live)
     await lifecycle.settle(taskId)
-    return rootfs.lookInto({ taskId, key, roots }, use)
+    return rootfs.withReadOnlyRoot({ taskId, key, roots }, use)
   }
 }
 

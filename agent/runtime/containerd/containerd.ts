@@ -11,7 +11,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import { LOG_DRIVERS } from '../../../proto/log-driver.ts'
-import type { ContainerPlace, LocalImages } from '../../../proto/node-stores.ts'
+import type { ContainerHostInfo, LocalImages } from '../../../proto/node-stores.ts'
 import type { ImageBuilding } from '../image-building.ts'
 import type { ImageSharing } from '../image-sharing.ts'
 import type { LogPiece } from '../log-file.ts'
@@ -122,11 +122,11 @@ const RETENTION: Retention = {
   freeRatioMin: 0.15,
   freeRatioWanted: 0.2,
 }
-const READY_MS = 30_000
+const READY_TIMEOUT_MS = 30_000
 const TASK_ID = /^[A-Za-z0-9]{1,64}$/
 
 export class ContainerdRuntime implements Runtime {
-  readonly findPlace: (taskId: string) => ContainerPlace
+  readonly findPlace: (taskId: string) => ContainerHostInfo
   readonly name = 'containerd'
   readonly volumes: VolumeStore
   readonly images: LocalImages
@@ -176,7 +176,8 @@ export class ContainerdRuntime implements Runtime {
     const images = new Images(client, registry, {
       ...{ snapshotter, platform, unpacker, pruner, limits, log },
       directory: stateDirectory,
-      takeFromEngine: async (name, signal) => (await engineImages?.take(name, signal)) === true,
+      takeFromEngine: async (name, signal) =>
+        (await engineImages?.importIfNeeded(name, signal)) === true,
     })
     const imageStore = new ContainerdImageStore(client, images, {
       ...{ pruner, registry, snapshotter, limits, host },
@@ -305,7 +306,7 @@ export class ContainerdRuntime implements Runtime {
   }
 
   list(): Promise<readonly Container[]> {
-    return refusing('list containers', () => this.#lifecycle.list())
+    return withRetriableErrors('list containers', () => this.#lifecycle.list())
   }
 
   prepare(
@@ -313,7 +314,7 @@ export class ContainerdRuntime implements Runtime {
     signal: AbortSignal,
     onPull?: (progress: PullProgress) => void,
   ): Promise<void> {
-    return refusing(`prepare task ${task.id}`, async () => {
+    return withRetriableErrors(`prepare task ${task.id}`, async () => {
       requireTaskId(task.id)
       // Wait until the image archives in the airgap folder are imported, because the task may need
       // one of these images. The airgap folder supplies images to nodes that cannot reach a
@@ -330,14 +331,14 @@ export class ContainerdRuntime implements Runtime {
   }
 
   probe(task: Task, probe: Probe, signal: AbortSignal): Promise<ProbeOutcome> {
-    return refusing(`check the health of task ${task.id}`, () => {
+    return withRetriableErrors(`check the health of task ${task.id}`, () => {
       requireTaskId(task.id)
       return this.#probes.run(task.id, probe, signal)
     })
   }
 
   exec(taskId: string, exec: Exec): Promise<Session> {
-    return refusing(`run a command in task ${taskId}`, () => {
+    return withRetriableErrors(`run a command in task ${taskId}`, () => {
       requireTaskId(taskId)
       return this.#execs.start(taskId, exec)
     })
@@ -357,11 +358,11 @@ export class ContainerdRuntime implements Runtime {
   stop(task: Task): Promise<void> {
     const graceMs = task.spec?.container?.stopGraceMs
     const stop = { signal: undefined, graceMs }
-    return refusing(`stop task ${task.id}`, () => this.#processes.stop(task.id, stop))
+    return withRetriableErrors(`stop task ${task.id}`, () => this.#processes.stop(task.id, stop))
   }
 
   remove(taskId: string): Promise<void> {
-    return refusing(`remove task ${taskId}`, async () => {
+    return withRetriableErrors(`remove task ${taskId}`, async () => {
       requireTaskId(taskId)
       await this.#processes.remove(taskId)
     })
@@ -373,7 +374,7 @@ export class ContainerdRuntime implements Runtime {
 
   logs(taskId: string, options: LogOptions): AsyncIterable<LogPiece> {
     const folder = join(this.#options.host.facts.logDirectory, taskId)
-    return readLogs({ folder, isOver: () => this.#isOver(taskId) }, options)
+    return readLogs({ folder, isOver: () => this.#isLogComplete(taskId) }, options)
   }
 
   async close(): Promise<void> {
@@ -387,7 +388,7 @@ export class ContainerdRuntime implements Runtime {
    * Whether the container's log is complete, meaning that the container has exited or does not
    * exist.
    */
-  async #isOver(taskId: string): Promise<boolean> {
+  async #isLogComplete(taskId: string): Promise<boolean> {
     if (this.#lifecycle.isLive(taskId)) return false
     try {
       const { container } = await this.#client.containers.get({ id: taskId }, inNamespace())
@@ -415,7 +416,7 @@ export async function openContainerd(options: ContainerdOptions): Promise<Contai
   const client = newContainerdClient(options.host.facts.containerdAddress)
   try {
     const namespace = { name: NAMESPACE, labels: new Map() }
-    await client.namespaces.create({ namespace }, inNamespace({ deadlineMs: READY_MS }))
+    await client.namespaces.create({ namespace }, inNamespace({ deadlineMs: READY_TIMEOUT_MS }))
   } catch (error) {
     if (!isCode(error, 'already-exists')) {
       client.close()
@@ -444,7 +445,7 @@ function requireTaskId(taskId: string): void {
  * and lost connections to containerd. Starting a container does not use this wrapper, because a
  * start must never be retried.
  */
-async function refusing<T>(what: string, work: () => Promise<T>): Promise<T> {
+async function withRetriableErrors<T>(what: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work()
   } catch (cause) {

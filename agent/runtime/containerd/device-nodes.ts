@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import type { OciDevice } from './spec/oci.ts'
 
 /** Host devices that are not passed to containers, because each container has its own. */
-const OWN = ['/dev/pts', '/dev/shm', '/dev/mqueue', '/dev/console']
+const EXCLUDED_DEVICES = ['/dev/pts', '/dev/shm', '/dev/mqueue', '/dev/console']
 
 /**
  * Returns a container device node that mirrors the host device at `path`. `target` is its path in
@@ -37,7 +37,7 @@ export async function listNodes(folder: string, target: string): Promise<readonl
   // Ignore errors, because a device can be unplugged while its folder is being read.
   for (const entry of await readdir(folder, { withFileTypes: true }).catch(() => [])) {
     const path = join(folder, entry.name)
-    if (OWN.includes(path)) continue
+    if (EXCLUDED_DEVICES.includes(path)) continue
     if (entry.isDirectory()) nodes.push(...(await listNodes(path, join(target, entry.name))))
     const node = await findNode(path, join(target, entry.name))
     if (node !== undefined) nodes.push(node)

@@ -14,7 +14,7 @@ export type EngineVolume = {
   readonly options: ReadonlyMap<string, string>
 }
 
-const ANSWER_MS = 10_000
+const REQUEST_TIMEOUT_MS = 10_000
 const OK = 200
 const NOT_FOUND = 404
 
@@ -60,7 +60,7 @@ export class DockerEngine {
 
   async #find(path: string): Promise<Json> {
     try {
-      const answer = await this.#get(path, AbortSignal.timeout(ANSWER_MS))
+      const answer = await this.#get(path, AbortSignal.timeout(REQUEST_TIMEOUT_MS))
       const body = await readJson(answer)
       if (answer.statusCode === NOT_FOUND) return undefined
       if (answer.statusCode === OK && body !== undefined) return body

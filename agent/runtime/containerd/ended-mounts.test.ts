@@ -48,7 +48,7 @@ beforeEach(async () => {
       path.endsWith('/_data') ? open(path, O_PATH) : undefined,
   }
   mounts = new EndedMounts({ store, taskDirectory: join(top, 'tasks') })
-  await mounts.place(root, [
+  await mounts.register(root, [
     { destination: '/tmp', type: 'tmpfs', source: 'tmpfs', options: [] },
     bind('/data', 'volumes/named/db/_data'),
     bind('/srv', 'host'),
@@ -66,7 +66,7 @@ async function list(path: string): Promise<Readonly<Record<string, string>>> {
   const found = await openInRoot(root, path, { isLastFollowed: true, findMounted })
   const files: Record<string, string> = {}
   try {
-    mounts.requireKept(found.path)
+    mounts.requireAvailable(found.path)
     for await (const { entry, data } of readTar(
       pack(found.handle, { ...found, name: 'it', findMounted }),
     )) {

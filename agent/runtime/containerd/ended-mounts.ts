@@ -5,7 +5,7 @@
  */
 import { type FileHandle, open, readlink } from 'node:fs/promises'
 import { SwarmError } from '../../../lib/errors.ts'
-import { followPath, itself, O_PATH } from './files/open-in-root.ts'
+import { fdPathOf, followPath, O_PATH } from './files/open-in-root.ts'
 import type { OciMount } from './spec/oci.ts'
 import { isWithin } from './volume/mount-table.ts'
 import type { VolumeStore } from './volume/volume-store.ts'
@@ -37,7 +37,7 @@ export class EndedMounts {
    * Registers the container's mounts. If mounts are nested, the outer one must come first in
    * `mounts`. Symbolic links in a mount point's path are resolved to find its real location.
    */
-  async place(root: string, mounts: readonly OciMount[]): Promise<void> {
+  async register(root: string, mounts: readonly OciMount[]): Promise<void> {
     for (const mount of mounts) {
       const rules = { isLastFollowed: true, findMounted: this.find }
       const found = await followPath(root, mount.destination, rules).catch(() => undefined)
@@ -63,7 +63,7 @@ export class EndedMounts {
    * Throws SwarmError `failed-precondition` if the path is in a mount that was readable only while
    * the container was running, such as a tmpfs.
    */
-  requireKept(path: string): void {
+  requireAvailable(path: string): void {
     const place = [...this.#lost].find((lost) => isWithin(path, lost))
     if (place === undefined) return
     throw new SwarmError(
@@ -90,7 +90,7 @@ export class EndedMounts {
  */
 async function openSource(path: string, isOwn: boolean): Promise<FileHandle | undefined> {
   const handle = await open(path, O_PATH).catch(() => undefined)
-  if (handle === undefined || isOwn || (await readlink(itself(handle))) === path) return handle
+  if (handle === undefined || isOwn || (await readlink(fdPathOf(handle))) === path) return handle
   await handle.close()
   return undefined
 }

@@ -21,9 +21,9 @@ export type ExecNames = { readonly containerId: string; readonly execId: string 
 
 const PROCESS_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/Process'
 /** How long to wait for a process to exit after SIGKILL. */
-const KILLED_MS = 5_000
-const GONE_ATTEMPTS = 50
-const GONE_MS = 100
+const KILL_TIMEOUT_MS = 5_000
+const DELETE_ATTEMPTS = 50
+const DELETE_RETRY_MS = 100
 
 export class ExecProcesses {
   readonly #client: ContainerdClient
@@ -75,7 +75,7 @@ export class ExecProcesses {
     await this.#client.tasks
       .kill({ ...names, signal: SIGKILL, all: false }, inNamespace())
       .catch(() => undefined)
-    if (pid > 0) await this.#cgroups.killSession(names.containerId, pid, KILLED_MS)
+    if (pid > 0) await this.#cgroups.killSession(names.containerId, pid, KILL_TIMEOUT_MS)
   }
 
   /** Removes containerd's record of an exited process. */
@@ -88,9 +88,9 @@ export class ExecProcesses {
         // Ignore `not-found`: containerd has already dropped its record of the exec process if the
         // container was removed.
         if (isCode(error, 'not-found')) return
-        if (attempt === GONE_ATTEMPTS) throw error
+        if (attempt === DELETE_ATTEMPTS) throw error
       }
-      await delay(GONE_MS)
+      await delay(DELETE_RETRY_MS)
     }
   }
 

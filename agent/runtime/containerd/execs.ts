@@ -37,7 +37,7 @@ export type ExecsOptions = {
  * named pipes (FIFOs) for each session.
  */
 const FOLDER = 'sessions'
-const START_MS = 30_000
+const START_TIMEOUT_MS = 30_000
 const RETRY_MS = 200
 const UNCONFINED = 'unconfined'
 
@@ -64,7 +64,7 @@ export class Execs {
     )
     try {
       await processes.make(newExecRequest(names, process, pipes.names))
-      const pid = await processes.start(names, START_MS)
+      const pid = await processes.start(names, START_TIMEOUT_MS)
       pipes.started()
       return new ExecSession({ ...this.#options, names, pid, pipes })
     } catch (error) {

@@ -12,7 +12,7 @@ import type { ContainerInterface } from '../../../proto/container-interface.ts'
 import type { ClosedPort, NetworkAddress, PathKey } from '../../../proto/gen/objects.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import type { LogLimits } from '../../../proto/log-driver.ts'
-import type { BridgeAddresses, BridgeNetworks, Diagnosis, ToldNetworks } from '../runtime.ts'
+import type { BridgeAddresses, BridgeNetworks, DesiredNetworks, Diagnosis } from '../runtime.ts'
 
 export interface Host {
   readonly facts: HostFacts
@@ -34,7 +34,7 @@ export interface Host {
    * Configures the networks used by this host's tasks, and the ingress ports (those published on
    * every node).
    */
-  setNetworks(told: ToldNetworks): Promise<void>
+  setNetworks(told: DesiredNetworks): Promise<void>
   /**
    * Returns the address that the managers assigned to a standalone container on a swarm network, or
    * undefined if there is none yet. `id` is the container's id, and `network` is the network's id

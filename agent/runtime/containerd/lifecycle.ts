@@ -64,14 +64,14 @@ const RESUBSCRIBE_MAX_MS = 2_000
 /**
  * How often running containers are polled to catch missed containerd exit events, in milliseconds.
  */
-const LOOK_MS = 15_000
-const GONE_ATTEMPTS = 20
+const POLL_INTERVAL_MS = 15_000
+const RETRY_ATTEMPTS = 20
 /**
  * The maximum delay of a Node.js timer, in milliseconds. With a longer delay, the timer would fire
  * immediately.
  */
 const TIMER_MS_MAX = 2 ** 31 - 1
-const GONE_MS = 100
+const RETRY_DELAY_MS = 100
 
 export class Lifecycle {
   readonly #options: LifecycleOptions
@@ -87,7 +87,7 @@ export class Lifecycle {
    * The cleanups in progress for exited containers, by task id. Concurrent callers wait for the
    * same cleanup instead of starting another.
    */
-  readonly #ending = new Map<string, Promise<Exit | undefined>>()
+  readonly #cleanups = new Map<string, Promise<Exit | undefined>>()
   #onExit: ((exit: Exit) => void) | undefined
   #onStandaloneExit: ((exit: Exit) => void) | undefined
 
@@ -126,7 +126,7 @@ export class Lifecycle {
 
   /** Whether the container's log can still grow. */
   isLive(taskId: string): boolean {
-    return this.#running.has(taskId) || this.#starting.has(taskId) || this.#ending.has(taskId)
+    return this.#running.has(taskId) || this.#starting.has(taskId) || this.#cleanups.has(taskId)
   }
 
   /**
@@ -150,7 +150,7 @@ export class Lifecycle {
   async settle(taskId: string): Promise<void> {
     try {
       await this.#starting.get(taskId)?.catch(() => undefined)
-      await this.#windUp(taskId)
+      await this.#cleanUp(taskId)
     } catch (error) {
       // If the cleanup fails, the next periodic poll retries it. If the daemon is shutting down,
       // the cleanup is retried after the restart.
@@ -172,7 +172,7 @@ export class Lifecycle {
     const containers = await listRecords(client, CONTAINER_FILTERS)
     const { tasks } = await client.tasks.list({ filter: '' }, inNamespace())
     const processes = new Map(tasks.map((process) => [process.id, process]))
-    return Promise.all(containers.map((record) => this.#look(record, processes.get(record.id))))
+    return Promise.all(containers.map((record) => this.#inspect(record, processes.get(record.id))))
   }
 
   /**
@@ -220,13 +220,13 @@ export class Lifecycle {
         return
       } catch (error) {
         if (isCode(error, 'not-found')) return
-        if (!isCode(error, 'failed-precondition') || attempt === GONE_ATTEMPTS) throw error
+        if (!isCode(error, 'failed-precondition') || attempt === RETRY_ATTEMPTS) throw error
       }
-      await delay(GONE_MS)
+      await delay(RETRY_DELAY_MS)
     }
   }
 
-  async #look(record: ContainerRecord, process: Process | undefined): Promise<Container> {
+  async #inspect(record: ContainerRecord, process: Process | undefined): Promise<Container> {
     const { id, labels } = record
     const known = {
       taskId: id,
@@ -246,7 +246,7 @@ export class Lifecycle {
       return { ...known, state: 'created', exit: undefined }
     }
     const stored = process === undefined ? findExit(id, labels) : undefined
-    const exit = stored ?? (await this.#windUp(id))
+    const exit = stored ?? (await this.#cleanUp(id))
     if (exit === undefined) return { ...known, state: 'running', exit }
     return { ...known, pid: 0, state: 'exited', exit }
   }
@@ -272,11 +272,11 @@ export class Lifecycle {
     else this.#onExit?.(exit)
   }
 
-  #windUp(taskId: string): Promise<Exit | undefined> {
-    const known = this.#ending.get(taskId)
+  #cleanUp(taskId: string): Promise<Exit | undefined> {
+    const known = this.#cleanups.get(taskId)
     if (known !== undefined) return known
-    const ending = this.#windUpOnce(taskId).finally(() => this.#ending.delete(taskId))
-    this.#ending.set(taskId, ending)
+    const ending = this.#cleanUpOnce(taskId).finally(() => this.#cleanups.delete(taskId))
+    this.#cleanups.set(taskId, ending)
     return ending.then((exit) => {
       if (exit !== undefined) this.#markExited(exit)
       return exit
@@ -287,7 +287,7 @@ export class Lifecycle {
    * If the container has exited, cleans it up and returns its exit status. Returns undefined if it
    * is running or was never started.
    */
-  async #windUpOnce(taskId: string): Promise<Exit | undefined> {
+  async #cleanUpOnce(taskId: string): Promise<Exit | undefined> {
     const record = await this.#findRecord(taskId)
     if (record === undefined || !record.labels.has(STARTED_LABEL)) return undefined
     const known = findExit(taskId, record.labels)
@@ -330,11 +330,11 @@ export class Lifecycle {
     for (let attempt = 1; ; attempt++) {
       try {
         const process = await this.findProcess(taskId)
-        if (process?.status !== 'unknown' || attempt === GONE_ATTEMPTS) return process
+        if (process?.status !== 'unknown' || attempt === RETRY_ATTEMPTS) return process
       } catch (error) {
-        if (attempt === GONE_ATTEMPTS || this.#closed.signal.aborted) throw error
+        if (attempt === RETRY_ATTEMPTS || this.#closed.signal.aborted) throw error
       }
-      await delay(GONE_MS)
+      await delay(RETRY_DELAY_MS)
     }
   }
 
@@ -381,7 +381,7 @@ export class Lifecycle {
       { filters: ['topic=="/tasks/exit"'] },
       inNamespace({ signal, deadlineMs: Infinity }),
     )
-    const looks = this.#lookAgainAndAgain(signal)
+    const looks = this.#pollLoop(signal)
     try {
       for await (const { event } of events) {
         if (event === undefined) continue
@@ -398,15 +398,15 @@ export class Lifecycle {
    * Polls the state of the containers periodically. Call this after subscribing to containerd's
    * events, so that an exit during the first poll is not missed.
    */
-  async #lookAgainAndAgain(signal: AbortSignal): Promise<void> {
+  async #pollLoop(signal: AbortSignal): Promise<void> {
     await this.#try(() => this.list())
     while (!signal.aborted) {
-      await delay(LOOK_MS, undefined, { signal }).catch(() => undefined)
-      if (!signal.aborted) await this.#try(() => this.#lookAtRunning())
+      await delay(POLL_INTERVAL_MS, undefined, { signal }).catch(() => undefined)
+      if (!signal.aborted) await this.#try(() => this.#pollRunning())
     }
   }
 
-  async #lookAtRunning(): Promise<void> {
+  async #pollRunning(): Promise<void> {
     if (this.#running.size === 0) return
     const { tasks } = await this.#options.client.tasks.list({ filter: '' }, inNamespace())
     const alive = new Set(tasks.filter(isAlive).map((process) => process.id))

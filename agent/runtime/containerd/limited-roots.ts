@@ -30,7 +30,7 @@ export class LimitedRoots {
   readonly #host: Host
   readonly #directory: string
   /**
-   * A per-task lock that serializes calls to `lend`, which temporarily mounts a container's file
+   * A per-task lock that serializes calls to `withMounted`, which temporarily mounts a container's file
    * system. Without the lock, one call could unmount the file system while another is still using
    * it.
    */
@@ -99,7 +99,7 @@ export class LimitedRoots {
    * kernel holds its own reference to the file system. Calls for the same container run one at a
    * time.
    */
-  async lend(
+  async withMounted(
     taskId: string,
     mounts: readonly Mount[],
     mount: (mounts: readonly Mount[]) => Promise<void>,

@@ -6,7 +6,7 @@
  */
 import { constants } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
-import { itself, openInRoot } from './files/open-in-root.ts'
+import { fdPathOf, openInRoot } from './files/open-in-root.ts'
 import { type ContainerUser, resolveUser } from './spec/user.ts'
 
 const FILE_BYTES_MAX = 4 * 1024 * 1024
@@ -35,7 +35,7 @@ async function readIn(root: string, path: string): Promise<string> {
   try {
     const stat = await handle.stat()
     if (!stat.isFile() || stat.size > FILE_BYTES_MAX) return ''
-    await using file = await open(itself(handle), constants.O_RDONLY)
+    await using file = await open(fdPathOf(handle), constants.O_RDONLY)
     return await file.readFile('utf8')
   } finally {
     await handle.close()

@@ -13,7 +13,7 @@ import { createGunzip } from 'node:zlib'
 import { SwarmError } from '../../../lib/errors.ts'
 import { NEWLINE } from '../../../lib/lines.ts'
 import {
-  COMPRESSED_END,
+  COMPRESSED_SUFFIX,
   type LogPiece,
   logFileName,
   parseLogFileName,
@@ -281,7 +281,7 @@ async function openFile(folder: string, index: number): Promise<FileHandle | und
 
 /** Decompresses a log file to a temporary file, which is deleted on close. */
 async function openCompressed(folder: string, path: string): Promise<FileHandle> {
-  const compressed = await open(`${path}${COMPRESSED_END}`, 'r')
+  const compressed = await open(`${path}${COMPRESSED_SUFFIX}`, 'r')
   const temporary = join(folder, `reading-${randomUUID()}`)
   try {
     const file = await open(temporary, 'wx+', 0o600)

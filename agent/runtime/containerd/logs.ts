@@ -24,7 +24,7 @@ const QUICK_POLL_MS = 20
  * How far the timestamps in the log can be ahead of the system clock, in milliseconds. They come
  * from the keeper, the process that writes the logs, which has its own clock (`node/io/clock.ts`).
  */
-const CLOCK_MS = 5
+const CLOCK_SKEW_MS = 5
 
 /**
  * Returns the requested output as whole lines. Stops at the current end of the log, unless `follow`
@@ -36,12 +36,12 @@ export async function* readLogs(
 ): AsyncGenerator<LogPiece, void> {
   // Without `follow`, return only the output written up to now. Otherwise the read might never end
   // if the container keeps writing.
-  const nowMs = given.follow ? 0 : Date.now() + CLOCK_MS
+  const nowMs = given.follow ? 0 : Date.now() + CLOCK_SKEW_MS
   const options = given.untilMs === 0 ? { ...given, untilMs: nowMs } : given
   const files = new LogFiles(source.folder)
   try {
     await files.begin(await findStart(source.folder, options))
-    yield* readOn(source, files, options)
+    yield* streamPieces(source, files, options)
   } finally {
     await files.close()
   }
@@ -61,24 +61,24 @@ export async function* followPieces(
   const files = new LogFiles(source.folder)
   try {
     await files.begin(await findStart(source.folder, options))
-    yield* readOn(source, files, options, { joiner: AS_THEY_ARE, pollMs: QUICK_POLL_MS })
+    yield* streamPieces(source, files, options, { joiner: PASS_THROUGH, pollMs: QUICK_POLL_MS })
   } finally {
     await files.close()
   }
 }
 
-type Manner = {
+type ReadMode = {
   readonly joiner: Pick<LineJoiner, 'add' | 'end'>
   readonly pollMs: number
 }
 
-const AS_THEY_ARE: Manner['joiner'] = { add: (piece) => piece, end: () => [] }
+const PASS_THROUGH: ReadMode['joiner'] = { add: (piece) => piece, end: () => [] }
 
-async function* readOn(
+async function* streamPieces(
   source: LogSource,
   files: LogFiles,
   options: LogOptions,
-  { joiner, pollMs }: Manner = { joiner: new LineJoiner(), pollMs: POLL_MS },
+  { joiner, pollMs }: ReadMode = { joiner: new LineJoiner(), pollMs: POLL_MS },
 ): AsyncGenerator<LogPiece, void> {
   const { follow, signal, untilMs } = options
   let readMs = 0
@@ -91,7 +91,7 @@ async function* readOn(
       const [first] = read.pieces
       if (read.isAfterGap && first !== undefined) {
         yield* joiner.end().map(withNewline)
-        yield sayGap(readMs, first)
+        yield newGapWarning(readMs, first)
       }
       for (const piece of read.pieces) {
         readMs = piece.timestampMs
@@ -114,7 +114,7 @@ async function* readOn(
  * Returns a line that warns about missing output. It is marked as stderr, but readers that
  * requested only stdout get it too.
  */
-function sayGap(fromMs: number, next: LogPiece): LogPiece {
+function newGapWarning(fromMs: number, next: LogPiece): LogPiece {
   const until = new Date(next.timestampMs).toISOString()
   const from = fromMs === 0 ? '' : `from ${new Date(fromMs).toISOString()} `
   const text = `tsswarm: lines are missing here, written ${from}until ${until}: their log files were rotated out before they were read\n`

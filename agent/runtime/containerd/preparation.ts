@@ -33,7 +33,7 @@ import { findInit } from './init-program.ts'
 import { LABELS_EXTENSION, newLabels, selectStorable } from './labels.ts'
 import type { LimitedRoots } from './limited-roots.ts'
 import type { Rootfs } from './rootfs.ts'
-import { findWritten } from './rootfs.ts'
+import { findUpperDir } from './rootfs.ts'
 import type { SecretFiles } from './secret-files.ts'
 import { type PlannedMount, planMounts, rootPropagation } from './spec/mounts.ts'
 import { encodeSpec, type OciSpec } from './spec/oci.ts'
@@ -106,7 +106,7 @@ export class Preparation {
       await this.#record(task, parts)
     } finally {
       images.release(task.id)
-      this.#options.volumes.settle(task.id)
+      this.#options.volumes.unreserve(task.id)
     }
   }
 
@@ -159,7 +159,7 @@ export class Preparation {
     const root = await this.#prepareRoot(task.id, image)
     if (container.rootSizeBytes > 0)
       await this.#options.roots.prepare(task.id, container.rootSizeBytes)
-    await markRoot(await this.#options.roots.apply(task.id, root))
+    await createDockerenv(await this.#options.roots.apply(task.id, root))
     const network = await host.attachNetwork(task.id, wanted.network)
     const folder = join(taskDirectory, task.id)
     const files = await writeTaskFiles(folder, hostname, network, container)
@@ -319,8 +319,8 @@ function hostnameOf(task: Task, container: ContainerSpec): string {
  * Creates an empty `/.dockerenv` file in the container's root, as Docker does. Many programs use it
  * to detect that they are running in a container.
  */
-async function markRoot(mounts: readonly Mount[]): Promise<void> {
-  const folder = findWritten(mounts) ?? mounts[0]?.source ?? ''
+async function createDockerenv(mounts: readonly Mount[]): Promise<void> {
+  const folder = findUpperDir(mounts) ?? mounts[0]?.source ?? ''
   // With the flag `wx`, `open` fails if the image already has a `.dockerenv`. So an existing file
   // is never overwritten, and a symbolic link is never followed.
   const mark = await open(join(folder, '.dockerenv'), 'wx', 0o755).catch(() => undefined)

@@ -37,10 +37,10 @@ const FIFO = 'health'
  * How long containerd may take to start a health check process, in milliseconds. This does not
  * count towards the check's own timeout.
  */
-const START_MS = 30_000
+const START_TIMEOUT_MS = 30_000
 const SIGKILL_EXIT_CODE = 137
-const GONE_ATTEMPTS = 50
-const GONE_MS = 100
+const EXIT_POLL_ATTEMPTS = 50
+const EXIT_POLL_MS = 100
 
 export class Probes {
   readonly #options: ProbesOptions
@@ -55,11 +55,11 @@ export class Probes {
    */
   async run(taskId: string, probe: Probe, signal: AbortSignal): Promise<ProbeOutcome> {
     const outcome = await this.#run(taskId, probe, signal).catch(async (error: unknown) => {
-      await this.#refuseEnded(taskId, undefined)
+      await this.#throwIfExited(taskId, undefined)
       throw error
     })
     const exitCode = outcome.kind === 'exited' ? outcome.exitCode : undefined
-    if (exitCode !== 0) await this.#refuseEnded(taskId, exitCode)
+    if (exitCode !== 0) await this.#throwIfExited(taskId, exitCode)
     return outcome
   }
 
@@ -69,8 +69,8 @@ export class Probes {
    * exit becomes visible. So if the check died of SIGKILL, this method polls the container's state
    * several times.
    */
-  async #refuseEnded(taskId: string, exitCode: number | undefined): Promise<void> {
-    const attempts = exitCode === SIGKILL_EXIT_CODE ? GONE_ATTEMPTS / 5 : 1
+  async #throwIfExited(taskId: string, exitCode: number | undefined): Promise<void> {
+    const attempts = exitCode === SIGKILL_EXIT_CODE ? EXIT_POLL_ATTEMPTS / 5 : 1
     for (let attempt = 1; ; attempt++) {
       const process = await this.#options.lifecycle.findProcess(taskId)
       if (process === undefined || process.status === 'stopped') {
@@ -78,7 +78,7 @@ export class Probes {
         throw new SwarmError('unavailable', message, { retriable: true })
       }
       if (attempt >= attempts) return
-      await delay(GONE_MS)
+      await delay(EXIT_POLL_MS)
     }
   }
 
@@ -89,7 +89,7 @@ export class Probes {
     try {
       if (signal.aborted) return { kind: 'late', output: '' }
       await this.#make(newRequest(record, probe, join(taskDirectory, taskId, FIFO)))
-      const exitCode = await this.#runMade(taskId, probe.timeoutMs, signal)
+      const exitCode = await this.#startAndWait(taskId, probe.timeoutMs, signal)
       const said = output.finish()
       return exitCode === undefined
         ? { kind: 'late', output: said }
@@ -120,7 +120,7 @@ export class Probes {
    * undefined if the check times out or is aborted. In every case, any remaining processes of the
    * check are killed afterward.
    */
-  async #runMade(
+  async #startAndWait(
     taskId: string,
     timeoutMs: number,
     signal: AbortSignal,
@@ -143,7 +143,10 @@ export class Probes {
    */
   async #start(taskId: string): Promise<number> {
     try {
-      return await this.#options.processes.start({ containerId: taskId, execId: EXEC_ID }, START_MS)
+      return await this.#options.processes.start(
+        { containerId: taskId, execId: EXEC_ID },
+        START_TIMEOUT_MS,
+      )
     } catch (cause) {
       if (!isCode(cause, 'deadline-exceeded')) throw cause
       const message = `timed out starting health check for container ${taskId}`

@@ -64,9 +64,9 @@ export type ProcessesOptions = {
 
 const GRACE_MS = 10_000
 const SHORT_LOGS: LogLimits = { fileBytes: 1_000_000, fileCount: 1 }
-const CREATE_MS = 120_000
+const CREATE_TIMEOUT_MS = 120_000
 /** How long to wait for killed processes to exit, in milliseconds. */
-const KILLED_MS = 5_000
+const KILL_TIMEOUT_MS = 5_000
 
 export class Processes {
   readonly #options: ProcessesOptions
@@ -107,13 +107,13 @@ export class Processes {
         await volumes.close(task.id)
         const { pid } = await client.tasks.start(
           { containerId: task.id, execId: '' },
-          inNamespace({ deadlineMs: CREATE_MS }),
+          inNamespace({ deadlineMs: CREATE_TIMEOUT_MS }),
         )
         const { imageCheck } = parseImageCheck(record)
         const networks = parseNetworks(record.labels)
         return { containerId: task.id, pid, hostPorts, networks, imageCheck }
       } catch (error) {
-        await this.#giveUp(task.id, error)
+        await this.#failStart(task.id, error)
         throw error
       }
     })
@@ -122,23 +122,23 @@ export class Processes {
   /** Stops the container. Resolves when all of its processes have exited. */
   async stop(id: string, stop: Stop): Promise<void> {
     const record = await this.#findRecord(id)
-    if (record === undefined || !(await this.#runs(id))) return
+    if (record === undefined || !(await this.#isRunning(id))) return
     const signal = stop.signal ?? parseSignal(record.labels.get(STOP_SIGNAL_LABEL) ?? '')
     await this.#kill(id, { signal, all: false })
     if (await this.#endsWithin(id, stop.graceMs ?? GRACE_MS)) return
     await this.#kill(id, { signal: SIGKILL, all: true })
-    if (await this.#endsWithin(id, KILLED_MS)) return
+    if (await this.#endsWithin(id, KILL_TIMEOUT_MS)) return
     await this.#options.cgroups.killAll(id)
-    if (await this.#endsWithin(id, KILLED_MS)) return
+    if (await this.#endsWithin(id, KILL_TIMEOUT_MS)) return
     throw new SwarmError('unavailable', `task ${id} does not end`, { retriable: true })
   }
 
   /** Removes the container with its record, files, pipes, logs, network and anonymous volumes. */
   async remove(taskId: string): Promise<void> {
     const { client, host, lifecycle, volumes, taskDirectory, roots } = this.#options
-    if (await this.#runs(taskId)) {
+    if (await this.#isRunning(taskId)) {
       await this.#kill(taskId, { signal: SIGKILL, all: true })
-      await this.#endsWithin(taskId, KILLED_MS)
+      await this.#endsWithin(taskId, KILL_TIMEOUT_MS)
     }
     await lifecycle.release(taskId)
     await client.containers.delete({ id: taskId }, inNamespace()).catch(ignoreNotFound)
@@ -196,7 +196,7 @@ export class Processes {
     const streams = { terminal, stdin, stdout, stderr: terminal ? '' : stderrFifo }
     await client.tasks.create(
       { ...emptyCreateTaskRequest, containerId: taskId, rootfs, ...streams },
-      inNamespace({ deadlineMs: CREATE_MS }),
+      inNamespace({ deadlineMs: CREATE_TIMEOUT_MS }),
     )
   }
 
@@ -204,13 +204,13 @@ export class Processes {
    * Records the error that kept the container from starting. The caller of `start` gets the same
    * error.
    */
-  async #giveUp(taskId: string, error: unknown): Promise<void> {
+  async #failStart(taskId: string, error: unknown): Promise<void> {
     const { lifecycle } = this.#options
     await lifecycle.storeExit(failedExit(taskId, error)).catch(() => undefined)
     await lifecycle.release(taskId).catch(() => undefined)
   }
 
-  async #runs(taskId: string): Promise<boolean> {
+  async #isRunning(taskId: string): Promise<boolean> {
     const { lifecycle } = this.#options
     const process = await lifecycle.findProcess(taskId)
     if (process === undefined || process.status === 'stopped') {
@@ -224,7 +224,7 @@ export class Processes {
     const { lifecycle } = this.#options
     if ((await lifecycle.waitForExit(taskId, timeoutMs)) !== undefined) return true
     // Also query the process state directly, because containerd's exit event can be late or lost.
-    return !(await this.#runs(taskId))
+    return !(await this.#isRunning(taskId))
   }
 
   async #kill(

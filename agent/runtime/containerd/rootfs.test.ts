@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { emptyMount } from '../../../proto/gen/containerd/types.ts'
-import { findInRoot, mountCommand, withoutWriting } from './rootfs.ts'
+import { findInRoot, mountCommand, toReadOnly } from './rootfs.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'tsswarm-root-'))
 afterAll(() => rmSync(root, { recursive: true }))
@@ -79,10 +79,10 @@ test('mountCommand uses the absolute path of a layer in another folder', () => {
   )
 })
 
-test('withoutWriting turns the writable layer into the top read-only layer', () => {
+test('toReadOnly turns the writable layer into the top read-only layer', () => {
   const options = ['index=off', 'workdir=/s/3/work', 'upperdir=/s/3/fs', 'lowerdir=/s/2/fs:/s/1/fs']
 
-  expect(withoutWriting({ ...emptyMount, type: 'overlay', options }).options).toEqual([
+  expect(toReadOnly({ ...emptyMount, type: 'overlay', options }).options).toEqual([
     ...['index=off', 'lowerdir=/s/3/fs:/s/2/fs:/s/1/fs'],
   ])
 })

@@ -69,7 +69,7 @@ export class Rootfs {
     const key = [chainId, user, ...groups].join(' ')
     const known = this.#users.get(key)
     if (known !== undefined) return known
-    const answer = this.look(chainId, async (root) => {
+    const answer = this.withImageRoot(chainId, async (root) => {
       const passwd = await readFileInRoot(root, '/etc/passwd')
       const group = await readFileInRoot(root, '/etc/group')
       return resolveUser(user, { passwd, group }, groups)
@@ -81,14 +81,14 @@ export class Rootfs {
   }
 
   /** Mounts an image read-only, calls `use` with the mount path, and unmounts it afterwards. */
-  async look<T>(chainId: string, use: (root: string) => Promise<T>): Promise<T> {
+  async withImageRoot<T>(chainId: string, use: (root: string) => Promise<T>): Promise<T> {
     const { snapshotter } = this.#options
     const key = `look-${randomUUID()}`
     const labels = new Map([['containerd.io/gc.root', new Date().toISOString()]])
     const request = { snapshotter, key, parent: chainId, labels }
     const { mounts } = await this.#client.snapshots.view(request, inNamespace())
     try {
-      return await this.#mounted(mounts, key, use)
+      return await this.#withMounted(mounts, key, use)
     } finally {
       await this.#client.snapshots.remove({ snapshotter, key }, inNamespace()).catch(ignoreNotFound)
     }
@@ -98,17 +98,15 @@ export class Rootfs {
    * Mounts an exited container's root file system read-only and calls `use` with the mount path.
    * The mount includes both the image's files and the container's changes.
    */
-  lookInto<T>(files: WrittenFiles, use: (root: string) => Promise<T>): Promise<T> {
-    return this.#withFiles(files, use, (mount, target) =>
-      mountCommand(withoutWriting(mount), target),
-    )
+  withReadOnlyRoot<T>(files: WrittenFiles, use: (root: string) => Promise<T>): Promise<T> {
+    return this.#withFiles(files, use, (mount, target) => mountCommand(toReadOnly(mount), target))
   }
 
   /**
    * Mounts an exited container's root file system read-write, calls `use` with the mount path, and
    * unmounts it afterwards.
    */
-  writeInto<T>(files: WrittenFiles, use: (root: string) => Promise<T>): Promise<T> {
+  withWritableRoot<T>(files: WrittenFiles, use: (root: string) => Promise<T>): Promise<T> {
     return this.#withFiles(files, use, (mount, target) =>
       mountCommand(mount, target, SAFE_OPTIONS.slice(1)),
     )
@@ -118,7 +116,7 @@ export class Rootfs {
   async write<T>(mounts: readonly Mount[], use: (root: string) => Promise<T>): Promise<T> {
     const [mount] = mounts
     if (mount?.type === 'bind') return use(mount.source)
-    return this.#atPlace(`write-${randomUUID()}`, use, async (target) => {
+    return this.#withMountPoint(`write-${randomUUID()}`, use, async (target) => {
       for (const each of mounts) await this.#run(mountCommand(each, target, SAFE_OPTIONS.slice(1)))
     })
   }
@@ -132,14 +130,14 @@ export class Rootfs {
     const { mounts } = await this.#client.snapshots.mounts({ snapshotter, key }, inNamespace())
     const [first] = mounts
     if (mounts.length === 1 && first?.type === 'bind') return use(first.source)
-    return this.#atPlace(`look-${randomUUID()}`, use, (target) =>
-      roots.lend(taskId, mounts, async (given) => {
+    return this.#withMountPoint(`look-${randomUUID()}`, use, (target) =>
+      roots.withMounted(taskId, mounts, async (given) => {
         for (const mount of given) await this.#run(newCommand(mount, target))
       }),
     )
   }
 
-  async #mounted<T>(
+  async #withMounted<T>(
     mounts: readonly Mount[],
     key: string,
     use: (root: string) => Promise<T>,
@@ -151,10 +149,10 @@ export class Rootfs {
     // For a bind mount, use its source directory without mounting anything. containerd returns a
     // bind mount if the image has a single layer or the host lacks overlayfs.
     if (mount.type === 'bind') return use(mount.source)
-    return this.#atPlace(key, use, (target) => this.#run(mountCommand(mount, target)))
+    return this.#withMountPoint(key, use, (target) => this.#run(mountCommand(mount, target)))
   }
 
-  async #atPlace<T>(
+  async #withMountPoint<T>(
     name: string,
     use: (root: string) => Promise<T>,
     mount: (target: string) => Promise<void>,
@@ -184,7 +182,7 @@ export class Rootfs {
  * Returns the container's writable layer (the overlayfs upper directory), or undefined if its root
  * does not use overlayfs.
  */
-export function findWritten(mounts: readonly Mount[]): string | undefined {
+export function findUpperDir(mounts: readonly Mount[]): string | undefined {
   const upper = mounts[0]?.options.find((option) => option.startsWith(UPPER))
   return upper?.slice(UPPER.length)
 }
@@ -193,7 +191,7 @@ export function findWritten(mounts: readonly Mount[]): string | undefined {
  * Returns a read-only version of an overlay mount, in which the container's upper directory becomes
  * the topmost lower layer.
  */
-export function withoutWriting(mount: Mount): Mount {
+export function toReadOnly(mount: Mount): Mount {
   const optionOf = (name: string): string | undefined =>
     mount.options.find((option) => option.startsWith(`${name}=`))?.slice(name.length + 1)
   const upper = optionOf('upperdir')

@@ -55,7 +55,7 @@ const LIMITS_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/LinuxReso
 const NETWORK_FILES = ['hosts', 'resolv.conf']
 /** The file in /proc/PID/ns for each type of namespace that containers can share. */
 const NAMESPACE_FILES = { network: 'net', pid: 'pid', ipc: 'ipc' } as const
-const FOREVER: AbortSignal = new AbortController().signal
+const NEVER_ABORTED: AbortSignal = new AbortController().signal
 
 export class ContainerdStandalone implements StandaloneRuntime {
   readonly #options: ContainerdStandaloneOptions
@@ -98,7 +98,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
   }
 
   async prepare(task: Task, options: StandaloneOptions): Promise<void> {
-    await this.#options.preparation.prepare(task, FOREVER, {
+    await this.#options.preparation.prepare(task, NEVER_ABORTED, {
       standalone: withoutInterfaces(options),
     })
   }

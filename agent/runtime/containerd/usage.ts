@@ -67,13 +67,13 @@ export function parseHostTimes(stat: string): {
 }
 
 type CgroupTexts = Pick<UsageTexts, 'version' | 'cgroup'>
-type Own = Omit<ContainerUsage, 'atMs' | 'hostCpuUs' | 'cpus' | 'interfaces' | 'unified'>
+type CgroupUsage = Omit<ContainerUsage, 'atMs' | 'hostCpuUs' | 'cpus' | 'interfaces' | 'unified'>
 
-function parseCgroup({ version, cgroup }: CgroupTexts): Own {
-  return version === 1 ? parseFirst(cgroup) : parseSecond(cgroup)
+function parseCgroup({ version, cgroup }: CgroupTexts): CgroupUsage {
+  return version === 1 ? parseCgroupV1(cgroup) : parseCgroupV2(cgroup)
 }
 
-function parseFirst(cgroup: UsageTexts['cgroup']): Own {
+function parseCgroupV1(cgroup: UsageTexts['cgroup']): CgroupUsage {
   const times = cgroup('cpuacct', 'cpuacct.stat')
   const disks = cgroup('blkio', 'blkio.throttle.io_service_bytes')
   return {
@@ -92,7 +92,7 @@ function parseFirst(cgroup: UsageTexts['cgroup']): Own {
   }
 }
 
-function parseSecond(cgroup: UsageTexts['cgroup']): Own {
+function parseCgroupV2(cgroup: UsageTexts['cgroup']): CgroupUsage {
   const times = cgroup('', 'cpu.stat')
   const disks = cgroup('', 'io.stat')
   return {

@@ -26,7 +26,7 @@ export type ContainerVolumesOptions = {
   readonly room: string
 }
 
-const COPY_MS: number = 3_600_000
+const COPY_TIMEOUT_MS: number = 3_600_000
 
 type BindMount = Extract<PlannedMount, { readonly kind: 'bind' }>
 type VolumeMount = Extract<PlannedMount, { readonly kind: 'volume' }>
@@ -40,7 +40,7 @@ export class ContainerVolumes {
 
   /**
    * Creates everything on the host that the container's mounts need. Error messages match Docker's.
-   * The volumes count as in use, and so cannot be removed, until the caller calls `settle`.
+   * The volumes count as in use, and so cannot be removed, until the caller calls `unreserve`.
    */
   async prepare(
     taskId: string,
@@ -48,8 +48,8 @@ export class ContainerVolumes {
     chainId: string,
   ): Promise<readonly OciMount[]> {
     const { store, mountHost } = this.#options
-    store.announce(taskId, listNames(mounts))
-    const parts = listParts(mounts)
+    store.reserve(taskId, listNames(mounts))
+    const parts = listSubpathMounts(mounts)
     const prepared: OciMount[] = []
     for (const [at, mount] of mounts.entries()) {
       const source = await this.#prepareSource(mount, {
@@ -66,8 +66,8 @@ export class ContainerVolumes {
    * prepared. Call this when the preparation fails, or once containerd has a record of the
    * container. From then on, that record marks the volumes as in use.
    */
-  settle(taskId: string): void {
-    this.#options.store.settle(taskId)
+  unreserve(taskId: string): void {
+    this.#options.store.unreserve(taskId)
   }
 
   /**
@@ -85,7 +85,7 @@ export class ContainerVolumes {
       if (mount.kind === 'bind' && mount.createSource && !mount.source.endsWith('.sock'))
         await prepareBindSource(mount)
     await store.mountFor(taskId, listNames(planned))
-    for (const [at, { name, subpath }] of listParts(planned).entries()) {
+    for (const [at, { name, subpath }] of listSubpathMounts(planned).entries()) {
       const volume = join(store.folderOf(name), '_data')
       await subpaths.open(taskId, { at, volume, subpath })
     }
@@ -131,11 +131,11 @@ export class ContainerVolumes {
     const folder = store.folderOf(name ?? { taskId, at })
     return store.use(folder, mount, async ({ data, isDevice }) => {
       if (copyUp && chainId !== '' && (await this.#mayFill(folder))) {
-        if (subpath !== '') await this.#fillPart(mount, id, data)
+        if (subpath !== '') await this.#fillSubpath(mount, id, data)
         else if (isDevice) await this.#fillInPlace(mount, chainId, data)
         else await this.#fill(mount, chainId, data)
       }
-      return subpath === '' ? data : subpaths.placeOf(taskId, part)
+      return subpath === '' ? data : subpaths.mountPointOf(taskId, part)
     })
   }
 
@@ -160,7 +160,7 @@ export class ContainerVolumes {
     await this.#withImageFolder(chainId, target, async (source) => {
       const { exitCode, stderr } = await this.#options.host.run(
         ['cp', '-a', '-T', source, staged],
-        { timeoutMs: COPY_MS },
+        { timeoutMs: COPY_TIMEOUT_MS },
       )
       if (exitCode !== 0) {
         throw new SwarmError('internal', `cannot fill the volume at ${target}: ${stderr.trim()}`)
@@ -171,7 +171,7 @@ export class ContainerVolumes {
     })
   }
 
-  async #fillPart(mount: VolumeMount, id: MountId, volume: string): Promise<void> {
+  async #fillSubpath(mount: VolumeMount, id: MountId, volume: string): Promise<void> {
     const { subpaths } = this.#options
     const { taskId, part: at, chainId } = id
     try {
@@ -200,7 +200,7 @@ export class ContainerVolumes {
     target: string,
     use: (folder: string) => Promise<void>,
   ): Promise<void> {
-    await this.#options.rootfs.look(chainId, async (root) => {
+    await this.#options.rootfs.withImageRoot(chainId, async (root) => {
       const source = await findInRoot(root, target)
       if (source !== undefined && (await stat(source)).isDirectory()) await use(source)
     })
@@ -228,7 +228,7 @@ function listNames(mounts: readonly PlannedMount[]): readonly string[] {
  * Returns the mounts that use a subpath of a named volume. Callers identify each mount by its index
  * in this list.
  */
-function listParts(
+function listSubpathMounts(
   mounts: readonly PlannedMount[],
 ): readonly { readonly target: string; readonly name: string; readonly subpath: string }[] {
   return mounts.flatMap((mount) => {

@@ -6,7 +6,7 @@
 import { hash, randomBytes } from 'node:crypto'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Identity } from '../../model/access.ts'
-import type { Ask } from './route.ts'
+import type { ApiRequest } from './route.ts'
 
 export const LINK_LIFE_MS: number = 5 * 60_000
 export const SESSION_LIFE_MS: number = 12 * 3_600_000
@@ -106,7 +106,7 @@ export class BrowserSessions {
  * Returns the session secret from a request's headers. The secret is normally sent as a bearer
  * token. Browsers cannot set that header on a WebSocket, so WebSockets send it as a subprotocol.
  */
-export function findSessionSecret(headers: Ask['headers']): string | undefined {
+export function findSessionSecret(headers: ApiRequest['headers']): string | undefined {
   for (const value of [headers['authorization'], headers['sec-websocket-protocol']])
     if (typeof value === 'string' && value.includes(SESSION_PREFIX))
       return value.split(/[ ,]/).find((word) => word.startsWith(SESSION_PREFIX))

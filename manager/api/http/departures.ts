@@ -20,11 +20,15 @@ import { untilState } from './await-state.ts'
 const MARGIN_MS = 60_000
 
 /** Waits for stopping tasks to release the network. Returns without an error on timeout. */
-export async function untilLeft(backend: Backend, view: View, networkId: string): Promise<void> {
+export async function untilTasksLeave(
+  backend: Backend,
+  view: View,
+  networkId: string,
+): Promise<void> {
   const leaving = [...view.tasks.list()]
     .filter((task) => isOn(view, task.id, networkId))
     .map(({ id }) => id)
-  if (leaving.length === 0 || !isLeftSoon(view, leaving)) return
+  if (leaving.length === 0 || !willEndSoon(view, leaving)) return
   const graceMs = leaving.map((id) => getStopGraceMs(view.tasks.get(id)?.spec))
   const hasLeft = (now: View): boolean => !leaving.some((id) => isOn(now, id, networkId))
   await untilState(backend, hasLeft, Math.max(...graceMs) + MARGIN_MS)
@@ -44,7 +48,7 @@ function isOn(view: View, taskId: string, networkId: string): boolean {
  * - It was told to stop, or its service was removed.
  * - Its node is reachable.
  */
-function isLeftSoon(view: View, taskIds: readonly string[]): boolean {
+function willEndSoon(view: View, taskIds: readonly string[]): boolean {
   return taskIds.every((id) => {
     const task = view.tasks.get(id)
     if (task === undefined) return true

@@ -1,9 +1,9 @@
 /** Compresses replies for clients that accept gzip, such as browsers. */
 import { pipeline } from 'node:stream'
 import { constants, createGzip } from 'node:zlib'
-import type { Ask } from './route.ts'
+import type { ApiRequest } from './route.ts'
 
-export function acceptsGzip({ headers }: Ask): boolean {
+export function acceptsGzip({ headers }: ApiRequest): boolean {
   return String(headers['accept-encoding'] ?? '')
     .split(',')
     .some((coding) => {

@@ -9,8 +9,8 @@ import { SwarmError } from '../../../lib/errors.ts'
 import type { HeldNetwork } from '../../../proto/gen/container-streams.ts'
 import { emptyNode, type Node } from '../../../proto/gen/objects.ts'
 import { formatDifference } from '../findings.ts'
-import { nextOf } from './container/container-messages.ts'
-import { converse, type Time } from './container/converse.ts'
+import { nextMessage } from './container/container-messages.ts'
+import { type Timeouts, withNodeStream } from './container/node-stream.ts'
 import type { Api } from './route.ts'
 import type { JsonObject } from './shape/objects.ts'
 
@@ -20,7 +20,7 @@ import type { JsonObject } from './shape/objects.ts'
  * is real.
  */
 const SETTLED_MS = 600
-const ANSWER_MS = 4_000
+const REPLY_TIMEOUT_MS = 4_000
 
 /**
  * Compares a node's actual network state with the state that the managers expect. Returns the
@@ -29,13 +29,13 @@ const ANSWER_MS = 4_000
 export async function readHeldNetworks(
   api: Api,
   nodeId: string,
-  { networkId, ...time }: Time & { readonly networkId: string },
+  { networkId, ...time }: Timeouts & { readonly networkId: string },
 ): Promise<readonly HeldNetwork[]> {
   const read = async (): Promise<readonly HeldNetwork[]> => {
-    const told = api.backend.tellNetworks(await api.backend.read('stale'))(nodeId)
-    return converse(api, nodeId, time, async (stream, messages) => {
+    const told = api.backend.expectedNetworks(await api.backend.read('stale'))(nodeId)
+    return withNodeStream(api, nodeId, time, async (stream, messages) => {
       await stream.send({ body: { kind: 'readNetworks', readNetworks: { told, networkId } } })
-      const body = await nextOf(messages)
+      const body = await nextMessage(messages)
       if (body?.kind === 'networks') return body.networks.networks
       throw new SwarmError('internal', 'the node did not return its networks')
     })
@@ -57,7 +57,7 @@ function listEntries({ networkId, differences }: HeldNetwork): readonly string[]
 /** Returns a network's state on each node that uses it, sorted by node name. */
 export async function listHolders(api: Api, networkId: string): Promise<readonly JsonObject[]> {
   const view = await api.backend.read('stale')
-  const tell = api.backend.tellNetworks(view)
+  const tell = api.backend.expectedNetworks(view)
   const nodes = [...view.nodes.list()]
     .filter(({ id }) => tell(id).some(({ network }) => network?.id === networkId))
     .toSorted((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1))
@@ -66,7 +66,7 @@ export async function listHolders(api: Api, networkId: string): Promise<readonly
 
 async function describeHolder(api: Api, node: Node, networkId: string): Promise<JsonObject> {
   const name = { ID: node.id, Name: nameOf(node) }
-  const time = { withinMs: ANSWER_MS, signal: new AbortController().signal }
+  const time = { withinMs: REPLY_TIMEOUT_MS, signal: new AbortController().signal }
   try {
     if (node.status?.state === 'down') throw new SwarmError('unavailable', 'the node is down')
     const [held] = await readHeldNetworks(api, node.id, { networkId, ...time })

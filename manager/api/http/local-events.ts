@@ -29,14 +29,14 @@ export class LocalEvents {
   readonly #stop: () => void
 
   constructor(standalone: Pick<StandaloneContainers, 'watch'>) {
-    this.#stop = standalone.watch((event) => this.tellContainer(event))
+    this.#stop = standalone.watch((event) => this.emitContainer(event))
   }
 
-  tellContainer(event: StandaloneEvent): void {
-    this.tell(toLocal(event))
+  emitContainer(event: StandaloneEvent): void {
+    this.emit(toLocal(event))
   }
 
-  tell(event: LocalEvent): void {
+  emit(event: LocalEvent): void {
     this.#events = [...this.#events, event].slice(-EVENTS_MAX)
     this.#end += 1
     for (const listener of this.#listeners) listener()

@@ -7,19 +7,19 @@ import { isEqual } from '../../../lib/equal.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import type { View } from '../../store/view.ts'
-import { nextOf } from './container/container-messages.ts'
-import { converse } from './container/converse.ts'
+import { nextMessage } from './container/container-messages.ts'
+import { withNodeStream } from './container/node-stream.ts'
 import type { Api } from './route.ts'
 
-const ANSWER_MS = 1_000
-const STORED_MS = 1_000
+const REPLY_TIMEOUT_MS = 1_000
+const STORE_TIMEOUT_MS = 1_000
 /**
  * Before a network is created, the manager fetches the IP routes of all nodes. If there are more
  * nodes than this, it skips that step, because it would be too expensive.
  */
 const NODES_MAX = 100
 
-type Known = { readonly nodeId: string; readonly routes: readonly string[] }
+type NodeRoutes = { readonly nodeId: string; readonly routes: readonly string[] }
 
 /**
  * Requests the current IP routes from all ready nodes, and waits until they are stored in the
@@ -44,7 +44,7 @@ export async function untilRoutesKnown(api: Api): Promise<void> {
     if (isStored(now)) resolve()
   }
   const stopWatching = api.backend.watch((_deliveries, now) => look(now))
-  const timer = setTimeout(resolve, STORED_MS)
+  const timer = setTimeout(resolve, STORE_TIMEOUT_MS)
   try {
     look(await api.backend.read('stale'))
     await promise
@@ -54,12 +54,12 @@ export async function untilRoutesKnown(api: Api): Promise<void> {
   }
 }
 
-async function readRoutes(api: Api, { id }: Node): Promise<readonly Known[]> {
-  const time = { withinMs: ANSWER_MS, signal: new AbortController().signal }
+async function readRoutes(api: Api, { id }: Node): Promise<readonly NodeRoutes[]> {
+  const time = { withinMs: REPLY_TIMEOUT_MS, signal: new AbortController().signal }
   try {
-    return await converse(api, id, time, async (stream, messages) => {
+    return await withNodeStream(api, id, time, async (stream, messages) => {
       await stream.send({ body: { kind: 'readRoutes', readRoutes: {} } })
-      const body = await nextOf(messages)
+      const body = await nextMessage(messages)
       return body?.kind === 'routes' ? [{ nodeId: id, routes: body.routes.routes }] : []
     })
   } catch (error) {

@@ -15,7 +15,7 @@ import {
   fileToRow,
   isPresent,
   networkToRow,
-  newOldTest,
+  newOutdatedTest,
   nodeToRow,
   type RowContext,
   serviceToRow,
@@ -205,7 +205,7 @@ export class OverviewFeed {
       if (task === undefined || service === undefined) return undefined
       const hasDetails = service.spec?.annotations?.name === this.#history
       if (!hasDetails && !isPresent(task)) return undefined
-      const isOld = oldTests.get(service.id) ?? newOldTest(view, service)
+      const isOld = oldTests.get(service.id) ?? newOutdatedTest(view, service)
       oldTests.set(service.id, isOld)
       return taskToRow(explain(task), { isOld: isOld(task), hasDetails })
     }

@@ -131,7 +131,7 @@ function findError(
 function findRollout(view: View, service: Service, active: readonly Task[]): Rollout | undefined {
   const status = findCurrentStatus(service)
   if (status === undefined) return undefined
-  const isOld = newOldTest(view, service)
+  const isOld = newOutdatedTest(view, service)
   return {
     ...{ State: status.state, Message: status.message },
     ...{ Started: status.startedMs, Completed: status.completedMs },
@@ -143,7 +143,7 @@ function findRollout(view: View, service: Service, active: readonly Task[]): Rol
  * Returns a function that tests whether a task is outdated. A task is outdated if it differs from
  * the service's current spec, or belongs to an earlier run of a job.
  */
-export function newOldTest(view: View, service: Service): (task: Task) => boolean {
+export function newOutdatedTest(view: View, service: Service): (task: Task) => boolean {
   const isDirty = newDirtyTest(service, (id) => view.nodes.get(id))
   return (task) => isOfOldIteration(task, service) || isDirty(task)
 }

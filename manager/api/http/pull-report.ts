@@ -12,7 +12,7 @@ const COMPLETE = 'Pull complete'
 export class PullReport {
   readonly #image: string
   /** The last reported progress of each image layer. */
-  readonly #said = new Map<string, string>()
+  readonly #lastReported = new Map<string, string>()
   #isBegun = false
 
   constructor(image: string) {
@@ -22,7 +22,7 @@ export class PullReport {
   /**
    * Returns the progress lines to send for this event. Skips layers whose progress is unchanged.
    */
-  tell(event: PullEvent): readonly JsonObject[] {
+  toLines(event: PullEvent): readonly JsonObject[] {
     const reference = parseReference(this.#image)
     const lines: JsonObject[] = []
     if (!this.#isBegun)
@@ -32,8 +32,8 @@ export class PullReport {
       })
     this.#isBegun = true
     if (event.kind === 'layers')
-      return [...lines, ...event.layers.flatMap((each) => this.#tellLayer(each))]
-    const rest = [...this.#said].filter(([, said]) => said !== COMPLETE)
+      return [...lines, ...event.layers.flatMap((each) => this.#layerToLines(each))]
+    const rest = [...this.#lastReported].filter(([, said]) => said !== COMPLETE)
     const outcome = event.isNew ? 'Downloaded newer image' : 'Image is up to date'
     return [
       ...lines,
@@ -43,12 +43,12 @@ export class PullReport {
     ]
   }
 
-  #tellLayer(layer: LayerProgress): readonly JsonObject[] {
+  #layerToLines(layer: LayerProgress): readonly JsonObject[] {
     const id = layer.digest.replace(/^.*:/, '').slice(0, ID_LENGTH)
     const line = { ...describe(layer), id }
     const said = line.status === 'Downloading' ? `${line.status} ${layer.bytes}` : line.status
-    if (this.#said.get(id) === said) return []
-    this.#said.set(id, said)
+    if (this.#lastReported.get(id) === said) return []
+    this.#lastReported.set(id, said)
     return [line]
   }
 }

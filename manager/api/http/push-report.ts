@@ -11,7 +11,7 @@ const ID_LENGTH = 12
 export class PushReport {
   readonly #tag: string
   /** The last reported progress of each image layer. */
-  readonly #said = new Map<string, string>()
+  readonly #lastReported = new Map<string, string>()
 
   constructor(tag: string) {
     this.#tag = tag
@@ -20,8 +20,8 @@ export class PushReport {
   /**
    * Returns the progress lines to send for this event. Skips layers whose progress is unchanged.
    */
-  tell(event: PushEvent): readonly JsonObject[] {
-    if (event.kind === 'layers') return event.layers.flatMap((layer) => this.#tellLayer(layer))
+  toLines(event: PushEvent): readonly JsonObject[] {
+    if (event.kind === 'layers') return event.layers.flatMap((layer) => this.#layerToLines(layer))
     const { digest, sizeBytes: size } = event
     return [
       { status: `${this.#tag}: digest: ${digest} size: ${size}` },
@@ -29,12 +29,12 @@ export class PushReport {
     ]
   }
 
-  #tellLayer(layer: LayerUpload): readonly JsonObject[] {
+  #layerToLines(layer: LayerUpload): readonly JsonObject[] {
     const id = layer.id.replace(/^.*:/, '').slice(0, ID_LENGTH)
     const line = { ...describe(layer), id }
     const text = JSON.stringify(line)
-    if (this.#said.get(id) === text) return []
-    this.#said.set(id, text)
+    if (this.#lastReported.get(id) === text) return []
+    this.#lastReported.set(id, text)
     return [line]
   }
 }

@@ -4,7 +4,7 @@
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import { compileLinear, type LinearRegExp } from '../../../lib/linear-regexp.ts'
-import type { Ask } from './route.ts'
+import type { ApiRequest } from './route.ts'
 import { OWN } from './shape/shape.ts'
 
 /**
@@ -37,7 +37,10 @@ export function getVersion(query: URLSearchParams): number {
  * server uses this version to preserve the fields that the client does not know. For tsswarm's own
  * client, which knows all fields, the result is higher than any real version.
  */
-export function getKnownVersion({ version, headers }: Pick<Ask, 'version' | 'headers'>): number {
+export function getKnownVersion({
+  version,
+  headers,
+}: Pick<ApiRequest, 'version' | 'headers'>): number {
   const isOwn = headers['user-agent'] === 'tsswarm' || headers['host'] === 'tsswarm'
   return isOwn ? OWN : version
 }

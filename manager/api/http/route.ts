@@ -1,5 +1,5 @@
 /**
- * A Route handles the requests for one HTTP method and path. It gets the request as an `Ask` and
+ * A Route handles the requests for one HTTP method and path. It gets the request as an `ApiRequest` and
  * returns the reply as an `Answer`, so it does not depend on the HTTP library.
  *
  * Routes declare the paths of the Docker Engine API without a version prefix such as `/v1.41`. The
@@ -49,7 +49,7 @@ export type Api = {
   readonly headers: Readonly<Record<string, string>>
 }
 
-export type Ask = {
+export type ApiRequest = {
   readonly caller: ApiCaller
   readonly params: Readonly<Record<string, string>>
   readonly query: URLSearchParams
@@ -127,7 +127,7 @@ export type Route = {
    * Handles a request. The `api.backend` that it gets is restricted to the caller's permissions
    * (`scoped-backend.ts`).
    */
-  readonly answer: (api: Api, ask: Ask) => Promise<Answer>
+  readonly answer: (api: Api, ask: ApiRequest) => Promise<Answer>
   /**
    * The route's entry in the OpenAPI document. Required for all routes that are not part of
    * Docker's API.
@@ -177,7 +177,7 @@ export type TakeoverRoute = {
    * The value of the `Upgrade` header that a client must send for this route. The default is `tcp`.
    */
   readonly protocol?: 'h2c'
-  readonly take: (api: Api, ask: Ask) => Promise<Takeover>
+  readonly take: (api: Api, ask: ApiRequest) => Promise<Takeover>
 }
 
 /**
@@ -185,7 +185,7 @@ export type TakeoverRoute = {
  * `linearizable`, which includes all acknowledged writes, or `stale`, which is this manager's
  * current copy.
  */
-export async function readView(api: Api, ask: Ask): Promise<View> {
+export async function readView(api: Api, ask: ApiRequest): Promise<View> {
   const consistency = ask.query.get('consistency') ?? 'linearizable'
   if (consistency !== 'linearizable' && consistency !== 'stale')
     throw new SwarmError(

@@ -26,7 +26,7 @@ const FLAGS = [
 /** The protobuf tag of the field that holds a file's modification time. */
 const TIME_TAG = 0x30
 
-type Wanted = { readonly stat: FileStat; file?: FileHandle }
+type PendingFile = { readonly stat: FileStat; file?: FileHandle }
 
 /**
  * Stores the files from a gRPC file transfer in the folder `root`. `count` is called with the size
@@ -38,7 +38,7 @@ export async function receiveFiles(
   count: (bytes: number) => void,
 ): Promise<void> {
   const folders = new Map<string, FileStat>()
-  const wanted = new Map<number, Wanted>()
+  const wanted = new Map<number, PendingFile>()
   let described = 0
   let isListed = false
   let isFinished = false
@@ -105,7 +105,7 @@ async function addEntry(
 }
 
 /** Appends data to a file. An empty chunk marks the end of the file. */
-async function addData(root: string, wanted: Wanted, data: Uint8Array): Promise<void> {
+async function addData(root: string, wanted: PendingFile, data: Uint8Array): Promise<void> {
   const { stat } = wanted
   wanted.file ??= await open(join(root, stat.path), 'wx', 0o600)
   const { file } = wanted

@@ -52,7 +52,7 @@ export class ReverseChannel {
     method: Method<Request, Response, boolean, boolean>,
     { metadata = {}, signal }: { readonly metadata?: Metadata; readonly signal: AbortSignal },
   ): ReverseCall<Request, Response> {
-    if (this.#session.closed || this.#session.destroyed) throw newLoss()
+    if (this.#session.closed || this.#session.destroyed) throw newConnectionLost()
     const headers = { ':method': 'POST', ':path': method.path, 'content-type': 'application/grpc' }
     const stream = this.#session.request({ ...headers, te: 'trailers', ...metadata }, { signal })
     // The gRPC status is in the trailers, or in the headers if the call fails immediately.
@@ -71,7 +71,7 @@ export class ReverseChannel {
         try {
           for await (const bytes of splitMessages(stream)) yield method.decodeResponse(bytes)
         } catch (error) {
-          throw error instanceof SwarmError ? error : newLoss(error)
+          throw error instanceof SwarmError ? error : newConnectionLost(error)
         } finally {
           stream.close(constants.NGHTTP2_CANCEL)
         }
@@ -91,7 +91,7 @@ export class ReverseChannel {
     call.end()
     let response: Response | undefined
     for await (const each of call) response = each
-    if (response === undefined) throw newLoss()
+    if (response === undefined) throw newConnectionLost()
     return response
   }
 }
@@ -118,11 +118,11 @@ async function* splitMessages(chunks: AsyncIterable<Buffer>): AsyncGenerator<Uin
 }
 
 function checkStatus({ 'grpc-status': status, 'grpc-message': text }: IncomingHttpHeaders): void {
-  if (status === undefined) throw newLoss()
+  if (status === undefined) throw newConnectionLost()
   if (status === '0') return
   throw new SwarmError(CODES[Number(status)] ?? 'unknown', decodePercents(String(text ?? '')))
 }
 
-function newLoss(cause?: unknown): SwarmError {
+function newConnectionLost(cause?: unknown): SwarmError {
   return new SwarmError('cancelled', 'the connection to the client was lost', { cause })
 }

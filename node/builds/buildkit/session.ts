@@ -57,7 +57,7 @@ export class Session implements ClientSession {
   }
 
   async findSecret(id: string, signal: AbortSignal): Promise<Uint8Array | undefined> {
-    const found = await ifOffered(
+    const found = await ifAvailable(
       this.#channel.call(secretsService.methods.getSecret, { id }, signal),
     )
     return found?.data
@@ -66,7 +66,7 @@ export class Session implements ClientSession {
   async findAuth(image: string, signal: AbortSignal): Promise<string> {
     const { registry } = parseReference(image)
     const host = registry === 'docker.io' ? HUB_HOST : registry
-    const found = await ifOffered(
+    const found = await ifAvailable(
       this.#channel.call(authService.methods.credentials, { host }, signal),
     )
     if (found === undefined || found.secret === '') return ''
@@ -80,7 +80,7 @@ export class Session implements ClientSession {
  * Awaits the response to a gRPC call that this node made back to buildx. Returns undefined if
  * buildx answers `not-found` or `unimplemented`.
  */
-async function ifOffered<T>(answer: Promise<T>): Promise<T | undefined> {
+async function ifAvailable<T>(answer: Promise<T>): Promise<T | undefined> {
   try {
     return await answer
   } catch (error) {

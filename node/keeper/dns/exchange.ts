@@ -13,7 +13,7 @@ import { isAnswerTo, isFailure, splitMessages, withLength } from './packet.ts'
  * use.
  */
 const ATTEMPTS_MAX = 3
-const SILENCE_MS = 1_500
+const RETRY_AFTER_MS = 1_500
 
 export type Transport = 'udp' | 'tcp'
 
@@ -66,7 +66,7 @@ export function exchange(
       timer = setTimeout(() => {
         options.onSilence(server)
         askNext()
-      }, SILENCE_MS)
+      }, RETRY_AFTER_MS)
       asked.push(
         ask(query, { server, port: options.port }, (answer) => {
           if (answer === undefined || isFailure(answer)) {

@@ -7,13 +7,13 @@ import type { Random } from '../../../lib/random.ts'
 import { AnswerCache } from './answer-cache.ts'
 import { exchange, type Transport } from './exchange.ts'
 
-const UNDER_WAY_MAX = 512
-const UNDER_WAY_MAX_ASKER = 64
+const IN_FLIGHT_MAX = 512
+const IN_FLIGHT_PER_CLIENT_MAX = 64
 /**
  * A name server that fails to answer is moved to the end of the server list for this many
  * milliseconds.
  */
-const SILENT_MS = 30_000
+const AVOID_MS = 30_000
 
 export type ForwarderOptions = {
   readonly random: Random
@@ -44,7 +44,7 @@ export class Forwarder {
    * The name servers that recently failed to answer. Each value is the time until which other
    * servers are tried first.
    */
-  readonly #silent: Map<string, number> = new Map()
+  readonly #avoidUntilMs: Map<string, number> = new Map()
 
   constructor(options: ForwarderOptions) {
     this.#options = options
@@ -62,7 +62,7 @@ export class Forwarder {
     const known = this.#cache.find(key, query, this.#options.nowMs())
     if (known !== undefined) return known
     const waiting = this.#waiting.get(asker) ?? 0
-    if (waiting >= UNDER_WAY_MAX_ASKER) return undefined
+    if (waiting >= IN_FLIGHT_PER_CLIENT_MAX) return undefined
     const asked = this.#exchanges.get(key) ?? this.#ask(key, query, forwarding)
     if (asked === undefined) return undefined
     this.#waiting.set(asker, waiting + 1)
@@ -79,7 +79,7 @@ export class Forwarder {
     query: Buffer,
     { servers, transport }: Forwarding,
   ): Promise<Buffer | undefined> | undefined {
-    if (this.#exchanges.size >= UNDER_WAY_MAX) return undefined
+    if (this.#exchanges.size >= IN_FLIGHT_MAX) return undefined
     const { nowMs, port, random } = this.#options
     // Give the upstream query a new random id. The task that sent the query does not know this id,
     // so it cannot forge an answer.
@@ -87,7 +87,7 @@ export class Forwarder {
     own.writeUInt16BE(random.integer(0x1_00_00))
     const exchanged = exchange(own, this.#inOrder(servers), {
       ...{ transport, port },
-      onSilence: (server) => this.#silent.set(server, nowMs() + SILENT_MS),
+      onSilence: (server) => this.#avoidUntilMs.set(server, nowMs() + AVOID_MS),
     }).then((answer) => {
       this.#exchanges.delete(key)
       if (answer !== undefined) this.#cache.put(key, answer, nowMs())
@@ -103,10 +103,11 @@ export class Forwarder {
    */
   #inOrder(servers: readonly string[]): readonly string[] {
     const now = this.#options.nowMs()
-    for (const [server, untilMs] of this.#silent) if (untilMs <= now) this.#silent.delete(server)
+    for (const [server, untilMs] of this.#avoidUntilMs)
+      if (untilMs <= now) this.#avoidUntilMs.delete(server)
     return [
-      ...servers.filter((server) => !this.#silent.has(server)),
-      ...servers.filter((server) => this.#silent.has(server)),
+      ...servers.filter((server) => !this.#avoidUntilMs.has(server)),
+      ...servers.filter((server) => this.#avoidUntilMs.has(server)),
     ]
   }
 

@@ -7,7 +7,7 @@ import { connect, createServer } from 'node:net'
 import { type Answer, type DecodedPacket, decode, encode, RECURSION_DESIRED } from 'dns-packet'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { newNames } from '../../../agent/network/name-answer.ts'
-import type { Asker, NetworkNames } from '../../../agent/network/name-table.ts'
+import type { DnsClient, NetworkNames } from '../../../agent/network/name-table.ts'
 import { newSeededRandom } from '../../../lib/random.ts'
 import { Forwarder } from './forwarder.ts'
 import { NameServer } from './name-server.ts'
@@ -32,7 +32,7 @@ const front: NetworkNames = {
   })),
 }
 
-const asker = (address: string, isInternal: boolean): Asker => ({
+const asker = (address: string, isInternal: boolean): DnsClient => ({
   ...{ address, isInternal, networkIds: ['front'], nameServers: [], serviceId: '', stack: '' },
 })
 

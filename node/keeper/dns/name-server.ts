@@ -7,7 +7,7 @@
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
 import { createServer, type Server, type Socket } from 'node:net'
 import { answerName, type Names } from '../../../agent/network/name-answer.ts'
-import type { Asker } from '../../../agent/network/name-table.ts'
+import type { DnsClient } from '../../../agent/network/name-table.ts'
 import type { Random } from '../../../lib/random.ts'
 import type { Transport } from './exchange.ts'
 import type { Forwarder } from './forwarder.ts'
@@ -24,7 +24,7 @@ import {
 } from './packet.ts'
 
 const CONNECTIONS_MAX = 512
-const CONNECTIONS_MAX_ASKER = 32
+const CONNECTIONS_PER_CLIENT_MAX = 32
 const IDLE_MS = 10_000
 /**
  * The maximum number of outstanding queries per TCP connection. A client that sends more without
@@ -118,7 +118,7 @@ export class NameServer {
     const address = socket.remoteAddress ?? ''
     const count = this.#connections.get(address) ?? 0
     socket.on('error', ignore)
-    if (count >= CONNECTIONS_MAX_ASKER || !this.#names.askers.has(address)) {
+    if (count >= CONNECTIONS_PER_CLIENT_MAX || !this.#names.askers.has(address)) {
       socket.destroy()
       return
     }
@@ -184,7 +184,7 @@ export class NameServer {
     }
   }
 
-  #forward(query: Query, asker: Asker, transport: Transport): Promise<Buffer | undefined> {
+  #forward(query: Query, asker: DnsClient, transport: Transport): Promise<Buffer | undefined> {
     const { forwarder, nodeServers } = this.#options
     const servers = asker.nameServers.length > 0 ? asker.nameServers : nodeServers()
     return forwarder.forward(query.bytes, { asker: asker.address, servers, transport })

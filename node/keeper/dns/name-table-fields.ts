@@ -3,7 +3,7 @@
  * from the keeper's saved copy.
  */
 import type {
-  Asker,
+  DnsClient,
   NamedPort,
   NameTable,
   NetworkNames,
@@ -23,7 +23,7 @@ export function readNameTable(fields: Fields): NameTable {
   }
 }
 
-function readAsker(fields: Fields): Asker {
+function readAsker(fields: Fields): DnsClient {
   return {
     address: fields.text('address'),
     networkIds: fields.texts('networkIds'),

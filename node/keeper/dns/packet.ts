@@ -159,7 +159,8 @@ export function isAnswerTo(query: Buffer, message: Buffer): boolean {
   return (
     message.readUInt16BE(0) === query.readUInt16BE(0) &&
     readCounts(message).questions === 1 &&
-    spell(query.subarray(HEADER_BYTES, end)) === spell(message.subarray(HEADER_BYTES, end))
+    toLowerCaseText(query.subarray(HEADER_BYTES, end)) ===
+      toLowerCaseText(message.subarray(HEADER_BYTES, end))
   )
 }
 
@@ -289,14 +290,14 @@ function readCounts(message: Buffer): {
  * A record's location in a message. `at` is the offset just past its name, where the type, class,
  * TTL, length and data begin. `end` is the offset just past the record.
  */
-type RecordPlace = { readonly type: number; readonly at: number; readonly end: number }
+type RecordPosition = { readonly type: number; readonly at: number; readonly end: number }
 
 /**
  * Returns the positions of `count` resource records in a DNS message, beginning at offset `start`.
  * Throws a RangeError if the message is too short to hold them.
  */
-function readRecords(message: Buffer, start: number, count: number): readonly RecordPlace[] {
-  const places: RecordPlace[] = []
+function readRecords(message: Buffer, start: number, count: number): readonly RecordPosition[] {
+  const places: RecordPosition[] = []
   for (let end = start; places.length < count; ) {
     const at = skipName(message, end)
     end = at + RECORD_HEAD_BYTES + message.readUInt16BE(at + 8)
@@ -323,6 +324,6 @@ function skipName(message: Buffer, offset: number): number {
   return at + 1
 }
 
-function spell(question: Buffer): string {
+function toLowerCaseText(question: Buffer): string {
   return question.toString('latin1').toLowerCase()
 }

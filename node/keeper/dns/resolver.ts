@@ -35,7 +35,7 @@ export class Resolver {
   readonly #directory: string
   readonly #log: Log
   /** The resolver's listen address and port. Undefined if it is closed. */
-  #place: { readonly address: string; readonly port: Promise<number> } | undefined
+  #endpoint: { readonly address: string; readonly port: Promise<number> } | undefined
   /**
    * The running thread. Undefined while the resolver is closed, and briefly after the thread
    * crashes.
@@ -52,7 +52,7 @@ export class Resolver {
 
   /** Reopens the resolver on its previous address and port after a keeper restart. */
   reopen(): void {
-    const text = readText(this.#placePath)
+    const text = readText(this.#endpointPath)
     if (text === '') return
     const place = new Fields(JSON.parse(text))
     void this.#start(place.text('address'), place.integer('port'))
@@ -64,7 +64,7 @@ export class Resolver {
    * Throws SwarmError `failed-precondition` if the node does not have the address.
    */
   open(address: string): Promise<number> {
-    if (this.#place?.address === address) return this.#place.port
+    if (this.#endpoint?.address === address) return this.#endpoint.port
     this.end()
     return this.#start(address, 0)
   }
@@ -90,7 +90,7 @@ export class Resolver {
    */
   end(): void {
     const thread = this.#thread
-    this.#place = undefined
+    this.#endpoint = undefined
     this.#forgetThread()
     void thread?.terminate()
   }
@@ -106,7 +106,7 @@ export class Resolver {
     // starts, `open` awaits this promise. After the thread restarts, nothing does.
     listening.promise.catch(() => undefined)
     const place = { address, port: listening.promise }
-    this.#place = place
+    this.#endpoint = place
     this.#thread = thread
     let lastPort = port
     thread.on('message', (message: FromResolver) => {
@@ -117,7 +117,7 @@ export class Resolver {
       if (message.error !== undefined)
         this.#log.error({ reason: message.error }, 'the name server could not load its records')
       lastPort = message.port
-      this.#save(this.#placePath, JSON.stringify({ address, port: lastPort }))
+      this.#save(this.#endpointPath, JSON.stringify({ address, port: lastPort }))
       listening.resolve(lastPort)
     })
     thread.on('error', (error) => this.#log.error({ address, error }, 'name server failed'))
@@ -126,7 +126,7 @@ export class Resolver {
       if (this.#thread !== thread) return
       this.#forgetThread()
       setTimeout(() => {
-        if (this.#place === place) void this.#start(address, lastPort)
+        if (this.#endpoint === place) void this.#start(address, lastPort)
       }, RESTART_MS)
     })
     return listening.promise
@@ -143,7 +143,7 @@ export class Resolver {
     for (const resolve of loads) resolve(undefined)
   }
 
-  get #placePath(): string {
+  get #endpointPath(): string {
     return join(this.#directory, 'place.json')
   }
 

@@ -6,7 +6,7 @@
  * `judgement.ts` checks this history.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { type ApiAnswer, callApi } from '../../../deploy/quickstart/api.ts'
+import { type ApiResponse, callApi } from '../../../deploy/quickstart/api.ts'
 import type { Host } from '../../../deploy/quickstart/cluster.ts'
 import { type Answer, History, type Request } from '../../sim/checkers/history.ts'
 import { asJson, asList, type Cluster, messageOf } from '../cluster.ts'
@@ -126,7 +126,7 @@ export class Clients {
     return answer.kind === 'unknown' ? undefined : true
   }
 
-  async #ask(name: string, request: Request, send: () => Promise<ApiAnswer>): Promise<Answer> {
+  async #ask(name: string, request: Request, send: () => Promise<ApiResponse>): Promise<Answer> {
     const call = this.history.begin('config', name, request)
     try {
       const answer = answerOf(await send())
@@ -194,7 +194,7 @@ export async function listNames(host: Host): Promise<ReadonlySet<string>> {
   return new Set(asList(answer.body).map(nameOf))
 }
 
-function get(host: Host, path: string): Promise<ApiAnswer | undefined> {
+function get(host: Host, path: string): Promise<ApiResponse | undefined> {
   return callApi({ socket: host.socket, path, timeoutMs: ANSWER_MS }).catch(() => undefined)
 }
 
@@ -210,7 +210,7 @@ function nameOf(config: unknown): string {
   return String(asJson(asJson(config)['Spec'])['Name'])
 }
 
-function answerOf({ status, body }: ApiAnswer): Answer {
+function answerOf({ status, body }: ApiResponse): Answer {
   if (status < 300) return { kind: 'done' }
   if (status === 404) return { kind: 'missing' }
   return messageOf(body).includes('update out of sequence')

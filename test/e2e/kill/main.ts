@@ -6,7 +6,7 @@
  */
 import { parseArgs } from 'node:util'
 import { medianOf } from '../../../bench/report.ts'
-import { isContainers } from '../../../deploy/quickstart/cluster.ts'
+import { usesContainers } from '../../../deploy/quickstart/cluster.ts'
 import { type Round, runRounds } from './rounds.ts'
 
 const ROUNDS = 100
@@ -16,7 +16,7 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: { seed: { type: 'string' }, fault: { type: 'string', multiple: true } },
 })
-if (!isContainers) throw new Error('hosts are network namespaces: that needs root on Linux')
+if (!usesContainers) throw new Error('hosts are network namespaces: that needs root on Linux')
 const seed = Number(values.seed ?? Date.now() % 1_000_000)
 const count = Number(positionals[0] ?? ROUNDS)
 if (!Number.isSafeInteger(seed) || !Number.isSafeInteger(count) || count < 1)

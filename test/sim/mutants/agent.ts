@@ -18,7 +18,7 @@ export const agentMutants: readonly Mutant[] = [
     file: 'agent/worker.ts',
     search: "    if (verdict !== 'accepted') return verdict\n",
     replacement:
-      "    if (verdict === 'stale' && message.full) this.#keepOnly(message, wallMs)\n    if (verdict !== 'accepted') return verdict\n",
+      "    if (verdict === 'stale' && message.full) this.#removeUnassigned(message, wallMs)\n    if (verdict !== 'accepted') return verdict\n",
     caughtBy: 'T9',
     why: 'a stale assignment set stops newer tasks that it does not contain',
   },
@@ -75,7 +75,7 @@ export const agentMutants: readonly Mutant[] = [
   {
     name: 'running-before-healthy',
     file: 'agent/task.ts',
-    search: "  return become(watched, { state: 'starting', wallMs: since })\n",
+    search: "  return transition(watched, { state: 'starting', wallMs: since })\n",
     replacement:
       '  return asRunning({ ...watched, status: { ...watched.status, timestampMs: since } }, wallMs)\n',
     caughtBy: 'H1',

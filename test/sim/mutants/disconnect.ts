@@ -26,7 +26,7 @@ export const disconnectMutants: readonly Mutant[] = [
     name: 'fence-forgotten-at-agent-restart',
     file: 'agent/worker.ts',
     search: 'if (isCutOff(entry.record, contactAgeMs))',
-    replacement: 'if (this.#isReleased && isCutOff(entry.record, contactAgeMs))',
+    replacement: 'if (this.#mayStartOrStop && isCutOff(entry.record, contactAgeMs))',
     caughtBy: 'D3',
     why: 'a daemon that restarts while it is cut off keeps its writer running beside the replacement',
   },

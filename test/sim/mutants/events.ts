@@ -22,7 +22,7 @@ export const eventMutants: readonly Mutant[] = [
   },
   {
     name: 'events-by-what-was-heard',
-    file: 'manager/api/event-teller.ts',
+    file: 'manager/api/event-translator.ts',
     search:
       "      if (isNewest(view, 'secret', secret)) this.#newest.set(keyOf('secret', secret), secret.id)\n",
     replacement: "      if (secret.id === '') this.#newest.clear()\n",

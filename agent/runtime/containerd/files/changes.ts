@@ -7,7 +7,7 @@
 import { constants, type Stats } from 'node:fs'
 import { type FileHandle, lstat, open, readdir } from 'node:fs/promises'
 import type { FileChange } from '../../../../proto/gen/container-streams.ts'
-import { entryOf, itself, O_PATH } from './open-in-root.ts'
+import { entryOf, fdPathOf, O_PATH } from './open-in-root.ts'
 
 export type ComparedFolders = {
   /** The container's root file system: the image's files merged with the container's changes. */
@@ -25,7 +25,7 @@ export type ComparedFolders = {
  * The tolerance, in milliseconds, for comparing a copied file's modification time with the
  * original's.
  */
-const COPY_MS = 1
+const MTIME_TOLERANCE_MS = 1
 
 type Folders = {
   readonly whole: FileHandle
@@ -38,7 +38,7 @@ type Folders = {
  * The paths of the placeholder files and folders that the runtime creates in every container. They
  * do not count as changes made by the container.
  */
-const OWN: ReadonlySet<string> = new Set([
+const IGNORED_PATHS: ReadonlySet<string> = new Set([
   ...['/.dockerenv', '/dev', '/dev/console', '/dev/mqueue', '/dev/pts', '/dev/shm', '/etc'],
   ...['/etc/hostname', '/etc/hosts', '/etc/resolv.conf', '/proc', '/sys'],
 ])
@@ -62,15 +62,15 @@ type Search = {
 
 async function compare(folders: Folders, search: Search): Promise<void> {
   const { whole, written, image } = folders
-  for (const name of await readdir(itself(written))) {
+  for (const name of await readdir(fdPathOf(written))) {
     const stat = await find(written, name)
     // overlayfs marks a deleted file with a whiteout: a character device with device number 0.
     if (stat === undefined || (stat.isCharacterDevice() && stat.rdev === 0)) continue
     await compareEntry(folders, name, { ...search, stat })
   }
   if (image === undefined) return
-  const left = new Set(await readdir(itself(whole)))
-  for (const name of await readdir(itself(image)))
+  const left = new Set(await readdir(fdPathOf(whole)))
+  for (const name of await readdir(fdPathOf(image)))
     if (!left.has(name)) search.changes.push({ path: `${search.path}/${name}`, kind: 'deleted' })
 }
 
@@ -84,7 +84,7 @@ async function compareEntry(
   const before = image && (await find(image, name))
   const isFolder = stat.isDirectory()
   const wasFolder = before?.isDirectory() === true
-  const isOwn = before === undefined && OWN.has(path) && (isFolder || stat.size === 0)
+  const isOwn = before === undefined && IGNORED_PATHS.has(path) && (isFolder || stat.size === 0)
   const count = changes.length
   if (isFolder) {
     await using inner = await openEntry(written, name)
@@ -98,18 +98,18 @@ async function compareEntry(
   if (before === undefined) {
     if (!isOwn) changes.push({ path, kind: 'added' })
   } else if (isFolder && wasFolder) {
-    const isTouched = isWritten && !OWN.has(path) && stat.mtimeMs !== before.mtimeMs
-    if (changes.length > count || isTouched || hasOtherOwner(stat, before))
+    const isTouched = isWritten && !IGNORED_PATHS.has(path) && stat.mtimeMs !== before.mtimeMs
+    if (changes.length > count || isTouched || hasOtherModeOrOwner(stat, before))
       changes.push({ path, kind: 'modified' })
-  } else if (isWritten || isOther(stat, before)) changes.push({ path, kind: 'modified' })
+  } else if (isWritten || isModified(stat, before)) changes.push({ path, kind: 'modified' })
 }
 
-function isOther(stat: Stats, before: Stats): boolean {
-  const isLater = Math.abs(stat.mtimeMs - before.mtimeMs) > COPY_MS
-  return hasOtherOwner(stat, before) || stat.size !== before.size || isLater
+function isModified(stat: Stats, before: Stats): boolean {
+  const isLater = Math.abs(stat.mtimeMs - before.mtimeMs) > MTIME_TOLERANCE_MS
+  return hasOtherModeOrOwner(stat, before) || stat.size !== before.size || isLater
 }
 
-function hasOtherOwner(stat: Stats, before: Stats): boolean {
+function hasOtherModeOrOwner(stat: Stats, before: Stats): boolean {
   return stat.mode !== before.mode || stat.uid !== before.uid || stat.gid !== before.gid
 }
 

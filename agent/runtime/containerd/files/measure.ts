@@ -5,7 +5,7 @@
  */
 import type { Host } from '../host.ts'
 
-const FILES_MS = 600_000
+const MEASURE_TIMEOUT_MS = 600_000
 const SCRIPT =
   'find "$0" -xdev ! -type d -printf "%s %n %D:%i\\n" | ' +
   'awk \'$2 == 1 || !seen[$3]++ { sum += $1 } END { printf "%.0f", sum }\''
@@ -15,6 +15,6 @@ const SCRIPT =
  * the folder are not included.
  */
 export async function measureFiles(host: Pick<Host, 'run'>, folder: string): Promise<number> {
-  const { stdout } = await host.run(['sh', '-c', SCRIPT, folder], { timeoutMs: FILES_MS })
+  const { stdout } = await host.run(['sh', '-c', SCRIPT, folder], { timeoutMs: MEASURE_TIMEOUT_MS })
   return Number(stdout) || 0
 }

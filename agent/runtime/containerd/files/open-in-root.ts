@@ -15,7 +15,7 @@ import { SwarmError } from '../../../../lib/errors.ts'
 export const O_PATH = 0o10000000
 const LINKS_MAX = 40
 
-export type Found = {
+export type OpenedFile = {
   /**
    * An `O_PATH` handle to the file or folder. It cannot be used for reading or writing. If the
    * lookup ended at a symbolic link, the handle refers to the link itself.
@@ -33,7 +33,7 @@ export type Found = {
  */
 export type FindMounted = (place: string) => Promise<FileHandle | undefined>
 
-export type Rules = {
+export type LookupOptions = {
   readonly isLastFollowed: boolean
   /**
    * An optional callback that creates the error for a path that tries to escape the container's
@@ -54,7 +54,11 @@ export type Rules = {
  * path ends with a slash, it must lead to a folder, and a link to a folder is followed. Throws
  * SwarmError `not-found` if the path does not exist.
  */
-export async function openInRoot(root: string, path: string, rules: Rules): Promise<Found> {
+export async function openInRoot(
+  root: string,
+  path: string,
+  rules: LookupOptions,
+): Promise<OpenedFile> {
   try {
     return await followPath(root, path, rules)
   } catch (error) {
@@ -66,8 +70,8 @@ export async function openInRoot(root: string, path: string, rules: Rules): Prom
 export async function followPath(
   root: string,
   path: string,
-  { isLastFollowed, leadsOut, findMounted }: Rules,
-): Promise<Found> {
+  { isLastFollowed, leadsOut, findMounted }: LookupOptions,
+): Promise<OpenedFile> {
   const isFolder = /\/\.?$/.test(path)
   const way: { readonly handle: FileHandle; readonly name: string }[] = []
   let lastTarget = ''
@@ -138,7 +142,7 @@ export function entryOf(folder: FileHandle | undefined, name: string): string {
  * Returns a path that can be used to reopen the file behind an `O_PATH` handle. The handle itself
  * does not allow reading or writing.
  */
-export function itself(handle: FileHandle): string {
+export function fdPathOf(handle: FileHandle): string {
   return `/proc/self/fd/${handle.fd}`
 }
 

@@ -8,7 +8,7 @@ import { type FileHandle, open, opendir, readlink, statfs } from 'node:fs/promis
 import { posix } from 'node:path'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { type TarWriter, writeTar } from '../../../../lib/tar.ts'
-import { entryOf, type FindMounted, itself, O_PATH } from './open-in-root.ts'
+import { entryOf, type FindMounted, fdPathOf, O_PATH } from './open-in-root.ts'
 
 /**
  * The magic numbers of the proc, sysfs, cgroup and cgroup2 file systems. Their files are left out
@@ -23,7 +23,7 @@ const CHUNK_BYTES = 65_536
  */
 const DEPTH_MAX = 200
 
-export type Packing = {
+export type PackOptions = {
   readonly name: string
   /** The target of the symbolic link. Empty for a file or folder. */
   readonly target: string
@@ -36,7 +36,7 @@ export type Packing = {
  * Returns a tar archive that contains the opened file, or the opened folder and its contents.
  * `packing.name` is the name of the file or folder in the archive.
  */
-export function pack(handle: FileHandle, packing: Packing): AsyncGenerator<Uint8Array> {
+export function pack(handle: FileHandle, packing: PackOptions): AsyncGenerator<Uint8Array> {
   return writeTar((writer) => packEntry(handle, { ...packing, depth: 0 }, writer))
 }
 
@@ -46,7 +46,7 @@ export function packContents(folder: FileHandle): AsyncGenerator<Uint8Array> {
   return writeTar((writer) => packFolder(folder, entry, writer))
 }
 
-type PackedEntry = Packing & { readonly depth: number }
+type PackedEntry = PackOptions & { readonly depth: number }
 
 async function packEntry(handle: FileHandle, entry: PackedEntry, writer: TarWriter): Promise<void> {
   const { name, target, depth } = entry
@@ -62,7 +62,7 @@ async function packEntry(handle: FileHandle, entry: PackedEntry, writer: TarWrit
     await writer.add({ ...common, kind: 'file', sizeBytes: stat.size }, readData(handle, stat.size))
   else if (stat.isDirectory()) {
     await writer.add({ ...common, kind: 'folder' })
-    if (!KERNEL_TYPES.has((await statfs(itself(handle))).type))
+    if (!KERNEL_TYPES.has((await statfs(fdPathOf(handle))).type))
       await packFolder(handle, entry, writer)
   }
 }
@@ -72,7 +72,7 @@ async function packFolder(
   entry: PackedEntry,
   writer: TarWriter,
 ): Promise<void> {
-  for await (const { name } of await opendir(itself(folder))) {
+  for await (const { name } of await opendir(fdPathOf(folder))) {
     if (name.includes('\uFFFD'))
       throw new SwarmError('invalid-argument', `a name in ${entry.name} is not UTF-8: ${name}`)
     const path = entryOf(folder, name)
@@ -103,7 +103,7 @@ async function packFolder(
  * bytes, even if the file changes in the meantime.
  */
 async function* readData(handle: FileHandle, sizeBytes: number): AsyncGenerator<Uint8Array> {
-  await using file = await open(itself(handle), constants.O_RDONLY | constants.O_NONBLOCK)
+  await using file = await open(fdPathOf(handle), constants.O_RDONLY | constants.O_NONBLOCK)
   for (let left = sizeBytes; left > 0; ) {
     const chunk = new Uint8Array(Math.min(CHUNK_BYTES, left))
     const { bytesRead } = await file.read(chunk, 0, chunk.length)

@@ -8,7 +8,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
-import { decompress, isCompressed, type Unpacking } from '../image/compression.ts'
+import { type DecompressOptions, decompress, isCompressed } from '../image/compression.ts'
 import { toRefusal } from './open-in-root.ts'
 import { joined } from './unpack.ts'
 
@@ -21,7 +21,7 @@ const FOREVER: AbortSignal = new AbortController().signal
 /** Passes the uncompressed archive to `use`. Temporary files are kept in `folder`. */
 export async function usingPlainArchive(
   given: AsyncIterable<Uint8Array>,
-  { host, folder }: Pick<Unpacking, 'host'> & { readonly folder: string },
+  { host, folder }: Pick<DecompressOptions, 'host'> & { readonly folder: string },
   use: (archive: AsyncIterable<Uint8Array>) => Promise<void>,
 ): Promise<void> {
   const pieces = given[Symbol.asyncIterator]()

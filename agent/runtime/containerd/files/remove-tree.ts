@@ -6,7 +6,7 @@
 import { constants } from 'node:fs'
 import { type FileHandle, open, readdir, readFile, rmdir, unlink } from 'node:fs/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
-import { entryOf, itself, O_PATH } from './open-in-root.ts'
+import { entryOf, fdPathOf, O_PATH } from './open-in-root.ts'
 
 /** Each level of folders keeps a file descriptor open, and a container can nest them without end. */
 const DEPTH_MAX = 256
@@ -25,7 +25,7 @@ export async function removeTree(parent: FileHandle, name: string): Promise<void
     if ((await readMountId(handle)) !== mountId)
       throw new SwarmError('failed-precondition', `${name}: something is mounted there`)
     if (!(await handle.stat()).isDirectory()) return await unlink(path)
-    for (const each of await readdir(itself(handle))) await remove(handle, each, depth + 1)
+    for (const each of await readdir(fdPathOf(handle))) await remove(handle, each, depth + 1)
     await rmdir(path)
   }
   await remove(parent, name, 0)

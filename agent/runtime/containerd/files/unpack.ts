@@ -57,7 +57,7 @@ export async function unpack(
       if (file === undefined) continue
       try {
         for await (const piece of data) await file.appendFile(piece)
-        await finish(file, entry)
+        await setAttributes(file, entry)
       } finally {
         await file.close()
       }
@@ -94,16 +94,16 @@ async function make(
       case 'folder':
         return await makeFolder(path, entry)
       case 'file':
-        await makeRoom(path, entry)
+        await removeExisting(path, entry)
         return await open(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW, 0o600)
       case 'link':
-        await makeRoom(path, entry)
+        await removeExisting(path, entry)
         await symlink(entry.target, path)
         await lchown(path, entry.uid, entry.gid)
         return undefined
       case 'same':
-        await makeRoom(path, entry)
-        await linkSame(root, folder, { path, target: entry.target })
+        await removeExisting(path, entry)
+        await makeHardLink(root, folder, { path, target: entry.target })
         return undefined
       case 'other':
         throw new SwarmError('invalid-argument', `${entry.name}: devices and pipes are not copied`)
@@ -170,7 +170,7 @@ async function makeFolder(path: string, entry: TarEntry): Promise<undefined> {
  * Removes an existing file or link to make room for an archive entry. Throws if the path is a
  * folder.
  */
-async function makeRoom(path: string, { name }: TarEntry): Promise<void> {
+async function removeExisting(path: string, { name }: TarEntry): Promise<void> {
   try {
     await unlink(path)
   } catch (error) {
@@ -182,7 +182,7 @@ async function makeRoom(path: string, { name }: TarEntry): Promise<void> {
 }
 
 /** Creates a hard link to a file that was unpacked earlier from the same archive. */
-async function linkSame(
+async function makeHardLink(
   root: string,
   folder: string,
   { path, target }: { readonly path: string; readonly target: string },
@@ -205,7 +205,7 @@ async function linkSame(
  * Sets an unpacked file's owner and permissions. The owner is set first, because chown clears the
  * setuid bit.
  */
-async function finish(file: FileHandle, entry: TarEntry): Promise<void> {
+async function setAttributes(file: FileHandle, entry: TarEntry): Promise<void> {
   await file.chown(entry.uid, entry.gid)
   await file.chmod(entry.mode)
   await file.utimes(entry.modifiedMs / 1_000, entry.modifiedMs / 1_000)

@@ -13,7 +13,7 @@ import type { ContainerdClient } from '../client.ts'
 import { inNamespace } from '../client.ts'
 import type { Host } from '../host.ts'
 import { AIRGAP_LABEL } from '../labels.ts'
-import { ARCHIVE_ENDING, importArchive } from './archive.ts'
+import { ARCHIVE_EXTENSION, importArchive } from './archive.ts'
 import { type Images, leaseKey } from './images.ts'
 import { unlessAborted } from './single-flight.ts'
 
@@ -24,21 +24,21 @@ export type AirgapOptions = {
   readonly log: Log
 }
 
-type Known = { readonly stamp: string; readonly images: readonly string[] }
+type ImportedArchive = { readonly stamp: string; readonly images: readonly string[] }
 
-const LOOK_MS = 2_000
+const SCAN_INTERVAL_MS = 2_000
 
 export class AirgapFolder {
   readonly #client: ContainerdClient
   readonly #images: Images
   readonly #options: AirgapOptions
   readonly #closed = new AbortController()
-  readonly #first: Promise<void>
+  readonly #firstScan: Promise<void>
   /**
    * The imported archives by file name. Each entry contains the names of the archive's images, and
    * the file's size and modification time.
    */
-  #known = new Map<string, Known>()
+  #known = new Map<string, ImportedArchive>()
   /**
    * The size and modification time of each archive at the previous scan of the folder. An archive
    * that has changed since then might still be incomplete, so its import waits for a later scan.
@@ -49,7 +49,7 @@ export class AirgapFolder {
     this.#client = client
     this.#images = images
     this.#options = options
-    this.#first = this.#run()
+    this.#firstScan = this.#run()
   }
 
   /**
@@ -57,7 +57,7 @@ export class AirgapFolder {
    * imported or rejected as invalid.
    */
   imported(signal: AbortSignal): Promise<void> {
-    return unlessAborted(this.#first, signal)
+    return unlessAborted(this.#firstScan, signal)
   }
 
   close(): void {
@@ -72,15 +72,15 @@ export class AirgapFolder {
       )
       return new Map()
     })
-    await this.#look(true)
-    void this.#lookAgainAndAgain()
+    await this.#scan(true)
+    void this.#scanLoop()
   }
 
-  async #lookAgainAndAgain(): Promise<void> {
+  async #scanLoop(): Promise<void> {
     const { signal } = this.#closed
     while (!signal.aborted) {
-      await delay(LOOK_MS, undefined, { signal }).catch(() => undefined)
-      if (!signal.aborted) await this.#look(false)
+      await delay(SCAN_INTERVAL_MS, undefined, { signal }).catch(() => undefined)
+      if (!signal.aborted) await this.#scan(false)
     }
   }
 
@@ -89,7 +89,7 @@ export class AirgapFolder {
    * import a file only if it is unchanged since the previous scan, because otherwise it may still
    * be incomplete.
    */
-  async #look(isFirst: boolean): Promise<void> {
+  async #scan(isFirst: boolean): Promise<void> {
     const stamps = await this.#listStamps()
     for (const [name, stamp] of stamps) {
       const isStill = isFirst || this.#seen.get(name) === stamp
@@ -103,7 +103,7 @@ export class AirgapFolder {
     const stamps = new Map<string, string>()
     const names = await readdir(folder).catch(() => [])
     for (const name of names.sort()) {
-      if (!ARCHIVE_ENDING.test(name)) continue
+      if (!ARCHIVE_EXTENSION.test(name)) continue
       const found = await stat(join(folder, name)).catch(() => undefined)
       if (found?.isFile() === true) stamps.set(name, `${found.size} ${found.mtimeMs}`)
     }
@@ -151,7 +151,7 @@ export class AirgapFolder {
     await this.#writeKnown()
   }
 
-  async #readKnown(): Promise<Map<string, Known>> {
+  async #readKnown(): Promise<Map<string, ImportedArchive>> {
     const text = await readFile(this.#file, 'utf8').catch(() => '{}')
     const files = objectAt(parseJsonObject(text, this.#file), 'files')
     return new Map(

@@ -11,7 +11,7 @@ import { basename, join } from 'node:path'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { formatReference, parseReference } from '../../../../lib/image-reference.ts'
 import { parseJson, textAt, textsAt } from '../../../../lib/json.ts'
-import { decompress, type Unpacking } from './compression.ts'
+import { type DecompressOptions, decompress } from './compression.ts'
 import { DOCUMENT_BYTES_MAX } from './document.ts'
 import type { Images } from './images.ts'
 import { manifestReferences } from './images.ts'
@@ -27,9 +27,9 @@ import {
   parseIndex,
   parseManifest,
 } from './manifest.ts'
-import { indexTar, readAt, type TarIndex, type TarPlace } from './tar.ts'
+import { indexTar, readAt, type TarIndex, type TarRange } from './tar.ts'
 
-export type ImportOptions = Unpacking & {
+export type ImportOptions = DecompressOptions & {
   readonly leaseId: string
   /** The labels to set on the imported images in containerd. */
   readonly labels: ReadonlyMap<string, string>
@@ -49,7 +49,7 @@ type Archive = {
 }
 
 /** Matches the file extensions of image archives. */
-export const ARCHIVE_ENDING: RegExp = /\.(?:tar(?:\.(?:gz|zst|xz|bz2))?|tgz|txz|tbz2?)$/
+export const ARCHIVE_EXTENSION: RegExp = /\.(?:tar(?:\.(?:gz|zst|xz|bz2))?|tgz|txz|tbz2?)$/
 
 const PIECE_BYTES: number = 1024 * 1024
 const CONTAINERD_NAME = 'io.containerd.image.name'
@@ -69,7 +69,7 @@ export async function importArchive(
     const what = `archive ${basename(path)}`
     const entries = await indexTar(file, what)
     const archive = { images, file, entries, what, options }
-    return await importEntries(archive, basename(path).replace(ARCHIVE_ENDING, ''))
+    return await importEntries(archive, basename(path).replace(ARCHIVE_EXTENSION, ''))
   } finally {
     await rm(unpacked, { force: true })
   }
@@ -111,7 +111,7 @@ async function importLayout(
  * manifest that matches this node.
  */
 async function importTree(archive: Archive, descriptor: Descriptor): Promise<void> {
-  const bytes = await readDocument(archive, placeOf(archive, descriptor.digest))
+  const bytes = await readDocument(archive, getBlobRange(archive, descriptor.digest))
   let labels: ReadonlyMap<string, string>
   if (isIndexType(descriptor.mediaType)) {
     const chosen = findManifest(parseIndex(bytes, archive.what), archive.images.platform)
@@ -132,10 +132,10 @@ async function importTree(archive: Archive, descriptor: Descriptor): Promise<voi
 
 async function importBlob(archive: Archive, descriptor: Descriptor): Promise<void> {
   const { leaseId, signal } = archive.options
-  const place = placeOf(archive, descriptor.digest)
+  const place = getBlobRange(archive, descriptor.digest)
   await archive.images.content.write({
     ...{ descriptor, leaseId, signal, labels: NO_LABELS },
-    open: async (offset) => ({ offset, chunks: readPlace(archive.file, place, offset) }),
+    open: async (offset) => ({ offset, chunks: readRange(archive.file, place, offset) }),
   })
 }
 
@@ -181,11 +181,11 @@ async function writeConfig(archive: Archive, bytes: Uint8Array): Promise<Descrip
   return descriptor
 }
 
-async function importLayer(archive: Archive, place: TarPlace): Promise<Descriptor> {
+async function importLayer(archive: Archive, place: TarRange): Promise<Descriptor> {
   const { leaseId, signal } = archive.options
   const magic = await readAt(archive.file, place.offset, 2)
   const mediaType = isGzip(magic) ? MEDIA_TYPES.ociLayerGzip : MEDIA_TYPES.ociLayer
-  const chunks = readPlace(archive.file, place, 0)
+  const chunks = readRange(archive.file, place, 0)
   const ref = `import-${randomUUID()}`
   const digest = await archive.images.content.writeUnknown(ref, chunks, { leaseId, signal })
   return { mediaType, digest, sizeBytes: place.sizeBytes }
@@ -220,26 +220,26 @@ function nameOf(entry: IndexEntry, baseName: string): string {
   return formatReference(parseReference(isTag ? `${baseName}:${short}` : short))
 }
 
-function placeOf(archive: Archive, digest: string): TarPlace {
+function getBlobRange(archive: Archive, digest: string): TarRange {
   return entry(archive, `blobs/${digest.replace(':', '/')}`)
 }
 
-function entry(archive: Archive, path: string): TarPlace {
+function entry(archive: Archive, path: string): TarRange {
   const place = archive.entries.get(path)
   if (place !== undefined) return place
   throw new SwarmError('data-loss', `${archive.what} refers to "${path}", but does not contain it`)
 }
 
-async function readDocument(archive: Archive, place: TarPlace): Promise<Uint8Array> {
+async function readDocument(archive: Archive, place: TarRange): Promise<Uint8Array> {
   if (place.sizeBytes <= DOCUMENT_BYTES_MAX) {
     return readAt(archive.file, place.offset, place.sizeBytes)
   }
   throw new SwarmError('resource-exhausted', `${archive.what} has a document larger than 4 MiB`)
 }
 
-async function* readPlace(
+async function* readRange(
   file: FileHandle,
-  place: TarPlace,
+  place: TarRange,
   from: number,
 ): AsyncGenerator<Uint8Array, void> {
   for (let at = from; at < place.sizeBytes; at += PIECE_BYTES) {

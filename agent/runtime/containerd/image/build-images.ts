@@ -22,9 +22,9 @@ import { compareWithParent } from './commit.ts'
 import { ignoreNotFound, isCode } from './content.ts'
 import { DOCUMENT_BYTES_MAX } from './document.ts'
 import { type Images, manifestReferences } from './images.ts'
-import { type ImageLimits, refuseFullDisk, unlessRefused } from './limits.ts'
+import { findDiskFullError, type ImageLimits, runWithLimitCheck } from './limits.ts'
 import { type Descriptor, digestOf, listChainIds, MEDIA_TYPES, newManifest } from './manifest.ts'
-import { type ImageWork, type NewLayer, writeLayer } from './new-image.ts'
+import { type ImageContext, type NewLayer, writeLayer } from './new-image.ts'
 import { toLayer } from './overlay-layer.ts'
 
 export type BuildImagesOptions = {
@@ -49,9 +49,9 @@ export const PARENT_LABEL = 'io.tsswarm.build.parent'
 /**
  * The time limit for packing a layer, in milliseconds. It is long, because the disk may be slow.
  */
-const PACK_MS = 6 * 3_600_000
+const PACK_TIMEOUT_MS = 6 * 3_600_000
 /** The exit code that `tar` returns if a file changed while it was being read. */
-const CHANGED = 1
+const TAR_FILE_CHANGED = 1
 /** The sysfs folder with the parameters of the overlayfs kernel module. */
 const KERNEL_SETTINGS = '/sys/module/overlay/parameters'
 
@@ -129,16 +129,19 @@ class Build implements ImageBuild {
     const { directory, limits, images } = this.#options
     this.#lease ??= images.openLease(`build-${randomUUID()}`)
     const leaseId = await this.#lease
-    return unlessRefused(
-      () => refuseFullDisk('the build', directory, limits),
+    return runWithLimitCheck(
+      () => findDiskFullError('the build', directory, limits),
       this.#signal,
       (signal) => this.#add(step, { leaseId, signal }),
     )
   }
 
-  async look<T>(image: BuildImage | undefined, use: (root: string) => Promise<T>): Promise<T> {
+  async withImageRoot<T>(
+    image: BuildImage | undefined,
+    use: (root: string) => Promise<T>,
+  ): Promise<T> {
     const chainId = chainOf(image && (await this.#read(image)))
-    if (chainId !== '') return this.#options.rootfs.look(chainId, use)
+    if (chainId !== '') return this.#options.rootfs.withImageRoot(chainId, use)
     const empty = await mkdtemp(join(this.#options.directory, 'empty-'))
     return use(empty).finally(() => rm(empty, { recursive: true, force: true }))
   }
@@ -164,7 +167,7 @@ class Build implements ImageBuild {
     return { document, layers: found.manifest.layers }
   }
 
-  async #add(step: BuildStep, work: ImageWork): Promise<BuildImage> {
+  async #add(step: BuildStep, work: ImageContext): Promise<BuildImage> {
     const { images } = this.#options
     const { config, author, createdBy, key } = step
     const parent = step.parent && (await this.#read(step.parent))
@@ -230,7 +233,7 @@ class Build implements ImageBuild {
   async #newLayer(
     { files }: BuildStep,
     parent: Contents | undefined,
-    work: ImageWork,
+    work: ImageContext,
   ): Promise<NewLayer | undefined> {
     const { client, snapshotter, rootfs, lifecycle } = this.#options
     const below = chainOf(parent)
@@ -265,7 +268,7 @@ class Build implements ImageBuild {
   }
 
   async #removeTraces(snapshot: Snapshot): Promise<void> {
-    const written = findWritten(snapshot)
+    const written = findUpperDir(snapshot)
     if (written === undefined) return
     const { client } = this.#options
     const { container } = await client.containers.get({ id: snapshot.key }, inNamespace())
@@ -282,11 +285,11 @@ class Build implements ImageBuild {
   async #pack(
     snapshot: Snapshot,
     image: Contents | undefined,
-    work: ImageWork,
+    work: ImageContext,
   ): Promise<NewLayer | undefined> {
     const { client, snapshotter } = this.#options
     const isWhole = snapshot.parent === '' || (await isWholeInUpper())
-    const upper = isWhole ? findWritten(snapshot) : undefined
+    const upper = isWhole ? findUpperDir(snapshot) : undefined
     const layer =
       upper === undefined
         ? await compareWithParent({ client, snapshotter }, snapshot, work)
@@ -308,7 +311,7 @@ class Build implements ImageBuild {
     return layer
   }
 
-  async #packFolder(folder: string, work: ImageWork): Promise<NewLayer | undefined> {
+  async #packFolder(folder: string, work: ImageContext): Promise<NewLayer | undefined> {
     if ((await readdir(folder)).length === 0) return undefined
     const { host, images, directory } = this.#options
     await mkdir(directory, { recursive: true, mode: 0o700 })
@@ -320,8 +323,8 @@ class Build implements ImageBuild {
         ...['--xattrs-include=security.capability', '--xattrs-include=trusted.overlay.opaque'],
         ...['--transform=flags=rh;s,^\\./,,', '--sort=name', '--warning=no-file-ignored', '.'],
       ]
-      const { exitCode, stderr } = await host.run(command, { timeoutMs: PACK_MS })
-      if (exitCode > CHANGED)
+      const { exitCode, stderr } = await host.run(command, { timeoutMs: PACK_TIMEOUT_MS })
+      if (exitCode > TAR_FILE_CHANGED)
         throw new SwarmError('internal', `the layer could not be packed: ${stderr.trim()}`)
       const file = createReadStream(path, { highWaterMark: 1 << 20 })
       try {
@@ -378,7 +381,7 @@ function chainOf(image: Contents | undefined): string {
  * Returns the overlayfs upper directory of a snapshot, which holds only the files written to it.
  * Returns undefined if the snapshot does not use overlayfs.
  */
-function findWritten({ mounts, parent }: Snapshot): string | undefined {
+function findUpperDir({ mounts, parent }: Snapshot): string | undefined {
   const [mount] = mounts
   const upper = mount?.options.find((option) => option.startsWith('upperdir='))
   if (upper !== undefined) return upper.slice('upperdir='.length)

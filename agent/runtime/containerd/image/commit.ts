@@ -10,7 +10,7 @@ import { formatFamiliar, parseReference } from '../../../../lib/image-reference.
 import { type JsonObject, objectAt, parseJsonObject } from '../../../../lib/json.ts'
 import type { CommitRequest } from '../../../../proto/node-image.ts'
 import { type ContainerdClient, inNamespace } from '../client.ts'
-import { withoutWriting } from '../rootfs.ts'
+import { toReadOnly } from '../rootfs.ts'
 import { applyChanges } from './config-changes.ts'
 import { ignoreNotFound } from './content.ts'
 import { DOCUMENT_BYTES_MAX } from './document.ts'
@@ -22,7 +22,7 @@ import {
   parseImageConfig,
   parseManifest,
 } from './manifest.ts'
-import { type ImageWork, type NewLayer, storeImage } from './new-image.ts'
+import { type ImageContext, type NewLayer, storeImage } from './new-image.ts'
 import { UNCOMPRESSED_LABEL } from './unpack.ts'
 
 type Store = {
@@ -51,7 +51,7 @@ export async function commitContainer(
   store: Store,
   containerId: string,
   request: CommitRequest,
-  work: ImageWork,
+  work: ImageContext,
 ): Promise<string> {
   const { client, images, snapshotter } = store
   const { container } = await client.containers.get({ id: containerId }, inNamespace())
@@ -109,7 +109,7 @@ async function findBase({ client, images }: Store, name: string, chainId: string
 export async function compareWithParent(
   { client, snapshotter }: Pick<Store, 'client' | 'snapshotter'>,
   { key, parent }: { readonly key: string; readonly parent: string },
-  { leaseId, signal }: ImageWork,
+  { leaseId, signal }: ImageContext,
 ): Promise<NewLayer | undefined> {
   const view = `commit-${randomUUID()}`
   const left = await client.snapshots.view(
@@ -123,7 +123,7 @@ export async function compareWithParent(
         left: left.mounts,
         // The container may still be writing to its files, so containerd mounts them read-only for
         // the diff.
-        right: right.mounts.map(withoutWriting),
+        right: right.mounts.map(toReadOnly),
         mediaType: MEDIA_TYPES.ociLayerGzip,
         ref: view,
         labels: new Map(),

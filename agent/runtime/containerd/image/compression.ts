@@ -13,7 +13,7 @@ import { createGunzip, createZstdDecompress } from 'node:zlib'
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Host, RunResult } from '../host.ts'
 
-export type Unpacking = {
+export type DecompressOptions = {
   readonly host: Pick<Host, 'run'>
   readonly signal: AbortSignal
 }
@@ -40,7 +40,7 @@ const PROGRAMS: readonly (readonly [head: string, program: Program])[] = [
  * The time limit for the decompression program. It is enough for the largest images on slow
  * machines.
  */
-const PROGRAM_MS = 6 * 3_600_000
+const PROGRAM_TIMEOUT_MS = 6 * 3_600_000
 /** The shell's exit code for "command not found". */
 const NOT_FOUND = 127
 /**
@@ -57,7 +57,7 @@ const SCRIPT = 'exec 3>"$1"; shift; exec "$@" >&3 3>&-'
 export async function decompress(
   path: string,
   target: string,
-  unpacking: Unpacking,
+  unpacking: DecompressOptions,
 ): Promise<boolean> {
   const head = await readHead(path)
   const program = PROGRAMS.find(([start]) => head.startsWith(start))?.[1]
@@ -81,7 +81,12 @@ export function isCompressed(head: Buffer): boolean {
 
 async function runProgram(
   { argv, packageName }: Program,
-  { path, target, host, signal }: Unpacking & { readonly path: string; readonly target: string },
+  {
+    path,
+    target,
+    host,
+    signal,
+  }: DecompressOptions & { readonly path: string; readonly target: string },
 ): Promise<void> {
   const fifo = `${target}.${randomUUID().slice(0, 8)}`
   requireSuccess(await host.run(['mkfifo', '-m', '600', fifo]))
@@ -92,7 +97,9 @@ async function runProgram(
     const fd = openSync(fifo, constants.O_RDONLY | constants.O_NONBLOCK)
     const output = new Socket({ fd, readable: true, writable: false })
     const command = ['sh', '-c', SCRIPT, 'sh', fifo, ...argv, path]
-    const ending = host.run(command, { timeoutMs: PROGRAM_MS }).finally(() => holder.close())
+    const ending = host
+      .run(command, { timeoutMs: PROGRAM_TIMEOUT_MS })
+      .finally(() => holder.close())
     const [copied, ended] = await Promise.allSettled([
       pipeline(output, createWriteStream(target), { signal }).catch(async (error: unknown) => {
         // The unpacked data could not be stored. Close the FIFO, so that the decompression program

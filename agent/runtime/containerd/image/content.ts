@@ -122,7 +122,7 @@ export class Content {
   ): Promise<string> {
     using session = new WriteSession(this.#client, ref, options)
     await session.begin({ sizeBytes: 0, digest: '' })
-    for await (const piece of gather(chunks)) await session.write(piece)
+    for await (const piece of coalesceChunks(chunks)) await session.write(piece)
     await session.settle()
     const { signal, leaseId } = options
     try {
@@ -244,7 +244,7 @@ class WriteSession {
    * SwarmError `already-exists` if the blob is complete.
    */
   async begin(blob: Pick<Descriptor, 'digest' | 'sizeBytes'>): Promise<void> {
-    await this.#ask({ action: 'stat', total: blob.sizeBytes, expected: blob.digest })
+    await this.#request({ action: 'stat', total: blob.sizeBytes, expected: blob.digest })
     this.#end = this.offset
   }
 
@@ -254,7 +254,7 @@ class WriteSession {
    */
   async write(data: Uint8Array): Promise<void> {
     if (this.#writes.length === WRITES_AHEAD) await this.#writes.shift()
-    const write = this.#ask({ action: 'write', offset: this.#end, data })
+    const write = this.#request({ action: 'write', offset: this.#end, data })
     // Prevent an unhandled rejection. The error is not lost: the next call of `write` or `settle`
     // throws it.
     write.catch(() => undefined)
@@ -282,7 +282,7 @@ class WriteSession {
     // the server sends the whole blob again. containerd then discards the data stored so far.
     this.#end = stream.offset
     try {
-      for await (const piece of gather(stream.chunks)) {
+      for await (const piece of coalesceChunks(stream.chunks)) {
         if (this.#end + piece.length > sizeBytes) {
           throw new SwarmError('data-loss', `the registry sends more than ${sizeBytes} bytes`)
         }
@@ -299,7 +299,7 @@ class WriteSession {
     blob: Pick<Descriptor, 'digest' | 'sizeBytes'>,
     labels: ReadonlyMap<string, string>,
   ): Promise<string> {
-    const answer = await this.#ask({
+    const answer = await this.#request({
       action: 'commit',
       total: blob.sizeBytes,
       expected: blob.digest,
@@ -313,7 +313,7 @@ class WriteSession {
     this.#stream.cancel()
   }
 
-  async #ask(request: Partial<WriteContentRequest>): Promise<WriteContentResponse> {
+  async #request(request: Partial<WriteContentRequest>): Promise<WriteContentResponse> {
     try {
       return await this.#exchange(request)
     } catch (error) {
@@ -336,7 +336,9 @@ class WriteSession {
 /**
  * Merges small chunks into larger ones, because each write request to containerd has an overhead.
  */
-async function* gather(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
+async function* coalesceChunks(
+  chunks: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array, void> {
   let waiting: Uint8Array[] = []
   let length = 0
   for await (const chunk of chunks) {

@@ -35,7 +35,7 @@ export class EngineImages {
    * errors are only logged, because the image may still be available from another node or a
    * registry.
    */
-  async take(name: string, signal: AbortSignal): Promise<boolean> {
+  async importIfNeeded(name: string, signal: AbortSignal): Promise<boolean> {
     try {
       return await this.#imports.join(name, signal, (shared) => this.#import(name, shared))
     } catch (error) {

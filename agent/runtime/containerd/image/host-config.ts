@@ -92,7 +92,7 @@ export async function readHostConfig(
       if (!names.includes(FILE))
         return {
           mirrors: [],
-          server: { ...PLAIN_ENTRY, certificates: await readPlain(folder, names) },
+          server: { ...PLAIN_ENTRY, certificates: await readCertificates(folder, names) },
         }
       return await readToml(folder)
     } catch (cause) {
@@ -125,7 +125,7 @@ async function listFiles(folder: string): Promise<readonly string[] | undefined>
   }
 }
 
-async function readPlain(folder: string, names: readonly string[]): Promise<Certificates> {
+async function readCertificates(folder: string, names: readonly string[]): Promise<Certificates> {
   const read = (name: string): Promise<string> => readPem(join(folder, name))
   const authorities = names.filter((name) => name.endsWith('.crt')).map(read)
   const own = names

@@ -48,7 +48,7 @@ export type HttpResponse = {
 }
 
 const REDIRECTS_MAX = 10
-const SILENCE_MS = 30_000
+const IDLE_TIMEOUT_MS = 30_000
 const BODY_BYTES_MAX = 4 * 1024 * 1024
 
 /**
@@ -113,14 +113,14 @@ function send(request: HttpRequest): Promise<HttpResponse> {
       ...request.hostHeaders(request.url),
     },
     signal: request.signal,
-    timeout: SILENCE_MS,
+    timeout: IDLE_TIMEOUT_MS,
     agent: request.agent(request.url),
   }
   const sent = (isSecure ? httpsRequest : httpRequest)(request.url, options, (body) => {
     resolve({ url: request.url, status: body.statusCode ?? 0, headers: body.headers, body })
   })
-  if (request.dialMs !== undefined) limitDial(sent, request.dialMs)
-  sent.on('timeout', () => sent.destroy(new Error(`silent for ${SILENCE_MS / 1_000} s`)))
+  if (request.dialMs !== undefined) setConnectTimeout(sent, request.dialMs)
+  sent.on('timeout', () => sent.destroy(new Error(`silent for ${IDLE_TIMEOUT_MS / 1_000} s`)))
   sent.on('error', (cause) => {
     const { aborted, reason } = request.signal
     const isLate = reason instanceof Error && reason.name === 'TimeoutError'
@@ -146,7 +146,7 @@ function isRedirect(status: number): boolean {
   return status === 301 || status === 302 || status === 303 || status === 307 || status === 308
 }
 
-function limitDial(sent: ClientRequest, dialMs: number): void {
+function setConnectTimeout(sent: ClientRequest, dialMs: number): void {
   const timer = setTimeout(() => {
     sent.destroy(new Error(`no connection within ${dialMs / 1_000} s`))
   }, dialMs)

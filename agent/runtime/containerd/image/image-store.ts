@@ -23,7 +23,7 @@ import {
   type ImageLayer,
   type ImageName,
   type ImportRequest,
-  listSaved,
+  listImagesToSave,
   type NodeImage,
   type PullEvent,
   type PullRequest,
@@ -38,7 +38,7 @@ import { listRecords } from '../container-records.ts'
 import { measureFiles } from '../files/measure.ts'
 import type { Host } from '../host.ts'
 import { AIRGAP_LABEL, EXIT_LABEL, STARTED_LABEL } from '../labels.ts'
-import { findWritten } from '../rootfs.ts'
+import { findUpperDir } from '../rootfs.ts'
 import { importArchive } from './archive.ts'
 import { PARENT_LABEL } from './build-images.ts'
 import { commitContainer } from './commit.ts'
@@ -48,9 +48,9 @@ import { DOCUMENT_BYTES_MAX } from './document.ts'
 import { downloadFile } from './download.ts'
 import { type ExportedImage, exportImages } from './export.ts'
 import type { Images } from './images.ts'
-import { type ImageLimits, refuseFullDisk, unlessRefused } from './limits.ts'
+import { findDiskFullError, type ImageLimits, runWithLimitCheck } from './limits.ts'
 import { listChainIds, parseManifest } from './manifest.ts'
-import { type ImageWork, importRoot } from './new-image.ts'
+import { type ImageContext, importRoot } from './new-image.ts'
 import type { Pruner } from './pruner.ts'
 import { pushImage } from './push-image.ts'
 import type { Registry } from './registry.ts'
@@ -63,7 +63,7 @@ import { searchImages } from './search.ts'
 const READ_AT_ONCE = 8
 /** How often pull progress is sent to the client, in milliseconds. */
 const PROGRESS_MS = 200
-const LOGIN_MS = 15_000
+const LOGIN_TIMEOUT_MS = 15_000
 
 type Target = { readonly digest: string; readonly mediaType: string }
 type ImageRecord = {
@@ -96,7 +96,7 @@ type KnownUser = ImageContainer & { readonly imageName: string }
  * Data that is shared by all images in one listing, and is therefore read only once. `sizes` holds
  * the layer sizes, and `users` holds the containers that use the images.
  */
-type Surroundings = {
+type ListingContext = {
   readonly sizes: Map<string, Promise<number>>
   readonly users: ReadonlyMap<string, readonly KnownUser[]>
   /** The names of the images that `docker image prune` must keep. */
@@ -183,7 +183,7 @@ export class ContainerdImageStore implements LocalImages {
   ): Promise<AsyncIterable<Uint8Array>> {
     const images = await this.list()
     const records = await this.#listRecords()
-    const wanted = references.flatMap((reference) => listSaved(images, reference))
+    const wanted = references.flatMap((reference) => listImagesToSave(images, reference))
     const exported = await Promise.all(
       wanted.map(async ({ image, names }): Promise<ExportedImage> => {
         const [name = ''] = image.names.map((each) => each.name)
@@ -213,8 +213,8 @@ export class ContainerdImageStore implements LocalImages {
     const leaseId = await this.#images.openLease(baseName)
     try {
       const refuse = (): Promise<SwarmError | undefined> =>
-        refuseFullDisk('the archive', directory, limits)
-      return await unlessRefused(refuse, signal, async (watched) => {
+        findDiskFullError('the archive', directory, limits)
+      return await runWithLimitCheck(refuse, signal, async (watched) => {
         await pipeline(archive, createWriteStream(path, { mode: 0o600 }), { signal: watched })
         const labels = record?.labels ?? new Map([[AIRGAP_LABEL, baseName]])
         return importArchive(this.#images, path, {
@@ -280,13 +280,13 @@ export class ContainerdImageStore implements LocalImages {
   async #create(
     what: string,
     signal: AbortSignal,
-    create: (work: ImageWork) => Promise<string>,
+    create: (work: ImageContext) => Promise<string>,
   ): Promise<string> {
     const { limits, directory } = this.#options
     const leaseId = await this.#images.openLease(`new-${randomUUID()}`)
     try {
-      return await unlessRefused(
-        () => refuseFullDisk(what, directory, limits),
+      return await runWithLimitCheck(
+        () => findDiskFullError(what, directory, limits),
         signal,
         (watched) => create({ leaseId, signal: watched }),
       )
@@ -312,13 +312,13 @@ export class ContainerdImageStore implements LocalImages {
   async login(registry: string, registryAuth: string): Promise<void> {
     const credentials = parseRegistryAuth(registryAuth)
     if (credentials === undefined) throw new SwarmError('invalid-argument', 'no credentials given')
-    await this.#options.registry.login(registry, credentials, AbortSignal.timeout(LOGIN_MS))
+    await this.#options.registry.login(registry, credentials, AbortSignal.timeout(LOGIN_TIMEOUT_MS))
   }
 
   async measure(taskId: string): Promise<number> {
     const request = { snapshotter: this.#options.snapshotter, key: taskId }
     const found = await this.#client.snapshots.mounts(request, inNamespace()).catch(ignoreNotFound)
-    const written = findWritten(found?.mounts ?? [])
+    const written = findUpperDir(found?.mounts ?? [])
     // Without overlayfs, the container's own files cannot be distinguished from the image's, so the
     // size includes the image.
     return written === undefined ? this.#sizeOf(taskId) : measureFiles(this.#options.host, written)
@@ -378,7 +378,7 @@ export class ContainerdImageStore implements LocalImages {
    */
   async #read(
     records: readonly ImageRecord[],
-    { sizes, users, kept }: Surroundings,
+    { sizes, users, kept }: ListingContext,
   ): Promise<NodeImage | undefined> {
     const [first] = records
     if (first === undefined) return undefined

@@ -111,7 +111,7 @@ test('a built image is never removed automatically, even if the disk is full', a
   const built = record('docker.io/library/shop:7', OLD, AIRGAP_LABEL, BUILT_LABEL)
   const { pruner, known } = newImages([built], 2)
 
-  await pruner.noteUnused(built.name)
+  await pruner.markUnused(built.name)
   await pruner.prune()
 
   expect(known.has(built.name)).toBe(true)

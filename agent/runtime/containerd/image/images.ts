@@ -41,7 +41,7 @@ import {
 import { Content, ignoreNotFound, isCode } from './content.ts'
 import { DOCUMENT_BYTES_MAX, readDocument } from './document.ts'
 import { type Download, Downloads } from './downloads.ts'
-import { type ImageLimits, refuseFullDisk, unlessRefused } from './limits.ts'
+import { findDiskFullError, type ImageLimits, runWithLimitCheck } from './limits.ts'
 import {
   type Descriptor,
   digestOf,
@@ -117,9 +117,9 @@ export type ImagesOptions = {
  * quickly. The per-request timeout (`stepMs`) is longer, to give a slow registry time to answer.
  */
 const RESOLVE_LIMITS = { dialMs: 3_000, stepMs: 10_000 }
-const RESOLVE_MS = 30_000
+const RESOLVE_TIMEOUT_MS = 30_000
 /** How long `docker service create` waits for an image to be copied from a Docker Engine. */
-const ENGINE_MS: number = 30 * 60_000
+const ENGINE_TIMEOUT_MS: number = 30 * 60_000
 /** How often a task's image pull progress is reported, in milliseconds. */
 const PROGRESS_MS = 2_000
 const LEASE_LIFE_MS: number = 24 * 3_600_000
@@ -199,21 +199,21 @@ export class Images {
     const peers = this.#peers && new PeerReader(this.#peers, request.image, log)
     const fetch = { reference, credentials, signal, peers }
     const name = formatReference(reference)
-    await pruner.note(name, request.serviceId)
+    await pruner.markUsed(name, request.serviceId)
     if (request.isStored) return this.#getStored(name, request.image)
     await this.#options.takeFromEngine?.(name, signal)
-    const settled = await this.#findSettled(fetch)
+    const settled = await this.#findCached(fetch)
     if (settled !== undefined) return settled
     const key = newKey(name, credentials)
     const telling = setInterval(() => {
       const layers = this.findProgress(request.image)
-      if (layers !== undefined) request.onPull?.(sumUp(layers))
+      if (layers !== undefined) request.onPull?.(sumProgress(layers))
     }, PROGRESS_MS)
     try {
       const { image } = await this.#ensureOnce(key, fetch)
       // Update the image's last-used time again. After a long pull, the time recorded at the start
       // could be old enough for the image to be pruned.
-      await pruner.note(name, request.serviceId)
+      await pruner.markUsed(name, request.serviceId)
       return image
     } finally {
       clearInterval(telling)
@@ -228,7 +228,7 @@ export class Images {
     const reference = parseReference(image)
     const credentials = parseRegistryAuth(registryAuth)
     const name = formatReference(reference)
-    await this.#options.pruner.note(name, undefined)
+    await this.#options.pruner.markUsed(name, undefined)
     const before = await this.#findRecord(name)
     const isTaken = before === undefined && (await this.#options.takeFromEngine?.(name, signal))
     if (isTaken !== true) {
@@ -254,7 +254,7 @@ export class Images {
   async resolve({ image, registryAuth }: PullRequest): Promise<ResolvedImage> {
     const reference = parseReference(image)
     const name = formatReference(reference)
-    await this.#options.takeFromEngine?.(name, AbortSignal.timeout(ENGINE_MS))
+    await this.#options.takeFromEngine?.(name, AbortSignal.timeout(ENGINE_TIMEOUT_MS))
     const record = await this.#findRecord(name)
     const isOnlyHere = record?.isAirgap === true && !record.isPushed
     if (isOnlyHere && this.#peers === undefined)
@@ -265,7 +265,7 @@ export class Images {
     const loaded = isOnlyHere ? await this.#findPulled(record.target, name) : undefined
     if (record !== undefined && loaded !== undefined)
       return { ...record.target, platforms: [loaded.config.platform], isLoaded: true }
-    const signal = AbortSignal.timeout(RESOLVE_MS)
+    const signal = AbortSignal.timeout(RESOLVE_TIMEOUT_MS)
     const credentials = parseRegistryAuth(registryAuth)
     const fetch = { reference, credentials, signal, limits: RESOLVE_LIMITS }
     try {
@@ -276,7 +276,7 @@ export class Images {
       return { mediaType, digest, sizeBytes: bytes.length, platforms }
     } catch (cause) {
       if (!signal.aborted) throw cause
-      const message = `the registry of ${image} did not answer within ${RESOLVE_MS / 1_000} s`
+      const message = `the registry of ${image} did not answer within ${RESOLVE_TIMEOUT_MS / 1_000} s`
       throw new SwarmError('unavailable', message, { cause, retriable: true })
     }
   }
@@ -397,7 +397,7 @@ export class Images {
     const name = formatReference(parseReference(to))
     // Mark the new tag as in use, so that it is not pruned. If an old image with this tag is being
     // pruned right now, wait until it is gone.
-    await this.#options.pruner.note(name, undefined)
+    await this.#options.pruner.markUsed(name, undefined)
     const record = await this.#findRecord(from)
     if (record === undefined) throw new SwarmError('not-found', `No such image: ${from}`)
     const labels = new Map<string, string>(record.isPublic ? PUBLIC : NO_LABELS)
@@ -450,7 +450,7 @@ export class Images {
    * no such image.
    */
   async keep(name: string): Promise<boolean> {
-    await this.#options.pruner.note(name, undefined)
+    await this.#options.pruner.markUsed(name, undefined)
     return (await this.#findRecord(name)) !== undefined
   }
 
@@ -485,7 +485,7 @@ export class Images {
    * Returns the image if it is already unpacked on this node and can be used without asking the
    * registry. Otherwise returns undefined.
    */
-  async #findSettled(fetch: SharedFetch): Promise<Image | undefined> {
+  async #findCached(fetch: SharedFetch): Promise<Image | undefined> {
     const name = formatReference(fetch.reference)
     const record = await this.#findRecord(name)
     if (record === undefined) return this.#findByDigest(name, fetch.reference.digest)
@@ -559,9 +559,9 @@ export class Images {
     requireSize(name, manifest, this.#options.limits)
     await this.#downloads.fetchBlob(manifest.config, { fetch, leaseId })
     const config = await this.#readConfig(manifest.config, name)
-    await this.#options.pruner.makeRoom()
-    const image = await unlessRefused(
-      () => refuseFullDisk(name, this.#options.directory, this.#options.limits),
+    await this.#options.pruner.pruneIfDiskLow()
+    const image = await runWithLimitCheck(
+      () => findDiskFullError(name, this.#options.directory, this.#options.limits),
       signal,
       (watched) => {
         const download = { fetch: { ...fetch, signal: watched }, leaseId }
@@ -767,7 +767,7 @@ export class Images {
     const labels = isPublic ? PUBLIC : NO_LABELS
     const kept = `${repositoryOf}@${target.digest}`
     await this.#record(kept, target, labels)
-    await this.#options.pruner.noteUnused(kept)
+    await this.#options.pruner.markUnused(kept)
   }
 
   async #record(
@@ -801,7 +801,7 @@ function newKey(name: string, credentials: Credentials | undefined): string {
   return hash('sha256', JSON.stringify([name, credentials]))
 }
 
-function sumUp(layers: readonly LayerProgress[]): PullProgress {
+function sumProgress(layers: readonly LayerProgress[]): PullProgress {
   return layers.reduce(
     ({ bytes, totalBytes }, layer) => ({
       bytes: bytes + layer.bytes,

@@ -1,14 +1,14 @@
 /** Tests that downloading or unpacking an image stops when a limit is exceeded. */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../../../lib/errors.ts'
-import { refuseFullDisk, unlessRefused } from './limits.ts'
+import { findDiskFullError, runWithLimitCheck } from './limits.ts'
 
 const full = new SwarmError('resource-exhausted', 'full')
 const forever = new AbortController().signal
 
-test('unlessRefused does not start refused work', async () => {
+test('runWithLimitCheck does not start refused work', async () => {
   let isBegun = false
-  const work = unlessRefused(
+  const work = runWithLimitCheck(
     async () => full,
     forever,
     async () => {
@@ -20,9 +20,9 @@ test('unlessRefused does not start refused work', async () => {
   expect(isBegun).toBe(false)
 })
 
-test('unlessRefused cancels running work with the reason', async () => {
+test('runWithLimitCheck cancels running work with the reason', async () => {
   let isFull = false
-  const work = unlessRefused(
+  const work = runWithLimitCheck(
     async () => (isFull ? full : undefined),
     forever,
     async (signal) => {
@@ -34,16 +34,16 @@ test('unlessRefused cancels running work with the reason', async () => {
   await expect(work).rejects.toBe(full)
 })
 
-test('unlessRefused discards a result that is refused at the end', async () => {
+test('runWithLimitCheck discards a result that is refused at the end', async () => {
   let looks = 0
   const refuse = async (): Promise<SwarmError | undefined> => (++looks > 1 ? full : undefined)
 
-  await expect(unlessRefused(refuse, forever, async () => 'done')).rejects.toBe(full)
+  await expect(runWithLimitCheck(refuse, forever, async () => 'done')).rejects.toBe(full)
 })
 
 test('a disk counts as full if less than the minimum is free', async () => {
-  const refusal = await refuseFullDisk('web:1', '/', { freeBytesMin: 2 ** 60 })
+  const refusal = await findDiskFullError('web:1', '/', { freeBytesMin: 2 ** 60 })
 
   expect(refusal?.message).toMatch(/^no space left for web:1: \d+ bytes are free in \/$/)
-  expect(await refuseFullDisk('web:1', '/', { freeBytesMin: 0 })).toBeUndefined()
+  expect(await findDiskFullError('web:1', '/', { freeBytesMin: 0 })).toBeUndefined()
 })

@@ -15,13 +15,13 @@ export type ImageLimits = {
   readonly unpackedFilesMax: number
 }
 
-const LOOK_MS = 500
+const CHECK_INTERVAL_MS = 500
 
 /**
  * Returns an error if the disk that holds `folder` is too full to store more data for `image`.
  * Otherwise returns undefined.
  */
-export async function refuseFullDisk(
+export async function findDiskFullError(
   image: string,
   folder: string,
   { freeBytesMin }: Pick<ImageLimits, 'freeBytesMin'>,
@@ -44,7 +44,7 @@ export async function refuseFullDisk(
  * continue, for example because the disk is full. The callback is called before, during and after
  * the work. If it returns an error, the work is canceled and the error is thrown.
  */
-export async function unlessRefused<T>(
+export async function runWithLimitCheck<T>(
   refuse: () => Promise<SwarmError | undefined>,
   signal: AbortSignal,
   work: (signal: AbortSignal) => Promise<T>,
@@ -74,7 +74,7 @@ async function watch(
   signal: AbortSignal,
 ): Promise<void> {
   while (!signal.aborted) {
-    await delay(LOOK_MS, undefined, { signal }).catch(() => undefined)
+    await delay(CHECK_INTERVAL_MS, undefined, { signal }).catch(() => undefined)
     // If the check itself fails, let the monitored operation continue. The check runs again at the
     // next poll.
     const reason = signal.aborted ? undefined : await refuse().catch(() => undefined)

@@ -14,7 +14,7 @@ import { SwarmError } from '../../../../lib/errors.ts'
 import type { JsonObject } from '../../../../lib/json.ts'
 import { type ImportRequest, UNNAMED } from '../../../../proto/node-image.ts'
 import { AIRGAP_LABEL, BUILT_LABEL } from '../labels.ts'
-import { decompress, type Unpacking } from './compression.ts'
+import { type DecompressOptions, decompress } from './compression.ts'
 import { applyChanges } from './config-changes.ts'
 import { isCode } from './content.ts'
 import { type Images, manifestReferences } from './images.ts'
@@ -30,7 +30,7 @@ export type NewLayer = Descriptor & {
  * The lease and abort signal for creating an image. The lease protects the image's blobs from
  * containerd's garbage collector until the image record exists.
  */
-export type ImageWork = { readonly leaseId: string; readonly signal: AbortSignal }
+export type ImageContext = { readonly leaseId: string; readonly signal: AbortSignal }
 
 const NO_LABELS: ReadonlyMap<string, string> = new Map()
 
@@ -42,7 +42,7 @@ export async function importRoot(
   images: Images,
   archive: AsyncIterable<Uint8Array>,
   { name, comment, changes }: ImportRequest,
-  work: ImageWork & Unpacking & { readonly directory: string },
+  work: ImageContext & DecompressOptions & { readonly directory: string },
 ): Promise<string> {
   const config = applyChanges({}, changes)
   const layer = await writeArchive(images, archive, work)
@@ -70,7 +70,7 @@ export async function importRoot(
 async function writeArchive(
   images: Images,
   archive: AsyncIterable<Uint8Array>,
-  work: ImageWork & Unpacking & { readonly directory: string },
+  work: ImageContext & DecompressOptions & { readonly directory: string },
 ): Promise<NewLayer> {
   const path = join(work.directory, `import-${randomUUID()}`)
   const unpacked = `${path}.tar`
@@ -96,7 +96,7 @@ async function writeArchive(
 export async function writeLayer(
   images: Images,
   chunks: AsyncIterable<Uint8Array>,
-  work: ImageWork,
+  work: ImageContext,
 ): Promise<NewLayer> {
   const hash = createHash('sha256')
   let sizeBytes = 0
@@ -138,7 +138,7 @@ export async function storeImage(
     readonly document: JsonObject
     readonly layers: readonly Descriptor[]
   },
-  work: ImageWork,
+  work: ImageContext,
 ): Promise<string> {
   const bytes = new TextEncoder().encode(JSON.stringify(image.document))
   const id = digestOf(bytes)

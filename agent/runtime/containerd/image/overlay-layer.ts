@@ -38,12 +38,12 @@ export async function* toLayer(
       continue
     }
     if (type === DEVICE && parseOctal(header, 329, 8) === 0 && parseOctal(header, 337, 8) === 0)
-      yield newMark(whiteoutOf(name))
+      yield newWhiteout(whiteoutOf(name))
     else {
       if (kept.length > 0) yield newPax(kept)
       yield header
       yield* source.pass(padded(sizeOf(records) ?? sizeBytes))
-      if (kept.length < records.length) yield newMark(`${name.replace(/\/$/, '')}/.wh..wh..opq`)
+      if (kept.length < records.length) yield newWhiteout(`${name.replace(/\/$/, '')}/.wh..wh..opq`)
     }
     records = []
   }
@@ -142,7 +142,7 @@ function whiteoutOf(path: string): string {
 }
 
 /** Returns the tar entry of a whiteout: an empty file whose name marks another file as deleted. */
-function newMark(name: string): Buffer {
+function newWhiteout(name: string): Buffer {
   const isLong = Buffer.byteLength(name) > NAME_BYTES
   const header = newHeader(isLong ? 'whiteout' : name, FILE, 0)
   return isLong ? Buffer.concat([newPax([Buffer.from(`path=${name}`)]), header]) : header

@@ -14,7 +14,7 @@ import { type ContainerdClient, inNamespace } from '../client.ts'
 import { listRecords } from '../container-records.ts'
 import { AIRGAP_LABEL, isLoadedImage, type LabelledImage, SERVICE_ID_LABEL } from '../labels.ts'
 import { ignoreNotFound } from './content.ts'
-import { type ImageUse, type ImageUser, listSpare } from './retention.ts'
+import { type ImageUse, type ImageUser, listRemovable } from './retention.ts'
 
 export type Retention = {
   readonly lookMs: number
@@ -75,7 +75,7 @@ export class Pruner {
     this.#loaded = this.#load().catch((error: unknown) =>
       options.log.warn({ error }, 'the record of used images could not be read'),
     )
-    void this.#lookAgainAndAgain()
+    void this.#pruneLoop()
   }
 
   close(): void {
@@ -86,7 +86,7 @@ export class Pruner {
    * Records that the image `name` is needed now, by a task of the service `serviceId` or by a user.
    * This protects the image from removal for a while.
    */
-  async note(name: string, serviceId: string | undefined): Promise<void> {
+  async markUsed(name: string, serviceId: string | undefined): Promise<void> {
     await this.#loaded
     const known = this.#uses.get(name)
     const isNew = known === undefined || (serviceId !== undefined && !known.services.has(serviceId))
@@ -102,7 +102,7 @@ export class Pruner {
    * Marks an image as no longer needed, so that it can be pruned right away if the disk is too
    * full. The call itself removes nothing.
    */
-  async noteUnused(name: string): Promise<void> {
+  async markUnused(name: string): Promise<void> {
     await this.#loaded
     if (this.#uses.has(name)) return
     const usedMs = Date.now() - this.#options.retention.settledMs
@@ -154,7 +154,7 @@ export class Pruner {
     await this.#loaded
     const users = await this.#listUsers()
     const prunable = await this.#listImages(users, isLoadedImage)
-    const spare = new Set(listSpare(prunable, users).map(({ name }) => name))
+    const spare = new Set(listRemovable(prunable, users).map(({ name }) => name))
     const { images } = await this.#client.images.list({ filters: [] }, inNamespace())
     return new Set(images.map(({ name }) => name).filter((name) => !spare.has(name)))
   }
@@ -167,11 +167,11 @@ export class Pruner {
     return this.#pruning
   }
 
-  async makeRoom(): Promise<void> {
+  async pruneIfDiskLow(): Promise<void> {
     if ((await this.#freeRatio()) < this.#options.retention.freeRatioMin) await this.prune()
   }
 
-  async #lookAgainAndAgain(): Promise<void> {
+  async #pruneLoop(): Promise<void> {
     const { signal } = this.#closed
     while (!signal.aborted) {
       await delay(this.#options.retention.lookMs, undefined, { signal }).catch(() => undefined)
@@ -188,7 +188,7 @@ export class Pruner {
     const users = await this.#listUsers()
     const images = await this.#listImages(users, ({ labels }) => labels.has(AIRGAP_LABEL))
     let isFull = (await this.#freeRatio()) < freeRatioMin
-    for (const { name, usedMs } of listSpare(images, users)) {
+    for (const { name, usedMs } of listRemovable(images, users)) {
       const isWanted = this.#uses.get(name)?.usedMs !== usedMs
       const unusedMs = Date.now() - usedMs
       if (isWanted || unusedMs < settledMs) continue

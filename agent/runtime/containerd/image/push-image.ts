@@ -28,7 +28,7 @@ import {
 import { type PushedImage, Pusher } from './push.ts'
 import type { Registry } from './registry.ts'
 
-type Work = { readonly leaseId: string; readonly signal: AbortSignal }
+type PushContext = { readonly leaseId: string; readonly signal: AbortSignal }
 
 /** How often push progress is reported, in milliseconds. */
 const PROGRESS_MS = 200
@@ -88,7 +88,7 @@ export async function* pushImage(
   }
 }
 
-async function readImage(images: Images, image: string, work: Work): Promise<PushedImage> {
+async function readImage(images: Images, image: string, work: PushContext): Promise<PushedImage> {
   const name = formatFamiliar(parseReference(image))
   const found = await images.findNamed(image)
   if (found === undefined) throw new SwarmError('not-found', `tag does not exist: ${name}`)
@@ -105,7 +105,7 @@ async function readImage(images: Images, image: string, work: Work): Promise<Pus
  * Returns a manifest whose layers are all compressed, matching Docker's behavior. Uncompressed
  * layers are compressed and stored first. If there are none, the manifest is returned unchanged.
  */
-async function compress(images: Images, manifest: Manifest, work: Work): Promise<Manifest> {
+async function compress(images: Images, manifest: Manifest, work: PushContext): Promise<Manifest> {
   const plain: readonly string[] = [MEDIA_TYPES.ociLayer, MEDIA_TYPES.dockerLayer]
   if (!manifest.layers.some(({ mediaType }) => plain.includes(mediaType))) return manifest
   const layers: Descriptor[] = []

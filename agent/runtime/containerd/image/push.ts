@@ -142,7 +142,7 @@ export class Pusher {
         const isRetriable = error instanceof SwarmError && error.retriable
         if (!isRetriable || fetch.signal.aborted || fruitless === ATTEMPTS_MAX) throw error
         await delay(BACKOFF_MS * 2 ** fruitless, undefined, { signal: fetch.signal })
-        ;({ location, offset } = await this.#find({ location, offset }, fetch))
+        ;({ location, offset } = await this.#queryOffset({ location, offset }, fetch))
         fruitless = offset > begun ? 0 : fruitless + 1
       }
     }
@@ -164,7 +164,7 @@ export class Pusher {
   }
 
   /** Asks the registry how many bytes of an interrupted upload it has received. */
-  async #find(upload: Upload, fetch: Fetch): Promise<Upload> {
+  async #queryOffset(upload: Upload, fetch: Fetch): Promise<Upload> {
     const request = { method: 'GET', to: upload.location, headers: {}, body: '' } as const
     const response = await this.#registry.write(fetch, request).catch((error: unknown) => {
       if (error instanceof SwarmError && error.retriable) return undefined

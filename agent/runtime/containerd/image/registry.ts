@@ -72,7 +72,7 @@ type EndpointRequest = Omit<HttpRequest, 'agent' | 'hostHeaders' | 'dialMs'> & {
   readonly limits: Fetch['limits']
 }
 /** A request to one registry endpoint. `method` defaults to GET. */
-type Question = {
+type RegistryRequest = {
   readonly path: string | URL
   readonly headers: Readonly<Record<string, string>>
   readonly method?: HttpRequest['method']
@@ -87,7 +87,7 @@ type Token = { readonly value: string; readonly untilMs: number }
 const ATTEMPTS_MAX = 4
 const BACKOFF_MS = 500
 /** HTTP status "Too Many Requests": the registry's rate limit was exceeded. */
-const TOO_MANY = 429
+const TOO_MANY_REQUESTS = 429
 /**
  * The maximum number of attempts for an upload request that the registry rate-limits. The limit is
  * higher than for downloads, so that a temporary rate limit does not make a user's push fail.
@@ -135,7 +135,7 @@ export class Registry {
     target: string = referenceTarget(fetch.reference),
   ): Promise<FetchedManifest> {
     const name = formatReference(fetch.reference)
-    return this.#ask(
+    return this.#request(
       fetch,
       `manifests/${target}`,
       { accept: MANIFEST_TYPES.join(', ') },
@@ -159,7 +159,7 @@ export class Registry {
    */
   async openBlob(fetch: Fetch, digest: string, offset: number): Promise<BlobStream> {
     const headers: Record<string, string> = offset > 0 ? { range: `bytes=${offset}-` } : {}
-    return this.#ask(fetch, `blobs/${digest}`, headers, async (response) => ({
+    return this.#request(fetch, `blobs/${digest}`, headers, async (response) => ({
       offset: response.status === 206 ? rangeStart(response) : 0,
       chunks: bodyChunks(response),
     }))
@@ -169,7 +169,7 @@ export class Registry {
     const tags: string[] = []
     let path: string | undefined = 'tags/list'
     while (path !== undefined && tags.length < TAGS_MAX)
-      path = await this.#ask<string | undefined>(fetch, path, {}, async (response) => {
+      path = await this.#request<string | undefined>(fetch, path, {}, async (response) => {
         const page = parseJsonObject(await readBody(response), 'the list of tags')
         tags.push(...textsAt(page, 'tags'))
         const [, query] =
@@ -218,7 +218,7 @@ export class Registry {
     const endpoints = await this.#findEndpoints(fetch.reference.registry)
     for (const endpoint of endpoints.filter(({ isOrigin }) => isOrigin)) {
       try {
-        const response = await this.#sendPatiently(endpoint, fetch, { ...request, path: to })
+        const response = await this.#sendWithBackoff(endpoint, fetch, { ...request, path: to })
         const { status } = response
         if (status === 401 || status === 403 || status >= 500) throw await refusal(response, fetch)
         this.#lastEndpoints.set(fetch.reference.registry, endpoint.base.href)
@@ -235,17 +235,17 @@ export class Registry {
    * Sends a request, and retries it after a pause if the registry rate-limits it (status 429).
    * Throws SwarmError `unavailable` if the last attempt is rate-limited too.
    */
-  async #sendPatiently(
+  async #sendWithBackoff(
     endpoint: Endpoint,
     fetch: Fetch,
-    question: Question,
+    question: RegistryRequest,
   ): Promise<HttpResponse> {
     for (let attempt = 1; ; attempt++) {
       const response = await this.#send(endpoint, fetch, question)
-      if (response.status !== TOO_MANY) return response
+      if (response.status !== TOO_MANY_REQUESTS) return response
       if (attempt === UPLOAD_ATTEMPTS_MAX) throw await refusal(response, fetch)
       response.body.destroy()
-      await delay(pauseMs(response, attempt), undefined, { signal: fetch.signal })
+      await delay(retryDelayMs(response, attempt), undefined, { signal: fetch.signal })
     }
   }
 
@@ -292,7 +292,7 @@ export class Registry {
         `${url.href} is not a registry: it answers ${first.status}`,
       )
     try {
-      const { value } = await this.#meet(challenge, { endpoint, asker: first.url, fetch })
+      const { value } = await this.#authenticate(challenge, { endpoint, asker: first.url, fetch })
       if ((await ask(value)).status === 200) return
     } catch (error) {
       if (!(error instanceof SwarmError && error.code === 'permission-denied')) throw error
@@ -301,7 +301,7 @@ export class Registry {
     throw new SwarmError('unauthenticated', message)
   }
 
-  async #ask<T>(
+  async #request<T>(
     fetch: Fetch,
     path: string,
     headers: Readonly<Record<string, string>>,
@@ -313,7 +313,7 @@ export class Registry {
     for (const endpoint of await this.#findEndpoints(registry)) {
       if (!endpoint[needs]) continue
       try {
-        const result = await this.#askEndpoint(endpoint, fetch, { path, headers, read })
+        const result = await this.#requestEndpoint(endpoint, fetch, { path, headers, read })
         this.#lastEndpoints.set(registry, endpoint.base.href)
         return result
       } catch (error) {
@@ -345,7 +345,7 @@ export class Registry {
     return others.toSpliced(first, 0, last)
   }
 
-  async #askEndpoint<T>(
+  async #requestEndpoint<T>(
     endpoint: Endpoint,
     fetch: Fetch,
     question: {
@@ -357,11 +357,11 @@ export class Registry {
     for (let attempt = 1; ; attempt++) {
       const response = await this.#send(endpoint, fetch, question)
       if (response.status === 200 || response.status === 206) return question.read(response)
-      const mayPass = response.status === TOO_MANY || response.status >= 500
+      const mayPass = response.status === TOO_MANY_REQUESTS || response.status >= 500
       const isLast = !endpoint.isOrigin || attempt === ATTEMPTS_MAX
       if (!mayPass || isLast) throw await refusal(response, fetch)
       response.body.destroy()
-      await delay(pauseMs(response, attempt), undefined, { signal: fetch.signal })
+      await delay(retryDelayMs(response, attempt), undefined, { signal: fetch.signal })
     }
   }
 
@@ -369,7 +369,7 @@ export class Registry {
    * Sends a request, using a cached token if there is one. If the registry requires a login, gets a
    * new token and retries. Each request gets at most one new token per host.
    */
-  async #send(endpoint: Endpoint, fetch: Fetch, question: Question): Promise<HttpResponse> {
+  async #send(endpoint: Endpoint, fetch: Fetch, question: RegistryRequest): Promise<HttpResponse> {
     const { repository } = fetch.reference
     const credentials = endpoint.isOrigin ? fetch.credentials : undefined
     const credentialsFor = (to: URL): Credentials | undefined =>
@@ -397,7 +397,7 @@ export class Registry {
       response.body.destroy()
       this.#tokens.delete(keyOf(asker))
       const own = { ...fetch, credentials: credentialsFor(asker) }
-      const token = await this.#meet(challenge, { endpoint, asker, fetch: own })
+      const token = await this.#authenticate(challenge, { endpoint, asker, fetch: own })
       if (this.#tokens.size >= TOKENS_MAX) this.#tokens.clear()
       this.#tokens.set(keyOf(asker), token)
       met.set(asker.origin, token.value)
@@ -442,7 +442,7 @@ export class Registry {
    * Obtains the token that a registry's authentication `challenge` asks for, using the user's
    * credentials in `from.fetch.credentials`.
    */
-  async #meet(
+  async #authenticate(
     challenge: Challenge,
     from: { readonly endpoint: Endpoint; readonly asker: URL; readonly fetch: Fetch },
   ): Promise<Token> {
@@ -559,7 +559,7 @@ function isUnreachable(error: unknown): boolean {
   return error instanceof SwarmError && error.code === 'unavailable'
 }
 
-function pauseMs(response: HttpResponse, attempt: number): number {
+function retryDelayMs(response: HttpResponse, attempt: number): number {
   // The Retry-After header is either a number of seconds or a date.
   const after = response.headers['retry-after'] ?? ''
   const asked = /^\d+$/.test(after) ? Number(after) * 1_000 : Date.parse(after) - Date.now()

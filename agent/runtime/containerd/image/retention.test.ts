@@ -3,7 +3,7 @@
  * several services.
  */
 import { expect, test } from 'vitest'
-import { type ImageUse, listSpare } from './retention.ts'
+import { type ImageUse, listRemovable } from './retention.ts'
 
 /**
  * Returns the usage record of an image. `services` maps each service that used the image to the
@@ -39,5 +39,5 @@ test.each([
     return { image: name, serviceId }
   })
 
-  expect(listSpare(IMAGES, users).map(({ name }) => name)).toEqual(spare.split(' '))
+  expect(listRemovable(IMAGES, users).map(({ name }) => name)).toEqual(spare.split(' '))
 })

@@ -16,10 +16,10 @@ export type ImageUse = {
 
 export type ImageUser = { readonly image: string; readonly serviceId: string }
 
-const KEPT_OF_SERVICE = 2
+const KEPT_PER_SERVICE = 2
 
 /** Returns the images that can be removed, least recently used first. */
-export function listSpare(
+export function listRemovable(
   images: readonly ImageUse[],
   containers: readonly ImageUser[],
 ): readonly ImageUse[] {
@@ -28,7 +28,7 @@ export function listSpare(
     const latest = images
       .filter(({ services }) => services.has(serviceId))
       .sort((a, b) => usedBy(b, serviceId) - usedBy(a, serviceId))
-    for (const { name } of latest.slice(0, KEPT_OF_SERVICE)) kept.add(name)
+    for (const { name } of latest.slice(0, KEPT_PER_SERVICE)) kept.add(name)
   }
   return images.filter(({ name }) => !kept.has(name)).sort((a, b) => a.usedMs - b.usedMs)
 }

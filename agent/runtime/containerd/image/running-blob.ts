@@ -37,13 +37,13 @@ export class RunningBlob {
   /** Records that containerd has stored all bytes before this position. */
   advance(offset: number): void {
     this.#offset = offset
-    this.#tell()
+    this.#notify()
   }
 
   end(state: 'complete' | 'failed'): void {
     this.#state = state
     if (state === 'complete') this.#offset = this.#sizeBytes
-    this.#tell()
+    this.#notify()
   }
 
   /**
@@ -85,7 +85,7 @@ export class RunningBlob {
     }
   }
 
-  #tell(): void {
+  #notify(): void {
     this.#changed.resolve()
     this.#changed = Promise.withResolvers()
   }

@@ -8,7 +8,7 @@ import { parseRegistryAuth } from '../../../../lib/registry-auth.ts'
 import type { FoundImage, SearchRequest } from '../../../../proto/node-image.ts'
 import type { Registry } from './registry.ts'
 
-const SEARCH_MS = 15_000
+const SEARCH_TIMEOUT_MS = 15_000
 
 export async function searchImages(
   registry: Pick<Registry, 'readPage'>,
@@ -25,7 +25,7 @@ export async function searchImages(
   const query = new URLSearchParams({ q: name, n: String(limit) })
   const bytes = await registry.readPage(isHost ? first : 'docker.io', `/v1/search?${query}`, {
     credentials: parseRegistryAuth(registryAuth),
-    signal: AbortSignal.timeout(SEARCH_MS),
+    signal: AbortSignal.timeout(SEARCH_TIMEOUT_MS),
   })
   return objectsAt(parseJsonObject(bytes, 'the result of the search'), 'results').map((found) => ({
     name: textAt(found, 'name'),

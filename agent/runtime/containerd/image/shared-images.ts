@@ -23,13 +23,13 @@ type Options = { readonly hasCredentials: boolean; readonly signal: AbortSignal 
 type Part = Extract<ImagePartEvent, { readonly kind: 'found' }>
 type Stored = { readonly name: string; readonly digest: string; readonly mediaType: string }
 
-const LOOK_MS = 100
+const POLL_INTERVAL_MS = 100
 /**
  * Another node can request an image that this node does not have. This is how long to wait for a
  * local pull of that image to begin, in milliseconds. Both nodes might have been assigned tasks
  * with the image, and this node's assignment can arrive slightly later.
  */
-const BEGIN_MS = 5_000
+const PULL_START_WAIT_MS = 5_000
 
 export class SharedImages implements ImageSharing {
   readonly #client: ContainerdClient
@@ -53,7 +53,7 @@ export class SharedImages implements ImageSharing {
   async *read(request: ImagePartRequest, options: Options): AsyncGenerator<ImagePartEvent, void> {
     const { image, digest, isHolder } = request
     const { signal } = options
-    const beginMs = isHolder === true ? 0 : BEGIN_MS
+    const beginMs = isHolder === true ? 0 : PULL_START_WAIT_MS
     const sinceMs = performance.now()
     let wasOther = false
     for (;;) {
@@ -74,7 +74,7 @@ export class SharedImages implements ImageSharing {
           `this node does not have ${digest || 'the image'} of ${image}`,
         )
       yield found ?? { kind: 'waiting', progress: 0 }
-      await delay(LOOK_MS, undefined, { signal })
+      await delay(POLL_INTERVAL_MS, undefined, { signal })
     }
   }
 

@@ -112,7 +112,7 @@ export class PeerReader {
    * Whether to ask every other node for the image, even if that is slow. Set once the download from
    * the registry has failed.
    */
-  #isPatient = false
+  #triesAllPeers = false
   #hasSkipped = false
 
   /** `image` is the name of the image as it is written in the task's spec. */
@@ -148,7 +148,7 @@ export class PeerReader {
     this.#found ??= this.#peers.find(this.#image, signal)
     for (const peer of await this.#found) {
       if (this.#failed.has(peer.nodeId)) continue
-      if (!this.#isPatient && (peer.isSilent === true || this.#slowCount >= SLOW_MAX)) {
+      if (!this.#triesAllPeers && (peer.isSilent === true || this.#slowCount >= SLOW_MAX)) {
         this.#hasSkipped = true
         continue
       }
@@ -214,7 +214,7 @@ export class PeerReader {
     this.#isRefused = isRefused
     this.#found = undefined
     this.#failed.clear()
-    this.#isPatient = true
+    this.#triesAllPeers = true
     this.#hasSkipped = false
   }
 

@@ -13,9 +13,9 @@ import { trimEndOf } from '../../../../lib/trim-end.ts'
  * The location of each regular file in a tar archive, by normalised name. A link maps to the
  * location of its target.
  */
-export type TarIndex = ReadonlyMap<string, TarPlace>
+export type TarIndex = ReadonlyMap<string, TarRange>
 
-export type TarPlace = { readonly offset: number; readonly sizeBytes: number }
+export type TarRange = { readonly offset: number; readonly sizeBytes: number }
 
 const BLOCK = 512
 const ENTRIES_MAX = 100_000
@@ -34,7 +34,7 @@ type Header = {
  * not a tar archive.
  */
 export async function indexTar(file: FileHandle, what: string): Promise<TarIndex> {
-  const places = new Map<string, TarPlace>()
+  const places = new Map<string, TarRange>()
   const links = new Map<string, string>()
   const { size } = await file.stat()
   let overrides: ReadonlyMap<string, string> = new Map()
@@ -154,8 +154,8 @@ function cleanName(name: string): string {
 function resolveLink(
   name: string,
   links: ReadonlyMap<string, string>,
-  places: ReadonlyMap<string, TarPlace>,
-): TarPlace | undefined {
+  places: ReadonlyMap<string, TarRange>,
+): TarRange | undefined {
   let current: string | undefined = name
   for (let hops = 0; hops < LINKS_MAX && current !== undefined; hops++) {
     const place = places.get(current)

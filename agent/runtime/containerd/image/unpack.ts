@@ -13,7 +13,7 @@ import { emptyDescriptor, type Mount } from '../../../../proto/gen/containerd/ty
 import type { ImageConfig } from '../../../../proto/node-image.ts'
 import { type ContainerdClient, inNamespace } from '../client.ts'
 import { ignoreNotFound, isCode } from './content.ts'
-import { type ImageLimits, refuseFullDisk, unlessRefused } from './limits.ts'
+import { findDiskFullError, type ImageLimits, runWithLimitCheck } from './limits.ts'
 import type { Descriptor } from './manifest.ts'
 
 export type UnpackerOptions = { readonly snapshotter: string; readonly limits: ImageLimits }
@@ -48,7 +48,7 @@ type Usage = { readonly bytes: number; readonly files: number }
  * The state of a layer that is being unpacked. It includes the snapshot that receives the layer's
  * files, and the disk usage of all lower layers.
  */
-type Work = {
+type UnpackState = {
   readonly key: string
   readonly mounts: readonly Mount[]
   readonly below: Usage
@@ -85,8 +85,8 @@ export class Unpacker {
         parent: at === 0 ? '' : (chainIds[at - 1] ?? ''),
       }
       await options.whenHere?.(layer)
-      const isThere = await this.#hold(step.chainId, options.leaseId)
-      if (!isThere || !(await this.#isProven(step))) await this.#unpackLayer(step, below, options)
+      const isThere = await this.#addToLease(step.chainId, options.leaseId)
+      if (!isThere || !(await this.#isVerified(step))) await this.#unpackLayer(step, below, options)
       below = add(below, await this.#usage(step.chainId))
     }
   }
@@ -119,15 +119,15 @@ export class Unpacker {
       // - Another image with the same layers created the snapshot first.
       // - The snapshot existed, but this layer's digest had not been verified. Unpacking was only
       //   needed to compute the digest.
-      if (!isCode(error, 'already-exists') || !(await this.#hold(step.chainId, leaseId)))
+      if (!isCode(error, 'already-exists') || !(await this.#addToLease(step.chainId, leaseId)))
         throw error
     }
   }
 
-  async #apply(step: Step, work: Work): Promise<void> {
+  async #apply(step: Step, work: UnpackState): Promise<void> {
     const { mediaType, digest, sizeBytes: size } = step.layer
-    const { applied } = await unlessRefused(
-      () => this.#refuse(step.image, work),
+    const { applied } = await runWithLimitCheck(
+      () => this.#findLimitError(step.image, work),
       work.signal,
       (signal) =>
         this.#client.diff
@@ -136,7 +136,7 @@ export class Unpacker {
             inNamespace({ leaseId: work.leaseId, signal, deadlineMs: Infinity }),
           )
           .catch((cause: unknown) => {
-            throw isCode(cause, 'unknown') ? unpackable(step.image, cause) : cause
+            throw isCode(cause, 'unknown') ? newUnpackError(step.image, cause) : cause
           }),
     )
     if (applied?.digest !== step.diffId) {
@@ -151,9 +151,9 @@ export class Unpacker {
    * Returns an error if unpacking must stop because a limit is exceeded. Otherwise returns
    * undefined.
    */
-  async #refuse(image: string, work: Work): Promise<SwarmError | undefined> {
+  async #findLimitError(image: string, work: UnpackState): Promise<SwarmError | undefined> {
     const { limits } = this.#options
-    const full = await refuseFullDisk(image, folderOf(work.mounts), limits)
+    const full = await findDiskFullError(image, folderOf(work.mounts), limits)
     if (full !== undefined) return full
     const { bytes, files } = add(work.below, await this.#usage(work.key))
     const { unpackedBytesMax, unpackedFilesMax } = limits
@@ -170,7 +170,7 @@ export class Unpacker {
    * these digests. A malicious image could otherwise list a private image's digests, and get that
    * image's files.
    */
-  async #isProven({ layer, diffId }: Step): Promise<boolean> {
+  async #isVerified({ layer, diffId }: Step): Promise<boolean> {
     if (layer.digest === diffId) return true
     const { info } = await this.#client.content.info({ digest: layer.digest }, inNamespace())
     return info?.labels.get(UNCOMPRESSED_LABEL) === diffId
@@ -180,7 +180,7 @@ export class Unpacker {
    * Adds the snapshot to the lease, which protects it from containerd's garbage collector. Returns
    * false if the snapshot does not exist.
    */
-  async #hold(chainId: string, leaseId: string): Promise<boolean> {
+  async #addToLease(chainId: string, leaseId: string): Promise<boolean> {
     const { snapshotter } = this.#options
     const resource = { id: chainId, type: `snapshots/${snapshotter}` }
     await this.#client.leases.addResource({ id: leaseId, resource }, inNamespace())
@@ -198,7 +198,7 @@ export class Unpacker {
  * Returns the error for a layer that could not be unpacked. The layer is either invalid or has
  * forbidden content, but containerd does not say which.
  */
-function unpackable(image: string, cause: SwarmError): SwarmError {
+function newUnpackError(image: string, cause: SwarmError): SwarmError {
   const message = `a layer of ${image} cannot be unpacked: ${cause.message}`
   return new SwarmError('data-loss', message, { cause, facts: { image } })
 }

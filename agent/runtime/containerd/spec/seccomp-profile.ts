@@ -45,7 +45,7 @@ const PERSONALITIES = [0x0, 0x8, 0x20000, 0x20008, 0xffffffff]
 const words = (text: string): readonly string[] => text.trim().split(/\s+/)
 
 /** System calls that are allowed in all containers and on all hosts. */
-const EVERYBODY: readonly string[] = [
+const ALWAYS_ALLOWED: readonly string[] = [
   // System calls for files and directories.
   ...words(`
     access faccessat faccessat2 open openat openat2 creat close close_range read pread64 readv preadv
@@ -109,7 +109,7 @@ const EVERYBODY: readonly string[] = [
 ]
 
 export const SECCOMP_RULES: readonly SeccompRule[] = [
-  { names: EVERYBODY },
+  { names: ALWAYS_ALLOWED },
   { names: ['process_vm_readv', 'process_vm_writev', 'ptrace'], kernel: [4, 8] },
   // Allow all socket families except AF_ALG and AF_VSOCK. The three rules allow the family numbers
   // below, between and above these two. Two "not equal" rules would not work: seccomp allows a call

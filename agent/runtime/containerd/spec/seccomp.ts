@@ -48,7 +48,7 @@ export function evaluateSeccomp(facts: SeccompFacts): OciSeccomp {
     defaultAction: 'SCMP_ACT_ERRNO',
     defaultErrnoRet: EPERM,
     architectures: ARCHITECTURES[facts.architecture] ?? [],
-    syscalls: SECCOMP_RULES.filter((rule) => holds(rule, facts)).map(toSyscall),
+    syscalls: SECCOMP_RULES.filter((rule) => defaultRuleApplies(rule, facts)).map(toSyscall),
   }
 }
 
@@ -70,7 +70,7 @@ export function evaluateProfile(profile: SeccompProfile, facts: SeccompFacts): O
         : [mapped.architecture, ...mapped.subArchitectures],
     ...(flags.length === 0 ? {} : { flags }),
     syscalls: profile.syscalls
-      .filter((calls) => concerns(calls, facts))
+      .filter((calls) => profileRuleApplies(calls, facts))
       .map(({ names, action, errnoRet, args }) => ({
         ...{ names, action, args },
         ...(errnoRet === undefined ? {} : { errnoRet }),
@@ -78,7 +78,7 @@ export function evaluateProfile(profile: SeccompProfile, facts: SeccompFacts): O
   }
 }
 
-function concerns({ includes, excludes }: SeccompCalls, facts: SeccompFacts): boolean {
+function profileRuleApplies({ includes, excludes }: SeccompCalls, facts: SeccompFacts): boolean {
   const { capabilities, kernelRelease } = facts
   const architecture = DOCKER_ARCHITECTURES[facts.architecture] ?? facts.architecture
   const isExcluded =
@@ -93,7 +93,7 @@ function concerns({ includes, excludes }: SeccompCalls, facts: SeccompFacts): bo
   )
 }
 
-function holds(rule: SeccompRule, facts: SeccompFacts): boolean {
+function defaultRuleApplies(rule: SeccompRule, facts: SeccompFacts): boolean {
   const has = (name: string): boolean => facts.capabilities.includes(name)
   if (rule.capabilities !== undefined && !rule.capabilities.some(has)) return false
   if (rule.withoutCapabilities?.some(has) === true) return false

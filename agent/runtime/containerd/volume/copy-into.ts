@@ -10,7 +10,7 @@ import { mkdir } from 'node:fs/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Host } from '../host.ts'
 
-const COPY_MS: number = 3_600_000
+const COPY_TIMEOUT_MS: number = 3_600_000
 
 /**
  * The shell script that copies the files. It runs in a private mount namespace, so its mounts
@@ -49,7 +49,7 @@ export async function copyInto(host: Host, { from, to, room }: CopyRequest): Pro
   const shell = ['sh', '-c', SCRIPT, 'copy', from, to, room]
   const { exitCode, stderr } = await host.run(
     ['unshare', '--mount', '--propagation', 'private', ...shell],
-    { timeoutMs: COPY_MS },
+    { timeoutMs: COPY_TIMEOUT_MS },
   )
   if (exitCode === 0) return
   throw new SwarmError('internal', `cannot copy the image's files to ${to}: ${stderr.trim()}`)

@@ -8,8 +8,8 @@ import type { VolumeDevice } from '../../../../proto/volume-options.ts'
 
 /** The network file system types. */
 const SHARES: readonly string[] = ['nfs', 'nfs4', 'cifs']
-const SHARE_MS = 10_000
-const DISK_MS = 60_000
+const SHARE_TIMEOUT_MS = 10_000
+const DISK_TIMEOUT_MS = 60_000
 
 /** Resolves a server's hostname to one of its addresses. */
 export type Resolve = (name: string) => Promise<string>
@@ -48,7 +48,7 @@ export function mountCommand(table: string, target: string): readonly string[] {
  * after a crash.
  */
 export function mountTimeoutMs({ type }: VolumeDevice): number {
-  return SHARES.includes(type) ? SHARE_MS : DISK_MS
+  return SHARES.includes(type) ? SHARE_TIMEOUT_MS : DISK_TIMEOUT_MS
 }
 
 function escapeField(field: string): string {

@@ -14,7 +14,7 @@ import { followPath } from '../files/open-in-root.ts'
  * `invalid-argument` if the path escapes the volume.
  */
 export async function openWithin(root: string, path: string): Promise<FileHandle> {
-  const rules = { isLastFollowed: true, leadsOut: () => leadsOut(root, path) }
+  const rules = { isLastFollowed: true, leadsOut: () => newEscapeError(root, path) }
   try {
     return (await followPath(root, path, rules)).handle
   } catch (cause) {
@@ -27,7 +27,7 @@ export async function openWithin(root: string, path: string): Promise<FileHandle
   }
 }
 
-function leadsOut(root: string, path: string): SwarmError {
+function newEscapeError(root: string, path: string): SwarmError {
   return new SwarmError(
     'invalid-argument',
     `path concatenation escapes the base directory, base: "${root}", subpath: "${path}"`,

@@ -33,7 +33,7 @@ export class Subpaths {
    * Returns the mount point for one of a task's volume subpaths. `at` is the subpath's index, since
    * a task can have several.
    */
-  placeOf(taskId: string, at: number): string {
+  mountPointOf(taskId: string, at: number): string {
     return join(this.#directory, taskId, String(at))
   }
 
@@ -45,7 +45,7 @@ export class Subpaths {
     taskId: string,
     part: { readonly at: number; readonly volume: string; readonly subpath: string },
   ): Promise<string> {
-    const place = this.placeOf(taskId, part.at)
+    const place = this.mountPointOf(taskId, part.at)
     await using found = await openWithin(part.volume, part.subpath)
     const wanted = await found.stat()
     await mkdir(join(this.#directory, taskId), { recursive: true, mode: 0o700 })

@@ -20,7 +20,7 @@ import {
   findVolumeDevice,
   type Volume,
   type VolumeDevice,
-  type WantedVolume,
+  type VolumeRequest,
 } from '../../../../proto/volume-options.ts'
 import type { DockerEngine, EngineVolume } from '../docker-engine.ts'
 import { measureFiles } from '../files/measure.ts'
@@ -64,14 +64,14 @@ export type VolumeFiles = {
   readonly isDevice: boolean
 }
 
-export type NewVolume = Pick<WantedVolume, 'labels' | 'options'>
+export type NewVolume = Pick<VolumeRequest, 'labels' | 'options'>
 
-const ANSWER_MS = 10_000
+const STAT_TIMEOUT_MS = 10_000
 /**
  * The timeout for deleting a volume's files, in milliseconds. It is generous, because a volume can
  * hold a huge number of files.
  */
-const FILES_MS = 3_600_000
+const DELETE_TIMEOUT_MS = 3_600_000
 
 export class VolumeStore implements LocalVolumes {
   readonly #host: Host
@@ -79,7 +79,7 @@ export class VolumeStore implements LocalVolumes {
   /** Serializes operations on each volume. Keyed by the volume's folder. */
   readonly #lock = new KeyedLock()
   /** Containers that are being created and have no record in containerd yet, by task ID. */
-  readonly #expected = new Map<string, VolumeUser>()
+  readonly #reservations = new Map<string, VolumeUser>()
 
   /**
    * Whether any volume on this node might have a file system mounted, such as an NFS share. If
@@ -106,14 +106,14 @@ export class VolumeStore implements LocalVolumes {
   /**
    * Marks these volumes as in use by a task whose container is still being created. Normally,
    * containerd's record of a container shows which volumes it uses, but that record does not exist
-   * yet. Once it does, `settle` removes the mark.
+   * yet. Once it does, `unreserve` removes the mark.
    */
-  announce(taskId: string, names: readonly string[]): void {
-    this.#expected.set(taskId, { taskId, names, state: 'created' })
+  reserve(taskId: string, names: readonly string[]): void {
+    this.#reservations.set(taskId, { taskId, names, state: 'created' })
   }
 
-  settle(taskId: string): void {
-    this.#expected.delete(taskId)
+  unreserve(taskId: string): void {
+    this.#reservations.delete(taskId)
   }
 
   /**
@@ -248,7 +248,7 @@ export class VolumeStore implements LocalVolumes {
     return found
   }
 
-  async create(wanted: WantedVolume): Promise<Volume> {
+  async create(wanted: VolumeRequest): Promise<Volume> {
     const { name } = wanted
     checkVolume(wanted)
     const folder = this.folderOf(name)
@@ -282,7 +282,7 @@ export class VolumeStore implements LocalVolumes {
     // List the containers that are being created before listing the existing ones. If a container's
     // creation finishes between the two steps, it then appears in both lists. In the opposite
     // order, it would appear in neither.
-    const expected = [...this.#expected.values()]
+    const expected = [...this.#reservations.values()]
     const recorded = await this.#options.listUsers()
     const known = new Set(recorded.map(({ taskId }) => taskId))
     return [...recorded, ...expected.filter(({ taskId }) => !known.has(taskId))]
@@ -338,7 +338,7 @@ export class VolumeStore implements LocalVolumes {
     // Verify the mount before containers use it. If the mount were missing, containers would write
     // to the node's own disk. If the file server were unresponsive, the containers and the daemon
     // would hang.
-    const isThere = (await listMountPoints(folder)).length > 0 && (await this.#answers(data))
+    const isThere = (await listMountPoints(folder)).length > 0 && (await this.#isResponsive(data))
     if (isThere) return true
     throw new SwarmError(
       'failed-precondition',
@@ -373,8 +373,8 @@ export class VolumeStore implements LocalVolumes {
     }
   }
 
-  async #answers(data: string): Promise<boolean> {
-    const look = this.#host.run(['stat', '--file-system', data], { timeoutMs: ANSWER_MS })
+  async #isResponsive(data: string): Promise<boolean> {
+    const look = this.#host.run(['stat', '--file-system', data], { timeoutMs: STAT_TIMEOUT_MS })
     return look.then(
       ({ exitCode }) => exitCode === 0,
       () => false,
@@ -417,7 +417,7 @@ export class VolumeStore implements LocalVolumes {
   async #erase(path: string): Promise<void> {
     const { exitCode, stderr } = await this.#host.run(
       ['rm', '--recursive', '--force', '--one-file-system', path],
-      { timeoutMs: FILES_MS },
+      { timeoutMs: DELETE_TIMEOUT_MS },
     )
     if (exitCode !== 0) throw new SwarmError('internal', `cannot remove ${path}: ${stderr.trim()}`)
   }

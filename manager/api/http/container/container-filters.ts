@@ -61,7 +61,7 @@ export function filterContainers(
         passesPattern(filters, 'name', `/${formatTaskName(task)}`)) &&
       passes(filters, 'status', (value) => stateOf(task, factsOf(task)) === value) &&
       passes(filters, 'ancestor', (value) =>
-        isMadeOf(task, value, { images, imageId: factsOf(task).imageId }),
+        isFromImage(task, value, { images, imageId: factsOf(task).imageId }),
       ) &&
       passes(filters, 'exited', (value) => hasExitedWith(task, value)) &&
       passes(filters, 'volume', (value) => hasVolume(task, value)) &&
@@ -105,7 +105,7 @@ function findPosition(tasks: readonly Task[], reference: string): number {
  * Returns whether the task's container was created from the image named by `value`, which is a name
  * or an ID.
  */
-function isMadeOf(
+function isFromImage(
   task: Task,
   value: string,
   { images, imageId }: { readonly images: readonly NodeImage[]; readonly imageId: string },

@@ -14,7 +14,7 @@ import type { Api } from '../route.ts'
  * Sends a request to a container's node and returns the reply. Use this only for requests with a
  * single reply.
  */
-export async function askOnce(
+export async function requestOnce(
   api: Api,
   nodeId: string,
   order: ToContainer['body'],
@@ -22,7 +22,7 @@ export async function askOnce(
   const stream = await api.backend.openContainer(nodeId)
   try {
     await stream.send({ body: order })
-    return await nextOf(stream[Symbol.asyncIterator]())
+    return await nextMessage(stream[Symbol.asyncIterator]())
   } finally {
     stream.close()
   }
@@ -32,7 +32,7 @@ export async function askOnce(
  * Returns the next message from the container's node. Throws if the node refused the request or the
  * connection was lost.
  */
-export async function nextOf(
+export async function nextMessage(
   messages: AsyncIterator<FromContainer>,
 ): Promise<FromContainer['body']> {
   const { value, done: isOver } = await messages.next()

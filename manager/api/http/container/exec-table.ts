@@ -23,7 +23,7 @@ export type ExecConfig = {
 }
 
 /** A command that a client runs with `docker exec`, with its current state. */
-export type HeldExec = {
+export type ExecInstance = {
   readonly id: string
   readonly taskId: string
   readonly nodeId: string
@@ -37,22 +37,22 @@ export type HeldExec = {
   changedMs: number
 }
 
-const KEPT_MS = 10 * 60_000
+const RETENTION_MS = 10 * 60_000
 const EXECS_MAX = 2_000
 
 export class ExecTable {
-  readonly #execs = new Map<string, HeldExec>()
+  readonly #execs = new Map<string, ExecInstance>()
   readonly #wallMs: () => number
 
   constructor(wallMs: () => number) {
     this.#wallMs = wallMs
   }
 
-  create(wanted: Pick<HeldExec, 'taskId' | 'nodeId' | 'config'>): HeldExec {
+  create(wanted: Pick<ExecInstance, 'taskId' | 'nodeId' | 'config'>): ExecInstance {
     this.#forgetOld()
     if (this.#execs.size >= EXECS_MAX)
       throw new SwarmError('resource-exhausted', `${EXECS_MAX} commands are stored already`)
-    const exec: HeldExec = {
+    const exec: ExecInstance = {
       ...wanted,
       id: randomBytes(32).toString('hex'),
       state: 'created',
@@ -65,25 +65,25 @@ export class ExecTable {
     return exec
   }
 
-  find(id: string): HeldExec | undefined {
+  find(id: string): ExecInstance | undefined {
     return this.#execs.get(id)
   }
 
-  get(id: string): HeldExec {
+  get(id: string): ExecInstance {
     const exec = this.#execs.get(id)
     if (exec !== undefined) return exec
     throw new SwarmError('not-found', `No such exec instance: ${id}`)
   }
 
   /** Marks the command as started. Throws if it was already started. */
-  begin(exec: HeldExec): void {
+  begin(exec: ExecInstance): void {
     if (exec.state !== 'created')
       throw new SwarmError('already-exists', `exec command ${exec.id} has already run`)
     exec.state = 'running'
     exec.changedMs = this.#wallMs()
   }
 
-  end(exec: HeldExec, exitCode: number): void {
+  end(exec: ExecInstance, exitCode: number): void {
     exec.state = 'ended'
     exec.exitCode = exitCode
     exec.stream = undefined
@@ -91,7 +91,7 @@ export class ExecTable {
   }
 
   #forgetOld(): void {
-    const beforeMs = this.#wallMs() - KEPT_MS
+    const beforeMs = this.#wallMs() - RETENTION_MS
     for (const [id, { state, changedMs }] of this.#execs)
       if (state !== 'running' && changedMs < beforeMs) this.#execs.delete(id)
   }

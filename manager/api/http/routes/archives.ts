@@ -13,11 +13,11 @@ import type {
 } from '../../../../proto/gen/container-streams.ts'
 import type { ContainerStream } from '../../backend.ts'
 import { isBytes } from '../body.ts'
-import { nextOf } from '../container/container-messages.ts'
+import { nextMessage } from '../container/container-messages.ts'
+import { emitContainerEvent } from '../container/emit-event.ts'
 import { findStandalone } from '../container/standalone-task.ts'
-import { tellContainer } from '../container/tell-event.ts'
 import { isSet } from '../query.ts'
-import { type Answer, type Api, type Ask, done, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, done, json, type Route } from '../route.ts'
 import { formatTime } from '../shape/objects.ts'
 import { findContainer, getRunning } from './containers.ts'
 
@@ -53,10 +53,10 @@ const BITS = [
   [0o1000, 2 ** 20],
 ] as const
 
-async function exportContainer(api: Api, ask: Ask): Promise<Answer> {
+async function exportContainer(api: Api, ask: ApiRequest): Promise<Answer> {
   const task = await findContainer(api, ask.params['id'] ?? '')
   const stream = await api.backend.openContainer(task.nodeId)
-  tellContainer(api, task.id, 'export')
+  emitContainerEvent(api, task.id, 'export')
   await stream.send({ body: { kind: 'exportContainer', exportContainer: { taskId: task.id } } })
   const messages = stream[Symbol.asyncIterator]()
   return {
@@ -66,7 +66,7 @@ async function exportContainer(api: Api, ask: Ask): Promise<Answer> {
   }
 }
 
-async function listChanges(api: Api, ask: Ask): Promise<Answer> {
+async function listChanges(api: Api, ask: ApiRequest): Promise<Answer> {
   const task = await findContainer(api, ask.params['id'] ?? '')
   const stream = await api.backend.openContainer(task.nodeId)
   const found: FileChange[] = []
@@ -74,7 +74,7 @@ async function listChanges(api: Api, ask: Ask): Promise<Answer> {
     await stream.send({ body: { kind: 'readChanges', readChanges: { taskId: task.id } } })
     const messages = stream[Symbol.asyncIterator]()
     for (;;) {
-      const body = await nextOf(messages)
+      const body = await nextMessage(messages)
       if (body?.kind === 'exit') break
       if (body?.kind === 'changes') found.push(...body.changes.changes)
     }
@@ -84,7 +84,7 @@ async function listChanges(api: Api, ask: Ask): Promise<Answer> {
   return json(found.map(({ path, kind }) => ({ Path: path, Kind: KINDS.indexOf(kind) })))
 }
 
-async function findFile(api: Api, ask: Ask): Promise<Answer> {
+async function findFile(api: Api, ask: ApiRequest): Promise<Answer> {
   const { stream, file } = await openFiles(api, ask, true)
   stream.close()
   return {
@@ -93,9 +93,9 @@ async function findFile(api: Api, ask: Ask): Promise<Answer> {
   }
 }
 
-async function readFiles(api: Api, ask: Ask): Promise<Answer> {
+async function readFiles(api: Api, ask: ApiRequest): Promise<Answer> {
   const { taskId, stream, file, messages } = await openFiles(api, ask, false)
-  tellContainer(api, taskId, 'archive-path')
+  emitContainerEvent(api, taskId, 'archive-path')
   return {
     kind: 'stream',
     contentType: 'application/x-tar',
@@ -104,7 +104,7 @@ async function readFiles(api: Api, ask: Ask): Promise<Answer> {
   }
 }
 
-async function writeFiles(api: Api, ask: Ask): Promise<Answer> {
+async function writeFiles(api: Api, ask: ApiRequest): Promise<Answer> {
   const folder = pathOf(ask)
   if (!isBytes(ask.body)) throw new SwarmError('invalid-argument', 'the body must be a tar archive')
   const found = await findContainer(api, ask.params['id'] ?? '')
@@ -127,7 +127,7 @@ async function writeFiles(api: Api, ask: Ask): Promise<Answer> {
     // disconnected. After a failed upload, the node would never reply, because it is still waiting
     // for the rest of the archive.
     await Promise.race([ended, sending.then(() => ended)])
-    tellContainer(api, task.id, 'extract-to-dir')
+    emitContainerEvent(api, task.id, 'extract-to-dir')
     return done()
   } catch (error) {
     throw toMissingFile(error, ask)
@@ -140,7 +140,7 @@ async function writeFiles(api: Api, ask: Ask): Promise<Answer> {
  * Returns whether a file may replace a folder, and a folder a file. Docker allows this by default.
  * The `tsswarm` command sends no parameter and expects a refusal, so that a typo deletes no folder.
  */
-function mayReplaceKinds({ query, headers }: Ask): boolean {
+function mayReplaceKinds({ query, headers }: ApiRequest): boolean {
   const name = 'noOverwriteDirNonDir'
   return query.has(name) ? !isSet(query, name) : headers['user-agent'] !== 'tsswarm'
 }
@@ -149,7 +149,7 @@ function mayReplaceKinds({ query, headers }: Ask): boolean {
  * Rewrites the error for a missing file in Docker's wording, because clients show it to their
  * users.
  */
-function toMissingFile(error: unknown, ask: Ask): unknown {
+function toMissingFile(error: unknown, ask: ApiRequest): unknown {
   if (!(error instanceof SwarmError && error.code === 'not-found')) return error
   const message = `Could not find the file ${pathOf(ask)} in container ${ask.params['id']}`
   return new SwarmError('not-found', message, { cause: error })
@@ -157,7 +157,7 @@ function toMissingFile(error: unknown, ask: Ask): unknown {
 
 async function openFiles(
   api: Api,
-  ask: Ask,
+  ask: ApiRequest,
   onlyLook: boolean,
 ): Promise<{
   readonly taskId: string
@@ -175,7 +175,7 @@ async function openFiles(
     }
     await stream.send({ body: order })
     const messages = stream[Symbol.asyncIterator]()
-    const body = await nextOf(messages)
+    const body = await nextMessage(messages)
     if (body?.kind === 'file') return { taskId: task.id, stream, messages, file: body.file }
     throw new SwarmError('internal', `the node did not describe ${path}`)
   } catch (error) {
@@ -184,7 +184,7 @@ async function openFiles(
   }
 }
 
-function pathOf(ask: Ask): string {
+function pathOf(ask: ApiRequest): string {
   const path = ask.query.get('path') ?? ''
   if (path === '') throw new SwarmError('invalid-argument', 'bad parameter: path cannot be empty')
   return path.startsWith('/') ? path : `/${path}`
@@ -198,7 +198,7 @@ async function* outputOf(
   signal.addEventListener('abort', () => stream.close(), { once: true })
   try {
     for (;;) {
-      const body = await nextOf(messages)
+      const body = await nextMessage(messages)
       if (body?.kind === 'exit') return
       if (body?.kind === 'output') yield body.output.data
     }
@@ -214,7 +214,7 @@ async function sendInput(stream: ContainerStream, body: AsyncIterable<Uint8Array
 }
 
 async function awaitEnd(messages: AsyncIterator<FromContainer>): Promise<void> {
-  while ((await nextOf(messages))?.kind !== 'exit') {
+  while ((await nextMessage(messages))?.kind !== 'exit') {
     // The container's node sends an `exit` message once it has received the whole archive. Ignore
     // all earlier messages from the node.
   }

@@ -19,17 +19,17 @@ import {
   type StandaloneContainer,
 } from '../../../../proto/gen/standalone.ts'
 import type { StandaloneWait } from '../../backend.ts'
-import { askOnce } from '../container/container-messages.ts'
+import { AttachedClient, follow } from '../container/attached-client.ts'
+import { requestOnce } from '../container/container-messages.ts'
+import { emitContainerEvent } from '../container/emit-event.ts'
 import { streamType } from '../container/frame.ts'
 import { findStandalone } from '../container/standalone-task.ts'
-import { tellContainer } from '../container/tell-event.ts'
-import { follow, Visitor } from '../container/visitor.ts'
 import { toHttpError } from '../errors.ts'
 import { getSize, isSet } from '../query.ts'
 import {
   type Answer,
   type Api,
-  type Ask,
+  type ApiRequest,
   done,
   type Route,
   type Takeover,
@@ -49,7 +49,7 @@ const BINARY_VERSION = 128
 const CHOICE_VERSION = 142
 
 /** How long to wait for a process's exit code to appear in the cluster state, in milliseconds. */
-const NOTED_MS = 10_000
+const EXIT_CODE_WAIT_MS = 10_000
 const POLL_MS = 50
 /** How often a waiting client checks whether a task was deleted, in milliseconds. */
 const REMOVAL_POLL_MS = 1_000
@@ -62,7 +62,7 @@ export const attachRoutes: readonly Route[] = [
 ]
 
 export const attachTakeovers: readonly TakeoverRoute[] = [
-  { path: PATH, take: takeAttach },
+  { path: PATH, take: upgradeAttach },
   { path: `${PATH}/ws`, isWebSocket: true, take: takeWebSocket },
 ]
 
@@ -70,8 +70,8 @@ export const attachTakeovers: readonly TakeoverRoute[] = [
  * Handles an attach request without a connection upgrade. The client gets the process's output but
  * cannot send input.
  */
-async function attachReader(api: Api, ask: Ask): Promise<Answer> {
-  const { contentType, run } = await takeAttach(api, ask)
+async function attachReader(api: Api, ask: ApiRequest): Promise<Answer> {
+  const { contentType, run } = await upgradeAttach(api, ask)
   if (isSet(ask.query, 'stdin'))
     throw new SwarmError(
       'invalid-argument',
@@ -89,7 +89,7 @@ async function attachReader(api: Api, ask: Ask): Promise<Answer> {
   }
 }
 
-async function refusePlainRequest(api: Api, { params }: Ask): Promise<Answer> {
+async function refusePlainRequest(api: Api, { params }: ApiRequest): Promise<Answer> {
   await findContainer(api, params['id'] ?? '')
   throw new SwarmError(
     'invalid-argument',
@@ -103,7 +103,7 @@ type Wanted = Pick<ContainerAttach, 'hasInput' | 'hasStdout' | 'hasStderr'> & {
   readonly isFramed: boolean
 }
 
-function readStreams({ query }: Ask): Omit<Wanted, 'isFramed'> {
+function readStreams({ query }: ApiRequest): Omit<Wanted, 'isFramed'> {
   return {
     hasInput: isSet(query, 'stdin'),
     hasStdout: isSet(query, 'stdout'),
@@ -111,14 +111,14 @@ function readStreams({ query }: Ask): Omit<Wanted, 'isFramed'> {
   }
 }
 
-async function takeAttach(api: Api, ask: Ask): Promise<Takeover> {
+async function upgradeAttach(api: Api, ask: ApiRequest): Promise<Takeover> {
   const task = await findContainer(api, ask.params['id'] ?? '')
   const isFramed = task.spec?.container?.tty !== true
   return newTakeover(api, ask, task, { ...readStreams(ask), isFramed })
 }
 
 /** Attaches over a WebSocket. As in Docker, the messages do not say which stream they are from. */
-async function takeWebSocket(api: Api, ask: Ask): Promise<Takeover> {
+async function takeWebSocket(api: Api, ask: ApiRequest): Promise<Takeover> {
   const task = await findContainer(api, ask.params['id'] ?? '')
   const { openStdin } = task.spec?.container ?? emptyContainerSpec
   const streams =
@@ -132,7 +132,7 @@ async function takeWebSocket(api: Api, ask: Ask): Promise<Takeover> {
   }
 }
 
-function newTakeover(api: Api, ask: Ask, task: Task, wanted: Wanted): Takeover {
+function newTakeover(api: Api, ask: ApiRequest, task: Task, wanted: Wanted): Takeover {
   const { query, version } = ask
   const { hasStdout, hasStderr, isFramed } = wanted
   const standalone = findStandalone(api, task)
@@ -149,7 +149,8 @@ function newTakeover(api: Api, ask: Ask, task: Task, wanted: Wanted): Takeover {
     const past = hasPast ? readPastOutput(api, task, wanted) : undefined
     return {
       contentType,
-      run: (connection) => showAll(new Visitor(connection, { isFramed, keys: undefined }), past),
+      run: (connection) =>
+        showAll(new AttachedClient(connection, { isFramed, keys: undefined }), past),
     }
   }
   if (standalone === undefined && !isRunning)
@@ -171,9 +172,9 @@ function newTakeover(api: Api, ask: Ask, task: Task, wanted: Wanted): Takeover {
   return {
     contentType,
     run: async (connection) => {
-      tellContainer(api, task.id, 'attach')
+      emitContainerEvent(api, task.id, 'attach')
       const keys = hasInput && tty ? new DetachKeys(detachKeys) : undefined
-      const visitor = new Visitor(connection, { isFramed, keys })
+      const visitor = new AttachedClient(connection, { isFramed, keys })
       const following = { attach, visitor, signal: visitor.gone }
       const show = async (): Promise<unknown> => {
         if (standalone === undefined) return followTask(api, task, following)
@@ -183,10 +184,10 @@ function newTakeover(api: Api, ask: Ask, task: Task, wanted: Wanted): Takeover {
       const ended = show().catch((error: unknown) => {
         if (visitor.gone.aborted) return undefined
         const { message } = toHttpError(error, api.log)
-        return visitor.show('stderr', Buffer.from(`${message}\r\n`))
+        return visitor.writeOutput('stderr', Buffer.from(`${message}\r\n`))
       })
       await Promise.race([ended, visitor.left])
-      if (visitor.isDetached) tellContainer(api, task.id, 'detach')
+      if (visitor.isDetached) emitContainerEvent(api, task.id, 'detach')
     },
   }
 }
@@ -204,13 +205,13 @@ function checkAttachable({ name, status = emptyStandaloneStatus }: StandaloneCon
     )
 }
 
-async function showAll(visitor: Visitor, output: PastOutput | undefined): Promise<void> {
+async function showAll(visitor: AttachedClient, output: PastOutput | undefined): Promise<void> {
   for await (const data of output?.(visitor.gone) ?? []) await visitor.showFormatted(data)
 }
 
-type Following = {
+type FollowOptions = {
   readonly attach: ContainerAttach
-  readonly visitor: Visitor | undefined
+  readonly visitor: AttachedClient | undefined
   /** This signal is aborted when the client no longer needs the result. */
   readonly signal: AbortSignal
 }
@@ -222,13 +223,13 @@ type Following = {
 async function followStandalone(
   api: Api,
   task: Task,
-  { standalone, ...following }: Following & { readonly standalone: StandaloneContainer },
+  { standalone, ...following }: FollowOptions & { readonly standalone: StandaloneContainer },
 ): Promise<number> {
   const { state, runs } = standalone.status ?? emptyStandaloneStatus
   const isOn = state === 'running' || state === 'paused'
   const { standalone: containers } = api.backend
   const visit = await containers
-    .visit(task.id, isOn ? runs - 1 : runs, following.signal)
+    .waitForStart(task.id, isOn ? runs - 1 : runs, following.signal)
     .catch(ignoreMissing)
   // The container was removed before it started. The client's separate request to start it will
   // fail and explain why, so no error is needed here.
@@ -254,7 +255,7 @@ function ignoreMissing(error: unknown): undefined {
 async function followTask(
   api: Api,
   task: Task,
-  { attach, visitor, signal }: Following,
+  { attach, visitor, signal }: FollowOptions,
 ): Promise<number> {
   const stream = await api.backend.openContainer(task.nodeId)
   const onGone = (): void => stream.close()
@@ -269,18 +270,21 @@ async function followTask(
   }
 }
 
-async function resizeContainer(api: Api, ask: Ask): Promise<Answer> {
+async function resizeContainer(api: Api, ask: ApiRequest): Promise<Answer> {
   const size = getSize(ask.query)
   const { id: taskId, nodeId } = await getRunning(api, ask.params['id'] ?? '')
   // To resize the terminal, send the container's node an attach request with the new size. Only the
   // size is needed, so the stream is closed as soon as the node answers.
-  await askOnce(api, nodeId, { kind: 'attach', attach: { ...emptyContainerAttach, taskId, size } })
+  await requestOnce(api, nodeId, {
+    kind: 'attach',
+    attach: { ...emptyContainerAttach, taskId, size },
+  })
   const { height, width } = size
-  tellContainer(api, taskId, 'resize', { height: String(height), width: String(width) })
+  emitContainerEvent(api, taskId, 'resize', { height: String(height), width: String(width) })
   return done()
 }
 
-async function waitForContainer(api: Api, ask: Ask): Promise<Answer> {
+async function waitForContainer(api: Api, ask: ApiRequest): Promise<Answer> {
   const condition = parseCondition(ask.query.get('condition') ?? '')
   const task = await findContainer(api, ask.params['id'] ?? '')
   if (findStandalone(api, task) !== undefined) return waitForStandalone(api, task.id, condition)
@@ -344,7 +348,7 @@ async function findExitCode(
   taskId: string,
   { error, signal }: { readonly error: unknown; readonly signal: AbortSignal },
 ): Promise<number> {
-  for (let waitedMs = 0; waitedMs < NOTED_MS && !signal.aborted; waitedMs += POLL_MS) {
+  for (let waitedMs = 0; waitedMs < EXIT_CODE_WAIT_MS && !signal.aborted; waitedMs += POLL_MS) {
     const task = await findContainer(api, taskId)
     if (containerState(task) !== 'running') return task.status?.container?.exitCode ?? 0
     await delay(POLL_MS, undefined, { signal })

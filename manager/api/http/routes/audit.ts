@@ -16,7 +16,7 @@ import { nameOfNode } from '../../../model/node.ts'
 import type { AuditQuery } from '../../audit-log.ts'
 import { getFromNode } from '../node-connection.ts'
 import { isSet } from '../query.ts'
-import type { Answer, Api, Ask, Route } from '../route.ts'
+import type { Answer, Api, ApiRequest, Route } from '../route.ts'
 import { parseTime } from '../time.ts'
 
 const PATH = '/tsswarm/v1/audit'
@@ -26,8 +26,8 @@ const TAIL_MAX = 100_000
  * The maximum number of nodes whose audit logs are fetched concurrently. It bounds the number of
  * entries in memory.
  */
-const ASKED_MAX = 8
-const ANSWER_MS = 10_000
+const CONCURRENCY_MAX = 8
+const REPLY_TIMEOUT_MS = 10_000
 /** While following the audit log, how often to connect to new nodes and reconnect to lost ones. */
 const RECONNECT_MS = 2_000
 
@@ -60,7 +60,7 @@ type Line = { readonly timeMs: number; readonly text: string }
  */
 type Position = { timeMs: number; seen: string[] }
 
-async function showAudit(api: Api, { query, caller }: Ask): Promise<Answer> {
+async function showAudit(api: Api, { query, caller }: ApiRequest): Promise<Answer> {
   const tail = query.get('tail') ?? String(TAIL_DEFAULT)
   if (!/^\d{1,6}$/.test(tail) || Number(tail) > TAIL_MAX)
     throw new SwarmError('invalid-argument', `tail: "${tail}" is not from 0 to ${TAIL_MAX}`)
@@ -83,7 +83,7 @@ async function* readCluster(api: Api, query: AuditQuery): AsyncGenerator<Uint8Ar
   let newest: readonly Line[] = []
   const readPast = async (node: Node): Promise<void> => {
     const position = { timeMs: query.sinceMs, seen: [] }
-    const signal = AbortSignal.any([query.signal, AbortSignal.timeout(ANSWER_MS)])
+    const signal = AbortSignal.any([query.signal, AbortSignal.timeout(REPLY_TIMEOUT_MS)])
     // Even with `tail=0`, read one entry from each node to find the starting position for following
     // its log.
     const past = { ...query, tail: Math.max(1, query.tail), follow: false, signal }
@@ -104,7 +104,7 @@ async function* readCluster(api: Api, query: AuditQuery): AsyncGenerator<Uint8Ar
   const work = async (): Promise<void> => {
     for (const node of waiting) await readPast(node)
   }
-  await Promise.all(Array.from({ length: ASKED_MAX }, work))
+  await Promise.all(Array.from({ length: CONCURRENCY_MAX }, work))
   const texts = [...newest.map(({ text }) => text), ...warnings]
   if (texts.length > 0) yield Buffer.from(`${texts.join('\n')}\n`)
   if (query.follow) yield* followCluster(api, { positions, startMs, signal: query.signal })

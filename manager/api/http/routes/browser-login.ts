@@ -9,7 +9,7 @@ import { findSessionSecret } from '../browser-sessions.ts'
 import {
   type Answer,
   type Api,
-  type Ask,
+  type ApiRequest,
   done,
   json,
   type Route,
@@ -88,10 +88,10 @@ export const browserLoginRoutes: readonly Route[] = [
 ]
 
 export const browserLoginTakeovers: readonly TakeoverRoute[] = [
-  { path: '/tsswarm/v1/ui/connection', permission: 'authenticated', take: takeRelayed },
+  { path: '/tsswarm/v1/ui/connection', permission: 'authenticated', take: upgradeRelayed },
 ]
 
-async function createLink(api: Api, { caller, headers, query }: Ask): Promise<Answer> {
+async function createLink(api: Api, { caller, headers, query }: ApiRequest): Promise<Answer> {
   // A browser session must not create login links, because it could then renew itself forever.
   if (findSessionSecret(headers) !== undefined)
     throw new SwarmError('permission-denied', 'a session cannot create links: run "tsswarm ui"')
@@ -103,7 +103,7 @@ async function createLink(api: Api, { caller, headers, query }: Ask): Promise<An
   return json({ ID: id, Code: code, ExpiresAt: new Date(expiresMs).toISOString() }, 201)
 }
 
-async function signIn({ sessions }: Api, { body }: Ask): Promise<Answer> {
+async function signIn({ sessions }: Api, { body }: ApiRequest): Promise<Answer> {
   const code = typeof body === 'object' && body !== null && 'Code' in body ? body.Code : ''
   return json({ Session: sessions.redeem(typeof code === 'string' ? code : '') }, 201)
 }
@@ -113,6 +113,6 @@ async function signIn({ sessions }: Api, { body }: Ask): Promise<Answer> {
  * own credentials. It does not inherit the permissions of `tsswarm ui`, because any local user can
  * connect to the port that the command opens.
  */
-async function takeRelayed({ serveUntrusted }: Api): Promise<Takeover> {
+async function upgradeRelayed({ serveUntrusted }: Api): Promise<Takeover> {
   return { contentType: 'application/http', run: serveUntrusted }
 }

@@ -21,7 +21,7 @@ import { getFilters, isSet } from '../query.ts'
 import {
   type Answer,
   type Api,
-  type Ask,
+  type ApiRequest,
   json,
   type Route,
   type Takeover,
@@ -54,7 +54,7 @@ const SHORT_ID_LENGTH = 12
  * How many characters of output a quiet build buffers. Only the most recent output is kept, and it
  * is sent if the build fails.
  */
-const HELD_CHARS_MAX = 1 << 20
+const BUFFERED_CHARS_MAX = 1 << 20
 const GRPC = { protocol: 'h2c', contentType: 'application/grpc' } as const
 const HUB = 'https://index.docker.io/v1/'
 
@@ -65,15 +65,15 @@ export const buildRoutes: readonly Route[] = [
 
 /** The routes that buildx uses to upgrade a connection to gRPC. */
 export const buildTakeovers: readonly TakeoverRoute[] = [
-  { path: '/grpc', protocol: 'h2c', take: takeControl },
-  { path: '/session', protocol: 'h2c', take: takeSession },
+  { path: '/grpc', protocol: 'h2c', take: upgradeControl },
+  { path: '/session', protocol: 'h2c', take: upgradeSession },
 ]
 
 /**
  * Handles `POST /build`. As in Docker, an error before the first output sets the HTTP status, and a
  * later error is sent as a line of the output.
  */
-async function build(api: Api, ask: Ask): Promise<Answer> {
+async function build(api: Api, ask: ApiRequest): Promise<Answer> {
   const leaving = new AbortController()
   const request = await withBuildKit(api, ask, readRequest(ask), leaving.signal)
   const isQuiet = isSet(ask.query, 'q')
@@ -88,7 +88,7 @@ async function build(api: Api, ask: Ask): Promise<Answer> {
     if (!isQuiet) return lines.add(text)
     held.push(text)
     heldChars += text.length
-    while (heldChars > HELD_CHARS_MAX) heldChars -= held.shift()?.length ?? 0
+    while (heldChars > BUFFERED_CHARS_MAX) heldChars -= held.shift()?.length ?? 0
     // Start the reply now, because the server can detect a client disconnect only after the reply
     // has started. A quiet build sends no output until it ends, so the reply would otherwise start
     // too late.
@@ -129,7 +129,7 @@ async function build(api: Api, ask: Ask): Promise<Answer> {
  * Removes the images in the build cache, except those that a container uses. `docker system prune`
  * also sends this request.
  */
-async function prune({ backend, wallMs }: Api, { query }: Ask): Promise<Answer> {
+async function prune({ backend, wallMs }: Api, { query }: ApiRequest): Promise<Answer> {
   const refused = ['keep-storage', 'reserved-space', 'max-used-space', 'min-free-space'].find(
     (name) => !NOTHING.includes(query.get(name) ?? ''),
   )
@@ -154,7 +154,7 @@ async function prune({ backend, wallMs }: Api, { query }: Ask): Promise<Answer> 
  */
 async function withBuildKit(
   api: Api,
-  { query }: Ask,
+  { query }: ApiRequest,
   request: BuildRequest,
   signal: AbortSignal,
 ): Promise<BuildRequest> {
@@ -172,12 +172,12 @@ async function withBuildKit(
   }
 }
 
-async function takeControl(api: Api): Promise<Takeover> {
+async function upgradeControl(api: Api): Promise<Takeover> {
   const buildKit = await openBuildKit(api)
   return { ...GRPC, run: (connection) => buildKit.serveControl(connection) }
 }
 
-async function takeSession(api: Api, { headers }: Ask): Promise<Takeover> {
+async function upgradeSession(api: Api, { headers }: ApiRequest): Promise<Takeover> {
   const id = String(headers[SESSION_HEADER] ?? '')
   if (id === '')
     throw new SwarmError('invalid-argument', 'the header X-Docker-Expose-Session-Uuid is missing')
@@ -288,14 +288,14 @@ function formatEvent(event: BuildEvent, reports: Map<string, PullReport>): strin
     case 'pull': {
       const report = reports.get(event.image) ?? new PullReport(event.image)
       reports.set(event.image, report)
-      return report.tell(event.event).map(lineOf).join('')
+      return report.toLines(event.event).map(lineOf).join('')
     }
     default:
       return event satisfies never
   }
 }
 
-function readRequest({ query, headers, body }: Ask): BuildRequest {
+function readRequest({ query, headers, body }: ApiRequest): BuildRequest {
   const refused = REFUSED.find((name) => !NOTHING.includes(query.get(name) ?? ''))
   if (refused !== undefined)
     throw new SwarmError('unimplemented', `${refused} is not supported by this builder`)

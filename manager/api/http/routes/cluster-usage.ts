@@ -5,7 +5,7 @@
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { View } from '../../../store/view.ts'
 import { HISTORY_MS, type Load, type Subject, toLoad } from '../../usage-history.ts'
-import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
 import { findNode } from './nodes.ts'
 import { findService } from './services.ts'
@@ -107,7 +107,7 @@ async function showUsage(api: Api): Promise<Answer> {
   return json({ Nodes: Object.fromEntries(nodes), Services: Object.fromEntries(services) })
 }
 
-async function showHistory(api: Api, { query }: Ask): Promise<Answer> {
+async function showHistory(api: Api, { query }: ApiRequest): Promise<Answer> {
   const subject = getSubject(await api.backend.read('stale'), query)
   const { history, nowMs } = api.backend.usage()
   const points = history.read(subject, getSeconds(query) * 1_000, nowMs)

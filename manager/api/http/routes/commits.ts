@@ -1,10 +1,10 @@
 /** Handles `docker commit`, which creates an image from a container on this node. */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { isObject, type JsonObject, objectAt, parseJson, textsAt } from '../../../../lib/json.ts'
+import { emitContainerEvent } from '../container/emit-event.ts'
 import { findStandalone } from '../container/standalone-task.ts'
-import { tellContainer } from '../container/tell-event.ts'
 import { isSet } from '../query.ts'
-import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
 import { isBlank } from '../shape/shape.ts'
 import { findContainer, listOwn } from './containers.ts'
 import { newImageName } from './image-transfers.ts'
@@ -25,7 +25,7 @@ export const commitRoutes: readonly Route[] = [
   { method: 'POST', path: '/commit', answer: commitContainer, isPatient: true },
 ]
 
-async function commitContainer(api: Api, ask: Ask): Promise<Answer> {
+async function commitContainer(api: Api, ask: ApiRequest): Promise<Answer> {
   const {
     container = '',
     repo = '',
@@ -53,7 +53,7 @@ async function commitContainer(api: Api, ask: Ask): Promise<Answer> {
     (await pauseIfRunning(api, task.id))
   try {
     const id = await images.commit(task.id, request, new AbortController().signal)
-    tellContainer(api, task.id, 'commit', { comment, imageID: id })
+    emitContainerEvent(api, task.id, 'commit', { comment, imageID: id })
     return json({ Id: id }, 201)
   } finally {
     if (isPaused) await standalone.resume(task.id)

@@ -20,7 +20,7 @@ import { CONTAINER_FILTERS, filterContainers } from '../container/container-filt
 import { asTask } from '../container/standalone-task.ts'
 import { getFromNode } from '../node-connection.ts'
 import { findObject, getFilters, isSet } from '../query.ts'
-import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
 import {
   type ContainerFacts,
   containerState,
@@ -94,7 +94,7 @@ function find(tasks: readonly Task[], reference: string): Task | undefined {
   }
 }
 
-async function listContainers(api: Api, ask: Ask): Promise<Answer> {
+async function listContainers(api: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, CONTAINER_FILTERS)
   const limit = Number(ask.query.get('limit') ?? 0)
   const areOthers = ['status', 'exited', 'before', 'since'].some((name) => filters.has(name))
@@ -147,7 +147,7 @@ async function measureElsewhere(api: Api, { id, nodeId }: Task): Promise<JsonObj
   }
 }
 
-async function inspectContainer(api: Api, ask: Ask): Promise<Answer> {
+async function inspectContainer(api: Api, ask: ApiRequest): Promise<Answer> {
   const task = await findContainer(api, ask.params['id'] ?? '')
   const health = api.backend.findHealth(task.id) ?? task.status?.health
   const { images, factsOf } = await readFacts(api)

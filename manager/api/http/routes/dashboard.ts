@@ -7,7 +7,7 @@ import { Readable } from 'node:stream'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { findDashboardFile, readDashboardPage } from '../dashboard-files.ts'
 import { acceptsGzip } from '../gzip.ts'
-import type { Answer, Api, Ask, Route } from '../route.ts'
+import type { Answer, Api, ApiRequest, Route } from '../route.ts'
 
 const NONCE_BYTES = 18
 const HEADERS = {
@@ -21,12 +21,12 @@ export const dashboardRoutes: readonly Route[] = [
   { method: 'GET', path: '/ui/*', permission: 'public', answer: showFile },
 ]
 
-async function redirectToPage(_api: Api, { query }: Ask): Promise<Answer> {
+async function redirectToPage(_api: Api, { query }: ApiRequest): Promise<Answer> {
   const headers = { Location: query.size === 0 ? '/ui/' : `/ui/?${query}` }
   return { kind: 'text', status: 302, contentType: 'text/plain', text: '', headers }
 }
 
-async function showFile(_api: Api, ask: Ask): Promise<Answer> {
+async function showFile(_api: Api, ask: ApiRequest): Promise<Answer> {
   const path = ask.params['*'] ?? ''
   if (path === '') return showPage()
   const file = await findDashboardFile(path)

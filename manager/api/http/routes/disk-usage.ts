@@ -7,7 +7,7 @@ import { isBuildStep } from '../../../../proto/image-removal.ts'
 import { type ImageLayer, type NodeImage, sizeOf } from '../../../../proto/node-image.ts'
 import { listCache } from '../build-cache.ts'
 import { readFacts } from '../container/container-facts.ts'
-import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
 import { cacheToJson, sizeOfCache } from '../shape/build-cache.ts'
 import { imageSummaryToJson } from '../shape/image.ts'
 import type { JsonObject } from '../shape/objects.ts'
@@ -27,7 +27,7 @@ export const diskUsageRoutes: readonly Route[] = [
   { method: 'GET', path: '/system/df', answer: showDiskUsage, isPatient: true },
 ]
 
-async function showDiskUsage(api: Api, ask: Ask): Promise<Answer> {
+async function showDiskUsage(api: Api, ask: ApiRequest): Promise<Answer> {
   const knowsTypes = ask.version >= API_VERSION_TYPES
   const given = knowsTypes ? ask.query.getAll('type').filter((type) => type !== '') : []
   const unknown = given.find((type) => !TYPES.includes(type))

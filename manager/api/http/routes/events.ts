@@ -15,7 +15,7 @@ import type { Attributes } from '../../event.ts'
 import { compareEventIds, type EventId, type LoggedEvent } from '../../event-log.ts'
 import { formatLocalEvent, isLocalWanted } from '../local-events.ts'
 import { type Filters, getFilters, passes, passesLabels } from '../query.ts'
-import type { Answer, Api, Ask, Route } from '../route.ts'
+import type { Answer, Api, ApiRequest, Route } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
 import { parseTime, setTimer } from '../time.ts'
 
@@ -38,7 +38,7 @@ export const eventRoutes: readonly Route[] = [
  * An event as sent to clients. One stored task event can expand into several: one for the task, and
  * others for its container.
  */
-type Told = {
+type ClientEvent = {
   readonly type: string
   readonly action: string
   readonly id: string
@@ -48,7 +48,7 @@ type Told = {
   readonly wallMs: number
 }
 
-type Wanted = {
+type EventQuery = {
   readonly caller: ApiCaller
   /**
    * The sequence number of the next node-local event to send, such as a standalone container event.
@@ -72,7 +72,7 @@ type Wanted = {
   readonly signal: AbortSignal
 }
 
-async function listEvents(api: Api, ask: Ask): Promise<Answer> {
+async function listEvents(api: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, FILTERS)
   const since = ask.query.get('since') ?? ''
   const after = parseEventId(since)
@@ -103,7 +103,7 @@ async function listEvents(api: Api, ask: Ask): Promise<Answer> {
   }
 }
 
-async function* streamEvents(api: Api, wanted: Wanted): AsyncGenerator<Uint8Array> {
+async function* streamEvents(api: Api, wanted: EventQuery): AsyncGenerator<Uint8Array> {
   const { events: log, backend } = api
   const { sinceMs, untilMs, signal } = wanted
   const wasManager = backend.local().isManager
@@ -131,7 +131,7 @@ async function* streamEvents(api: Api, wanted: Wanted): AsyncGenerator<Uint8Arra
         if (isOld && event.wallMs < sinceMs) return []
         if (untilMs !== undefined && event.wallMs > untilMs) return []
         if (!maySee(wanted.caller, event)) return []
-        return listTold(event)
+        return listClientEvents(event)
           .filter((told) => after === undefined || compareEventIds(told.eventId, after) > 0)
           .filter((told) => matches(wanted.filters, told))
           .map(formatEvent)
@@ -174,7 +174,7 @@ function maySee(caller: ApiCaller, { type, labels, serviceLabels }: LoggedEvent)
  * Expands one swarm event into the events sent to clients. If a task's container changed too, the
  * container events follow the task event.
  */
-function listTold(event: LoggedEvent): readonly Told[] {
+function listClientEvents(event: LoggedEvent): readonly ClientEvent[] {
   const { container, labels, attributes, eventId } = event
   if (container === undefined) return [event]
   // Container events copy the attributes of the task event. Attributes ending in `.old` and `.new`
@@ -191,7 +191,7 @@ function listTold(event: LoggedEvent): readonly Told[] {
   return [event, ...containers]
 }
 
-function matches(filters: Filters, told: Told): boolean {
+function matches(filters: Filters, told: ClientEvent): boolean {
   const { type, action, labels, attributes } = told
   if (type === 'task' && filters.get('type')?.includes('task') !== true) return false
   const isOfTask = type === 'task' || type === 'container'
@@ -215,7 +215,7 @@ function matches(filters: Filters, told: Told): boolean {
  * ID. A task event also counts as being about the task's service and node.
  */
 function isAbout(
-  { type, id, attributes }: Told,
+  { type, id, attributes }: ClientEvent,
   kind: (typeof OBJECT_FILTERS)[number],
   value: string,
 ): boolean {
@@ -231,7 +231,7 @@ function isAbout(
  * Creates the gap event, which notifies a client that it missed earlier events. It bypasses all
  * filters.
  */
-function newGap(api: Api, eventId: EventId, after: EventId | undefined): Told {
+function newGap(api: Api, eventId: EventId, after: EventId | undefined): ClientEvent {
   const { nodeId, hostname } = api.backend.local()
   const attributes = {
     name: hostname,
@@ -255,7 +255,7 @@ function scopeOf(type: string): 'local' | 'swarm' {
   return type === 'container' ? 'local' : 'swarm'
 }
 
-function formatEvent({ type, action, id, attributes, eventId, wallMs }: Told): string {
+function formatEvent({ type, action, id, attributes, eventId, wallMs }: ClientEvent): string {
   const message: JsonObject = {
     // Legacy fields from early versions of Docker's API. Many clients still read them.
     ...(type === 'container' ? { status: action, id, from: attributes['image'] ?? '' } : {}),

@@ -18,35 +18,35 @@ import { getDataPathAddr, hasNetworkDriver } from '../../../model/node.ts'
 import type { View } from '../../../store/view.ts'
 import {
   type Check,
+  checkClock,
+  checkConnections,
+  checkHost,
+  checkPeers,
+  checkTables,
   type Finding,
-  judgeClock,
-  judgeConnections,
-  judgeDown,
-  judgeFailure,
-  judgeHost,
-  judgeLocked,
-  judgePeers,
-  judgeQuorum,
-  judgeTables,
-  type Way,
+  type ManagerTarget,
+  newDownFinding,
+  newFailureFinding,
+  newLockedFinding,
+  newQuorumFinding,
 } from '../../findings.ts'
-import { judgePorts } from '../../judge-ports.ts'
-import { judgeServices } from '../../judge-services.ts'
-import { judgeSubnets } from '../../judge-subnets.ts'
-import { nextOf } from '../container/container-messages.ts'
-import { converse, type Time } from '../container/converse.ts'
+import { checkPorts } from '../../port-findings.ts'
+import { checkServices } from '../../service-findings.ts'
+import { checkSubnets } from '../../subnet-findings.ts'
+import { nextMessage } from '../container/container-messages.ts'
+import { type Timeouts, withNodeStream } from '../container/node-stream.ts'
 import { nameOf, readHeldNetworks } from '../held-networks.ts'
 import type { Answer, Api, Route } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
 
-const HOST_MS = 8_000
+const HOST_TIMEOUT_MS = 8_000
 /**
  * The timeout for connecting to a node, in milliseconds. Even a busy node connects within this
  * time.
  */
-const OPEN_MS = 3_000
-const TABLES_MS = 5_000
-const PROBE_MS = 30_000
+const CONNECT_TIMEOUT_MS = 3_000
+const TABLES_TIMEOUT_MS = 5_000
+const PROBE_TIMEOUT_MS = 30_000
 /**
  * The VXLAN ID (VNI) of the temporary test network. It is the highest possible ID, which avoids
  * collisions because both tsswarm and Docker allocate low IDs first.
@@ -142,7 +142,7 @@ type Examined = {
   readonly id: string
   readonly name: string
   readonly role: string
-  readonly ways: ReadonlyMap<string, Way>
+  readonly ways: ReadonlyMap<string, ManagerTarget>
 }
 
 type Findings = { readonly id: string; readonly findings: readonly Finding[] }
@@ -155,7 +155,8 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
     const role = local.state === 'inactive' ? 'none' : 'worker'
     const self = { id: local.nodeId, name: local.hostname, role, ways: new Map(ways) }
     yield formatNodes([self])
-    if (local.state === 'locked') yield formatFindings({ id: self.id, findings: [judgeLocked()] })
+    if (local.state === 'locked')
+      yield formatFindings({ id: self.id, findings: [newLockedFinding()] })
     yield formatFindings({ id: self.id, findings: await examineHost(api, self, signal) })
     return
   }
@@ -173,7 +174,7 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
   const present = nodes.filter(({ status }) => status?.state !== 'down')
   for (const { id, status } of nodes)
     if (status?.state === 'down')
-      yield formatFindings({ id, findings: [judgeDown(status.message)] })
+      yield formatFindings({ id, findings: [newDownFinding(status.message)] })
   const answering = new Set(present)
   const examined = present.map(async (node) => {
     const findings = await examineHost(api, toAsked(node), signal)
@@ -185,12 +186,12 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
       findings: isSilent ? findings : [...findings, ...(await examineTables(api, node.id, signal))],
     }
   })
-  for await (const findings of asTheyCome(examined)) yield formatFindings(findings)
+  for await (const findings of asCompleted(examined)) yield formatFindings(findings)
   const probed = probeNetwork(api, view, { nodes: [...answering], signal })
-  for await (const findings of asTheyCome(probed)) yield formatFindings(findings)
+  for await (const findings of asCompleted(probed)) yield formatFindings(findings)
   yield formatFindings({
     id: local.nodeId,
-    findings: [...judgeSubnets(view), ...judgeServices(view)],
+    findings: [...checkSubnets(view), ...checkServices(view)],
   })
 }
 
@@ -211,12 +212,12 @@ async function examineQuorum(
     ),
   )
   return orFailure('quorum', async () => {
-    const time = { withinMs: HOST_MS, signal }
+    const time = { withinMs: HOST_TIMEOUT_MS, signal }
     const { report } = await askHost(api, nodeId, { addrs: [...others.keys()], ...time })
     const missing = report.connections.flatMap(({ addr, error }) =>
       error === '' ? [] : [others.get(addr) ?? addr],
     )
-    return [judgeQuorum({ total: managers.length, missing }), ...judgeHost(report)]
+    return [newQuorumFinding({ total: managers.length, missing }), ...checkHost(report)]
   })
 }
 
@@ -230,7 +231,7 @@ function toExamined(view: View, node: Node, silent: ReadonlySet<string>): Examin
     if (manager.member === undefined || manager.id === node.id) return []
     if (silent.has(manager.id) || manager.status?.state === 'down') return []
     const { addr, raftAddr } = manager.member
-    const wayTo = (port: string): Way => ({
+    const wayTo = (port: string): ManagerTarget => ({
       name: `the ${port} port of ${nameOf(manager)}`,
       nodeId: manager.id,
     })
@@ -250,7 +251,7 @@ function examineHost(
   { id, ways }: Examined,
   signal: AbortSignal,
 ): Promise<readonly Finding[]> {
-  const time = { withinMs: HOST_MS, openMs: OPEN_MS, signal }
+  const time = { withinMs: HOST_TIMEOUT_MS, openMs: CONNECT_TIMEOUT_MS, signal }
   return orFailure('node', async () => {
     const { aheadMs, errorMs, report } = await askHost(api, id, {
       addrs: [...ways.keys()],
@@ -258,10 +259,10 @@ function examineHost(
     })
     const { hostname, nodeId } = api.backend.local()
     return [
-      ...judgeHost(report),
-      ...judgePorts(report.closedPorts),
-      ...(id === nodeId ? [] : [judgeClock(aheadMs, errorMs, hostname)]),
-      ...(ways.size === 0 ? [] : judgeConnections(report.connections, ways)),
+      ...checkHost(report),
+      ...checkPorts(report.closedPorts),
+      ...(id === nodeId ? [] : [checkClock(aheadMs, errorMs, hostname)]),
+      ...(ways.size === 0 ? [] : checkConnections(report.connections, ways)),
     ]
   })
 }
@@ -269,14 +270,14 @@ function examineHost(
 function askHost(
   api: Api,
   nodeId: string,
-  { addrs, ...time }: Time & { readonly addrs: readonly string[] },
+  { addrs, ...time }: Timeouts & { readonly addrs: readonly string[] },
 ): Promise<{ readonly aheadMs: number; readonly errorMs: number; readonly report: HostReport }> {
-  return converse(api, nodeId, time, async (stream, messages) => {
+  return withNodeStream(api, nodeId, time, async (stream, messages) => {
     const askedMs = api.wallMs()
     await stream.send({ body: { kind: 'examineHost', examineHost: { addrs } } })
-    const first = await nextOf(messages)
+    const first = await nextMessage(messages)
     const errorMs = (api.wallMs() - askedMs) / 2
-    const second = await nextOf(messages)
+    const second = await nextMessage(messages)
     if (first?.kind !== 'clock' || second?.kind !== 'hostReport')
       throw new SwarmError('internal', 'the node did not return a report')
     const aheadMs = first.clock.wallMs - askedMs - errorMs
@@ -285,8 +286,8 @@ function askHost(
 }
 
 function examineTables(api: Api, nodeId: string, signal: AbortSignal): Promise<readonly Finding[]> {
-  const wanted = { networkId: '', withinMs: TABLES_MS, signal }
-  return orFailure('tables', async () => judgeTables(await readHeldNetworks(api, nodeId, wanted)))
+  const wanted = { networkId: '', withinMs: TABLES_TIMEOUT_MS, signal }
+  return orFailure('tables', async () => checkTables(await readHeldNetworks(api, nodeId, wanted)))
 }
 
 /**
@@ -300,7 +301,7 @@ async function orFailure(
     return await look()
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error
-    return [judgeFailure(check, error)]
+    return [newFailureFinding(check, error)]
   }
 }
 
@@ -310,7 +311,7 @@ async function orFailure(
  * `hasAsked` resolves once the node has probed the other nodes. Both promises also resolve if the
  * node is unreachable.
  */
-type End = {
+type Participant = {
   readonly node: Node
   readonly member: ProbeMember
   readonly isOpen: PromiseWithResolvers<boolean>
@@ -326,7 +327,7 @@ function probeNetwork(
   view: View,
   { nodes, signal }: { readonly nodes: readonly Node[]; readonly signal: AbortSignal },
 ): readonly Promise<Findings>[] {
-  const ends: readonly End[] = nodes
+  const ends: readonly Participant[] = nodes
     .filter((node) => hasNetworkDriver(node, 'overlay'))
     .map((node, at) => ({
       node,
@@ -344,7 +345,7 @@ function probeNetwork(
   return ends.map(async (end) => {
     const own = { name: nameOf(end.node), addr: end.member.nodeAddr }
     const findings = await orFailure('network', async () =>
-      judgePeers(await probeFrom(api, end, { ends, signal, ...way }), { ...way, own, others }),
+      checkPeers(await probeFrom(api, end, { ends, signal, ...way }), { ...way, own, others }),
     )
     return { id: end.node.id, findings }
   })
@@ -352,14 +353,14 @@ function probeNetwork(
 
 async function probeFrom(
   api: Api,
-  end: End,
+  end: Participant,
   {
     ends,
     signal,
     mtu,
     port,
   }: {
-    readonly ends: readonly End[]
+    readonly ends: readonly Participant[]
     readonly signal: AbortSignal
     readonly mtu: number
     readonly port: number
@@ -369,21 +370,28 @@ async function probeFrom(
   const network = { vni: PROBE_VNI, subnet: PROBE_SUBNET, mtu, port, members }
   const ownId = end.node.id
   try {
-    return await converse(api, ownId, { withinMs: PROBE_MS, signal }, async (stream, messages) => {
-      await stream.send({ body: { kind: 'openProbe', openProbe: { ...network, ownId } } })
-      await nextOf(messages)
-      end.isOpen.resolve(true)
-      const open = await Promise.all(ends.map(({ isOpen }) => isOpen.promise))
-      const nodeIds = ends.filter((each, at) => each !== end && open[at]).map(({ node }) => node.id)
-      await stream.send({ body: { kind: 'probePeers', probePeers: { nodeIds } } })
-      const body = await nextOf(messages)
-      end.hasAsked.resolve()
-      // The node stays on the test network until all other nodes finish, because it has to answer
-      // their probes.
-      await Promise.all(ends.map(({ hasAsked }) => hasAsked.promise))
-      if (body?.kind === 'probeReport') return body.probeReport.peers
-      throw new SwarmError('internal', 'the node did not return the result of the network test')
-    })
+    return await withNodeStream(
+      api,
+      ownId,
+      { withinMs: PROBE_TIMEOUT_MS, signal },
+      async (stream, messages) => {
+        await stream.send({ body: { kind: 'openProbe', openProbe: { ...network, ownId } } })
+        await nextMessage(messages)
+        end.isOpen.resolve(true)
+        const open = await Promise.all(ends.map(({ isOpen }) => isOpen.promise))
+        const nodeIds = ends
+          .filter((each, at) => each !== end && open[at])
+          .map(({ node }) => node.id)
+        await stream.send({ body: { kind: 'probePeers', probePeers: { nodeIds } } })
+        const body = await nextMessage(messages)
+        end.hasAsked.resolve()
+        // The node stays on the test network until all other nodes finish, because it has to answer
+        // their probes.
+        await Promise.all(ends.map(({ hasAsked }) => hasAsked.promise))
+        if (body?.kind === 'probeReport') return body.probeReport.peers
+        throw new SwarmError('internal', 'the node did not return the result of the network test')
+      },
+    )
   } finally {
     end.isOpen.resolve(false)
     end.hasAsked.resolve()
@@ -394,7 +402,7 @@ function addressOf(index: number): string {
   return `198.${18 + (index >> 16)}.${(index >> 8) & 255}.${index & 255}`
 }
 
-async function* asTheyCome<T>(promises: readonly Promise<T>[]): AsyncGenerator<T> {
+async function* asCompleted<T>(promises: readonly Promise<T>[]): AsyncGenerator<T> {
   const waiting = new Map(
     promises.map((promise, at) => [at, promise.then((value) => ({ at, value }))]),
   )

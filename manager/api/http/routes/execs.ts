@@ -13,16 +13,16 @@ import type { ContainerExec } from '../../../../proto/gen/container-streams.ts'
 import { parseSignal } from '../../../../proto/signal.ts'
 import { checkGrants } from '../../../model/grants.ts'
 import type { ContainerStream } from '../../backend.ts'
-import type { HeldExec } from '../container/exec-table.ts'
+import { AttachedClient, follow } from '../container/attached-client.ts'
+import { emitContainerEvent } from '../container/emit-event.ts'
+import type { ExecInstance } from '../container/exec-table.ts'
 import { streamType } from '../container/frame.ts'
-import { tellContainer } from '../container/tell-event.ts'
-import { follow, Visitor } from '../container/visitor.ts'
 import { toHttpError } from '../errors.ts'
 import { getSize } from '../query.ts'
 import {
   type Answer,
   type Api,
-  type Ask,
+  type ApiRequest,
   done,
   json,
   type Route,
@@ -63,7 +63,7 @@ export const execRoutes: readonly Route[] = [
 ]
 
 export const execTakeovers: readonly TakeoverRoute[] = [
-  { path: '/exec/:id/start', take: takeExec },
+  { path: '/exec/:id/start', take: upgradeExec },
   {
     path: '/tsswarm/v1/exec/:id/ws',
     permission: 'container:exec',
@@ -72,7 +72,7 @@ export const execTakeovers: readonly TakeoverRoute[] = [
     // has no body, so use the value from the request that created the exec.
     take: (api, ask) => {
       const { config } = api.execs.get(ask.params['id'] ?? '')
-      return takeExec(api, { ...ask, body: { Tty: config.isTerminal } })
+      return upgradeExec(api, { ...ask, body: { Tty: config.isTerminal } })
     },
   },
 ]
@@ -84,7 +84,7 @@ const EXIT_CODES: ReadonlyMap<string, number> = new Map([
 ])
 const FAILED_EXIT_CODE = 125
 
-async function createExec(api: Api, ask: Ask): Promise<Answer> {
+async function createExec(api: Api, ask: ApiRequest): Promise<Answer> {
   const config = execConfig.read(ask.body ?? {}, '')
   if (config.args.length === 0)
     throw new SwarmError('invalid-argument', 'No exec command specified')
@@ -92,7 +92,7 @@ async function createExec(api: Api, ask: Ask): Promise<Answer> {
   if (config.isPrivileged) checkGrants(ask.caller, ['privileged'], 'run a privileged command')
   const task = await getRunning(api, ask.params['id'] ?? '')
   const { id } = api.execs.create({ taskId: task.id, nodeId: task.nodeId, config })
-  tellContainer(api, task.id, `exec_create: ${config.args.join(' ')}`, { execID: id })
+  emitContainerEvent(api, task.id, `exec_create: ${config.args.join(' ')}`, { execID: id })
   return json({ Id: id }, 201)
 }
 
@@ -100,7 +100,7 @@ async function createExec(api: Api, ask: Ask): Promise<Answer> {
  * Starts an exec command without upgrading the connection to a two-way stream, so the command gets
  * no input. The reply contains the command's output, or is empty in detached mode.
  */
-async function startExec(api: Api, ask: Ask): Promise<Answer> {
+async function startExec(api: Api, ask: ApiRequest): Promise<Answer> {
   const exec = api.execs.get(ask.params['id'] ?? '')
   const start = execStart.read(ask.body ?? {}, '')
   if (start.isDetached) {
@@ -123,14 +123,14 @@ async function startExec(api: Api, ask: Ask): Promise<Answer> {
     open: (signal) => {
       const output = new PassThrough()
       signal.addEventListener('abort', () => output.destroy(), { once: true })
-      const visitor = new Visitor(output, { isFramed, keys: undefined })
-      void visit(api, exec, { start, visitor }).then(() => output.end())
+      const visitor = new AttachedClient(output, { isFramed, keys: undefined })
+      void runAttached(api, exec, { start, visitor }).then(() => output.end())
       return output
     },
   }
 }
 
-async function takeExec(api: Api, ask: Ask): Promise<Takeover> {
+async function upgradeExec(api: Api, ask: ApiRequest): Promise<Takeover> {
   const exec = api.execs.get(ask.params['id'] ?? '')
   const start = execStart.read(ask.body ?? {}, '')
   if (start.isDetached)
@@ -142,11 +142,14 @@ async function takeExec(api: Api, ask: Ask): Promise<Takeover> {
   return {
     contentType: streamType(ask.version, isFramed),
     run: (connection) =>
-      visit(api, exec, { start, visitor: new Visitor(connection, { isFramed, keys }) }),
+      runAttached(api, exec, {
+        start,
+        visitor: new AttachedClient(connection, { isFramed, keys }),
+      }),
   }
 }
 
-async function resizeExec(api: Api, ask: Ask): Promise<Answer> {
+async function resizeExec(api: Api, ask: ApiRequest): Promise<Answer> {
   const exec = api.execs.get(ask.params['id'] ?? '')
   if (exec.stream === undefined)
     throw new SwarmError('already-exists', `exec command ${exec.id} is not running`)
@@ -158,7 +161,7 @@ async function resizeExec(api: Api, ask: Ask): Promise<Answer> {
  * Sends a signal to an exec command. This is a tsswarm extension, because Docker's API cannot
  * signal an exec command. Without it, Ctrl-C would not stop a command that has no terminal.
  */
-async function signalExec(api: Api, ask: Ask): Promise<Answer> {
+async function signalExec(api: Api, ask: ApiRequest): Promise<Answer> {
   const exec = api.execs.get(ask.params['id'] ?? '')
   const number = parseSignal(ask.query.get('signal') || 'SIGKILL')
   if (exec.stream === undefined)
@@ -167,7 +170,7 @@ async function signalExec(api: Api, ask: Ask): Promise<Answer> {
   return done(204)
 }
 
-async function inspectExec(api: Api, ask: Ask): Promise<Answer> {
+async function inspectExec(api: Api, ask: ApiRequest): Promise<Answer> {
   const { id, taskId, config, state, exitCode, pid } = api.execs.get(ask.params['id'] ?? '')
   const [entrypoint = '', ...args] = config.args
   return json({
@@ -193,7 +196,7 @@ async function inspectExec(api: Api, ask: Ask): Promise<Answer> {
 
 type Run = {
   readonly start: ExecStart
-  readonly visitor?: Visitor
+  readonly visitor?: AttachedClient
   readonly onStarted?: () => void
 }
 
@@ -201,14 +204,14 @@ type Run = {
  * Connects the client to the command, and waits until the client has received all output. If the
  * command could not be started, the output contains the reason.
  */
-async function visit(
+async function runAttached(
   api: Api,
-  exec: HeldExec,
+  exec: ExecInstance,
   { start, visitor }: Required<Omit<Run, 'onStarted'>>,
 ): Promise<void> {
   const ended = run(api, exec, { start, visitor }).catch((error: unknown) => {
     if (visitor.gone.aborted) return undefined
-    return visitor.show('stderr', Buffer.from(`${toHttpError(error, api.log).message}\r\n`))
+    return visitor.writeOutput('stderr', Buffer.from(`${toHttpError(error, api.log).message}\r\n`))
   })
   // Wait until the command ends or the user detaches. Detaching closes the connection but leaves
   // the command running.
@@ -218,20 +221,24 @@ async function visit(
 /**
  * Runs the command to completion and stores its exit code. Throws if the command fails to start.
  */
-async function run(api: Api, exec: HeldExec, { start, visitor, onStarted }: Run): Promise<void> {
+async function run(
+  api: Api,
+  exec: ExecInstance,
+  { start, visitor, onStarted }: Run,
+): Promise<void> {
   let stream: ContainerStream | undefined
   let exitCode = FAILED_EXIT_CODE
   try {
     stream = await api.backend.openContainer(exec.nodeId)
     exec.stream = stream
-    visitor?.endWith(stream)
+    visitor?.closeOnDisconnect(stream)
     await stream.send({ body: { kind: 'exec', exec: toContainerExec(exec, start) } })
     exitCode = await follow(stream, {
       visitor,
       onStarted: (pid) => {
         exec.pid = pid
         const command = exec.config.args.join(' ')
-        tellContainer(api, exec.taskId, `exec_start: ${command}`, { execID: exec.id })
+        emitContainerEvent(api, exec.taskId, `exec_start: ${command}`, { execID: exec.id })
         onStarted?.()
       },
     })
@@ -241,12 +248,12 @@ async function run(api: Api, exec: HeldExec, { start, visitor, onStarted }: Run)
   } finally {
     api.execs.end(exec, exitCode)
     const ended = { execID: exec.id, exitCode: String(exitCode) }
-    tellContainer(api, exec.taskId, 'exec_die', ended)
+    emitContainerEvent(api, exec.taskId, 'exec_die', ended)
     stream?.close()
   }
 }
 
-function toContainerExec({ taskId, config }: HeldExec, start: ExecStart): ContainerExec {
+function toContainerExec({ taskId, config }: ExecInstance, start: ExecStart): ContainerExec {
   const [height = 0, width = 0] = start.size.length > 0 ? start.size : config.size
   return {
     taskId,

@@ -7,12 +7,12 @@ import { SwarmError } from '../../../../lib/errors.ts'
 import { formatFamiliar, formatReference, parseReference } from '../../../../lib/image-reference.ts'
 import type { PullEvent } from '../../../../proto/node-image.ts'
 import { isBytes } from '../body.ts'
-import { tellObject } from '../container/tell-event.ts'
+import { emitObjectEvent } from '../container/emit-event.ts'
 import { toHttpError } from '../errors.ts'
 import { PullReport } from '../pull-report.ts'
 import { beginPush, PushReport } from '../push-report.ts'
 import { findFlag, getFilters } from '../query.ts'
-import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
 import { goArchitecture } from './system.ts'
 
@@ -37,7 +37,7 @@ export const imageTransferRoutes: readonly Route[] = [
  * Pulls an image. As in Docker, an error before the first output sets the HTTP status, and a later
  * error is sent as an output line.
  */
-async function pullImage(api: Api, ask: Ask): Promise<Answer> {
+async function pullImage(api: Api, ask: ApiRequest): Promise<Answer> {
   const image = getPulled(api, ask)
   const registryAuth = getAuth(ask)
   if (!hasTarget(image)) return pullAll(api, image, registryAuth)
@@ -65,11 +65,11 @@ async function pullAll(api: Api, repository: string, registryAuth: string): Prom
       for await (const event of images.pull({ image, registryAuth }, signal)) {
         if (event.kind === 'done') {
           isNew ||= event.isNew
-          tellTransfer(api, 'pull', image)
+          emitTransferEvent(api, 'pull', image)
         }
         // When pulling all tags of a repository, drop the status line that ends each tag's pull.
         // Docker clients expect a single status line for the whole repository.
-        yield report.tell(event).filter((line) => !String(line['status']).startsWith('Status:'))
+        yield report.toLines(event).filter((line) => !String(line['status']).startsWith('Status:'))
       }
     }
     const outcome = isNew ? 'Downloaded newer image' : 'Image is up to date'
@@ -82,7 +82,7 @@ async function pullAll(api: Api, repository: string, registryAuth: string): Prom
  * Pushes an image to its registry. If the name has no tag, all tags of the repository are pushed.
  * As in Docker, every error is sent as a line of the output.
  */
-export async function pushImage(api: Api, ask: Ask, name: string): Promise<Answer> {
+export async function pushImage(api: Api, ask: ApiRequest, name: string): Promise<Answer> {
   const { images } = api.backend
   const tag = ask.query.get('tag') ?? ''
   const registryAuth = getAuth(ask)
@@ -108,8 +108,8 @@ export async function pushImage(api: Api, ask: Ask, name: string): Promise<Answe
       const report = new PushReport(each)
       const image = withTag(name, each)
       for await (const event of images.push({ image, registryAuth }, leaving.signal))
-        yield report.tell(event)
-      tellTransfer(api, 'push', image)
+        yield report.toLines(event)
+      emitTransferEvent(api, 'push', image)
     }
   }
   return streamed(leaving, () => reportLines(api, work()))
@@ -119,7 +119,7 @@ export async function pushImage(api: Api, ask: Ask, name: string): Promise<Answe
  * Creates an image from an archive. The request contains either the archive itself or a URL for
  * this node to download.
  */
-async function importImage(api: Api, ask: Ask): Promise<Answer> {
+async function importImage(api: Api, ask: ApiRequest): Promise<Answer> {
   const { fromSrc = '', repo = '', tag = '', message = '' } = Object.fromEntries(ask.query)
   refuseOtherPlatform(api, ask)
   if (fromSrc === '') throw new SwarmError('invalid-argument', 'fromImage or fromSrc must be given')
@@ -134,7 +134,7 @@ async function importImage(api: Api, ask: Ask): Promise<Answer> {
     if (!isBytes(ask.body))
       throw new SwarmError('invalid-argument', 'the body must be a tar archive')
     const id = await api.backend.images.import(ask.body, request, signal)
-    tellObject(api, 'image', { action: 'import', id, attributes: { name: id } })
+    emitObjectEvent(api, 'image', { action: 'import', id, attributes: { name: id } })
     return {
       kind: 'text',
       status: 200,
@@ -148,18 +148,18 @@ async function importImage(api: Api, ask: Ask): Promise<Answer> {
   const work = async function* (): AsyncGenerator<readonly JsonObject[], void> {
     yield [{ status: `Downloading from ${address}` }]
     const id = await api.backend.images.import(new URL(address), request, signal)
-    tellObject(api, 'image', { action: 'import', id, attributes: { name: id } })
+    emitObjectEvent(api, 'image', { action: 'import', id, attributes: { name: id } })
     yield [{ status: id }]
   }
   return streamed(leaving, () => reportLines(api, work()))
 }
 
-function tellTransfer(api: Api, action: 'pull' | 'push', image: string): void {
+function emitTransferEvent(api: Api, action: 'pull' | 'push', image: string): void {
   const id = formatFamiliar(parseReference(image))
-  tellObject(api, 'image', { action, id, attributes: { name: familiarName(image) } })
+  emitObjectEvent(api, 'image', { action, id, attributes: { name: familiarName(image) } })
 }
 
-async function searchImages({ backend }: Api, ask: Ask): Promise<Answer> {
+async function searchImages({ backend }: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, ['is-official', 'is-automated', 'stars'])
   const limit = Number(ask.query.get('limit') ?? 0) || SEARCH_LIMIT
   const term = ask.query.get('term') ?? ''
@@ -206,8 +206,8 @@ async function* reportPull(
 ): AsyncGenerator<Uint8Array, void> {
   const lines = async function* (): AsyncGenerator<readonly JsonObject[], void> {
     for (let next = first; next.done !== true; next = await pulling.next()) {
-      if (next.value.kind === 'done') tellTransfer(api, 'pull', image)
-      yield report.tell(next.value)
+      if (next.value.kind === 'done') emitTransferEvent(api, 'pull', image)
+      yield report.toLines(next.value)
     }
   }
   try {
@@ -263,7 +263,7 @@ function refuseMissing(error: unknown): never {
  * Returns the name of the image that the client wants to pull. A name without a tag or digest means
  * all tags of the repository.
  */
-function getPulled(api: Api, ask: Ask): string {
+function getPulled(api: Api, ask: ApiRequest): string {
   const { fromImage = '', tag = '' } = Object.fromEntries(ask.query)
   refuseOtherPlatform(api, ask)
   // To request all tags, old clients send the image name with a trailing colon.
@@ -272,7 +272,7 @@ function getPulled(api: Api, ask: Ask): string {
   return reference.digest !== undefined || tag === '' ? name : withTag(name, tag)
 }
 
-function refuseOtherPlatform({ backend }: Api, { query, version }: Ask): void {
+function refuseOtherPlatform({ backend }: Api, { query, version }: ApiRequest): void {
   const platform = query.get('platform') ?? ''
   const { architecture, os } = backend.local().platform
   const own = `${os}/${goArchitecture(architecture)}`
@@ -280,7 +280,7 @@ function refuseOtherPlatform({ backend }: Api, { query, version }: Ask): void {
     throw new SwarmError('unimplemented', `platform: "${platform}" is not this node's, ${own}`)
 }
 
-function getAuth({ headers }: Ask): string {
+function getAuth({ headers }: ApiRequest): string {
   return String(headers['x-registry-auth'] ?? '')
 }
 

@@ -10,21 +10,21 @@ import { formatFamiliar, formatReference, parseReference } from '../../../../lib
 import { isBuildStep } from '../../../../proto/image-removal.ts'
 import {
   getNodeImage,
-  listMeant,
+  listMatchingNames,
   type NodeImage,
   type RemovedImages,
   sizeOf,
   UNNAMED,
 } from '../../../../proto/node-image.ts'
 import { isBytes } from '../body.ts'
-import { tellObject } from '../container/tell-event.ts'
+import { emitObjectEvent } from '../container/emit-event.ts'
 import { matchesPattern } from '../name-pattern.ts'
+import { newNoRouteError } from '../no-route.ts'
 import { findFlag, getFilters, isSet, passes, passesLabels } from '../query.ts'
-import { type Answer, type Api, type Ask, done, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, done, json, type Route } from '../route.ts'
 import { historyToJson, imageSummaryToJson, imageToJson, listTags } from '../shape/image.ts'
 import type { JsonObject } from '../shape/objects.ts'
 import { newUntilTest } from '../time.ts'
-import { newUnserved } from '../unserved.ts'
 import { pushImage, withTag } from './image-transfers.ts'
 
 const FILTERS = ['reference', 'dangling', 'label', 'before', 'since', 'until']
@@ -58,7 +58,7 @@ export const imageRoutes: readonly Route[] = [
   { method: 'DELETE', path: '/images/*', answer: removeImage, isPatient: true },
 ]
 
-async function listImages({ backend, wallMs }: Api, ask: Ask): Promise<Answer> {
+async function listImages({ backend, wallMs }: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, FILTERS)
   const name = ask.version > NAME_FILTER_VERSION_MAX ? '' : (ask.query.get('filter') ?? '')
   const all = await backend.images.list()
@@ -77,8 +77,8 @@ async function listImages({ backend, wallMs }: Api, ask: Ask): Promise<Answer> {
       image.createdMs > since &&
       (isDangling === undefined || isDangling === (listTags(image).length === 0)) &&
       isOld(image.createdMs) &&
-      passes(filters, 'reference', (value) => isCalled(image, value)) &&
-      (name === '' || isCalled(image, name)) &&
+      passes(filters, 'reference', (value) => hasMatchingName(image, value)) &&
+      (name === '' || hasMatchingName(image, name)) &&
       passesLabels(filters, 'label', image.labels),
   )
   const wantsShared = ask.version >= SINCE.sharedSize && isSet(ask.query, 'shared-size')
@@ -104,18 +104,20 @@ async function listImages({ backend, wallMs }: Api, ask: Ask): Promise<Answer> {
  */
 function withNames(image: NodeImage, patterns: readonly string[]): NodeImage {
   if (patterns.length === 0) return image
-  const names = image.names.filter(({ name }) => patterns.some((pattern) => isNamed(name, pattern)))
+  const names = image.names.filter(({ name }) =>
+    patterns.some((pattern) => matchesName(name, pattern)),
+  )
   return { ...image, names }
 }
 
-async function changeImage(api: Api, ask: Ask): Promise<Answer> {
+async function changeImage(api: Api, ask: ApiRequest): Promise<Answer> {
   const [, name = '', verb] = /^(.+)\/([^/]+)$/.exec(ask.params['*'] ?? '') ?? []
   if (verb === 'tag') return tagImage(api, ask, name)
   if (verb === 'push') return pushImage(api, ask, name)
-  throw newUnserved(`/images/${ask.params['*']}`)
+  throw newNoRouteError(`/images/${ask.params['*']}`)
 }
 
-async function tagImage(api: Api, ask: Ask, name: string): Promise<Answer> {
+async function tagImage(api: Api, ask: ApiRequest, name: string): Promise<Answer> {
   const { repo, tag = '' } = Object.fromEntries(ask.query)
   const wanted = parseReference(repo ?? '')
   if (wanted.digest !== undefined)
@@ -123,11 +125,11 @@ async function tagImage(api: Api, ask: Ask, name: string): Promise<Answer> {
   const given = tag === '' ? formatReference(wanted) : withTag(repo ?? '', tag)
   await api.backend.images.tag(name, given)
   const { image } = await api.backend.images.get(given)
-  tellImage(api, 'tag', image.id, formatFamiliar(parseReference(given)))
+  emitImageEvent(api, 'tag', image.id, formatFamiliar(parseReference(given)))
   return done(201)
 }
 
-async function removeImage(api: Api, ask: Ask): Promise<Answer> {
+async function removeImage(api: Api, ask: ApiRequest): Promise<Answer> {
   const { backend } = api
   if (ask.version >= SINCE.platformsOfRemoval && (ask.query.get('platforms') ?? '') !== '')
     throw new SwarmError('unimplemented', 'platforms: a node has images for its own platform only')
@@ -135,7 +137,7 @@ async function removeImage(api: Api, ask: Ask): Promise<Answer> {
   const { image } = await backend.images.get(ask.params['*'] ?? '')
   const keepsSteps = isSet(ask.query, 'noprune')
   const gone = await backend.images.remove(ask.params['*'] ?? '', { force, keepsSteps })
-  tellRemoval(api, image, gone)
+  emitRemovalEvents(api, image, gone)
   return json(removedToJson(gone))
 }
 
@@ -143,7 +145,7 @@ async function removeImage(api: Api, ask: Ask): Promise<Answer> {
  * Removes unused images. Two kinds are exempt: images that this node keeps for services, and images
  * that it loaded from its airgap folder for offline use.
  */
-async function pruneImages(api: Api, ask: Ask): Promise<Answer> {
+async function pruneImages(api: Api, ask: ApiRequest): Promise<Answer> {
   const { backend, wallMs } = api
   const filters = getFilters(ask.query, ['dangling', 'until', 'label', 'label!'])
   const isAnyUnused = findFlag(filters, 'dangling') === false
@@ -165,7 +167,7 @@ async function pruneImages(api: Api, ask: Ask): Promise<Answer> {
     try {
       const gone = await backend.images.remove(image.id, { force: true })
       deleted.push(...removedToJson(gone))
-      tellRemoval(api, image, gone)
+      emitRemovalEvents(api, image, gone)
       removed.push(image)
     } catch (error) {
       // Skip images that cannot be removed, for example because a container just started using one.
@@ -193,25 +195,27 @@ function removedToJson({ names, ids }: RemovedImages): readonly JsonObject[] {
 }
 
 /** Emits an image event. As in Docker, the event's name attribute defaults to the image's ID. */
-function tellImage(api: Api, action: string, id: string, name: string = id): void {
-  tellObject(api, 'image', { action, id, attributes: { name } })
+function emitImageEvent(api: Api, action: string, id: string, name: string = id): void {
+  emitObjectEvent(api, 'image', { action, id, attributes: { name } })
 }
 
 /** Emits the `action` event for each named image. Skips images that no longer exist. */
-async function tellNamed(api: Api, action: string, names: readonly string[]): Promise<void> {
+async function emitNamedEvents(api: Api, action: string, names: readonly string[]): Promise<void> {
   const all = await api.backend.images.list()
   for (const name of names) {
-    const image = all.find(({ id, names: own }) => id === name || listMeant(own, name).length > 0)
-    if (image !== undefined) tellImage(api, action, image.id)
+    const image = all.find(
+      ({ id, names: own }) => id === name || listMatchingNames(own, name).length > 0,
+    )
+    if (image !== undefined) emitImageEvent(api, action, image.id)
   }
 }
 
-function tellRemoval(api: Api, { id }: NodeImage, { names, ids }: RemovedImages): void {
-  for (const _ of names) tellImage(api, 'untag', id)
-  for (const each of ids) tellImage(api, 'delete', each)
+function emitRemovalEvents(api: Api, { id }: NodeImage, { names, ids }: RemovedImages): void {
+  for (const _ of names) emitImageEvent(api, 'untag', id)
+  for (const each of ids) emitImageEvent(api, 'delete', each)
 }
 
-async function readImage(api: Api, ask: Ask): Promise<Answer> {
+async function readImage(api: Api, ask: ApiRequest): Promise<Answer> {
   const [, name = '', wanted = ''] = /^(.+)\/([^/]+)$/.exec(ask.params['*'] ?? '') ?? []
   switch (wanted) {
     case 'json': {
@@ -226,21 +230,21 @@ async function readImage(api: Api, ask: Ask): Promise<Answer> {
     case 'get':
       return saveImages(api, ask, [name])
     default:
-      throw newUnserved(`/images/${ask.params['*']}`)
+      throw newNoRouteError(`/images/${ask.params['*']}`)
   }
 }
 
-async function saveNamed(api: Api, ask: Ask): Promise<Answer> {
+async function saveNamed(api: Api, ask: ApiRequest): Promise<Answer> {
   const names = ask.query.getAll('names').filter((name) => name !== '')
   if (names.length === 0) throw new SwarmError('invalid-argument', 'names: must be given')
   return saveImages(api, ask, names)
 }
 
-async function saveImages(api: Api, ask: Ask, names: readonly string[]): Promise<Answer> {
+async function saveImages(api: Api, ask: ApiRequest, names: readonly string[]): Promise<Answer> {
   refusePlatform(ask)
   const leaving = new AbortController()
   const archive = await api.backend.images.save(names, leaving.signal)
-  await tellNamed(api, 'save', names)
+  await emitNamedEvents(api, 'save', names)
   return {
     kind: 'stream',
     contentType: 'application/x-tar',
@@ -252,7 +256,7 @@ async function saveImages(api: Api, ask: Ask, names: readonly string[]): Promise
   }
 }
 
-async function loadImages(api: Api, ask: Ask): Promise<Answer> {
+async function loadImages(api: Api, ask: ApiRequest): Promise<Answer> {
   const { backend } = api
   refusePlatform(ask)
   if (!isBytes(ask.body)) throw new SwarmError('invalid-argument', 'the body must be a tar archive')
@@ -262,7 +266,7 @@ async function loadImages(api: Api, ask: Ask): Promise<Answer> {
       const isDamaged = error instanceof SwarmError && error.code === 'data-loss'
       throw isDamaged ? new SwarmError('invalid-argument', error.message, { cause: error }) : error
     })
-  await tellNamed(api, 'load', names)
+  await emitNamedEvents(api, 'load', names)
   const lines = names.map((name) => {
     const stream = `Loaded image: ${formatFamiliar(parseReference(name))}\n`
     return `${JSON.stringify({ stream })}\r\n`
@@ -270,7 +274,7 @@ async function loadImages(api: Api, ask: Ask): Promise<Answer> {
   return { kind: 'text', status: 200, contentType: 'application/json', text: lines.join('') }
 }
 
-function refusePlatform({ query, version }: Ask): void {
+function refusePlatform({ query, version }: ApiRequest): void {
   if (version < SINCE.platformOfImage || (query.get('platform') ?? '') === '') return
   throw new SwarmError('unimplemented', 'platform: a node has images for its own platform only')
 }
@@ -279,15 +283,15 @@ function refusePlatform({ query, version }: Ask): void {
  * Returns whether one of the image's names matches the pattern, such as `nginx`, `nginx:1` or
  * `ngi*`.
  */
-function isCalled({ names }: NodeImage, pattern: string): boolean {
-  return names.some(({ name }) => isNamed(name, pattern))
+function hasMatchingName({ names }: NodeImage, pattern: string): boolean {
+  return names.some(({ name }) => matchesName(name, pattern))
 }
 
 /**
  * Returns whether a name matches the pattern, such as `nginx`, `nginx:1` or `ngi*`. A pattern
  * without a tag matches all tags.
  */
-function isNamed(name: string, pattern: string): boolean {
+function matchesName(name: string, pattern: string): boolean {
   const shown = formatFamiliar(parseReference(name))
   const [tagged = ''] = shown.split('@', 1)
   const colon = tagged.indexOf(':', tagged.lastIndexOf('/'))

@@ -11,7 +11,7 @@ import type { LogEvent, LogsRequest } from '../../backend.ts'
 import { frame, HEADER_BYTES, STREAMS, streamType, writeHeader } from '../container/frame.ts'
 import { withNames } from '../named-ids.ts'
 import { isSet } from '../query.ts'
-import { type Answer, type Api, type Ask, type Route, readView } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, type Route, readView } from '../route.ts'
 import { parseTime, setTimer } from '../time.ts'
 import { findContainer } from './containers.ts'
 import { findService } from './services.ts'
@@ -39,7 +39,7 @@ type Subject = Pick<LogsRequest, 'serviceId'> & {
   readonly hasTerminal: boolean
 }
 
-async function showServiceLogs(api: Api, ask: Ask): Promise<Answer> {
+async function showServiceLogs(api: Api, ask: ApiRequest): Promise<Answer> {
   const view = await readView(api, ask)
   const { id, spec } = findService(view, ask.params['id'] ?? '')
   const hasTerminal = spec?.task?.container?.tty ?? false
@@ -47,12 +47,12 @@ async function showServiceLogs(api: Api, ask: Ask): Promise<Answer> {
   return showLogs(api, ask, { tasks, serviceId: id, ownerId: id, hasTerminal })
 }
 
-async function showTaskLogs(api: Api, ask: Ask): Promise<Answer> {
+async function showTaskLogs(api: Api, ask: ApiRequest): Promise<Answer> {
   const task = findTask(await readView(api, ask), ask.params['id'] ?? '')
   return showLogsOf(api, ask, task, task.serviceId)
 }
 
-async function showContainerLogs(api: Api, ask: Ask): Promise<Answer> {
+async function showContainerLogs(api: Api, ask: ApiRequest): Promise<Answer> {
   return showLogsOf(api, ask, await findContainer(api, ask.params['id'] ?? ''), undefined)
 }
 
@@ -76,12 +76,16 @@ export function readPastOutput(
   return (signal) => streamLogs(api, { ...request, signal }, { ...format, attributes: new Map() })
 }
 
-function showLogsOf(api: Api, ask: Ask, task: Task, ownerId: string | undefined): Answer {
+function showLogsOf(api: Api, ask: ApiRequest, task: Task, ownerId: string | undefined): Answer {
   const hasTerminal = task.spec?.container?.tty ?? false
   return showLogs(api, ask, { tasks: [task], serviceId: '', ownerId, hasTerminal })
 }
 
-function showLogs(api: Api, ask: Ask, { tasks, serviceId, ownerId, hasTerminal }: Subject): Answer {
+function showLogs(
+  api: Api,
+  ask: ApiRequest,
+  { tasks, serviceId, ownerId, hasTerminal }: Subject,
+): Answer {
   const { query, version } = ask
   const untilMs = parseTime(query.get('until') ?? '', 'until') ?? 0
   const wanted = {

@@ -22,8 +22,8 @@ import { getDataPathAddr } from '../../../model/node.ts'
 import { findSiteOverlaps, formatSiteOverlaps } from '../../../model/site-overlaps.ts'
 import type { View } from '../../../store/view.ts'
 import { newConfigNetwork } from '../../config-networks.ts'
-import { tellObject } from '../container/tell-event.ts'
-import { untilLeft } from '../departures.ts'
+import { emitObjectEvent } from '../container/emit-event.ts'
+import { untilTasksLeave } from '../departures.ts'
 import { listHolders } from '../held-networks.ts'
 import { untilRoutesKnown } from '../node-routes.ts'
 import {
@@ -36,7 +36,15 @@ import {
   passesLabels,
   passesPattern,
 } from '../query.ts'
-import { type Answer, type Api, type Ask, done, json, type Route, readView } from '../route.ts'
+import {
+  type Answer,
+  type Api,
+  type ApiRequest,
+  done,
+  json,
+  type Route,
+  readView,
+} from '../route.ts'
 import { checkBridgeOptions } from '../shape/bridge-options.ts'
 import { configNetworkToJson, networkToJson, wantedNetwork } from '../shape/network.ts'
 import { type JsonObject, ZERO_TIME } from '../shape/objects.ts'
@@ -87,7 +95,7 @@ export const networkRoutes: readonly Route[] = [
   },
 ]
 
-async function listNetworks(api: Api, ask: Ask): Promise<Answer> {
+async function listNetworks(api: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, FILTERS)
   checkValues(filters, 'type', ['builtin', 'custom'])
   checkValues(filters, 'dangling', ['true', '1', 'false', '0'])
@@ -96,7 +104,7 @@ async function listNetworks(api: Api, ask: Ask): Promise<Answer> {
   return json(networks.map((network) => toJson(api, network)))
 }
 
-async function inspectNetwork(api: Api, ask: Ask): Promise<Answer> {
+async function inspectNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
   const view = await findView(api, ask)
   const scope = ask.query.get('scope') ?? ''
   const network = findNetwork(api, view, ask.params['id'] ?? '')
@@ -128,7 +136,7 @@ async function inspectNetwork(api: Api, ask: Ask): Promise<Answer> {
 
 const NO_DETAILS = { Services: {}, Peers: [] }
 
-async function createNetwork(api: Api, ask: Ask): Promise<Answer> {
+async function createNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
   const { isConfigOnly, scope, ...spec } = wantedNetwork.read(ask.body ?? {}, '')
   // If the request names no driver, the network is created only on this node, as in Docker.
   const driver = spec.driver || BRIDGE_DRIVER
@@ -181,7 +189,7 @@ function createLocal(api: Api, spec: NetworkSpec): Answer {
   if (spec.driver === 'macvlan') checkMacvlan(spec)
   else checkBridgeOptions(spec)
   const { id } = api.backend.standalone.createNetwork(spec)
-  tellObject(api, 'network', { action: 'create', id, attributes: { name, type: spec.driver } })
+  emitObjectEvent(api, 'network', { action: 'create', id, attributes: { name, type: spec.driver } })
   return json({ Id: id, Warning: '' }, 201)
 }
 
@@ -194,7 +202,7 @@ function checkMacvlan({ options, ipam, ipv6, internal }: NetworkSpec): void {
     )
 }
 
-async function removeNetwork(api: Api, ask: Ask): Promise<Answer> {
+async function removeNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
   const view = await findView(api, ask)
   const network = findNetwork(api, view, ask.params['id'] ?? '')
   const { id } = network
@@ -204,9 +212,9 @@ async function removeNetwork(api: Api, ask: Ask): Promise<Answer> {
       `${id} is a pre-defined network and cannot be removed`,
     )
   if (isConfigOnly(network)) api.backend.networks.remove(id)
-  else if (isOfNode(network)) await removeLocal(api, network)
+  else if (isNodeLocal(network)) await removeLocal(api, network)
   else {
-    if (view !== undefined) await untilLeft(api.backend, view, id)
+    if (view !== undefined) await untilTasksLeave(api.backend, view, id)
     await api.backend.write({ kind: 'networkRemove', networkRemove: { id } })
   }
   return done(204)
@@ -216,7 +224,7 @@ async function removeLocal(api: Api, network: Network): Promise<void> {
   const { id } = network
   await api.backend.standalone.removeNetwork(id)
   const attributes = { name: nameOf(network), type: network.spec?.driver ?? '' }
-  tellObject(api, 'network', { action: 'destroy', id, attributes })
+  emitObjectEvent(api, 'network', { action: 'destroy', id, attributes })
 }
 
 async function rotateKeys(api: Api): Promise<Answer> {
@@ -225,7 +233,7 @@ async function rotateKeys(api: Api): Promise<Answer> {
 }
 
 /** Removes all networks that are not in use. The ingress network is kept. */
-async function pruneNetworks(api: Api, ask: Ask): Promise<Answer> {
+async function pruneNetworks(api: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, PRUNE_FILTERS)
   const isOld = newUntilTest(filters, api.wallMs())
   const view = await findView(api, ask)
@@ -247,14 +255,14 @@ async function pruneNetworks(api: Api, ask: Ask): Promise<Answer> {
       )
     const isWanted = !ingress && isLabelled && isOld(network.meta?.createdMs ?? 0)
     if (!isWanted || isInUse(api, view, network)) continue
-    if (isOfNode(network)) await removeLocal(api, network)
+    if (isNodeLocal(network)) await removeLocal(api, network)
     else await api.backend.write({ kind: 'networkRemove', networkRemove: { id: network.id } })
     removed.push(annotations?.name ?? '')
   }
   return json({ NetworksDeleted: removed.length === 0 ? null : removed })
 }
 
-async function findView(api: Api, ask: Ask): Promise<View | undefined> {
+async function findView(api: Api, ask: ApiRequest): Promise<View | undefined> {
   return api.backend.local().isManager ? readView(api, ask) : undefined
 }
 
@@ -301,7 +309,7 @@ function isWanted(api: Api, filters: Filters, network: Network, view: View | und
   const isDangling =
     isConfigOnly(network) ||
     (!isPredefined(network.id) &&
-      (view !== undefined || isOfNode(network)) &&
+      (view !== undefined || isNodeLocal(network)) &&
       !isInUse(api, view, network))
   return (
     passes(filters, 'id', (value) => network.id.startsWith(value)) &&
@@ -315,12 +323,12 @@ function isWanted(api: Api, filters: Filters, network: Network, view: View | und
 }
 
 function isInUse(api: Api, view: View | undefined, network: Network): boolean {
-  if (isOfNode(network)) return Object.keys(standaloneOn(api, network)).length > 0
+  if (isNodeLocal(network)) return Object.keys(standaloneOn(api, network)).length > 0
   return view === undefined || isUsed(view, network.id)
 }
 
 /** Returns whether this is a user-created local network for standalone containers. */
-function isOfNode({ id, spec }: Network): boolean {
+function isNodeLocal({ id, spec }: Network): boolean {
   return isStandaloneId(id) && spec?.driver !== CONFIG_DRIVER
 }
 
@@ -369,7 +377,9 @@ function nameOf({ spec }: Network): string {
 }
 
 function scopeOf(network: Network): 'local' | 'swarm' {
-  return isPredefined(network.id) || isConfigOnly(network) || isOfNode(network) ? 'local' : 'swarm'
+  return isPredefined(network.id) || isConfigOnly(network) || isNodeLocal(network)
+    ? 'local'
+    : 'swarm'
 }
 
 function toJson(api: Api, network: Network): JsonObject {
@@ -377,7 +387,7 @@ function toJson(api: Api, network: Network): JsonObject {
   const config = backend.networks.list().find(({ id }) => id === network.id)
   if (config !== undefined) return configNetworkToJson(config)
   const Containers = scopeOf(network) === 'local' ? standaloneOn(api, network) : {}
-  if (isOfNode(network))
+  if (isNodeLocal(network))
     return {
       ...{ ...networkToJson(network), Scope: 'local', Containers },
       Options: Object.fromEntries(network.spec?.options ?? []),

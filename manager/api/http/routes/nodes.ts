@@ -16,7 +16,15 @@ import {
   passes,
   passesLabels,
 } from '../query.ts'
-import { type Answer, type Api, type Ask, done, jsonText, type Route, readView } from '../route.ts'
+import {
+  type Answer,
+  type Api,
+  type ApiRequest,
+  done,
+  jsonText,
+  type Route,
+  readView,
+} from '../route.ts'
 import { type JsonObject, managerStatusToJson, nodeToJson } from '../shape/objects.ts'
 import { nodeSpec } from '../shape/specs.ts'
 import { vacateNode } from '../vacate-node.ts'
@@ -47,7 +55,7 @@ export function findNode(view: View, reference: string): Node {
   )
 }
 
-async function listNodes(api: Api, ask: Ask): Promise<Answer> {
+async function listNodes(api: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, FILTERS)
   checkValues(filters, 'role', ['worker', 'manager'])
   checkValues(filters, 'membership', ['accepted', 'pending'])
@@ -66,12 +74,12 @@ async function listNodes(api: Api, ask: Ask): Promise<Answer> {
   return jsonText(cache.list(nodes, managerStatuses(api)))
 }
 
-async function inspectNode(api: Api, ask: Ask): Promise<Answer> {
+async function inspectNode(api: Api, ask: ApiRequest): Promise<Answer> {
   const node = findNode(await readView(api, ask), ask.params['id'] ?? '')
   return jsonText(cache.text(node, managerStatuses(api)(node)))
 }
 
-async function updateNode(api: Api, ask: Ask): Promise<Answer> {
+async function updateNode(api: Api, ask: ApiRequest): Promise<Answer> {
   const version = getVersion(ask.query)
   const node = findNode(await readView(api, ask), ask.params['id'] ?? '')
   const { id } = node
@@ -82,7 +90,7 @@ async function updateNode(api: Api, ask: Ask): Promise<Answer> {
   return done()
 }
 
-async function removeNode(api: Api, ask: Ask): Promise<Answer> {
+async function removeNode(api: Api, ask: ApiRequest): Promise<Answer> {
   const { id } = findNode(await readView(api, ask), ask.params['id'] ?? '')
   const force = isSet(ask.query, 'force')
   if (force) await vacateNode(api.backend, id)

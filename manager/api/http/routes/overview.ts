@@ -8,7 +8,7 @@ import type { View } from '../../../store/view.ts'
 import { acceptsGzip, gzipLive } from '../gzip.ts'
 import { OverviewFeed } from '../overview-feed.ts'
 import { isSet } from '../query.ts'
-import type { Answer, Api, Ask, Route } from '../route.ts'
+import type { Answer, Api, ApiRequest, Route } from '../route.ts'
 import { newTaskErrors } from './tasks.ts'
 
 const PAUSE_MS_MIN = 200
@@ -75,7 +75,7 @@ export const overviewRoutes: readonly Route[] = [
   },
 ]
 
-async function showOverview(api: Api, ask: Ask): Promise<Answer> {
+async function showOverview(api: Api, ask: ApiRequest): Promise<Answer> {
   // Only managers can serve the overview. Reading the cluster state throws on a worker, so the
   // client gets an HTTP error before the streaming reply starts.
   await api.backend.read('stale')
@@ -97,7 +97,7 @@ async function showOverview(api: Api, ask: Ask): Promise<Answer> {
  */
 async function* streamLines(
   { backend, wallMs }: Api,
-  { query }: Ask,
+  { query }: ApiRequest,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
   const feed = new OverviewFeed(query.get('history') ?? '')

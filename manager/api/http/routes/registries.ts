@@ -14,7 +14,7 @@ import { findLoadedImage } from '../../../model/image-peers.ts'
 import type { View } from '../../../store/view.ts'
 import type { Backend } from '../../backend.ts'
 import { untilState } from '../await-state.ts'
-import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
 import { fieldsOf, object, type Shape, text } from '../shape/shape.ts'
 import { goArchitecture } from './system.ts'
 
@@ -60,7 +60,7 @@ const PINNING_VERSION = 130
  * An image that was just loaded on this node takes a moment to appear in the cluster state. A
  * request waits for at most this many milliseconds.
  */
-const OFFERED_MS = 3_000
+const ADVERTISE_WAIT_MS = 3_000
 
 export const registryRoutes: readonly Route[] = [
   // Resolving an image's digest has no time limit. If the node is set up to use the images of a
@@ -74,7 +74,11 @@ export const registryRoutes: readonly Route[] = [
  * clients need this, because newer ones pin the image themselves. Returns a warning if the registry
  * does not provide the digest.
  */
-export async function pinImage(api: Api, { version }: Ask, spec: ServiceSpec): Promise<Pinned> {
+export async function pinImage(
+  api: Api,
+  { version }: ApiRequest,
+  spec: ServiceSpec,
+): Promise<Pinned> {
   return version >= PINNING_VERSION ? { spec, warnings: [] } : withDigest(api, spec)
 }
 
@@ -106,7 +110,7 @@ export async function withDigest({ backend }: Api, spec: ServiceSpec): Promise<P
   }
 }
 
-async function resolveImage({ backend }: Api, ask: Ask): Promise<Answer> {
+async function resolveImage({ backend }: Api, ask: ApiRequest): Promise<Answer> {
   const image = (ask.params['*'] ?? '').replace(/\/json$/, '')
   const registryAuth = String(ask.headers['x-registry-auth'] ?? '')
   const { mediaType, digest, sizeBytes, platforms } = await resolveName(backend, {
@@ -132,7 +136,7 @@ async function resolveImage({ backend }: Api, ask: Ask): Promise<Answer> {
 async function resolveName(backend: Backend, request: PullRequest): Promise<ResolvedImage> {
   try {
     const image = await backend.images.resolve(request)
-    if (image.isLoaded === true) await untilOffered(backend, request.image, image.digest)
+    if (image.isLoaded === true) await untilAdvertised(backend, request.image, image.digest)
     return image
   } catch (error) {
     // The code `already-exists` means that the image was loaded onto this node and cannot be
@@ -161,7 +165,7 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
  * the image from this node. Throws a SwarmError if image sharing is unavailable, for example while
  * a manager runs an older version. Callers recognize this case by the code `already-exists`.
  */
-async function untilOffered(backend: Backend, name: string, digest: string): Promise<void> {
+async function untilAdvertised(backend: Backend, name: string, digest: string): Promise<void> {
   const view = await backend.read('stale').catch(() => undefined)
   if (view === undefined) return
   const { nodeId } = backend.local()
@@ -172,10 +176,10 @@ async function untilOffered(backend: Backend, name: string, digest: string): Pro
     )
   const isOffered = ({ nodes }: View): boolean =>
     nodes.get(nodeId)?.description?.loadedImages.some((image) => image.digest === digest) === true
-  await untilState(backend, isOffered, OFFERED_MS)
+  await untilState(backend, isOffered, ADVERTISE_WAIT_MS)
 }
 
-async function checkLogin({ backend }: Api, ask: Ask): Promise<Answer> {
+async function checkLogin({ backend }: Api, ask: ApiRequest): Promise<Answer> {
   const { serverAddress, username, password, auth, identityToken, registryToken } = login.read(
     ask.body ?? {},
     '',

@@ -7,7 +7,7 @@ import { emptyResources, type Resources } from '../../../../proto/gen/types.ts'
 import { nameOfNode } from '../../../model/node.ts'
 import { listReservations, sumReservations } from '../../../model/reservations.ts'
 import type { View } from '../../../store/view.ts'
-import { type Answer, type Api, type Ask, json, type Route, readView } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route, readView } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
 import { genericResources } from '../shape/placement.ts'
 
@@ -51,7 +51,7 @@ export const reservationRoutes: readonly Route[] = [
     method: 'GET',
     path: '/tsswarm/v1/reservations',
     permission: 'node:read',
-    answer: async (api: Api, ask: Ask): Promise<Answer> => {
+    answer: async (api: Api, ask: ApiRequest): Promise<Answer> => {
       const view = await readView(api, ask)
       return json([...view.nodes.list()].map((node) => describeNode(view, node)))
     },

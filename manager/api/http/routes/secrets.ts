@@ -22,7 +22,7 @@ import {
 import {
   type Answer,
   type Api,
-  type Ask,
+  type ApiRequest,
   done,
   json,
   jsonText,
@@ -81,7 +81,7 @@ function routesOf(of: FileRoutes): readonly Route[] {
   ]
 }
 
-async function listFiles({ kind, cache }: FileRoutes, api: Api, ask: Ask): Promise<Answer> {
+async function listFiles({ kind, cache }: FileRoutes, api: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, FILTERS)
   const view = await readView(api, ask)
   const files: readonly File[] = [...view[REFERENCE_TABLES[kind]].list()]
@@ -92,25 +92,33 @@ async function listFiles({ kind, cache }: FileRoutes, api: Api, ask: Ask): Promi
   )
 }
 
-async function createFile(of: FileRoutes, api: Api, ask: Ask): Promise<Answer> {
+async function createFile(of: FileRoutes, api: Api, ask: ApiRequest): Promise<Answer> {
   const { id } = await api.backend.write(of.create(of.spec.read(ask.body ?? {}, '')))
   return createdId(id)
 }
 
-async function inspectFile({ kind, cache }: FileRoutes, api: Api, ask: Ask): Promise<Answer> {
+async function inspectFile(
+  { kind, cache }: FileRoutes,
+  api: Api,
+  ask: ApiRequest,
+): Promise<Answer> {
   return jsonText(cache.text(findFile(await readView(api, ask), kind, ask)))
 }
 
-async function updateFile(of: FileRoutes, api: Api, ask: Ask): Promise<Answer> {
+async function updateFile(of: FileRoutes, api: Api, ask: ApiRequest): Promise<Answer> {
   const version = getVersion(ask.query)
   const spec = of.spec.read(ask.body ?? {}, '')
   const file = findFile(await readView(api, ask), of.kind, ask)
-  const replaceData = isSet(ask.query, 'replaceData') || isOther(file.spec, spec)
+  const replaceData = isSet(ask.query, 'replaceData') || hasNewData(file.spec, spec)
   const reply = await api.backend.write(of.update({ id: file.id, version, spec, replaceData }))
   return replaceData ? createdId(reply.id, 200) : done()
 }
 
-async function removeFile({ kind, remove }: FileRoutes, api: Api, ask: Ask): Promise<Answer> {
+async function removeFile(
+  { kind, remove }: FileRoutes,
+  api: Api,
+  ask: ApiRequest,
+): Promise<Answer> {
   const { id } = findFile(await readView(api, ask), kind, ask)
   await api.backend.write(remove(id))
   return done(204)
@@ -121,7 +129,7 @@ async function removeFile({ kind, remove }: FileRoutes, api: Api, ask: Ask): Pro
  * which makes `docker stack deploy` fail. tsswarm instead creates a new version and updates the
  * services that use it.
  */
-function isOther(present: SecretSpec | undefined, asked: SecretSpec): boolean {
+function hasNewData(present: SecretSpec | undefined, asked: SecretSpec): boolean {
   return asked.data.length > 0 && !equalBytes(asked.data, present?.data ?? asked.data)
 }
 
@@ -133,7 +141,7 @@ function createdId(id: string, status = 201): Answer {
   return json({ ID: id, Id: id }, status)
 }
 
-function findFile(view: View, kind: FileKind, ask: Ask): File {
+function findFile(view: View, kind: FileKind, ask: ApiRequest): File {
   const table = view[REFERENCE_TABLES[kind]]
   return findObject<File>(
     {

@@ -9,7 +9,7 @@ import type { ServiceSpec } from '../../../../proto/gen/specs.ts'
 import { handleServiceCreate, handleServiceUpdate } from '../../services.ts'
 import { planServices } from '../../stacks.ts'
 import { newPlanContext } from '../plan-context.ts'
-import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
 import { serviceSpec } from '../shape/service-spec.ts'
 import { fieldsOf, maybe, object, type Shape, text } from '../shape/shape.ts'
@@ -52,7 +52,7 @@ export const servicePlanRoutes: readonly Route[] = [
   },
 ]
 
-async function planService(api: Api, ask: Ask): Promise<Answer> {
+async function planService(api: Api, ask: ApiRequest): Promise<Answer> {
   const { spec, id } = wanted.read(ask.body ?? {}, '')
   if (spec === undefined) throw new SwarmError('invalid-argument', 'Spec: must be given')
   const view = await api.backend.read('linearizable')

@@ -29,7 +29,7 @@ import { renewCredentials } from '../renew-credentials.ts'
 import {
   type Answer,
   type Api,
-  type Ask,
+  type ApiRequest,
   done,
   json,
   jsonText,
@@ -93,7 +93,7 @@ export function findService(view: View, reference: string): Service {
   )
 }
 
-async function listServices(api: Api, ask: Ask): Promise<Answer> {
+async function listServices(api: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, FILTERS)
   const view = await readView(api, ask)
   const services = [...view.services.list()].filter(({ id, spec }) => {
@@ -116,26 +116,26 @@ async function listServices(api: Api, ask: Ask): Promise<Answer> {
   )
 }
 
-async function inspectService(api: Api, ask: Ask): Promise<Answer> {
+async function inspectService(api: Api, ask: ApiRequest): Promise<Answer> {
   const view = await readView(api, ask)
   const service = findService(view, ask.params['id'] ?? '')
   const texts = isSet(ask.query, 'insertDefaults') ? cacheWithDefaults : cache
   return jsonText(texts.text(service, newClosedPortsWriter(view)(service)))
 }
 
-async function createService(api: Api, ask: Ask): Promise<Answer> {
+async function createService(api: Api, ask: ApiRequest): Promise<Answer> {
   const { spec, warnings } = await pinImage(api, ask, await readSpec(api, ask))
   const written = await api.backend.write({ kind: 'serviceCreate', serviceCreate: { spec } })
   const own = [
     ...warnings,
-    ...listDoubts(spec),
+    ...listSpecWarnings(spec),
     ...listOverlaps(await api.backend.read('stale'), spec),
     ...(await renewCredentials(api, spec)),
   ]
   return json({ ID: written.id, Warnings: warningsToJson(own, written) }, 201)
 }
 
-async function updateService(api: Api, ask: Ask): Promise<Answer> {
+async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
   const version = getVersion(ask.query)
   const registryAuthFrom = REGISTRY_AUTH_FROM[ask.query.get('registryAuthFrom') ?? '']
   if (registryAuthFrom === undefined)
@@ -153,7 +153,7 @@ async function updateService(api: Api, ask: Ask): Promise<Answer> {
   const known = read === undefined ? ask : { ...ask, body: withUnknown(ask, read) }
   const { spec: asked, warnings } = await pinImage(api, ask, await readSpec(api, known))
   const written = await writeMerged(api, { id, version, read, asked, registryAuthFrom })
-  const own = [...warnings, ...listDoubts(asked), ...(await renewCredentials(api, asked))]
+  const own = [...warnings, ...listSpecWarnings(asked), ...(await renewCredentials(api, asked))]
   return json({ Warnings: warningsToJson(own, written) })
 }
 
@@ -161,7 +161,7 @@ async function updateService(api: Api, ask: Ask): Promise<Answer> {
  * Returns the spec from the request, filling in the fields that the client's API version lacks.
  * Their values come from `read`, the stored spec that the client based its update on.
  */
-function withUnknown(ask: Ask, read: ServiceSpec): unknown {
+function withUnknown(ask: ApiRequest, read: ServiceSpec): unknown {
   const body = ask.body ?? {}
   return serviceSpec.keep?.(body, serviceSpec.write(read), getKnownVersion(ask)) ?? body
 }
@@ -207,7 +207,7 @@ async function writeMerged(
  * Returns warnings for service settings that have no effect. They are not rejected, because Docker
  * accepts them.
  */
-function listDoubts({ task }: ServiceSpec): readonly string[] {
+function listSpecWarnings({ task }: ServiceSpec): readonly string[] {
   return (task?.placement?.preferences ?? [])
     .filter(({ label }) => !isLabelKey(label))
     .map(
@@ -237,7 +237,7 @@ function warningsToJson(
   return own.length + warnings.length === 0 ? null : [...own, ...warnings]
 }
 
-async function removeService(api: Api, ask: Ask): Promise<Answer> {
+async function removeService(api: Api, ask: ApiRequest): Promise<Answer> {
   const { id } = findService(await readView(api, ask), ask.params['id'] ?? '')
   await api.backend.write({ kind: 'serviceRemove', serviceRemove: { id } })
   return done()
@@ -248,7 +248,7 @@ async function removeService(api: Api, ask: Ask): Promise<Answer> {
  * such as a duration before rounding. These fields are dropped if any manager runs a version that
  * cannot store them.
  */
-async function readSpec(api: Api, ask: Ask): Promise<ServiceSpec> {
+async function readSpec(api: Api, ask: ApiRequest): Promise<ServiceSpec> {
   const given = serviceSpec.read(ask.body ?? {}, '')
   const [cluster] = (await api.backend.read('stale')).clusters.list()
   const isKept = cluster === undefined || cluster.clusterVersion >= AS_GIVEN_VERSION
@@ -272,7 +272,7 @@ function readRegistryAuth(header: string | readonly string[] | undefined): strin
   }
 }
 
-function readRollback(ask: Ask): boolean {
+function readRollback(ask: ApiRequest): boolean {
   const rollback = ask.query.get('rollback') ?? ''
   if (rollback === 'previous') return true
   if (rollback === '' || rollback === 'none') return false

@@ -6,9 +6,9 @@
 import { SwarmError } from '../../../../lib/errors.ts'
 import { parseSignal } from '../../../../proto/signal.ts'
 import type { StandaloneStop } from '../../backend.ts'
-import { askOnce } from '../container/container-messages.ts'
+import { requestOnce } from '../container/container-messages.ts'
 import { findStandalone } from '../container/standalone-task.ts'
-import { type Answer, type Api, type Ask, done, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, done, type Route } from '../route.ts'
 import { containerState } from '../shape/container.ts'
 import { findContainer, getRunning } from './containers.ts'
 
@@ -17,7 +17,7 @@ export const signalRoutes: readonly Route[] = [
   { method: 'POST', path: '/containers/:id/stop', answer: stopContainer, isPatient: true },
 ]
 
-async function killContainer(api: Api, { params, query }: Ask): Promise<Answer> {
+async function killContainer(api: Api, { params, query }: ApiRequest): Promise<Answer> {
   const number = parseSignal(query.get('signal') || 'SIGKILL')
   const standalone = findStandalone(api, await findContainer(api, params['id'] ?? ''))
   if (standalone !== undefined) {
@@ -26,11 +26,11 @@ async function killContainer(api: Api, { params, query }: Ask): Promise<Answer> 
   }
   const { id: taskId, nodeId } = await getRunning(api, params['id'] ?? '')
   const signalContainer = { taskId, number }
-  await askOnce(api, nodeId, { kind: 'signalContainer', signalContainer })
+  await requestOnce(api, nodeId, { kind: 'signalContainer', signalContainer })
   return done(204)
 }
 
-async function stopContainer(api: Api, { params, query }: Ask): Promise<Answer> {
+async function stopContainer(api: Api, { params, query }: ApiRequest): Promise<Answer> {
   const { signal, graceMs: wantedMs } = getStop(query)
   const task = await findContainer(api, params['id'] ?? '')
   if (findStandalone(api, task) !== undefined) {
@@ -40,7 +40,7 @@ async function stopContainer(api: Api, { params, query }: Ask): Promise<Answer> 
   if (containerState(task) !== 'running') return done(304)
   const graceMs = wantedMs ?? task.spec?.container?.stopGraceMs
   const stopContainer = { taskId: task.id, signal, graceMs }
-  await askOnce(api, task.nodeId, { kind: 'stopContainer', stopContainer })
+  await requestOnce(api, task.nodeId, { kind: 'stopContainer', stopContainer })
   return done(204)
 }
 

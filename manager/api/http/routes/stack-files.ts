@@ -11,7 +11,7 @@ import { type Json, listAt } from '../../../../lib/json.ts'
 import type { StackDeploy } from '../../../../proto/gen/control.ts'
 import type { ServiceSpec } from '../../../../proto/gen/specs.ts'
 import { listRevisions, listStackServices } from '../../../model/stacks.ts'
-import { type Answer, type Api, type Ask, json, type Route, readView } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route, readView } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
 import { fieldsOf, flag, integer, maybe, object, type Shape, text } from '../shape/shape.ts'
 import {
@@ -109,7 +109,7 @@ export const stackFileRoutes: readonly Route[] = [
   },
 ]
 
-async function showFile(api: Api, ask: Ask): Promise<Answer> {
+async function showFile(api: Api, ask: ApiRequest): Promise<Answer> {
   const name = ask.params['name'] ?? ''
   const { exportProject, listOmissions } = await import('../../../../lib/stack/export-project.ts')
   const view = await readView(api, ask)
@@ -124,19 +124,19 @@ async function showFile(api: Api, ask: Ask): Promise<Answer> {
   return json({ File: file, Revision: revision, Notices: notices })
 }
 
-function planFile(api: Api, ask: Ask): Promise<Answer> {
+function planFile(api: Api, ask: ApiRequest): Promise<Answer> {
   return answerEdit(api, ask, async (request) =>
     describeDeployment(api, await api.backend.read('linearizable'), request),
   )
 }
 
-function deployFile(api: Api, ask: Ask): Promise<Answer> {
+function deployFile(api: Api, ask: ApiRequest): Promise<Answer> {
   return answerEdit(api, ask, (request) => applyDeployment(api, request))
 }
 
 async function answerEdit(
   api: Api,
-  ask: Ask,
+  ask: ApiRequest,
   act: (request: StackDeploy) => Promise<JsonObject>,
 ): Promise<Answer> {
   return withFile(

@@ -7,9 +7,9 @@
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { ObjectChange } from '../../../../proto/gen/control.ts'
 import { findStackName, listRevisions, STACK_LABEL } from '../../../model/stacks.ts'
-import { untilLeft } from '../departures.ts'
+import { untilTasksLeave } from '../departures.ts'
 import { isSet } from '../query.ts'
-import { type Answer, type Api, type Ask, json, type Route, readView } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route, readView } from '../route.ts'
 import { formatTime, type JsonObject } from '../shape/objects.ts'
 import {
   applyDeployment,
@@ -142,7 +142,7 @@ export const stackRoutes: readonly Route[] = [
   ...stackFileRoutes,
 ]
 
-async function listStacks(api: Api, ask: Ask): Promise<Answer> {
+async function listStacks(api: Api, ask: ApiRequest): Promise<Answer> {
   const view = await readView(api, ask)
   const stacks = new Map<string, { count: number; updatedMs: number }>()
   for (const service of view.services.list()) {
@@ -164,17 +164,17 @@ async function listStacks(api: Api, ask: Ask): Promise<Answer> {
   )
 }
 
-async function showStack(api: Api, ask: Ask): Promise<Answer> {
+async function showStack(api: Api, ask: ApiRequest): Promise<Answer> {
   return json(describeStack(await readView(api, ask), nameOf(ask)))
 }
 
-async function deployStack(api: Api, ask: Ask): Promise<Answer> {
+async function deployStack(api: Api, ask: ApiRequest): Promise<Answer> {
   const request = readDeployment(nameOf(ask), ask.body ?? {})
   if (!isSet(ask.query, 'plan')) return json(await applyDeployment(api, request))
   return json(describeDeployment(api, await api.backend.read('linearizable'), request))
 }
 
-async function rollBackStack(api: Api, ask: Ask): Promise<Answer> {
+async function rollBackStack(api: Api, ask: ApiRequest): Promise<Answer> {
   const name = nameOf(ask)
   const stackRollback = {
     name,
@@ -185,7 +185,7 @@ async function rollBackStack(api: Api, ask: Ask): Promise<Answer> {
   return json(await describeReply(api, name, reply))
 }
 
-function expectedOf(ask: Ask): number | undefined {
+function expectedOf(ask: ApiRequest): number | undefined {
   const expected = ask.query.get('expected')
   return expected === null ? undefined : parseRevision('expected', expected)
 }
@@ -200,7 +200,7 @@ function parseRevision(name: string, text: string): number {
  * Removes a stack. Its networks are removed last, because its tasks use them until they have
  * stopped.
  */
-async function removeStack(api: Api, ask: Ask): Promise<Answer> {
+async function removeStack(api: Api, ask: ApiRequest): Promise<Answer> {
   const name = nameOf(ask)
   const stackRemove = { name, expectedRevision: expectedOf(ask) }
   const before = await readView(api, ask)
@@ -212,13 +212,13 @@ async function removeStack(api: Api, ask: Ask): Promise<Answer> {
     throw new SwarmError('not-found', `nothing found in stack: ${name}`)
   const removed: ObjectChange[] = [...reply.objectChanges]
   for (const { id, spec } of networks) {
-    await untilLeft(api.backend, await api.backend.read('linearizable'), id)
+    await untilTasksLeave(api.backend, await api.backend.read('linearizable'), id)
     await api.backend.write({ kind: 'networkRemove', networkRemove: { id } })
     removed.push({ kind: 'network', name: spec?.annotations?.name ?? '', id, action: 'remove' })
   }
   return json({ Name: name, Revision: 0, Changes: removed.map(changeToJson) })
 }
 
-function nameOf(ask: Ask): string {
+function nameOf(ask: ApiRequest): string {
   return ask.params['name'] ?? ''
 }

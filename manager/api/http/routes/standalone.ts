@@ -18,7 +18,7 @@ import { isStandaloneId } from '../../../../proto/standalone-id.ts'
 import { listKnownNetworks } from '../container/container-facts.ts'
 import { findStandalone } from '../container/standalone-task.ts'
 import { getFilters, isSet, passesLabels } from '../query.ts'
-import { type Answer, type Api, type Ask, done, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, done, json, type Route } from '../route.ts'
 import { fieldsOf, findMember, object, type Shape, text, unsupported } from '../shape/shape.ts'
 import { HOSTNAME_LENGTH } from '../shape/standalone.ts'
 import {
@@ -80,7 +80,7 @@ export const standaloneRoutes: readonly Route[] = [
   { method: 'POST', path: '/networks/:id/disconnect', answer: disconnectContainer },
 ]
 
-async function createContainer(api: Api, ask: Ask): Promise<Answer> {
+async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
   const request = containerRequest.read(ask.body ?? {}, '')
   const { backend } = api
   const { image: reference } = request.container
@@ -109,38 +109,38 @@ async function createContainer(api: Api, ask: Ask): Promise<Answer> {
   return json({ Id: id, Warnings: [] }, 201)
 }
 
-async function startContainer(api: Api, { params, query }: Ask): Promise<Answer> {
+async function startContainer(api: Api, { params, query }: ApiRequest): Promise<Answer> {
   if ((query.get('checkpoint') ?? '') !== '')
     throw new SwarmError('unimplemented', 'checkpoint is not supported yet')
   const { id } = await getStandalone(api, params)
   return done((await api.backend.standalone.start(id)) ? 204 : 304)
 }
 
-async function restartContainer(api: Api, { params, query }: Ask): Promise<Answer> {
+async function restartContainer(api: Api, { params, query }: ApiRequest): Promise<Answer> {
   const { id } = await getStandalone(api, params)
   await api.backend.standalone.restart(id, getStop(query))
   return done(204)
 }
 
-async function pauseContainer(api: Api, { params }: Ask): Promise<Answer> {
+async function pauseContainer(api: Api, { params }: ApiRequest): Promise<Answer> {
   const { id } = await getStandalone(api, params)
   await api.backend.standalone.pause(id)
   return done(204)
 }
 
-async function resumeContainer(api: Api, { params }: Ask): Promise<Answer> {
+async function resumeContainer(api: Api, { params }: ApiRequest): Promise<Answer> {
   const { id } = await getStandalone(api, params)
   await api.backend.standalone.resume(id)
   return done(204)
 }
 
-async function renameContainer(api: Api, { params, query }: Ask): Promise<Answer> {
+async function renameContainer(api: Api, { params, query }: ApiRequest): Promise<Answer> {
   const { id } = await getStandalone(api, params)
   await api.backend.standalone.rename(id, query.get('name') ?? '')
   return done(204)
 }
 
-async function updateContainer(api: Api, { params, body }: Ask): Promise<Answer> {
+async function updateContainer(api: Api, { params, body }: ApiRequest): Promise<Answer> {
   const container = await getStandalone(api, params)
   updateRequest.read(body ?? {}, '')
   const hostConfig = mergeHostConfig(container.hostConfig, body ?? {})
@@ -160,7 +160,7 @@ async function updateContainer(api: Api, { params, body }: Ask): Promise<Answer>
   return json({ Warnings: [] })
 }
 
-async function removeContainer(api: Api, { params, query }: Ask): Promise<Answer> {
+async function removeContainer(api: Api, { params, query }: ApiRequest): Promise<Answer> {
   const name = [params['id'], params['alias']].filter((part) => part !== undefined).join('/')
   if (isSet(query, 'link')) return removeLink(api, name)
   const { id } = await getStandalone(api, { id: name })
@@ -195,7 +195,7 @@ async function removeLink(api: Api, name: string): Promise<Answer> {
 }
 
 /** Removes all standalone containers that are not running. Service containers are not affected. */
-async function pruneContainers(api: Api, ask: Ask): Promise<Answer> {
+async function pruneContainers(api: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, ['until', 'label', 'label!'])
   const isOld = newUntilTest(filters, api.wallMs())
   const { standalone, images } = api.backend
@@ -223,7 +223,7 @@ async function pruneContainers(api: Api, ask: Ask): Promise<Answer> {
   return json({ ContainersDeleted: removed, SpaceReclaimed: reclaimed })
 }
 
-async function connectContainer(api: Api, { params, body }: Ask): Promise<Answer> {
+async function connectContainer(api: Api, { params, body }: ApiRequest): Promise<Answer> {
   // Look up the container before validating the rest of the request, so that "no such container"
   // takes precedence over other errors, as in Docker.
   const { id } = await getStandalone(api, { id: String(findMember(body, 'Container') ?? '') })
@@ -238,7 +238,7 @@ async function connectContainer(api: Api, { params, body }: Ask): Promise<Answer
   return done()
 }
 
-async function disconnectContainer(api: Api, { params, body }: Ask): Promise<Answer> {
+async function disconnectContainer(api: Api, { params, body }: ApiRequest): Promise<Answer> {
   // As in Docker, a disconnect request fails with "not found" if standalone containers cannot use
   // the network.
   const networks = (await listKnownNetworks(api)).filter(
@@ -291,7 +291,7 @@ function findNetwork(
  * Returns the standalone container with this name or ID. Throws an error if it does not exist or
  * belongs to a service.
  */
-async function getStandalone(api: Api, params: Ask['params']): Promise<StandaloneContainer> {
+async function getStandalone(api: Api, params: ApiRequest['params']): Promise<StandaloneContainer> {
   const task = await findContainer(api, params['id'] ?? '')
   const found = findStandalone(api, task)
   if (found !== undefined) return found

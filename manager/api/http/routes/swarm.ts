@@ -11,7 +11,15 @@ import { formatUnlockKey, parseUnlockKey } from '../../../model/unlock-key.ts'
 import type { LocalNode } from '../../backend.ts'
 import { checkPools } from '../../validate-pools.ts'
 import { getVersion, isSet } from '../query.ts'
-import { type Answer, type Api, type Ask, done, json, type Route, readView } from '../route.ts'
+import {
+  type Answer,
+  type Api,
+  type ApiRequest,
+  done,
+  json,
+  type Route,
+  readView,
+} from '../route.ts'
 import { swarmToJson } from '../shape/objects.ts'
 import {
   clusterSpec,
@@ -31,17 +39,17 @@ export const swarmRoutes: readonly Route[] = [
   { method: 'POST', path: '/swarm/unlock', answer: unlockSwarm, isPatient: true },
 ]
 
-async function inspectSwarm(api: Api, ask: Ask): Promise<Answer> {
+async function inspectSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
   return json(swarmToJson(getCluster(await readView(api, ask))))
 }
 
-async function initSwarm(api: Api, ask: Ask): Promise<Answer> {
+async function initSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
   const request = readInitRequest(ask.body ?? {})
   checkPools(request)
   return json(await api.backend.init(request))
 }
 
-async function joinSwarm(api: Api, ask: Ask): Promise<Answer> {
+async function joinSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
   const request = joinRequest.read(ask.body ?? {}, '')
   if (request.remoteAddrs.length === 0)
     throw new SwarmError('invalid-argument', 'at least 1 RemoteAddr is required to join')
@@ -51,14 +59,14 @@ async function joinSwarm(api: Api, ask: Ask): Promise<Answer> {
   return done()
 }
 
-async function leaveSwarm(api: Api, ask: Ask): Promise<Answer> {
+async function leaveSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
   const force = isSet(ask.query, 'force')
   if (!force) refuseLeavingManager(api.backend.local())
   await api.backend.leave({ force })
   return done()
 }
 
-async function updateSwarm(api: Api, ask: Ask): Promise<Answer> {
+async function updateSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
   const spec = clusterSpec.read(ask.body ?? {}, '')
   await api.backend.write({
     kind: 'clusterUpdate',
@@ -109,12 +117,12 @@ async function findNextRoot(
 }
 
 /** Returns the key for unlocking managers after a restart. It is empty if autolock is off. */
-async function showUnlockKey(api: Api, ask: Ask): Promise<Answer> {
+async function showUnlockKey(api: Api, ask: ApiRequest): Promise<Answer> {
   const { unlockKey } = getCluster(await readView(api, ask))
   return json({ UnlockKey: formatUnlockKey(unlockKey) })
 }
 
-async function unlockSwarm(api: Api, ask: Ask): Promise<Answer> {
+async function unlockSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
   const { state } = api.backend.local()
   if (state === 'inactive') throw new SwarmError('unavailable', 'This node is not part of a swarm')
   if (state !== 'locked') throw new SwarmError('already-exists', 'swarm is not locked')

@@ -15,7 +15,15 @@ import { PendingTasks } from '../../pending.ts'
 import { newPortErrors } from '../closed-ports.ts'
 import { JsonCache } from '../json-cache.ts'
 import { type Filters, findObject, getFilters, passes, passesLabels } from '../query.ts'
-import { type Answer, type Api, type Ask, json, jsonText, type Route, readView } from '../route.ts'
+import {
+  type Answer,
+  type Api,
+  type ApiRequest,
+  json,
+  jsonText,
+  type Route,
+  readView,
+} from '../route.ts'
 import { HEALTH_SCHEMA, healthToJson } from '../shape/healthcheck.ts'
 import { attachmentToJson } from '../shape/network.ts'
 import { type JsonObject, shownDesiredState, taskToJson } from '../shape/objects.ts'
@@ -81,7 +89,7 @@ export function findTask(view: View, reference: string): Task {
   )
 }
 
-async function inspectTask(api: Api, ask: Ask): Promise<Answer> {
+async function inspectTask(api: Api, ask: ApiRequest): Promise<Answer> {
   const view = await readView(api, ask)
   const task = newTaskErrors(view)(findTask(view, ask.params['id'] ?? ''))
   return jsonText(cache.text(task, attachmentsOf(view, task)))
@@ -92,7 +100,7 @@ async function inspectTask(api: Api, ask: Ask): Promise<Answer> {
  * all details and works without a leader. For other containers, it includes only what the cluster
  * state records.
  */
-async function showHealth(api: Api, ask: Ask): Promise<Answer> {
+async function showHealth(api: Api, ask: ApiRequest): Promise<Answer> {
   const reference = ask.params['id'] ?? ''
   const own = api.backend.findHealth(reference)
   if (own !== undefined) return json(healthToJson(own))
@@ -105,7 +113,7 @@ async function showHealth(api: Api, ask: Ask): Promise<Answer> {
   )
 }
 
-async function listTasks(api: Api, ask: Ask): Promise<Answer> {
+async function listTasks(api: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, FILTERS)
   for (const state of filters.get('desired-state') ?? []) checkState(state)
   const view = await readView(api, ask)

@@ -10,7 +10,15 @@ import { type ApiCa, emptyToken, type Token } from '../../../../proto/gen/access
 import { BUILT_IN_ROLES } from '../../../model/access.ts'
 import { fingerprintOf, getApiCa, putApiCa } from '../api-ca.ts'
 import { findObject } from '../query.ts'
-import { type Answer, type Api, type Ask, done, json, type Route, readView } from '../route.ts'
+import {
+  type Answer,
+  type Api,
+  type ApiRequest,
+  done,
+  json,
+  type Route,
+  readView,
+} from '../route.ts'
 import { formatTime, type JsonObject } from '../shape/objects.ts'
 import { count, fieldsOf, flag, labels, list, object, text } from '../shape/shape.ts'
 
@@ -161,7 +169,7 @@ export const tokenRoutes: readonly Route[] = [
   },
 ]
 
-async function listTokens(api: Api, ask: Ask): Promise<Answer> {
+async function listTokens(api: Api, ask: ApiRequest): Promise<Answer> {
   return json(
     [...(await readView(api, ask)).tokens.list()].map((token) => ({
       ...{ ID: token.id, Name: token.name, Role: token.role, Stacks: token.stacks },
@@ -173,7 +181,7 @@ async function listTokens(api: Api, ask: Ask): Promise<Answer> {
   )
 }
 
-async function createToken(api: Api, ask: Ask): Promise<Answer> {
+async function createToken(api: Api, ask: ApiRequest): Promise<Answer> {
   const { lifetimeSeconds, hasCertificate, ...wanted } = wantedToken.read(ask.body ?? {}, '')
   if (lifetimeSeconds > LIFETIME_SECONDS_MAX)
     throw new SwarmError('invalid-argument', 'LifetimeSeconds: a token can last up to 20 years')
@@ -205,7 +213,7 @@ async function createToken(api: Api, ask: Ask): Promise<Answer> {
   return json(created, 201)
 }
 
-async function removeToken(api: Api, ask: Ask): Promise<Answer> {
+async function removeToken(api: Api, ask: ApiRequest): Promise<Answer> {
   const { tokens } = await readView(api, ask)
   const { id } = findObject<Token>(
     {
@@ -220,7 +228,7 @@ async function removeToken(api: Api, ask: Ask): Promise<Answer> {
   return done(204)
 }
 
-async function listRoles(api: Api, ask: Ask): Promise<Answer> {
+async function listRoles(api: Api, ask: ApiRequest): Promise<Answer> {
   const stored = [...(await readView(api, ask)).roles.list()]
   return json([
     ...[...BUILT_IN_ROLES].map(([Name, Permissions]) => ({ Name, BuiltIn: true, Permissions })),
@@ -228,20 +236,20 @@ async function listRoles(api: Api, ask: Ask): Promise<Answer> {
   ])
 }
 
-async function createRole(api: Api, ask: Ask): Promise<Answer> {
+async function createRole(api: Api, ask: ApiRequest): Promise<Answer> {
   const rolePut = { ...wantedRole.read(ask.body ?? {}, ''), isUpdate: false }
   await api.backend.write({ kind: 'rolePut', rolePut })
   return done(204)
 }
 
-async function updateRole(api: Api, ask: Ask): Promise<Answer> {
+async function updateRole(api: Api, ask: ApiRequest): Promise<Answer> {
   const { permissions } = changedRole.read(ask.body ?? {}, '')
   const rolePut = { name: ask.params['name'] ?? '', permissions, isUpdate: true }
   await api.backend.write({ kind: 'rolePut', rolePut })
   return done(204)
 }
 
-async function removeRole(api: Api, ask: Ask): Promise<Answer> {
+async function removeRole(api: Api, ask: ApiRequest): Promise<Answer> {
   await api.backend.write({ kind: 'roleRemove', roleRemove: { name: ask.params['name'] ?? '' } })
   return done(204)
 }

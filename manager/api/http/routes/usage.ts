@@ -10,10 +10,10 @@ import {
   emptyContainerUsage,
 } from '../../../../proto/gen/container-streams.ts'
 import type { Task } from '../../../../proto/gen/objects.ts'
-import { askOnce, nextOf } from '../container/container-messages.ts'
-import { tellContainer } from '../container/tell-event.ts'
+import { nextMessage, requestOnce } from '../container/container-messages.ts'
+import { emitContainerEvent } from '../container/emit-event.ts'
 import { isSet } from '../query.ts'
-import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
 import { containerState } from '../shape/container.ts'
 import { usageToJson } from '../shape/usage.ts'
 import { findContainer, getRunning } from './containers.ts'
@@ -23,7 +23,7 @@ export const usageRoutes: readonly Route[] = [
   { method: 'GET', path: '/containers/:id/top', answer: listProcesses },
 ]
 
-async function showUsage(api: Api, ask: Ask): Promise<Answer> {
+async function showUsage(api: Api, ask: ApiRequest): Promise<Answer> {
   const task = await findContainer(api, ask.params['id'] ?? '')
   const isStreamed = !ask.query.has('stream') || isSet(ask.query, 'stream')
   const isOnce = isSet(ask.query, 'one-shot')
@@ -69,7 +69,7 @@ async function* measure(api: Api, task: Task, signal: AbortSignal): AsyncGenerat
     await stream.send({ body: { kind: 'readUsage', readUsage: { taskId } } })
     const messages = stream[Symbol.asyncIterator]()
     for (;;) {
-      const body = await nextOf(messages)
+      const body = await nextMessage(messages)
       if (body?.kind === 'exit') return
       if (body?.kind === 'usage') yield body.usage
     }
@@ -79,14 +79,14 @@ async function* measure(api: Api, task: Task, signal: AbortSignal): AsyncGenerat
   }
 }
 
-async function listProcesses(api: Api, ask: Ask): Promise<Answer> {
+async function listProcesses(api: Api, ask: ApiRequest): Promise<Answer> {
   const { id: taskId, nodeId } = await getRunning(api, ask.params['id'] ?? '')
   const psArgs = ask.query.get('ps_args') ?? ''
   const order = { kind: 'readProcesses', readProcesses: { taskId, psArgs } } as const
-  const body = await askOnce(api, nodeId, order)
+  const body = await requestOnce(api, nodeId, order)
   if (body?.kind !== 'processes')
     throw new SwarmError('internal', 'the node did not return its processes')
-  tellContainer(api, taskId, 'top')
+  emitContainerEvent(api, taskId, 'top')
   const { titles, processes } = body.processes
   return json({ Titles: titles, Processes: processes.map(({ cells }) => cells) })
 }

@@ -7,10 +7,10 @@
 
 import { randomBytes } from 'node:crypto'
 import { SwarmError } from '../../../../lib/errors.ts'
-import { ANONYMOUS_LABEL, type WantedVolume } from '../../../../proto/volume-options.ts'
-import { tellObject } from '../container/tell-event.ts'
+import { ANONYMOUS_LABEL, type VolumeRequest } from '../../../../proto/volume-options.ts'
+import { emitObjectEvent } from '../container/emit-event.ts'
 import { findFlag, getFilters, isSet, passes, passesLabels, passesPattern } from '../query.ts'
-import { type Answer, type Api, type Ask, done, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, done, json, type Route } from '../route.ts'
 import { fieldsOf, labels, object, type Shape, text, unsupported } from '../shape/shape.ts'
 import { volumeToJson } from '../shape/volume.ts'
 import { volumeDriver } from '../shape/volume-driver.ts'
@@ -22,8 +22,8 @@ const NAME_BYTES = 32
  */
 const API_VERSION_ANONYMOUS = 142
 
-const ofVolume = fieldsOf<WantedVolume>()
-const wantedVolume: Shape<WantedVolume> = object<WantedVolume>(
+const ofVolume = fieldsOf<VolumeRequest>()
+const wantedVolume: Shape<VolumeRequest> = object<VolumeRequest>(
   { name: '', labels: new Map(), options: new Map() },
   {
     Name: ofVolume.some('name', text),
@@ -45,7 +45,7 @@ export const volumeRoutes: readonly Route[] = [
   { method: 'POST', path: '/volumes/prune', answer: pruneVolumes, isPatient: true },
 ]
 
-async function listVolumes({ backend }: Api, ask: Ask): Promise<Answer> {
+async function listVolumes({ backend }: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, ['dangling', 'driver', 'label', 'name'])
   const isDangling = findFlag(filters, 'dangling')
   const volumes = (await backend.volumes.list()).filter(
@@ -58,23 +58,23 @@ async function listVolumes({ backend }: Api, ask: Ask): Promise<Answer> {
   return json({ Volumes: volumes.map(volumeToJson), Warnings: null })
 }
 
-async function inspectVolume({ backend }: Api, ask: Ask): Promise<Answer> {
+async function inspectVolume({ backend }: Api, ask: ApiRequest): Promise<Answer> {
   return json(volumeToJson(await backend.volumes.get(ask.params['name'] ?? '')))
 }
 
-async function createVolume(api: Api, ask: Ask): Promise<Answer> {
+async function createVolume(api: Api, ask: ApiRequest): Promise<Answer> {
   const wanted = wantedVolume.read(ask.body ?? {}, '')
   const named = wanted.name === '' ? withoutName(wanted) : wanted
   const isNew = !(await api.backend.volumes.list()).some(({ name }) => name === named.name)
   const volume = await api.backend.volumes.create(named)
-  if (isNew) tellVolume(api, 'create', volume.name)
+  if (isNew) emitVolumeEvent(api, 'create', volume.name)
   return json(volumeToJson(volume), 201)
 }
 
-async function removeVolume(api: Api, ask: Ask): Promise<Answer> {
+async function removeVolume(api: Api, ask: ApiRequest): Promise<Answer> {
   try {
     await api.backend.volumes.remove(ask.params['name'] ?? '')
-    tellVolume(api, 'destroy', ask.params['name'] ?? '')
+    emitVolumeEvent(api, 'destroy', ask.params['name'] ?? '')
   } catch (error) {
     const isGone = error instanceof SwarmError && error.code === 'not-found'
     if (!(isGone && isSet(ask.query, 'force'))) throw error
@@ -86,7 +86,7 @@ async function removeVolume(api: Api, ask: Ask): Promise<Answer> {
  * Removes unused volumes. As in Docker, volumes with driver options are kept. Their data may be
  * stored elsewhere, so removing them might not free any space on this node.
  */
-async function pruneVolumes(api: Api, ask: Ask): Promise<Answer> {
+async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
   const { backend } = api
   const filters = getFilters(ask.query, ['all', 'label', 'label!'])
   const isAll = ask.version < API_VERSION_ANONYMOUS || findFlag(filters, 'all') === true
@@ -106,22 +106,22 @@ async function pruneVolumes(api: Api, ask: Ask): Promise<Answer> {
     // listed.
     const isRemoved = await backend.volumes.remove(name).then(() => true, ignoreRefusal)
     if (isRemoved === undefined) continue
-    tellVolume(api, 'destroy', name)
+    emitVolumeEvent(api, 'destroy', name)
     deleted.push(name)
     reclaimed += bytes ?? 0
   }
   return json({ VolumesDeleted: deleted, SpaceReclaimed: reclaimed })
 }
 
-function tellVolume(api: Api, action: string, id: string): void {
-  tellObject(api, 'volume', { action, id, attributes: { driver: 'local' } })
+function emitVolumeEvent(api: Api, action: string, id: string): void {
+  emitObjectEvent(api, 'volume', { action, id, attributes: { driver: 'local' } })
 }
 
 function ignoreRefusal(error: unknown): undefined {
   if (!(error instanceof SwarmError)) throw error
 }
 
-function withoutName(wanted: WantedVolume): WantedVolume {
+function withoutName(wanted: VolumeRequest): VolumeRequest {
   const name = randomBytes(NAME_BYTES).toString('hex')
   return { ...wanted, name, labels: new Map([...wanted.labels, [ANONYMOUS_LABEL, '']]) }
 }

@@ -3,7 +3,7 @@
  * actions that are not allowed.
  */
 import { VERBS } from '../../../model/access.ts'
-import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
 
 const texts = { type: 'array', items: { type: 'string' } }
 
@@ -33,7 +33,7 @@ export const whoamiRoute: Route = {
   },
 }
 
-async function showCaller(_api: Api, { caller }: Ask): Promise<Answer> {
+async function showCaller(_api: Api, { caller }: ApiRequest): Promise<Answer> {
   const allowed = Object.entries(VERBS).map(([kind, verbs]) => [
     kind,
     verbs.filter((verb) => caller.allowed.has(`${kind}:${verb}`)),

@@ -13,7 +13,7 @@ import type { View } from '../../../store/view.ts'
 import type { AuditEntry } from '../../audit-log.ts'
 import type { HttpError } from '../errors.ts'
 import { findPermission, type Guarded } from '../permissions.ts'
-import type { Api, Ask } from '../route.ts'
+import type { Api, ApiRequest } from '../route.ts'
 import { findMember } from '../shape/shape.ts'
 import { findForwarded } from './forwarded-caller.ts'
 import { isTrusted } from './listen.ts'
@@ -46,7 +46,7 @@ export type Attempt = {
 export function newAttempt(
   request: IncomingMessage,
   route: Guarded | undefined,
-  params: Ask['params'] = {},
+  params: ApiRequest['params'] = {},
 ): Attempt {
   return { request, route, caller: NOBODY, subject: { Object: referenceOf(params) } }
 }
@@ -65,7 +65,7 @@ export class Auditor {
    * Captures the affected object's name for the audit log. This runs before the request is handled,
    * because the request may remove the object.
    */
-  async describe(attempt: Attempt, api: Api, ask: Ask): Promise<void> {
+  async describe(attempt: Attempt, api: Api, ask: ApiRequest): Promise<void> {
     if (!isRecorded(attempt)) return
     const path = attempt.route?.path ?? ''
     const given = referenceOf(ask.params)
@@ -138,11 +138,11 @@ function findOrigin(request: IncomingMessage): string {
   return (isTrusted(socket) && findForwarded(request)?.from) || (socket.remoteAddress ?? 'socket')
 }
 
-function referenceOf(params: Ask['params']): string {
+function referenceOf(params: ApiRequest['params']): string {
   return params['id'] ?? params['name'] ?? params['*'] ?? ''
 }
 
-function findNewName({ body, query }: Ask): string {
+function findNewName({ body, query }: ApiRequest): string {
   const names = [readMember(body, 'Name'), ...NAME_PARAMETERS.map((name) => query.get(name))]
   return names.find((name) => typeof name === 'string') ?? ''
 }

@@ -14,7 +14,7 @@ import { ExecTable } from '../container/exec-table.ts'
 import { findStandalone } from '../container/standalone-task.ts'
 import type { HttpError } from '../errors.ts'
 import { findPermission, type Guarded } from '../permissions.ts'
-import type { Api, Ask } from '../route.ts'
+import type { Api, ApiRequest } from '../route.ts'
 import { findContainer } from '../routes/containers.ts'
 import { scopeBackend } from '../scoped-backend.ts'
 import { type Attempt, Auditor, newAttempt } from './auditor.ts'
@@ -30,7 +30,7 @@ export type Admission = { readonly api: Api; readonly caller: ApiCaller }
  * connection was upgraded.
  */
 type Closable = { destroy(): void; once(event: 'close', listener: () => void): void }
-type Held = { readonly request: IncomingMessage; readonly caller: ApiCaller }
+type OpenRequest = { readonly request: IncomingMessage; readonly caller: ApiCaller }
 
 export class Guard {
   readonly #api: Api
@@ -41,7 +41,7 @@ export class Guard {
   readonly #execs = new Map<string, ExecTable>()
   readonly #auditor: Auditor
   readonly #attempts = new WeakMap<IncomingMessage, Attempt>()
-  readonly #held = new Map<Closable, Held>()
+  readonly #openRequests = new Map<Closable, OpenRequest>()
   #timer: NodeJS.Timeout | undefined
 
   constructor(api: Api) {
@@ -56,7 +56,7 @@ export class Guard {
   async admit(
     request: IncomingMessage,
     route: Guarded | undefined,
-    params: Ask['params'] = {},
+    params: ApiRequest['params'] = {},
   ): Promise<Admission> {
     const attempt = newAttempt(request, route, params)
     this.#attempts.set(request, attempt)
@@ -77,10 +77,10 @@ export class Guard {
    * Runs the second stage of permission checks: those that depend on the request body or the target
    * object.
    */
-  async prepare(request: IncomingMessage, api: Api, ask: Ask): Promise<Ask> {
+  async prepare(request: IncomingMessage, api: Api, ask: ApiRequest): Promise<ApiRequest> {
     const attempt = defined(this.#attempts.get(request), 'the admission of the request')
     await this.#auditor.describe(attempt, api, ask)
-    return checkEntry(api, defined(attempt.route, 'the route'), ask)
+    return checkExecAccess(api, defined(attempt.route, 'the route'), ask)
   }
 
   /** Passes the result of a request to the audit log. Only the first call for a request counts. */
@@ -94,24 +94,24 @@ export class Guard {
    * Watches a long-running request. `caller` holds the rights that the request started with. The
    * connection is closed as soon as the request's credentials no longer grant those rights.
    */
-  hold(request: IncomingMessage, connection: Closable, caller: ApiCaller): void {
+  watch(request: IncomingMessage, connection: Closable, caller: ApiCaller): void {
     if (caller === NOBODY || request.socket.destroyed) return
     // The administrator on the local socket needs no periodic check, because it has no credentials
     // that could expire or be revoked.
     if (caller === ADMIN && findSessionSecret(request.headers) === undefined) return
-    this.#held.set(connection, { request, caller })
-    connection.once('close', () => this.#held.delete(connection))
+    this.#openRequests.set(connection, { request, caller })
+    connection.once('close', () => this.#openRequests.delete(connection))
     this.#timer ??= setInterval(() => this.#recheck(), RECHECK_MS).unref()
   }
 
   #recheck(): void {
-    if (this.#held.size === 0) {
+    if (this.#openRequests.size === 0) {
       clearInterval(this.#timer)
       this.#timer = undefined
     }
-    for (const [connection, { request, caller }] of this.#held) {
+    for (const [connection, { request, caller }] of this.#openRequests) {
       const end = (): void => {
-        this.#held.delete(connection)
+        this.#openRequests.delete(connection)
         connection.destroy()
       }
       authenticate(this.#api, request).then((now) => {
@@ -141,7 +141,7 @@ function rightsOf({ tokenId, isAdmin, allowed }: ApiCaller): readonly unknown[] 
  * Returns a copy of the request that names the container by its full ID. This ensures that the
  * route acts on the container that was checked.
  */
-async function checkEntry(api: Api, route: Guarded, ask: Ask): Promise<Ask> {
+async function checkExecAccess(api: Api, route: Guarded, ask: ApiRequest): Promise<ApiRequest> {
   const { caller, params } = ask
   if (caller.isAdmin || findPermission(route) !== 'container:exec') return ask
   if (!route.path.includes('/containers/:id')) return ask

@@ -262,7 +262,7 @@ function begin(server: Server, start: () => void): Promise<void> {
 async function removeDeadSocket(path: string): Promise<void> {
   const found = await stat(path).catch(() => undefined)
   if (found === undefined) return
-  if (!found.isSocket() || (await isAnswered(path)))
+  if (!found.isSocket() || (await isListening(path)))
     throw new SwarmError(
       'failed-precondition',
       `${path} is in use: another daemon serves it, or it is not a socket`,
@@ -271,7 +271,7 @@ async function removeDeadSocket(path: string): Promise<void> {
   await rm(path)
 }
 
-function isAnswered(path: string): Promise<boolean> {
+function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const probe = connect(path)
     probe.once('connect', () => {

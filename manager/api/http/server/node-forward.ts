@@ -55,7 +55,7 @@ export async function forwardRequest(
 ): Promise<void> {
   try {
     const admission = await guard.admit(request, undefined)
-    guard.hold(request, response, admission.caller)
+    guard.watch(request, response, admission.caller)
     const connection = await connectNode(admission, node)
     response.once('close', () => connection.destroy())
     const answer = await send(request, listSent(api, request, admission.caller), connection)
@@ -96,7 +96,7 @@ export async function forwardConnection(
     // the target node's local socket, which grants administrator rights. If the upgrade failed, the
     // client could send any request over that connection.
     checkAdmin(admission.caller, 'open a two-way stream through another node')
-    guard.hold(request, connection, admission.caller)
+    guard.watch(request, connection, admission.caller)
     headers = listSent(api, request, admission.caller)
     other = await connectNode(admission, node)
   } catch (error) {

@@ -10,7 +10,7 @@ import { pipeline } from 'node:stream/promises'
 import { distrust } from './listen.ts'
 
 /** Resolves when either side closes the connection. */
-export async function serveInside(server: Server, outer: Duplex): Promise<void> {
+export async function serveTunnel(server: Server, outer: Duplex): Promise<void> {
   const [inner, bridge] = duplexPair()
   distrust(inner)
   // Avoid a Node.js warning about too many event listeners. If `outer` is a TLS socket, the server

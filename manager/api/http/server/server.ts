@@ -30,9 +30,9 @@ import { ExecTable } from '../container/exec-table.ts'
 import { errorBody, type HttpError, NO_CACHE, toHttpError } from '../errors.ts'
 import { LocalEvents } from '../local-events.ts'
 import { withNames } from '../named-ids.ts'
-import type { Answer, Api, Ask, Route } from '../route.ts'
+import { newNoRouteError } from '../no-route.ts'
+import type { Answer, Api, ApiRequest, Route } from '../route.ts'
 import { ROUTES, TAKEOVERS } from '../routes/all-routes.ts'
-import { newUnserved } from '../unserved.ts'
 import { drain } from './drain.ts'
 import { type Admission, Guard } from './guard.ts'
 import { type ApiListener, type Listening, listen, type Requests } from './listen.ts'
@@ -42,7 +42,7 @@ import {
   forwardRequest,
   isForwardingExpected,
 } from './node-forward.ts'
-import { serveInside } from './relayed.ts'
+import { serveTunnel } from './relayed.ts'
 import { sendStream } from './stream.ts'
 import { isTakeover, takeOver } from './takeover.ts'
 
@@ -110,7 +110,7 @@ export function newApi({
       specs,
       execs: new ExecTable(wallMs),
       sessions: new BrowserSessions(wallMs),
-      serveUntrusted: (connection) => serveInside(relayed, connection),
+      serveUntrusted: (connection) => serveTunnel(relayed, connection),
       wallMs,
       headers,
       versionMin,
@@ -203,14 +203,14 @@ function newApp(api: Api, guard: Guard): FastifyInstance {
     reply.headers(api.headers)
     const admission = await guard.admit(request.raw, route, paramsOf(request))
     admissions.set(request, admission)
-    guard.hold(request.raw, reply.raw, admission.caller)
+    guard.watch(request.raw, reply.raw, admission.caller)
   }
   app.addHook('onRequest', async (request, reply) => {
     if (!request.is404) return
     await admit(request, reply)
     // Reject unknown paths before reading the body. Otherwise an upload to an unknown path could
     // fail with a misleading error about its type or size.
-    throw newUnserved(request.url)
+    throw newNoRouteError(request.url)
   })
   app.setErrorHandler(async (error, request, reply) => {
     const { status, message } = toHttpError(error, api.log)
@@ -220,7 +220,7 @@ function newApp(api: Api, guard: Guard): FastifyInstance {
     const named = backend === undefined ? message : await withNames(backend, message)
     return sendMessage(api, reply, { status, message: named })
   })
-  app.setNotFoundHandler((request, reply) => sendError(api, reply, newUnserved(request.url)))
+  app.setNotFoundHandler((request, reply) => sendError(api, reply, newNoRouteError(request.url)))
   const addRoutes = (target: FastifyInstance, routes: readonly Route[]): void => {
     for (const route of routes)
       for (const prefix of ['', VERSION_PATH])
@@ -270,20 +270,20 @@ async function serve(
     reply,
   }: { readonly guard: Guard; readonly request: FastifyRequest; readonly reply: FastifyReply },
 ): Promise<FastifyReply> {
-  const ask = await guard.prepare(request.raw, api, newAsk(request, caller, api.versionMin))
+  const ask = await guard.prepare(request.raw, api, newApiRequest(request, caller, api.versionMin))
   const answering = route.answer(api, ask)
-  const answer = route.isPatient ? await answering : await withinTime(answering)
+  const answer = route.isPatient ? await answering : await withTimeout(answering)
   guard.record(request.raw, { status: answer.kind === 'text' ? answer.status : 200, message: '' })
   return send(api, reply, answer)
 }
 
-function paramsOf({ params }: FastifyRequest): Ask['params'] {
+function paramsOf({ params }: FastifyRequest): ApiRequest['params'] {
   return Object.fromEntries(
     Object.entries(params ?? {}).map(([name, value]) => [name, String(value)]),
   )
 }
 
-function newAsk(request: FastifyRequest, caller: ApiCaller, versionMin: number): Ask {
+function newApiRequest(request: FastifyRequest, caller: ApiCaller, versionMin: number): ApiRequest {
   const params = paramsOf(request)
   const at = request.url.indexOf('?')
   const query = new URLSearchParams(at < 0 ? '' : request.url.slice(at + 1))
@@ -342,7 +342,7 @@ function sendMessage(api: Api, reply: FastifyReply, { status, message }: HttpErr
  * Waits for the route's reply, and fails with an error after a timeout. The request may still take
  * effect after the timeout.
  */
-async function withinTime(answering: Promise<Answer>): Promise<Answer> {
+async function withTimeout(answering: Promise<Answer>): Promise<Answer> {
   let timer: NodeJS.Timeout | undefined
   const late = new Promise<never>((_resolve, reject) => {
     timer = setTimeout(

@@ -17,7 +17,7 @@ import type { Guard } from './guard.ts'
 const BODY_BYTES_MAX = 65_536
 /** An empty body in chunked transfer encoding. */
 const NO_CHUNKS = Buffer.from('0\r\n\r\n')
-const BODY_MS = 10_000
+const BODY_TIMEOUT_MS = 10_000
 /**
  * The TCP keepalive time in milliseconds. Keepalive detects clients that have disappeared without
  * closing the connection.
@@ -102,7 +102,7 @@ async function find(
     if (!isMatch(route.path, path)) continue
     const guarded = { ...route, method: getMethod(route) }
     const { api, caller } = await guard.admit(request, guarded)
-    guard.hold(request, connection, caller)
+    guard.watch(request, connection, caller)
     const params = readParams(route.path, path)
     const body = await readBody(connection, head, headers)
     const ask = {
@@ -186,7 +186,7 @@ async function readBody(
   if (!Number.isSafeInteger(length) || length < 0 || length > BODY_BYTES_MAX)
     throw new SwarmError('invalid-argument', `the body must have at most ${BODY_BYTES_MAX} bytes`)
   let received = head
-  const timer = setTimeout(() => connection.destroy(), BODY_MS)
+  const timer = setTimeout(() => connection.destroy(), BODY_TIMEOUT_MS)
   try {
     // Leaving the `for await` loop closes the iterator, which removes its event listener from the
     // socket. This is necessary because a leftover listener would keep a later pipe from receiving

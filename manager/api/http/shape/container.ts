@@ -9,7 +9,7 @@ import { type ContainerSpec, emptyContainerSpec, type Mount } from '../../../../
 import type { StandaloneContainer } from '../../../../proto/gen/standalone.ts'
 import type { PortConfig } from '../../../../proto/gen/types.ts'
 import type { ImageDetails } from '../../../../proto/node-image.ts'
-import type { ContainerPlace } from '../../../../proto/node-stores.ts'
+import type { ContainerHostInfo } from '../../../../proto/node-stores.ts'
 import { isStandaloneId } from '../../../../proto/standalone-id.ts'
 import { isTerminal } from '../../../../proto/task-state.ts'
 import { expandContainer, type TemplateHost } from '../../../../proto/task-template.ts'
@@ -60,7 +60,7 @@ export type ContainerFacts = {
    * host, and the host paths of files such as the container's /etc/hosts. Undefined if the
    * container is on another node.
    */
-  readonly place?: ContainerPlace | undefined
+  readonly place?: ContainerHostInfo | undefined
 }
 
 export type ContainerLink = {

@@ -3,7 +3,7 @@
  * warning if it is unreachable, or if lines meant for it were dropped in the last hour.
  */
 
-export type TaskNews = {
+export type TaskReport = {
   readonly server: string
   /** Why the task's log server is unreachable. Empty if it is accepting lines. */
   readonly error: string
@@ -11,22 +11,22 @@ export type TaskNews = {
   readonly dropped: number
 }
 
-type Known = TaskNews & {
+type StoredReport = TaskReport & {
   readonly awaySinceMs: number
   readonly droppedAtMs: number
 }
 
 /** How long the warning about dropped log lines stays visible after the last drop. */
-const TOLD_MS = 3_600_000
+const DROP_WARNING_MS = 3_600_000
 
-export class ShippingNews {
-  readonly #tasks = new Map<string, Known>()
+export class ShippingWarnings {
+  readonly #tasks = new Map<string, StoredReport>()
 
   /**
    * Stores a task's latest log shipping report. Returns its previous report, or undefined if there
    * was none.
    */
-  note(taskId: string, news: TaskNews, nowMs: number): TaskNews | undefined {
+  note(taskId: string, news: TaskReport, nowMs: number): TaskReport | undefined {
     const before = this.#tasks.get(taskId)
     const isStillAway = before !== undefined && before.error !== ''
     const hasDropped = news.dropped > (before?.dropped ?? 0)
@@ -52,9 +52,10 @@ export class ShippingNews {
   }
 
   listWarnings(nowMs: number): readonly string[] {
-    const servers = new Map<string, Known[]>()
+    const servers = new Map<string, StoredReport[]>()
     for (const [taskId, known] of this.#tasks) {
-      if (known.error === '' && nowMs - known.droppedAtMs > TOLD_MS) this.#tasks.delete(taskId)
+      if (known.error === '' && nowMs - known.droppedAtMs > DROP_WARNING_MS)
+        this.#tasks.delete(taskId)
       else servers.set(known.server, [...(servers.get(known.server) ?? []), known])
     }
     return [...servers].flatMap(([server, tasks]) => {

@@ -5,8 +5,8 @@
 import { expect, test } from 'vitest'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { node, type Part, service, storeWith, task } from '../../test/build.ts'
-import { judgeQuorum } from './findings.ts'
-import { judgeServices } from './judge-services.ts'
+import { newQuorumFinding } from './findings.ts'
+import { checkServices } from './service-findings.ts'
 
 const web = (part: Part<Service> = {}): Service =>
   service({
@@ -25,7 +25,7 @@ const RUNNING = [of('t1', { state: 'running' }), of('t2', { state: 'running' })]
 
 function judge(tasks: readonly Task[], made: Service = web(), state = 'ready'): readonly string[] {
   const nodes = [node({ id: 'h1', description: { hostname: 'h1' }, status: { state } } as object)]
-  return judgeServices(storeWith({ nodes, services: [made], tasks }).view()).map(
+  return checkServices(storeWith({ nodes, services: [made], tasks }).view()).map(
     ({ result, message }) => `${result} ${message}`,
   )
 }
@@ -91,12 +91,12 @@ test('a paused update is a problem', () => {
 })
 
 test('without a leader the managers are counted, and the way out is named', () => {
-  const lost = judgeQuorum({ total: 3, missing: ['h2', 'h3'] })
+  const lost = newQuorumFinding({ total: 3, missing: ['h2', 'h3'] })
 
   expect(lost.message).toBe(
     '1 of 3 managers reachable, no leader: h2, h3 do not answer, and 2 must',
   )
   expect(lost.advice).toContain('start the daemon of h2 or h3')
   expect(lost.advice).toContain('--force-new-cluster')
-  expect(judgeQuorum({ total: 3, missing: [] }).advice).toContain('again')
+  expect(newQuorumFinding({ total: 3, missing: [] }).advice).toContain('again')
 })

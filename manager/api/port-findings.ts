@@ -5,7 +5,7 @@
 import type { ClosedPort } from '../../proto/gen/objects.ts'
 import type { Finding } from './findings.ts'
 
-export function judgePorts(closed: readonly ClosedPort[]): readonly Finding[] {
+export function checkPorts(closed: readonly ClosedPort[]): readonly Finding[] {
   if (closed.length === 0)
     return [{ check: 'ports', result: 'ok', message: 'all published ports are open', advice: '' }]
   return closed.map(({ protocol, publishedPort, reason }) => ({

@@ -8,7 +8,7 @@ import type { FromContainer } from '../../../../proto/gen/container-streams.ts'
 import type { ContainerStream } from '../../backend.ts'
 import type { Api } from '../route.ts'
 
-export type Time = {
+export type Timeouts = {
   /**
    * The time limit for connecting to the node and exchanging all messages, in milliseconds. If
    * `openMs` sets a separate limit for connecting, this limit starts once the connection is open.
@@ -20,7 +20,7 @@ export type Time = {
   readonly signal: AbortSignal
 }
 
-export type Talk<T> = (
+export type StreamCallback<T> = (
   stream: ContainerStream,
   messages: AsyncIterator<FromContainer>,
 ) => Promise<T>
@@ -29,11 +29,11 @@ export type Talk<T> = (
  * Connects to the node, calls `talk` with the connection and returns its result. Throws an error if
  * the node cannot be reached, refuses the request, or does not answer in time.
  */
-export async function converse<T>(
+export async function withNodeStream<T>(
   api: Api,
   nodeId: string,
-  { withinMs, openMs = withinMs, signal }: Time,
-  talk: Talk<T>,
+  { withinMs, openMs = withinMs, signal }: Timeouts,
+  talk: StreamCallback<T>,
 ): Promise<T> {
   const late = Promise.withResolvers<never>()
   // Prevents an unhandled rejection if the timeout fires while nothing awaits this promise.

@@ -8,7 +8,7 @@ import { type Client, type Connection, encodeFilters } from '../client.ts'
 import type { Invocation, World } from '../command.ts'
 import { readFrames, STDERR } from '../frames.ts'
 
-export type Visit = {
+export type RelayOptions = {
   readonly hasInput: boolean
   /**
    * Whether the process has a TTY. If so, its output is a raw stream. Otherwise it is multiplexed
@@ -24,7 +24,7 @@ export type Visit = {
  * The client detaches from the process after this many SIGINT or SIGTERM signals. Earlier signals
  * are forwarded to the process, as in Docker.
  */
-const ENDINGS_MAX = 3
+const STOP_SIGNALS_MAX = 3
 
 /**
  * Returns the container ID for a task ID or name. `web.1` means the current task in that slot, or
@@ -42,7 +42,7 @@ export async function findContainer(client: Client, ref: string): Promise<string
       }))
       .toSorted((a, b) => Number(b.isWanted) - Number(a.isWanted) || (a.since < b.since ? 1 : -1))
     if (task === undefined) return ref
-    client.nameInErrors(task.id, ref)
+    client.setDisplayName(task.id, ref)
     return task.id
   } catch (error) {
     // The daemon that the CLI called is a worker, so it cannot list tasks to resolve `ref` to an
@@ -56,10 +56,10 @@ export async function findContainer(client: Client, ref: string): Promise<string
  * Relays the input and output of a process in a container. Resolves when the daemon closes the
  * output.
  */
-export async function visit(
+export async function relayStdio(
   world: World,
   { socket, received }: Connection,
-  { hasInput, isTerminal, resize, onInput }: Visit,
+  { hasInput, isTerminal, resize, onInput }: RelayOptions,
 ): Promise<void> {
   const terminal = isTerminal ? world.terminal : undefined
   const undo: (() => void)[] = []
@@ -85,7 +85,7 @@ export async function visit(
 }
 
 /** Returns a function that resizes the terminal of a container or exec session. */
-export function resizeAt(client: Client, path: string): Visit['resize'] {
+export function newResizer(client: Client, path: string): RelayOptions['resize'] {
   return async ({ width, height }) => {
     await client.post(`${path}/resize`, { query: { h: String(height), w: String(width) } })
   }
@@ -104,7 +104,7 @@ export function forwardSignals(
   let endings = 0
   return world.onSignal((signal) => {
     if (signal === 'SIGINT' || signal === 'SIGTERM') endings += 1
-    if (endings === ENDINGS_MAX) leave()
+    if (endings === STOP_SIGNALS_MAX) leave()
     else client.post(`${path}/kill`, { query: { signal } }).catch(leave)
   })
 }
@@ -112,7 +112,7 @@ export function forwardSignals(
 async function sendInput(
   world: World,
   socket: Connection['socket'],
-  onInput: Visit['onInput'],
+  onInput: RelayOptions['onInput'],
 ): Promise<void> {
   for await (const piece of world.stdin) {
     if (socket.destroyed) return

@@ -22,7 +22,7 @@ import type { NetworkTable } from '../../proto/network-table.ts'
 const PORT_MAX = 65_535
 
 /**
- * Caches the result of `soundTable` for each input table. The same input must always give the same
+ * Caches the result of `sanitizeTable` for each input table. The same input must always give the same
  * result object, because other code compares tables by object identity.
  */
 const results: WeakMap<NetworkTable, NetworkTable> = new WeakMap()
@@ -30,18 +30,18 @@ const results: WeakMap<NetworkTable, NetworkTable> = new WeakMap()
  * Network table entries that have already passed validation. They are not rechecked, because a
  * network may have thousands of entries and only a few change at a time.
  */
-const sound: WeakSet<Endpoint | NetworkService> = new WeakSet()
+const validated: WeakSet<Endpoint | NetworkService> = new WeakSet()
 
 /**
  * Returns a network's table of tasks and services with all invalid data removed, such as malformed
  * addresses. If everything is valid, the same table object is returned.
  */
-export function soundTable(table: NetworkTable): NetworkTable {
+export function sanitizeTable(table: NetworkTable): NetworkTable {
   const known = results.get(table)
   if (known !== undefined) return known
-  const network = soundNetwork(table.network)
-  const endpoints = soundMap(table.endpoints, soundEndpoint)
-  const services = withoutRepeats(soundMap(table.services, soundService))
+  const network = sanitizeNetwork(table.network)
+  const endpoints = sanitizeMap(table.endpoints, sanitizeEndpoint)
+  const services = withoutDuplicates(sanitizeMap(table.services, sanitizeService))
   const isSound =
     network === table.network && endpoints === table.endpoints && services === table.services
   const result = isSound ? table : { network, endpoints, services }
@@ -50,16 +50,16 @@ export function soundTable(table: NetworkTable): NetworkTable {
   return result
 }
 
-function soundMap<T extends Endpoint | NetworkService>(
+function sanitizeMap<T extends Endpoint | NetworkService>(
   map: ReadonlyMap<string, T>,
   check: (entry: T) => T,
 ): ReadonlyMap<string, T> {
   let isChanged = false
   const result = new Map<string, T>()
   for (const [id, entry] of map) {
-    const checked = sound.has(entry) ? entry : check(entry)
+    const checked = validated.has(entry) ? entry : check(entry)
     isChanged ||= checked !== entry
-    sound.add(checked)
+    validated.add(checked)
     result.set(id, checked)
   }
   return isChanged ? result : map
@@ -70,9 +70,9 @@ function soundMap<T extends Endpoint | NetworkService>(
  * address of the task's node can legitimately be empty, if that node was removed or has just
  * joined.
  */
-function soundEndpoint(endpoint: Endpoint): Endpoint {
+function sanitizeEndpoint(endpoint: Endpoint): Endpoint {
   const nodeAddr = findHostAddress(endpoint.nodeAddr) ?? ''
-  const addresses = soundAddresses(endpoint.addresses)
+  const addresses = sanitizeAddresses(endpoint.addresses)
   const keys = endpoint.path?.keys.filter(isPathKey)
   const isSame =
     nodeAddr === endpoint.nodeAddr &&
@@ -83,9 +83,9 @@ function soundEndpoint(endpoint: Endpoint): Endpoint {
   return { ...endpoint, nodeAddr, addresses, path }
 }
 
-function soundService(service: NetworkService): NetworkService {
-  const virtualIps = soundAddresses(service.virtualIps)
-  const ports = service.ports.filter(isSoundPort)
+function sanitizeService(service: NetworkService): NetworkService {
+  const virtualIps = sanitizeAddresses(service.virtualIps)
+  const ports = service.ports.filter(isValidPort)
   return virtualIps === service.virtualIps && ports.length === service.ports.length
     ? service
     : { ...service, virtualIps, ports }
@@ -95,7 +95,7 @@ function soundService(service: NetworkService): NetworkService {
  * Removes duplicate virtual IPs and published ports, because keys in an nftables map must be
  * unique. If two services have the same one, the first service keeps it.
  */
-function withoutRepeats(
+function withoutDuplicates(
   services: ReadonlyMap<string, NetworkService>,
 ): ReadonlyMap<string, NetworkService> {
   const taken = new Set<string>()
@@ -122,19 +122,19 @@ function withoutRepeats(
   return isChanged ? result : services
 }
 
-function isSoundPort({ publishedPort, targetPort }: PortConfig): boolean {
+function isValidPort({ publishedPort, targetPort }: PortConfig): boolean {
   return publishedPort <= PORT_MAX && targetPort > 0 && targetPort <= PORT_MAX
 }
 
-function soundNetwork(network: Network): Network {
-  const ipam = network.ipam.flatMap((config) => soundIpam(config) ?? [])
+function sanitizeNetwork(network: Network): Network {
+  const ipam = network.ipam.flatMap((config) => sanitizeIpam(config) ?? [])
   return ipam.every((config, at) => config === network.ipam[at]) &&
     ipam.length === network.ipam.length
     ? network
     : { ...network, ipam }
 }
 
-function soundIpam(config: IpamConfig): IpamConfig | undefined {
+function sanitizeIpam(config: IpamConfig): IpamConfig | undefined {
   const subnet = findSubnet(config.subnet)
   if (subnet === undefined) return undefined
   const address = findAddress(config.gateway)
@@ -149,7 +149,7 @@ function soundIpam(config: IpamConfig): IpamConfig | undefined {
  * Returns the addresses in the kernel's format, without duplicates and without entries that are not
  * unicast IP addresses. If the result equals the input, the input array itself is returned.
  */
-function soundAddresses(addresses: readonly string[]): readonly string[] {
+function sanitizeAddresses(addresses: readonly string[]): readonly string[] {
   const found = addresses.flatMap((text) => findHostAddress(text) ?? [])
   const result = [...new Set(found)]
   return result.length === addresses.length && result.every((text, at) => text === addresses[at])

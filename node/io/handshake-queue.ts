@@ -23,15 +23,15 @@ const SILENT_MAX = 1_024
 const WAITING_MAX = 4_096
 /**
  * The maximum number of unfinished TLS handshakes. Slow handshakes keep running but stop counting
- * toward the concurrency limit `TURNS_MAX`, so this number is higher.
+ * toward the concurrency limit `HANDSHAKE_SLOTS_MAX`, so this number is higher.
  */
 const HANDSHAKES_MAX = 512
 /**
  * The concurrency limit for TLS handshakes. If more handshakes ran at once, each would take too
  * long.
  */
-const TURNS_MAX = 128
-const UNNAMED_TURNS_MAX: number = TURNS_MAX / 2
+const HANDSHAKE_SLOTS_MAX = 128
+const UNNAMED_SLOTS_MAX: number = HANDSHAKE_SLOTS_MAX / 2
 
 export type Arrival<T> = {
   readonly connection: T
@@ -48,26 +48,26 @@ export type Arrival<T> = {
   isNamed: boolean
 }
 
-export class Arrivals<T> {
-  readonly #turnMs: number
+export class HandshakeQueue<T> {
+  readonly #slotMs: number
   readonly #stages = {
-    silent: new Crowd<Arrival<T>>(),
-    waiting: new Crowd<Arrival<T>>(),
-    handshake: new Crowd<Arrival<T>>(),
+    silent: new ConnectionSet<Arrival<T>>(),
+    waiting: new ConnectionSet<Arrival<T>>(),
+    handshake: new ConnectionSet<Arrival<T>>(),
   }
   /**
    * The connections that count toward the concurrency limit for TLS handshakes. A connection with a
    * slow handshake is removed from this list, but its handshake continues.
    */
-  readonly #turns: Crowd<Arrival<T>> = new Crowd()
-  #unnamedTurns = 0
+  readonly #slotHolders: ConnectionSet<Arrival<T>> = new ConnectionSet()
+  #unnamedSlots = 0
 
   /**
    * Only a limited number of TLS handshakes run at once. After `turnMs` milliseconds, a slow
    * handshake stops counting toward that limit, but keeps running.
    */
   constructor(turnMs: number) {
-    this.#turnMs = turnMs
+    this.#slotMs = turnMs
   }
 
   get isEmpty(): boolean {
@@ -84,18 +84,18 @@ export class Arrivals<T> {
       ...{ connection, from, stage: 'silent', sinceMs: nowMs, isNamed: false },
     }
     this.#stages.silent.add(arrival)
-    return { arrival, given: this.#makeRoom('silent', SILENT_MAX) }
+    return { arrival, given: this.#evictOverflow('silent', SILENT_MAX) }
   }
 
   /**
    * Records that the ClientHello has arrived, and queues the connection for the rest of its
    * handshake. If the queue overflows, returns the evicted connections. The caller must close them.
    */
-  greeted(arrival: Arrival<T>, isNamed: boolean, nowMs: number): Arrival<T>[] {
+  receiveHello(arrival: Arrival<T>, isNamed: boolean, nowMs: number): Arrival<T>[] {
     if (arrival.stage !== 'silent') return []
     arrival.isNamed = isNamed
     this.#move(arrival, 'waiting', nowMs)
-    return this.#makeRoom('waiting', WAITING_MAX)
+    return this.#evictOverflow('waiting', WAITING_MAX)
   }
 
   /**
@@ -106,23 +106,23 @@ export class Arrivals<T> {
    * - The newest, because its client is the most likely to still be waiting.
    */
   next(nowMs: number): { arrival: Arrival<T>; given: Arrival<T>[] } | undefined {
-    if (this.#turns.size >= TURNS_MAX) return undefined
+    if (this.#slotHolders.size >= HANDSHAKE_SLOTS_MAX) return undefined
     let best: Arrival<T> | undefined
     for (const arrival of this.#stages.waiting) {
-      if (!arrival.isNamed && this.#unnamedTurns >= UNNAMED_TURNS_MAX) continue
+      if (!arrival.isNamed && this.#unnamedSlots >= UNNAMED_SLOTS_MAX) continue
       if (best === undefined || !this.#isBefore(best, arrival)) best = arrival
     }
     if (best === undefined) return undefined
     this.#move(best, 'handshake', nowMs)
-    this.#turns.add(best)
-    if (!best.isNamed) this.#unnamedTurns++
-    return { arrival: best, given: this.#makeRoom('handshake', HANDSHAKES_MAX) }
+    this.#slotHolders.add(best)
+    if (!best.isNamed) this.#unnamedSlots++
+    return { arrival: best, given: this.#evictOverflow('handshake', HANDSHAKES_MAX) }
   }
 
   /** Stops tracking a connection, because it was closed or has finished its handshake. */
   delete(arrival: Arrival<T>): void {
     this.#stages[arrival.stage].delete(arrival)
-    this.#endTurn(arrival)
+    this.#releaseSlot(arrival)
   }
 
   /**
@@ -134,9 +134,9 @@ export class Arrivals<T> {
    * - does not finish its handshake in time.
    */
   expire(nowMs: number): Arrival<T>[] {
-    for (const arrival of this.#turns) {
-      if (nowMs - arrival.sinceMs < this.#turnMs) break
-      this.#endTurn(arrival)
+    for (const arrival of this.#slotHolders) {
+      if (nowMs - arrival.sinceMs < this.#slotMs) break
+      this.#releaseSlot(arrival)
     }
     const { silent, waiting, handshake } = this.#stages
     const expired = [
@@ -150,7 +150,7 @@ export class Arrivals<T> {
 
   #isBefore(a: Arrival<T>, b: Arrival<T>): boolean {
     if (a.isNamed !== b.isNamed) return a.isNamed
-    return this.#turns.countOf(a.from) < this.#turns.countOf(b.from)
+    return this.#slotHolders.countOf(a.from) < this.#slotHolders.countOf(b.from)
   }
 
   #move(arrival: Arrival<T>, stage: 'waiting' | 'handshake', nowMs: number): void {
@@ -160,7 +160,7 @@ export class Arrivals<T> {
     this.#stages[stage].add(arrival)
   }
 
-  #makeRoom(stage: Arrival<T>['stage'], max: number): Arrival<T>[] {
+  #evictOverflow(stage: Arrival<T>['stage'], max: number): Arrival<T>[] {
     const crowd = this.#stages[stage]
     const oldest = crowd.size > max ? crowd.oldestOfLargest() : undefined
     if (oldest === undefined) return []
@@ -168,13 +168,13 @@ export class Arrivals<T> {
     return [oldest]
   }
 
-  #endTurn(arrival: Arrival<T>): void {
-    if (this.#turns.delete(arrival) && !arrival.isNamed) this.#unnamedTurns--
+  #releaseSlot(arrival: Arrival<T>): void {
+    if (this.#slotHolders.delete(arrival) && !arrival.isNamed) this.#unnamedSlots--
   }
 }
 
 /** A set of connections in arrival order, with a count per client address. */
-class Crowd<A extends { readonly from: string; readonly sinceMs: number }> {
+class ConnectionSet<A extends { readonly from: string; readonly sinceMs: number }> {
   readonly #members: Set<A> = new Set()
   readonly #counts: Map<string, number> = new Map()
 

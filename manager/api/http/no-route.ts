@@ -8,7 +8,7 @@ import { SwarmError } from '../../../lib/errors.ts'
  * Pairs of a path pattern and an error message, for operations that tsswarm does not support. The
  * patterns are matched against the request path without the API version. The first match wins.
  */
-const SENTENCES: readonly (readonly [RegExp, string])[] = [
+const MESSAGES: readonly (readonly [RegExp, string])[] = [
   [
     /^containers\/[^/]+\/checkpoints/,
     'there are no checkpoints of containers: a service starts a new one wherever one is missing',
@@ -33,9 +33,9 @@ const SENTENCES: readonly (readonly [RegExp, string])[] = [
  * Returns the error for a request that has no route: `unimplemented` for a Docker Engine API
  * operation, and `not-found` for any other path.
  */
-export function newUnserved(url: string): SwarmError {
+export function newNoRouteError(url: string): SwarmError {
   const path = (url.split('?')[0] ?? '').replace(/^\/(?:v\d+\.\d+\/)?/, '')
-  const sentence = SENTENCES.find(([pattern]) => pattern.test(path))?.[1]
+  const sentence = MESSAGES.find(([pattern]) => pattern.test(path))?.[1]
   return sentence === undefined
     ? new SwarmError('not-found', 'page not found')
     : new SwarmError('unimplemented', sentence)

@@ -1,18 +1,18 @@
 /**
- * KnownKernel caches the kernel's network configuration for this node's tasks, to avoid rereading
+ * KernelCache caches the kernel's network configuration for this node's tasks, to avoid rereading
  * it before each change. The cache holds the result of the last read plus all changes since. Reads
  * are slow on a host with many networks, so changes do not wait for them.
  *
  * Changes are applied in batches called rounds, one round at a time. `host-network.ts` starts the
  * rounds and holds the desired state.
  */
-import { isTouched, joinKnown, listTouched } from '../../agent/network/concurrent-changes.ts'
+import { isTouched, listTouched, mergeKnown } from '../../agent/network/concurrent-changes.ts'
 import {
   diffNetwork,
   type KnownNetwork,
-  knowPlan,
   type NetworkChange,
   removeNetwork,
+  toKnownNetwork,
 } from '../../agent/network/diff.ts'
 import type { FailedChange, Kernel, KernelView } from '../../agent/network/kernel.ts'
 import { hasParent, isOnLan } from '../../agent/network/lan.ts'
@@ -28,7 +28,7 @@ const READINGS_PER_TABLE = 6
  * The maximum number of times that `check()` reads the kernel's network state. A read is repeated
  * if the network changed while it was running.
  */
-const LOOKS_MAX = 2
+const READS_MAX = 2
 
 type Reading = {
   readonly view: KernelView
@@ -50,7 +50,7 @@ type Names = {
   readonly gateway: string
 }
 
-export class KnownKernel {
+export class KernelCache {
   readonly #kernel: Kernel
   readonly #hash: string
   readonly #gateway: string
@@ -58,12 +58,12 @@ export class KnownKernel {
   #view: KernelView
   #known: KnownNetwork
   /** The pending removals of interfaces and namespaces that a crash left half configured. */
-  #remains: readonly NetworkChange[]
+  #leftovers: readonly NetworkChange[]
   /**
    * Whether the cached network state (`#known`) may be wrong. If so, the kernel is read again
    * before the next changes.
    */
-  #isInDoubt = false
+  #isCacheStale = false
   /**
    * The kernel state that `check()` read most recently. Before the next network changes, `begin()`
    * merges it into the cached network state (`#known`).
@@ -71,12 +71,12 @@ export class KnownKernel {
   #reading: Reading | undefined
   #readings = 0
   /** The network changes currently in progress. */
-  #underWay: readonly NetworkChange[] = []
+  #inFlight: readonly NetworkChange[] = []
   /**
    * Holds one list for each unfinished read of the kernel's state. The list collects the network
    * changes made during that read, because the read's result might not include them.
    */
-  readonly #missed: Set<NetworkChange[]> = new Set()
+  readonly #overlappingChanges: Set<NetworkChange[]> = new Set()
   /** The conntrack flushes that are waiting to be run. */
   readonly #flushes: NetworkChange[] = []
   #flushing: Promise<unknown> = Promise.resolve()
@@ -86,8 +86,8 @@ export class KnownKernel {
     this.#hash = names.hash
     this.#gateway = names.gateway
     this.#view = view
-    this.#known = this.#know(view, undefined)
-    this.#remains = view.remains
+    this.#known = this.#buildCache(view, undefined)
+    this.#leftovers = view.remains
   }
 
   get view(): KernelView {
@@ -114,15 +114,15 @@ export class KnownKernel {
    */
   async check(carryOut: () => Promise<readonly FailedChange[]>): Promise<readonly FailedChange[]> {
     for (let looks = 1; ; looks++) {
-      const missed = [...this.#underWay]
-      this.#missed.add(missed)
+      const missed = [...this.#inFlight]
+      this.#overlappingChanges.add(missed)
       try {
         this.#reading = { ...(await this.#read()), missed }
         const isWhole = missed.length === 0
         const failed = await carryOut()
-        if (isWhole || looks === LOOKS_MAX) return failed
+        if (isWhole || looks === READS_MAX) return failed
       } finally {
-        this.#missed.delete(missed)
+        this.#overlappingChanges.delete(missed)
       }
     }
   }
@@ -135,9 +135,9 @@ export class KnownKernel {
   async begin(): Promise<void> {
     const reading = this.#reading
     this.#reading = undefined
-    const isKnown = !this.#isInDoubt || reading?.missed.length === 0
+    const isKnown = !this.#isCacheStale || reading?.missed.length === 0
     const latest = isKnown ? reading : { ...(await this.#read()), missed: [] }
-    if (latest !== undefined) this.#takeOver(latest)
+    if (latest !== undefined) this.#mergeReading(latest)
   }
 
   /**
@@ -146,19 +146,19 @@ export class KnownKernel {
    * exited tasks are removed only if `live` is given. Their conntrack entries stay until
    * `flushRemovedBackends` is called.
    */
-  async carryOut(
+  async applyPlan(
     plan: NetworkPlan,
     live: ReadonlySet<string> | undefined,
   ): Promise<readonly FailedChange[]> {
-    const due = this.#remains.filter((part) => this.#isDue(part, plan, live))
+    const due = this.#leftovers.filter((part) => this.#canRemove(part, plan, live))
     const changes = [...due, ...diffNetwork(this.#known, plan)]
     if (changes.length === 0) return []
-    this.#isInDoubt = true
+    this.#isCacheStale = true
     const failed = await this.#apply(changes.filter(({ kind }) => kind !== 'flush-backends'))
     this.#flushes.push(...changes.filter(({ kind }) => kind === 'flush-backends'))
-    this.#known = knowPlan(plan, failed)
-    this.#remains = this.#remains.filter((part) => !due.includes(part))
-    this.#isInDoubt = failed.length > 0
+    this.#known = toKnownNetwork(plan, failed)
+    this.#leftovers = this.#leftovers.filter((part) => !due.includes(part))
+    this.#isCacheStale = failed.length > 0
     return failed
   }
 
@@ -180,17 +180,17 @@ export class KnownKernel {
     await this.#flushing
     const view = await this.#kernel.read()
     const present = { ...plan, links: withNetworks(view), segments: view.segments }
-    this.#isInDoubt = true
+    this.#isCacheStale = true
     return this.#apply([...view.remains, ...removeNetwork(present, view.linkNames)])
   }
 
   async #apply(changes: readonly NetworkChange[]): Promise<readonly FailedChange[]> {
-    for (const missed of this.#missed) missed.push(...changes)
-    this.#underWay = changes
+    for (const missed of this.#overlappingChanges) missed.push(...changes)
+    this.#inFlight = changes
     try {
       return await this.#kernel.apply(changes)
     } finally {
-      this.#underWay = []
+      this.#inFlight = []
     }
   }
 
@@ -209,27 +209,27 @@ export class KnownKernel {
     return { view, taskTables: new Map(taskIds.map((id) => [id, found.get(id) ?? ''])) }
   }
 
-  #takeOver({ view, taskTables, missed }: Reading): void {
+  #mergeReading({ view, taskTables, missed }: Reading): void {
     this.#readings++
     this.#view = view
     const touched = listTouched(missed)
-    const read = this.#know(view, {
+    const read = this.#buildCache(view, {
       ...this.#known,
       taskTables: new Map([...this.#known.taskTables, ...taskTables]),
     })
-    this.#known = joinKnown(read, this.#known, { hash: this.#hash, touched })
+    this.#known = mergeKnown(read, this.#known, { hash: this.#hash, touched })
     const bare = read.bareTaskIds
-    this.#remains = view.remains.filter(
+    this.#leftovers = view.remains.filter(
       (part) => !this.#isNamespaceOf(part, bare) && !isTouched(part, touched),
     )
-    this.#isInDoubt = false
+    this.#isCacheStale = false
   }
 
   /**
    * Builds a new cache of the network state from `view`, which was just read from the kernel. Data
    * that cannot be read from the kernel is copied from the old cache, `before`.
    */
-  #know(view: KernelView, before: KnownNetwork | undefined): KnownNetwork {
+  #buildCache(view: KernelView, before: KnownNetwork | undefined): KnownNetwork {
     const links = withNetworks(view).map((link) => withoutLost(view, link))
     const bare = (before?.links ?? []).filter(
       ({ taskId }) =>
@@ -254,7 +254,11 @@ export class KnownKernel {
    * Only a task's namespace has to wait: it stays until the task has exited or the namespace is
    * about to be recreated.
    */
-  #isDue(part: NetworkChange, plan: NetworkPlan, live: ReadonlySet<string> | undefined): boolean {
+  #canRemove(
+    part: NetworkChange,
+    plan: NetworkPlan,
+    live: ReadonlySet<string> | undefined,
+  ): boolean {
     if (part.kind !== 'remove-link' || part.namespace === '') return true
     if (this.#isNamespaceOf(part, new Set(plan.links.map((link) => link.taskId)))) return true
     return live !== undefined && !this.#isNamespaceOf(part, live)

@@ -1,5 +1,5 @@
 /**
- * SwarmPlaces obtains IP addresses from the managers for `docker run` containers on swarm networks.
+ * SwarmAttachments obtains IP addresses from the managers for `docker run` containers on swarm networks.
  * It requests them by listing the container in the description that this node reports to the
  * managers. The container waits until its addresses are assigned, and keeps them until it leaves
  * the network.
@@ -24,7 +24,7 @@ import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
 const JOIN_MS = 20_000
 const POLL_MS = 20
 
-export class SwarmPlaces {
+export class SwarmAttachments {
   readonly #runtime: Pick<StandaloneRuntime, 'findAddress'>
   readonly #wanted: Map<string, readonly Attachment[]> = new Map()
   #onChange: () => void = () => undefined

@@ -1,5 +1,5 @@
 /**
- * EventTeller converts cluster state changes into user-facing events: Docker Swarm's events, plus
+ * EventTranslator converts cluster state changes into user-facing events: Docker Swarm's events, plus
  * task events. An event depends only on the object's old and new versions, so all managers report
  * the same events. Changes that do not matter to users produce no event. A task event also records
  * what happened to the task's container, so that clients can be sent Docker's container events.
@@ -12,7 +12,7 @@ import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import type { StoreEvent } from '../store/watch.ts'
 import { type Attributes, listChanged, NO_FACTS, NO_LABELS, type SwarmEvent } from './event.ts'
-import { type TaskNews, TaskNoter } from './task-news.ts'
+import { type CompactTaskEvent, TaskEventBuilder } from './task-events.ts'
 
 /** An object before and after a change, and the kind of change: create, update or remove. */
 type Step<T> = Pick<SwarmEvent, 'action' | 'id'> & {
@@ -20,12 +20,12 @@ type Step<T> = Pick<SwarmEvent, 'action' | 'id'> & {
   readonly is: T | undefined
 }
 
-type Specified = {
+type HasSpec = {
   readonly id: string
   readonly spec: { readonly annotations: Annotations | undefined } | undefined
 }
 
-type Telling<T> = {
+type EventDescriptor<T> = {
   readonly type: SwarmEvent['type']
   readonly name: (object: T) => string
   /**
@@ -35,7 +35,7 @@ type Telling<T> = {
   readonly facts: (object: T) => Attributes
 }
 
-const SERVICES: Telling<Service> = {
+const SERVICES: EventDescriptor<Service> = {
   type: 'service',
   name: specName,
   facts: ({ spec, updateStatus }) => ({
@@ -45,7 +45,7 @@ const SERVICES: Telling<Service> = {
   }),
 }
 
-const NODES: Telling<Node> = {
+const NODES: EventDescriptor<Node> = {
   type: 'node',
   name: (node) => specName(node) || (node.description?.hostname ?? ''),
   facts: ({ spec, status }) => ({
@@ -55,12 +55,12 @@ const NODES: Telling<Node> = {
   }),
 }
 
-const SECRETS: Telling<Secret> = { type: 'secret', name: specName, facts: () => ({}) }
-const CONFIGS: Telling<Config> = { ...SECRETS, type: 'config' }
-const NETWORKS: Telling<Network> = { type: 'network', name: specName, facts: () => ({}) }
+const SECRETS: EventDescriptor<Secret> = { type: 'secret', name: specName, facts: () => ({}) }
+const CONFIGS: EventDescriptor<Config> = { ...SECRETS, type: 'config' }
+const NETWORKS: EventDescriptor<Network> = { type: 'network', name: specName, facts: () => ({}) }
 
-export class EventTeller {
-  readonly #tasks = new TaskNoter()
+export class EventTranslator {
+  readonly #tasks = new TaskEventBuilder()
   /**
    * The ID of the newest version of each secret and config, keyed by type and name. Each version is
    * a separate object with its own ID, but all versions share one name.
@@ -80,18 +80,18 @@ export class EventTeller {
    * Returns the event for a change, or undefined if the change does not matter to users. Task
    * events are returned in a compact form, and are expanded only when a client reads them.
    */
-  tell(event: StoreEvent): SwarmEvent | TaskNews | undefined {
+  toEvent(event: StoreEvent): SwarmEvent | CompactTaskEvent | undefined {
     switch (event.table) {
       case 'services':
-        return tell(SERVICES, stepOf(event))
+        return toEvent(SERVICES, stepOf(event))
       case 'nodes':
-        return tell(NODES, stepOf(event))
+        return toEvent(NODES, stepOf(event))
       case 'secrets':
-        return this.#tellOfVersion(SECRETS, stepOf(event))
+        return this.#toVersionEvent(SECRETS, stepOf(event))
       case 'configs':
-        return this.#tellOfVersion(CONFIGS, stepOf(event))
+        return this.#toVersionEvent(CONFIGS, stepOf(event))
       case 'networks':
-        return tell(NETWORKS, stepOf(event))
+        return toEvent(NETWORKS, stepOf(event))
       case 'tasks':
         return this.#tasks.note(event.kind, event.before, event.after)
       case 'clusters':
@@ -110,8 +110,8 @@ export class EventTeller {
    * Returns the event for a change to a secret or config. Creating a new version is reported as an
    * update. Removing an old version emits no event.
    */
-  #tellOfVersion<T extends Secret | Config>(
-    telling: Telling<T>,
+  #toVersionEvent<T extends Secret | Config>(
+    telling: EventDescriptor<T>,
     step: Step<T>,
   ): SwarmEvent | undefined {
     const key = keyOf(telling.type, step.is ?? step.was)
@@ -123,7 +123,7 @@ export class EventTeller {
     if (step.is !== undefined) this.#newest.set(key, step.id)
     else if (newest === step.id) this.#newest.delete(key)
     else return undefined
-    const event = tell(telling, step)
+    const event = toEvent(telling, step)
     if (step.action !== 'create' || newest === undefined) return event
     const attributes = { ...event?.attributes, 'id.old': newest, 'id.new': step.id }
     return event && { ...event, action: 'update', attributes }
@@ -139,8 +139,8 @@ function stepOf<T>(event: {
   return { action: event.kind, id: event.id, was: event.before, is: event.after }
 }
 
-function tell<T extends Specified>(
-  { type, name, facts }: Telling<T>,
+function toEvent<T extends HasSpec>(
+  { type, name, facts }: EventDescriptor<T>,
   { action, id, was, is }: Step<T>,
 ): SwarmEvent | undefined {
   const object = is ?? was
@@ -156,10 +156,10 @@ function tell<T extends Specified>(
   }
 }
 
-function keyOf(type: SwarmEvent['type'], object: Specified | undefined): string {
+function keyOf(type: SwarmEvent['type'], object: HasSpec | undefined): string {
   return `${type}/${nameKey(object === undefined ? '' : specName(object))}`
 }
 
-function specName({ spec }: Specified): string {
+function specName({ spec }: HasSpec): string {
   return spec?.annotations?.name ?? ''
 }

@@ -2,24 +2,24 @@
  * Tests the order of TLS handshakes, and which connections are closed when too many are waiting.
  */
 import { expect, test } from 'vitest'
-import { type Arrival, Arrivals } from './arrivals.ts'
+import { type Arrival, HandshakeQueue } from './handshake-queue.ts'
 
 const TURN_MS = 250
 
 /** Adds `count` connections from one address. Each client has already sent its first message. */
 function greet(
-  arrivals: Arrivals<string>,
+  arrivals: HandshakeQueue<string>,
   from: string,
   { count, isNamed, nowMs }: { readonly count: number; readonly isNamed: boolean; nowMs: number },
 ): Arrival<string>[] {
   return Array.from({ length: count }, (_, index) => {
     const { arrival } = arrivals.add(`${from} ${index}`, from, nowMs)
-    arrivals.greeted(arrival, isNamed, nowMs)
+    arrivals.receiveHello(arrival, isNamed, nowMs)
     return arrival
   })
 }
 
-function takeTurns(arrivals: Arrivals<string>, nowMs: number): string[] {
+function takeTurns(arrivals: HandshakeQueue<string>, nowMs: number): string[] {
   const taken: string[] = []
   for (let next = arrivals.next(nowMs); next !== undefined; next = arrivals.next(nowMs))
     taken.push(next.arrival.connection)
@@ -27,7 +27,7 @@ function takeTurns(arrivals: Arrivals<string>, nowMs: number): string[] {
 }
 
 test('the address with the most silent connections loses its oldest one', () => {
-  const arrivals = new Arrivals<string>(TURN_MS)
+  const arrivals = new HandshakeQueue<string>(TURN_MS)
   arrivals.add('member', 'a', 0)
 
   const given = Array.from({ length: 1_100 }, (_, index) =>
@@ -39,7 +39,7 @@ test('the address with the most silent connections loses its oldest one', () => 
 })
 
 test('turns are reserved for connections that name a manager', () => {
-  const arrivals = new Arrivals<string>(TURN_MS)
+  const arrivals = new HandshakeQueue<string>(TURN_MS)
   greet(arrivals, 'b', { count: 300, isNamed: false, nowMs: 0 })
   const strangers = takeTurns(arrivals, 0)
 
@@ -50,7 +50,7 @@ test('turns are reserved for connections that name a manager', () => {
 })
 
 test('turns go to the address that has the fewest', () => {
-  const arrivals = new Arrivals<string>(TURN_MS)
+  const arrivals = new HandshakeQueue<string>(TURN_MS)
   greet(arrivals, 'b', { count: 300, isNamed: true, nowMs: 0 })
   greet(arrivals, 'a', { count: 1, isNamed: true, nowMs: 0 })
   greet(arrivals, 'b', { count: 300, isNamed: true, nowMs: 0 })
@@ -59,7 +59,7 @@ test('turns go to the address that has the fewest', () => {
 })
 
 test('a slow handshake lets another one begin, and is closed after its timeout', () => {
-  const arrivals = new Arrivals<string>(TURN_MS)
+  const arrivals = new HandshakeQueue<string>(TURN_MS)
   greet(arrivals, 'b', { count: 200, isNamed: true, nowMs: 0 })
   const first = takeTurns(arrivals, 0)
 
@@ -74,7 +74,7 @@ test('a slow handshake lets another one begin, and is closed after its timeout',
 })
 
 test('a silent connection is closed after five seconds', () => {
-  const arrivals = new Arrivals<string>(TURN_MS)
+  const arrivals = new HandshakeQueue<string>(TURN_MS)
   arrivals.add('idle', 'b', 0)
 
   expect(arrivals.expire(4_999)).toEqual([])

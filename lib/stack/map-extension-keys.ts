@@ -7,7 +7,7 @@ import { type Rule, type ServiceContext, unlessEmpty } from './mapping.ts'
 
 const PLACEMENT = ['TaskTemplate', 'Placement']
 
-export const mapOwnKeys: Rule = (value, context) => {
+export const mapExtensionKeys: Rule = (value, context) => {
   const disconnect = compact({
     LostAfter: nanoseconds(at(value, 'disconnect', 'lost_after')),
     StopAfter: nanoseconds(at(value, 'disconnect', 'stop_after')),

@@ -8,7 +8,7 @@ import { findStandalone } from './standalone-task.ts'
 type Attributes = Readonly<Record<string, string>>
 
 /** Emits a container event. Does nothing if the container belongs to a service. */
-export function tellContainer(
+export function emitContainerEvent(
   api: Api,
   id: string,
   action: string,
@@ -16,14 +16,14 @@ export function tellContainer(
 ): void {
   const container = findStandalone(api, { id })
   if (container !== undefined)
-    api.localEvents.tellContainer({ action, container, attributes, wallMs: api.wallMs() })
+    api.localEvents.emitContainer({ action, container, attributes, wallMs: api.wallMs() })
 }
 
-export function tellObject(
+export function emitObjectEvent(
   api: Api,
   type: 'image' | 'network' | 'volume',
   event: { readonly action: string; readonly id: string; readonly attributes?: Attributes },
 ): void {
   const { action, id, attributes = {} } = event
-  api.localEvents.tell({ type, action, id, attributes, wallMs: api.wallMs() })
+  api.localEvents.emit({ type, action, id, attributes, wallMs: api.wallMs() })
 }

@@ -13,19 +13,19 @@ import type { View } from '../store/view.ts'
 import type { Finding } from './findings.ts'
 import { PendingTasks } from './pending.ts'
 
-export function judgeServices(view: View): readonly Finding[] {
+export function checkServices(view: View): readonly Finding[] {
   const pending = new PendingTasks(view)
   const down = [...view.nodes.list()].filter(({ status }) => status?.state === 'down')
   const findings = [...view.services.list()].flatMap((service) => {
     const name = service.spec?.annotations?.name ?? service.id
     const tasks = [...view.tasks.by('service', service.id)].map((task) => pending.explain(task))
-    return [...judgeUpdate(service, name), ...judgeTasks(service, { name, tasks, down })]
+    return [...checkUpdate(service, name), ...checkTasks(service, { name, tasks, down })]
   })
   if (findings.length > 0) return findings
   return [{ check: 'services', result: 'ok', message: 'all have their tasks', advice: '' }]
 }
 
-function judgeUpdate({ updateStatus }: Service, name: string): readonly Finding[] {
+function checkUpdate({ updateStatus }: Service, name: string): readonly Finding[] {
   const state = updateStatus?.state
   if (state !== 'paused' && state !== 'rollback-paused') return []
   return [
@@ -37,7 +37,7 @@ function judgeUpdate({ updateStatus }: Service, name: string): readonly Finding[
   ]
 }
 
-function judgeTasks(
+function checkTasks(
   service: Service,
   found: { readonly name: string; readonly tasks: readonly Task[]; readonly down: readonly Node[] },
 ): readonly Finding[] {

@@ -17,10 +17,10 @@ import { frame, STREAMS } from './frame.ts'
  * How often the server checks that a client with a half-closed connection is still connected, in
  * milliseconds.
  */
-const BEAT_MS = 5_000
+const CHECK_INTERVAL_MS = 5_000
 const NOTHING = new Uint8Array()
 
-export type VisitorOptions = {
+export type AttachedClientOptions = {
   readonly isFramed: boolean
   /**
    * Detects the key sequence for detaching from the process. Undefined if the client cannot detach.
@@ -28,7 +28,7 @@ export type VisitorOptions = {
   readonly keys: DetachKeys | undefined
 }
 
-export class Visitor {
+export class AttachedClient {
   /** This signal is aborted when either side closes the connection. */
   readonly gone: AbortSignal
   /**
@@ -37,11 +37,11 @@ export class Visitor {
    */
   readonly left: Promise<void>
   readonly #connection: Duplex
-  readonly #options: VisitorOptions
+  readonly #options: AttachedClientOptions
   #isDetached = false
   readonly #leave: () => void
 
-  constructor(connection: Duplex, options: VisitorOptions) {
+  constructor(connection: Duplex, options: AttachedClientOptions) {
     this.#connection = connection
     this.#options = options
     const gone = new AbortController()
@@ -63,7 +63,7 @@ export class Visitor {
    * the process. If the user has typed the detach key sequence, the stream stays open, so that the
    * process keeps running.
    */
-  endWith(stream: ContainerStream): void {
+  closeOnDisconnect(stream: ContainerStream): void {
     const onGone = (): void => {
       if (!this.#isDetached) stream.close()
     }
@@ -75,11 +75,11 @@ export class Visitor {
    * Sends output of the process to the client. Waits until the client can accept more output or has
    * disconnected.
    */
-  async show(kind: 'stdout' | 'stderr', data: Uint8Array): Promise<void> {
+  async writeOutput(kind: 'stdout' | 'stderr', data: Uint8Array): Promise<void> {
     await this.showFormatted(this.#options.isFramed ? frame(STREAMS[kind], data) : data)
   }
 
-  /** Like `show`, but for output that already has its frames, if the client wants any. */
+  /** Like `writeOutput`, but for output that already has its frames, if the client wants any. */
   async showFormatted(bytes: Uint8Array): Promise<void> {
     if (this.gone.aborted || this.#isDetached) return
     if (this.#connection.write(bytes)) return
@@ -89,7 +89,7 @@ export class Visitor {
   /**
    * Forwards the client's input to the process. Returns when the client detaches or disconnects.
    */
-  async type(stream: ContainerStream): Promise<void> {
+  async forwardInput(stream: ContainerStream): Promise<void> {
     try {
       for await (const piece of this.#connection.iterator({ destroyOnReturn: false })) {
         const { data, isDetached } = this.#options.keys?.pass(piece) ?? {
@@ -107,14 +107,16 @@ export class Visitor {
       // The client's input has ended. If the client is still connected, it half-closed the
       // connection on purpose, so close the process's stdin. If the connection was lost, leave
       // stdin open.
-      if (await this.#isThere())
+      if (await this.#isConnected())
         await stream.send({ body: { kind: 'input', input: { data: NOTHING, end: true } } })
     } catch {
       // The connection to the client or the container was lost. Ignore the error, because the code
       // that reads the container's output detects the loss too.
     }
-    while (await this.#isThere())
-      await delay(BEAT_MS, undefined, { ref: false, signal: this.gone }).catch(() => undefined)
+    while (await this.#isConnected())
+      await delay(CHECK_INTERVAL_MS, undefined, { ref: false, signal: this.gone }).catch(
+        () => undefined,
+      )
   }
 
   /**
@@ -122,7 +124,7 @@ export class Visitor {
    * an empty write. On a Unix socket, this fails as soon as the client is gone. On TCP, it fails
    * only after keepalive (enabled in `server/takeover.ts`) has detected the dead client.
    */
-  async #isThere(): Promise<boolean> {
+  async #isConnected(): Promise<boolean> {
     if (this.gone.aborted || this.#connection.writableEnded) return false
     return new Promise((resolve) => {
       this.#connection.write(NOTHING, (error) => resolve(error === null || error === undefined))
@@ -140,7 +142,7 @@ export async function follow(
     visitor,
     onStarted,
   }: {
-    readonly visitor: Visitor | undefined
+    readonly visitor: AttachedClient | undefined
     readonly onStarted: (pid: number) => void
   },
 ): Promise<number> {
@@ -148,10 +150,10 @@ export async function follow(
     switch (body?.kind) {
       case 'started':
         onStarted(body.started.pid)
-        void visitor?.type(stream)
+        void visitor?.forwardInput(stream)
         break
       case 'output':
-        await visitor?.show(body.output.kind, body.output.data)
+        await visitor?.writeOutput(body.output.kind, body.output.data)
         break
       case 'exit':
         return body.exit.exitCode

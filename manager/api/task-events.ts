@@ -1,5 +1,5 @@
 /**
- * TaskNews is the compact form in which a manager stores a task event. It only references strings
+ * CompactTaskEvent is the compact form in which a manager stores a task event. It only references strings
  * that the task already holds. The event's full text is built when a client reads it.
  *
  * Storing the full text would take three times as much memory. That matters because each started
@@ -12,7 +12,7 @@ import { joinTaskName } from '../model/naming.ts'
 import { getState } from '../model/task.ts'
 import {
   type Attributes,
-  type ContainerNews,
+  type ContainerActions,
   listChanged,
   NO_LABELS,
   type SwarmEvent,
@@ -23,9 +23,9 @@ const ERROR_LENGTH_MAX = 1_000
  * The estimated size of an event's fixed strings, such as state names, in bytes. Strings that come
  * from the task are not included.
  */
-const WORDS_BYTES = 30
+const FIXED_TEXT_BYTES = 30
 
-export type TaskNews = {
+export type CompactTaskEvent = {
   readonly type: 'task-news'
   readonly action: SwarmEvent['action']
   readonly id: string
@@ -44,7 +44,7 @@ export type TaskNews = {
    */
   readonly exitCode: number | undefined
   readonly error: string
-  readonly container: ContainerNews | undefined
+  readonly container: ContainerActions | undefined
 }
 
 /**
@@ -65,7 +65,7 @@ type Facts = {
   readonly health: HealthState | undefined
 }
 
-export class TaskNoter {
+export class TaskEventBuilder {
   #origin: Origin = {
     serviceId: '',
     service: '',
@@ -84,12 +84,12 @@ export class TaskNoter {
     action: SwarmEvent['action'],
     was: Task | undefined,
     is: Task | undefined,
-  ): TaskNews | undefined {
+  ): CompactTaskEvent | undefined {
     const task = is ?? was
     if (task === undefined) return undefined
     const factsNow = this.#factsOf(task)
     const factsBefore = was === undefined || is === undefined ? factsNow : this.#factsOf(was)
-    const container = findContainerNews(was, is)
+    const container = findContainerActions(was, is)
     if (action === 'update' && factsNow === factsBefore && container === undefined) return undefined
     const { status } = task
     const end = status !== undefined && isTerminal(status.state) ? status : undefined
@@ -140,7 +140,7 @@ export class TaskNoter {
  * clients see. Attribute keys such as `com.docker.swarm.task.id` match Docker's container labels.
  * The task's name has the same format as Docker's container names.
  */
-export function putIntoWords(news: TaskNews): SwarmEvent {
+export function expandTaskEvent(news: CompactTaskEvent): SwarmEvent {
   const { action, id, origin, container, exitCode, error, was, is } = news
   const { service, image, labels } = origin
   const name = joinTaskName(service, news)
@@ -158,7 +158,7 @@ export function putIntoWords(news: TaskNews): SwarmEvent {
       'com.docker.swarm.task.name': name,
       ...(exitCode !== undefined && { exitCode: String(exitCode) }),
       ...(error !== '' && { error: error.slice(0, ERROR_LENGTH_MAX) }),
-      ...listChanged(inWords(was), inWords(is)),
+      ...listChanged(toAttributes(was), toAttributes(is)),
     },
     labels,
     serviceLabels: origin.serviceLabels,
@@ -170,12 +170,12 @@ export function putIntoWords(news: TaskNews): SwarmEvent {
  * Estimates the total size of the strings in a task event as clients see it, in bytes. Labels are
  * not counted.
  */
-export function measureNews({ id, nodeId, origin, error }: TaskNews): number {
+export function measureTaskEvent({ id, nodeId, origin, error }: CompactTaskEvent): number {
   const { serviceId, service, image } = origin
   const nameLength = service.length + id.length
   const ofOrigin = serviceId.length + service.length + image.length
   const errorLength = Math.min(error.length, ERROR_LENGTH_MAX)
-  return WORDS_BYTES + 2 * nameLength + id.length + nodeId.length + ofOrigin + errorLength
+  return FIXED_TEXT_BYTES + 2 * nameLength + id.length + nodeId.length + ofOrigin + errorLength
 }
 
 /**
@@ -189,7 +189,7 @@ function shownState(task: Task): Facts['state'] {
   return compareTaskState(state, 'running') < 0 ? 'assigned' : state
 }
 
-function inWords({ state, isWanted, health }: Facts): Attributes {
+function toAttributes({ state, isWanted, health }: Facts): Attributes {
   return { state, desiredstate: isWanted ? 'running' : 'shutdown', health: health ?? '' }
 }
 
@@ -198,7 +198,10 @@ function inWords({ state, isWanted, health }: Facts): Attributes {
  * so `create` and `start` are emitted together. A container whose node was removed gets no `die`
  * event, because its exit time is unknown.
  */
-function findContainerNews(was: Task | undefined, is: Task | undefined): ContainerNews | undefined {
+function findContainerActions(
+  was: Task | undefined,
+  is: Task | undefined,
+): ContainerActions | undefined {
   const container = (is ?? was)?.status?.container
   if (container === undefined || container.containerId === '') return undefined
   const actions: string[] = []

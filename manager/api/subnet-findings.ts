@@ -7,7 +7,7 @@ import { findSiteOverlaps, formatSiteOverlaps } from '../model/site-overlaps.ts'
 import type { View } from '../store/view.ts'
 import type { Finding } from './findings.ts'
 
-export function judgeSubnets(view: View): readonly Finding[] {
+export function checkSubnets(view: View): readonly Finding[] {
   const found = findSiteOverlaps(view.networks.list(), view.nodes.list())
   if (found.length === 0)
     return [
