@@ -80,7 +80,6 @@ export class Managers {
     this.addFormer(before)
   }
 
-  /** Adds candidate manager addresses. Returns true if any of them is new. */
   add(managers: readonly ManagerAddress[]): boolean {
     const isNew = managers.some(({ addr }) => !this.#isKnown(addr))
     if (isNew) this.replace([...managers, ...this.list()])
@@ -161,7 +160,6 @@ export class Managers {
   }
 }
 
-/** Removes duplicate addresses, and keeps the first entry for each address. */
 function dedupeByAddress(managers: readonly ManagerAddress[]): readonly ManagerAddress[] {
   const addrs = new Set<string>()
   return managers.filter(({ addr }) => !addrs.has(addr) && addrs.add(addr))

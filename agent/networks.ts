@@ -50,7 +50,6 @@ export class Networks {
     return [...this.#tables.values()].map(({ network }) => network)
   }
 
-  /** Removes all networks when the node leaves the cluster. */
   leave(): void {
     this.#tables = new Map()
     this.#pendingMark = ZERO_MARK

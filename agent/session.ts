@@ -92,7 +92,6 @@ export type SessionEffect =
   | { readonly kind: 'send'; readonly session: number; readonly message: AgentMessage }
   | { readonly kind: 'hangup'; readonly session: number }
 
-/** An open stream to a manager, with the state of its heartbeats. */
 type Stream = {
   readonly id: number
   readonly manager: ManagerAddress
@@ -183,7 +182,6 @@ export class Session {
     return this.#periodMs
   }
 
-  /** The manager that the agent is connected or connecting to, if any. */
   get manager(): ManagerAddress | undefined {
     const state = this.#state
     if (state.kind === 'dialing') return state.manager
@@ -298,7 +296,6 @@ export class Session {
     return undefined
   }
 
-  /** Sends a message, or drops it if no session is running. */
   send(body: AgentMessage['body']): void {
     if (this.#state.kind === 'running') this.#push(this.#state.stream, body)
   }

@@ -114,7 +114,6 @@ export type Operation = {
 
 export type OperationResult =
   | { readonly kind: 'done' }
-  /** The container started successfully. */
   | { readonly kind: 'started'; readonly started: Started }
   | { readonly kind: 'failed'; readonly error: SwarmError }
 
@@ -750,10 +749,6 @@ type Transition = {
   readonly wallMs: number
 }
 
-/**
- * Returns the record with a new status. If the task already has a final state, its status does not
- * change.
- */
 function transition(record: TaskRecord, to: Transition): TaskRecord {
   if (isTerminal(record.status.state)) return record
   return { ...record, status: nextStatus(record.status, to) }

@@ -60,7 +60,6 @@ import {
   type TaskRecord,
 } from './task.ts'
 
-/** The backoff for retrying a task's failed operation, starting at about one second. */
 const RETRY: Backoff = { baseMs: 1_000, maxMs: 32_000 }
 /**
  * The maximum number of tasks being prepared concurrently, which includes pulling their images.
@@ -123,7 +122,6 @@ type Entry = {
    * `DurableState`). The agent acts on the change only after that version is on disk.
    */
   version: number
-  /** The last task status reported to the managers. */
   reported: TaskStatus | undefined
   /** The earliest time to retry a failed operation, in monotonic milliseconds. */
   retryMs: number
@@ -230,7 +228,6 @@ export class Worker {
     return [...this.#entries.keys()]
   }
 
-  /** Returns all tasks known to this node, in any state. */
   *listTasks(): Iterable<Task> {
     for (const { record } of this.#entries.values()) yield record.task
   }
@@ -352,7 +349,6 @@ export class Worker {
     entry.retryMs = now.nowMs + backoffMs(failures, this.#random, RETRY)
   }
 
-  /** Records an image pull's progress, unless the pull has already finished. */
   pullProgressed(id: number, progress: PullProgress): void {
     const entry = this.#entries.get(this.#operations.get(id) ?? '')
     if (entry?.record.operation?.id === id) this.#update(entry, observePull(entry.record, progress))

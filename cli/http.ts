@@ -153,7 +153,6 @@ async function* readChunks(source: ByteSource): AsyncGenerator<Buffer> {
   }
 }
 
-/** Yields the body and closes the connection afterwards, even if the reader stops early. */
 async function* readThenClose(socket: Duplex, body: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   try {
     yield* body

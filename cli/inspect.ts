@@ -58,7 +58,6 @@ export async function inspect(
   }
 }
 
-/** Returns the output format from the flags, falling back to the user's default format. */
 function formatOf(world: World, flags: Flags, configKey: string | undefined): string {
   const given = flags.text('format')
   if (given !== undefined || flags.has('json') || configKey === undefined) return given ?? ''

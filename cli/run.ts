@@ -50,9 +50,6 @@ function withoutControls(world: World): World {
   })
 }
 
-/**
- * Converts `help service create` to `service create --help`, and an empty command line to `--help`.
- */
 function normalizeHelp(args: readonly string[]): readonly string[] {
   if (args.length === 0) return ['--help']
   return args[0] === 'help' ? [...args.slice(1), '--help'] : args

@@ -10,7 +10,6 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { stripSources } from '../cli/start-cache.ts'
 
-/** Compiles the checkout at `root` into `root/dist`, replacing any previous build. */
 function buildPackage(root: string): void {
   const dist = join(root, 'dist')
   rmSync(dist, { recursive: true, force: true })

@@ -77,7 +77,6 @@ function writeManPages(tree: string): void {
   if (result.status !== 0) throw new Error('could not write the man pages')
 }
 
-/** Returns the folders of all runtime dependencies in the lock file. */
 function listLibraries(): readonly string[] {
   const lock: unknown = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8'))
   const packages = new Map(Object.entries(fieldOf(lock, 'packages') ?? {}))

@@ -6,7 +6,6 @@
  */
 
 export type Address = {
-  /** The length of the address in bits: 32 for IPv4, 128 for IPv6. */
   readonly bits: 32 | 128
   readonly value: bigint
 }

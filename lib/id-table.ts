@@ -45,7 +45,6 @@ export class IdTable<V> {
     return this.#values[this.#find(id)]
   }
 
-  /** Adds the value, replacing any existing value with the same ID. */
   set(value: V): void {
     const id = this.#idOf(value)
     const at = this.#find(id)

@@ -9,7 +9,6 @@ import { isObject } from './json.ts'
 export class Fields {
   readonly #values: Readonly<Record<string, unknown>>
 
-  /** `value` is the parsed JSON. Throws a SwarmError `invalid-argument` if it is not an object. */
   constructor(value: unknown) {
     if (!isObject(value)) throw new SwarmError('invalid-argument', 'expected an object')
     this.#values = value
@@ -21,7 +20,6 @@ export class Fields {
     return value
   }
 
-  /** Returns a field that must be a safe integer. */
   integer(name: string): number {
     const value = this.#values[name]
     if (typeof value !== 'number' || !Number.isSafeInteger(value)) {
@@ -42,7 +40,6 @@ export class Fields {
     return value
   }
 
-  /** Returns a string field. Its value must be one of `choices`. */
   choice<T extends string>(name: string, choices: readonly T[]): T {
     const value = this.text(name)
     const found = choices.find((choice) => choice === value)

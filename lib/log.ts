@@ -15,7 +15,6 @@ export interface Log {
   child(bindings: LogFields): Log
 }
 
-/** A Log that discards everything, for tests and tools. */
 export const silentLog: Log = {
   error: () => undefined,
   warn: () => undefined,

@@ -48,9 +48,6 @@ export class ForwardedWrites {
   #forwarded = new Map<number, PendingWrite>()
   #lastForward = 0
 
-  /**
-   * Adds a write that must wait for a leader. Returns false if too many writes are already waiting.
-   */
   add(origin: Origin, request: WriteRequest, nowMs: number): boolean {
     if (this.#waiting.length >= WAITING_MAX) return false
     this.#waiting.push({ origin, request, deadlineMs: nowMs + DEADLINE_MS, retryMs: 0 })
@@ -61,14 +58,12 @@ export class ForwardedWrites {
     return this.#waiting.length === 0
   }
 
-  /** Removes and returns the writes that can be sent to a leader now. */
   takeDue(nowMs: number): readonly PendingWrite[] {
     const due = this.#waiting.filter((write) => write.retryMs <= nowMs)
     this.#waiting = this.#waiting.filter((write) => write.retryMs > nowMs)
     return due
   }
 
-  /** Records that the write is being forwarded. Returns the id of the request. */
   forward(write: PendingWrite): number {
     const id = ++this.#lastForward
     this.#forwarded.set(id, write)
@@ -102,7 +97,6 @@ export class ForwardedWrites {
     return all
   }
 
-  /** Removes and returns the writes whose deadline has passed. */
   takeExpired(nowMs: number): readonly PendingWrite[] {
     const expired = this.#waiting.filter((write) => write.deadlineMs <= nowMs)
     if (expired.length > 0)

@@ -117,10 +117,6 @@ export class LinearizableReads {
     }
   }
 
-  /**
-   * Removes and returns the reads that can be answered now that the store has reached
-   * `appliedIndex`.
-   */
   takeReached(appliedIndex: number): readonly ReadResult[] {
     const reached = this.#confirmed.filter(({ index }) => index <= appliedIndex)
     if (reached.length > 0)

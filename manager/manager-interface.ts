@@ -181,6 +181,5 @@ export type ManagerStatus = {
   readonly leaderId: number
   readonly isLeading: boolean
   readonly members: readonly MemberState[]
-  /** The number of agent sessions on this manager. */
   readonly sessions: number
 }

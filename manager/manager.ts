@@ -420,7 +420,6 @@ export class Manager {
     }
   }
 
-  /** Returns the leader, or undefined if the leader is unknown or is this manager. */
   #findLeader(): Member | undefined {
     if (this.#isRaftLeader) return undefined
     return this.#members.find((member) => member.raftId === this.#leaderId)
@@ -559,10 +558,6 @@ export class Manager {
     }
   }
 
-  /**
-   * Answers a batch of agent heartbeats relayed by another manager. If this manager is not the
-   * leader, the answer is an error.
-   */
   #relay(id: number, request: RelayRequest): void {
     const outcome = this.#leadership?.relay(this.#replica.view(), request) ?? newNotLeader()
     this.#emit({ kind: 'relay-answer', id, outcome })

@@ -19,12 +19,10 @@ import { type JoinedMember, planMemberJoin } from './member-join.ts'
 import { newLeaderChanged } from './refusals.ts'
 import type { View } from './store/view.ts'
 
-/** The interval between attempts to remove a member from the Raft group, in milliseconds. */
 export const LEAVING_RETRY_MS = 5_000
 
 type Joining = { readonly origin: Origin; readonly member: Member }
 
-/** A membership change for the consensus thread to carry out. */
 export type MemberChange = {
   readonly kind: 'change-members'
   readonly id: number
@@ -40,7 +38,6 @@ export type MemberAnswer = {
   readonly outcome: WriteReply | SwarmError
 }
 
-/** The current members of the Raft group, and the log index that the store has reached. */
 export type CurrentGroup = { readonly index: number; readonly members: readonly JoinedMember[] }
 
 export type JoinContext = CurrentGroup & {

@@ -63,7 +63,6 @@ export class Reachability {
     return true
   }
 
-  /** Records that this manager has received a probe from the member. */
   note(raftId: number): void {
     if (this.#probedMs.has(raftId)) this.#probedMs.set(raftId, this.#nowMs)
   }

@@ -46,7 +46,6 @@ export class Replica {
     }
   }
 
-  /** Replaces the state with a snapshot's contents. */
   install(index: number, bytes: Uint8Array): void {
     this.store.replaceBy(restoreStore(index, bytes))
     this.#snapshot = undefined

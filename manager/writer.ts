@@ -39,7 +39,6 @@ import type { Working } from './store/working.ts'
  * into a larger proposal.
  */
 const IN_FLIGHT_MAX = 4
-/** The maximum number of requests that share one proposal. */
 const BATCH_REQUESTS_MAX = 512
 /**
  * The leader batches requests into one Raft proposal until this many objects have changed. The
@@ -175,7 +174,6 @@ export class Writer {
     this.#waiting.push({ origin, request })
   }
 
-  /** Converts a monotonic time to cluster time, both in milliseconds. */
   clusterMs(monotonicMs: number): number {
     const elapsed = Math.max(0, Math.floor(monotonicMs - this.#baseMonotonicMs))
     return Math.max(this.#lastTimeMs, this.#baseTimeMs + elapsed)
@@ -332,7 +330,6 @@ export class Writer {
     return this.#working.openCount >= BATCH_OBJECTS_MAX
   }
 
-  /** Runs the next control loop that has something to do. Returns false if there is none. */
   #runLoop(now: number, wallMs: number): boolean {
     const run = this.#config.loops.runNext(this.#runOptions(now, wallMs))
     if (run !== undefined) this.#take(run)

@@ -10,7 +10,6 @@
 import { systemClock } from './io/clock.ts'
 
 const MIB = 2 ** 20
-/** How often the daemon checks its memory use. */
 const CHECK_INTERVAL_MS = 5_000
 /**
  * The daemon counts as idle if it used less than this fraction of a CPU since the last check. A

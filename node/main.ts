@@ -33,7 +33,6 @@ import { VERSION } from './version.ts'
 
 /** How often the daemon sends the node's current description to the cluster. */
 const DESCRIBE_MS = 20_000
-/** The interval at which the daemon checks whether the disk is full. */
 const DISK_CHECK_MS = 2_000
 
 async function main(config: Config, log: Log): Promise<void> {

@@ -5,7 +5,6 @@
 import type { NetworkAddress } from './gen/objects.ts'
 import type { InterfaceSettings } from './gen/standalone.ts'
 
-/** The id of the network that standalone containers join by default. */
 export const DEFAULT_NETWORK = 'bridge'
 
 /**

@@ -312,10 +312,6 @@ function importPath(from: string, to: string): string {
   return path.startsWith('.') ? path : `./${path}`
 }
 
-/**
- * Returns a sorted list of the files under `dir` that have this extension. Generated files and test
- * data are excluded.
- */
 function listFiles(dir: string, ending: string): readonly string[] {
   if (!existsSync(dir)) return []
   return readdirSync(dir, { withFileTypes: true })

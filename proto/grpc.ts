@@ -563,9 +563,6 @@ function toMetadata(entries: CallOptions['metadata'] = {}): grpc.Metadata {
   return metadata
 }
 
-/**
- * Calls `act` when the signal is aborted. If it is already aborted, `act` is called immediately.
- */
 function onAbort(signal: AbortSignal | undefined, act: () => void): void {
   if (signal?.aborted) act()
   else signal?.addEventListener('abort', act, { once: true })

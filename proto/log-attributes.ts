@@ -7,7 +7,6 @@ import { SwarmError } from '../lib/errors.ts'
 import { compileLinear } from '../lib/linear-regexp.ts'
 import { compileTemplate, type TemplateObject } from '../lib/template.ts'
 
-/** Describes the container from which log lines come. */
 export type LogOrigin = {
   readonly containerId: string
   /** The name of the container, without Docker's leading slash. */

@@ -12,7 +12,6 @@ import { findFlag, parseLogTarget, TARGET_OPTIONS } from './log-target.ts'
 /** The maximum number of log files per container, and the maximum size of each file. */
 export type LogLimits = { readonly fileBytes: number; readonly fileCount: number }
 
-/** The default log file limits. */
 export const LOG_LIMITS: LogLimits = { fileBytes: 10 * 1024 * 1024, fileCount: 10 }
 /**
  * The log file limits for the `none` log driver. A size of 0 tells the keeper (the process that

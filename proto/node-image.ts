@@ -60,7 +60,6 @@ export type ImagePlatform = {
   readonly variant: string
 }
 
-/** The settings that an image defines for its containers. */
 export type ImageConfig = {
   readonly platform: ImagePlatform
   readonly env: readonly string[]
@@ -124,7 +123,6 @@ export type ResolvedImage = {
   readonly isLoaded?: boolean
 }
 
-/** The progress of one layer while an image is being pulled. */
 export type LayerProgress = {
   readonly digest: string
   readonly bytes: number
@@ -141,7 +139,6 @@ export type PullEvent =
    */
   | { readonly kind: 'done'; readonly digest: string; readonly isNew: boolean }
 
-/** The progress of one layer while an image is being pushed. */
 export type LayerUpload = {
   /** The hash of the uncompressed layer. Docker's clients use it as the layer's id. */
   readonly id: string

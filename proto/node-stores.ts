@@ -79,7 +79,6 @@ export interface LocalImages {
    * one.
    */
   commit(containerId: string, request: CommitRequest, signal: AbortSignal): Promise<string>
-  /** Searches Docker Hub or another registry for images. */
   search(request: SearchRequest): Promise<readonly FoundImage[]>
   listTags(request: PullRequest, signal: AbortSignal): Promise<readonly string[]>
   /**

@@ -35,7 +35,6 @@ export interface EnumValue {
 
 export interface MessageType {
   readonly name: string
-  /** The message's fully qualified protobuf name. */
   readonly fullName: string
   readonly comment: string | undefined
   readonly fields: readonly Field[]
@@ -99,7 +98,6 @@ export interface MethodType {
   readonly roles: readonly string[]
 }
 
-/** The protobuf scalar types that this project uses. */
 export type ScalarName =
   | 'int32'
   | 'uint32'

@@ -6,7 +6,6 @@
  */
 import type { Method, Service } from './wire.ts'
 
-/** The context passed to a gRPC handler. */
 export interface CallContext {
   /** The caller's address as `ip:port`, or `unknown` on a Unix socket. */
   readonly peerAddress: string
@@ -50,7 +49,6 @@ export interface BidiStream<In, Out> extends ServerStream<Out>, AsyncIterable<In
  * requests.
  */
 export interface ClientStream<In, Out> extends BidiStream<In, Out> {
-  /** Tells the server that the client will send no more messages. */
   end(): void
   cancel(): void
 }

@@ -3,7 +3,6 @@
  * lower case. Managers refuse unknown names, and agents apply the limits.
  */
 
-/** The soft or hard limit value that means unlimited. */
 export const NO_LIMIT: number = -1
 
 const NAMES: ReadonlySet<string> = new Set([

@@ -92,7 +92,6 @@ export class Shared<T> {
    */
   #writtenBytes: Uint8Array | undefined
 
-  /** Returns the cached message for `bytes`, or undefined if there is none. */
   find(bytes: Bytes, depth: number): T | undefined {
     const kept = this.#entries[hashOf(bytes) % SHARED_SLOTS]
     // Require the same nesting depth, so that a cache hit cannot bypass the decoder's depth limit.
@@ -243,7 +242,6 @@ export class Writer {
     this.#out.raw(value)
   }
 
-  /** Returns a copy of the bytes that were written. */
   finish(): Uint8Array {
     return this.#out.buf.slice(0, this.#out.pos)
   }

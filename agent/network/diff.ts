@@ -482,7 +482,6 @@ function addLanLinks(known: KnownNetwork, plan: NetworkPlan): readonly LanLinkCh
   })
 }
 
-/** Returns the network links that a task should have but does not have yet. */
 function listMissing(known: KnownNetwork, link: TaskLink): readonly SegmentLink[] {
   const before = findLink(known.links, link)?.networks ?? []
   return link.networks.filter(

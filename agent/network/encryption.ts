@@ -63,7 +63,6 @@ export type PathLink = {
   readonly name: string
   readonly generation: number
   readonly publicKey: string
-  /** The UDP port on which this WireGuard link listens. */
   readonly port: number
   /** The peers of this WireGuard link (other nodes), by public key. */
   readonly peers: ReadonlyMap<string, PathPeer>

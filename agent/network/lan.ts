@@ -22,7 +22,6 @@ import {
 import type { SegmentLink, TaskLink } from './plan.ts'
 
 export type Lan = MacvlanOptions & {
-  /** The address of the router on the task's physical network. */
   readonly gateway: string
 }
 

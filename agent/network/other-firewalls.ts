@@ -12,7 +12,6 @@ export type Firewall = 'docker' | 'ufw' | 'firewalld'
 
 type IptablesFirewall = Exclude<Firewall, 'firewalld'>
 
-/** The third-party firewalls on a host that affect task traffic. */
 export type FirewallView = {
   /** Firewalls that drop task traffic unless a rule accepts it. */
   readonly droppingFirewalls: readonly Firewall[]

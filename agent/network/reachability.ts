@@ -22,7 +22,6 @@ const PERIOD_MS = 1_000
  * allows 1,000 ICMP replies per second (`icmp_msgs_per_sec`).
  */
 const PERIOD_PER_NODE_MS = 1.3
-/** How long to wait for a reply before retrying a probe, in milliseconds. */
 const RETRY_AFTER_MS = 120
 /** A node is considered unreachable after more than this many consecutive unanswered probes. */
 const MISSES_MAX = 4
@@ -58,7 +57,6 @@ export class Reachability {
     this.#random = random
   }
 
-  /** Addresses of the nodes that have stopped answering. */
   get unreachable(): ReadonlySet<string> {
     return this.#unreachable
   }

@@ -118,10 +118,6 @@ function formatSetup(
   ]
 }
 
-/**
- * Returns the commands that assign the subnet's gateway address to a network's bridge, and add a
- * route to the subnet through that bridge.
- */
 function formatSubnet({ subnet, gateway }: SegmentSubnet): readonly string[] {
   const isIpv6 = subnet.includes(':')
   const address = isIpv6 ? `${gateway}/128` : `${gateway}/32`

@@ -17,7 +17,6 @@ export interface ImageBuild {
    * times, its latest image is returned.
    */
   listSteps(): Promise<ReadonlyMap<string, BuildImage>>
-  /** Returns the image with this full name, or undefined if the node does not have it. */
   find(name: string): Promise<BuildImage | undefined>
   /**
    * Protects the image from automatic removal for a while. Returns false if the node does not have

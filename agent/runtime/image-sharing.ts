@@ -6,7 +6,6 @@
  */
 import type { LoadedImage } from '../../proto/gen/objects.ts'
 
-/** Finds other nodes that have an image. */
 export interface ImagePeers {
   /**
    * Returns the nodes that may have a task's image, best first. Returns an empty list if there are

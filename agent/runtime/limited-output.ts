@@ -19,7 +19,6 @@ export class LimitedOutput {
     this.#sizeBytes += kept.length
   }
 
-  /** Returns the output of the health check, with `...` appended if it was truncated. */
   text(): string {
     const text = new TextDecoder().decode(Buffer.concat(this.#pieces))
     return this.#isTruncated ? `${text}...` : text

@@ -10,7 +10,6 @@ export class LineJoiner {
   /** The buffered partial line for each output stream. */
   readonly #partialLines = new Map<LogPiece['stream'], LogPiece>()
 
-  /** True if there are no buffered partial lines. */
   get isEmpty(): boolean {
     return this.#partialLines.size === 0
   }

@@ -357,7 +357,6 @@ function argvOf(spec: ContainerSpec): readonly string[] {
   return [...spec.command, ...spec.args]
 }
 
-/** If the task has a container-only setting, throws a SwarmError that names it. */
 function refuseUnsupported(task: Task, spec: ContainerSpec): void {
   const limits = task.spec?.resources
   const asked: readonly (readonly [boolean, string])[] = [

@@ -187,7 +187,6 @@ export type BridgeNetworks = {
 
 export type BridgeAddresses = { readonly subnet: string; readonly gateway: string }
 
-/** The methods for configuring the swarm's networks on this node. */
 export interface Networks {
   /**
    * Configures the given networks on the node and removes all others. A task's networks must be
@@ -430,7 +429,6 @@ export interface Session {
   endInput(): Promise<void>
   resize(size: TerminalSize): Promise<void>
   signal(number: number): Promise<void>
-  /** Waits for the process to exit or be killed, and returns its exit code. */
   waitForExit(): Promise<number>
   /** Kills the process and all of its descendants. */
   kill(): Promise<void>

@@ -13,7 +13,6 @@ import { isStandaloneId } from '../../proto/standalone-id.ts'
 import { expandContainer, type TemplateHost } from '../../proto/task-template.ts'
 
 export type ContainerHost = TemplateHost & {
-  /** The path of this daemon's API socket, if it has one. */
   readonly apiSocket?: string | undefined
 }
 

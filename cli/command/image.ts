@@ -306,7 +306,6 @@ const tagCommand: CommandSpec = {
   },
 }
 
-/** Returns a client for a node that has the image, preferring the connected node. */
 async function findNodeWithImage(client: Client, name: string, world: World): Promise<Client> {
   const filters = encodeFilters({ reference: [name] })
   const hasIt = async (each: Client): Promise<boolean> =>
@@ -321,7 +320,6 @@ async function findNodeWithImage(client: Client, name: string, world: World): Pr
   return client
 }
 
-/** Returns the settings for a pull or a push, including how its progress is printed. */
 function newTransfer({ flags, world }: Invocation, client: Client): Transfer {
   const isJson = flags.has('json')
   const print = isJson || !flags.has('quiet') ? world.print : undefined

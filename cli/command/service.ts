@@ -311,7 +311,6 @@ const psCommand: CommandSpec = {
   },
 }
 
-/** Replaces `node=self` in filters with the ID of the connected node. */
 async function withSelf(
   client: Client,
   filters: Readonly<Record<string, readonly string[]>>,
@@ -464,7 +463,6 @@ async function findService(client: Client, ref: string): Promise<Json> {
   }
 }
 
-/** Prints the changes that creating or updating a service would make. */
 async function planService(
   { flags, world, client }: Pick<Invocation, 'flags' | 'world' | 'client'>,
   body: Json,
@@ -474,10 +472,6 @@ async function planService(
   printPlan({ flags, world }, plan, 'service')
 }
 
-/**
- * A callback that edits a service's spec. It returns the new spec and the HTTP headers for the
- * update request.
- */
 type Edit = (spec: Json) => Promise<{
   readonly spec: Json
   readonly headers: Readonly<Record<string, string>>

@@ -432,7 +432,6 @@ function parseRole(text: string): Role {
 
 type Role = 'worker' | 'manager'
 
-/** Changes the swarm's spec with `edit`, and rotates a token or key if requested. */
 function updateSwarm(
   client: Client,
   change: {

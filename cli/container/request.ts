@@ -157,7 +157,6 @@ function readList(flags: Flags, [flag, , parse]: Field): Json {
   return flags.list(flag).map((text) => (parse === undefined ? text : parse(text, flag)))
 }
 
-/** Returns the published ports, grouped by container port. */
 function readBindings(flags: Flags): JsonObject {
   const ports = flags.list('publish').flatMap(parsePublished)
   const groups = Map.groupBy(ports, ({ target, protocol }) => `${target}/${protocol}`)
@@ -262,7 +261,6 @@ function withSeccompProfile(text: string): string {
   return `seccomp=${readJsonText(path, `seccomp profile ${path}`)}`
 }
 
-/** Removes the fields that are undefined, an empty list or an empty object. */
 function withoutEmpty(object: JsonObject): JsonObject {
   const isEmpty = (value: Json): boolean =>
     typeof value === 'object' && value !== null && Object.keys(value).length === 0

@@ -82,7 +82,6 @@ function exitCodeOfStart({ message }: SwarmError): number {
   return FORBIDDEN.test(message) ? 126 : USAGE_EXIT_CODE
 }
 
-/** Attaches an exit code to an error, unless it already has one. */
 function withExitCode(error: unknown, choose: (error: SwarmError) => number): unknown {
   if (!(error instanceof SwarmError) || error.facts['exitCode'] !== undefined) return error
   const facts = { exitCode: choose(error) }

@@ -69,9 +69,6 @@ function editLists(before: Json, flags: Flags, environment: Environment): Json {
   return editCapabilityLists(applyHostOptions(placed, flags, 'update'), flags)
 }
 
-/**
- * Adds any constraints in `add` that are not already present, and then removes those in `remove`.
- */
 function editConstraints(constraints: Json, { add, remove }: Edit): Json {
   return [...new Set([...textsAt(constraints), ...add])].filter((text) => !remove.includes(text))
 }

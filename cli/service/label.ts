@@ -48,7 +48,6 @@ export function readEnv(given: {
   )
 }
 
-/** Returns the lines of an env file, without blank lines and comments. */
 function readEnvFile(path: string, warn?: (line: string) => void): readonly string[] {
   return readText(path, `--env-file ${path}`)
     .split('\n')

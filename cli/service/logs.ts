@@ -71,7 +71,6 @@ type Source = {
   readonly hasTerminal: boolean
 }
 
-/** Looks up a service by name or ID, falling back to a task. */
 async function findSource(client: Client, ref: string): Promise<Source> {
   const name = encodeURIComponent(ref)
   const service = await orNotFound(client.get(`/services/${name}`))

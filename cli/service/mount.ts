@@ -34,7 +34,6 @@ const KEYS: Readonly<Record<string, string>> = {
 const REFUSED = ['consistency', 'image-subpath']
 /** The `--mount` keys that can be given without a value. */
 const SWITCHES = ['readonly', 'volume-nocopy', 'bind-nonrecursive', 'bind-create-src']
-/** Maps `bind-recursive` values to API fields. */
 const RECURSIVE_MODES: Readonly<Record<string, JsonObject>> = {
   enabled: {},
   disabled: { NonRecursive: true },

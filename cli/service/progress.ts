@@ -34,7 +34,6 @@ const END_STATES = ['complete', 'shutdown', 'failed', 'rejected']
 /** All task states in lifecycle order, ending with the terminal states. */
 const STATES = [...LIVE_STATES, ...END_STATES]
 
-/** The service, its tasks and its nodes, as returned by one poll of the API. */
 export type PollResult = {
   readonly service: Json
   /** The tasks that were created from the service's current spec. */

@@ -48,7 +48,6 @@ function describeChange(change: Json): readonly string[] {
   ]
 }
 
-/** Returns lines that say where the new tasks would run, and why any of them would have to wait. */
 function describePlacement(change: Json): readonly string[] {
   const placed = listAt(change, 'Placement').map((place) => {
     const count = numberAt(place, 'Tasks')

@@ -20,10 +20,6 @@ export const FORMAT_FLAG: FlagSpec = {
   help: "Output format: table, 'table TEMPLATE', json, raw or a Go template",
 }
 
-/**
- * The `--no-trunc` flag. It makes a table show its cells in full instead of shortening them to fit
- * a narrow terminal.
- */
 export const NO_TRUNC_FLAG: FlagSpec = {
   flags: '--no-trunc',
   help: 'Do not truncate output, even on a narrow terminal',
@@ -90,10 +86,6 @@ export function printListing(world: World, flags: Flags, listing: Listing): void
   else printTemplateTable(world, listing, expandEscapes(table))
 }
 
-/**
- * Returns the `--format` value. Without that flag, it returns the user's default format unless
- * `--quiet` is set.
- */
 function formatOf(world: World, flags: Flags, { configKey }: Listing): string | undefined {
   const given = flags.text('format')
   return given || flags.has('quiet') ? given : findFormat(world, configKey)

@@ -57,7 +57,6 @@ export function callApi(options: ApiRequest): Promise<ApiResponse> {
   })
 }
 
-/** Parses JSON. Text that is not JSON is returned unchanged. */
 function parseJson(text: string): unknown {
   try {
     return JSON.parse(text)

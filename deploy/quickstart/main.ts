@@ -108,10 +108,6 @@ async function up(hosts: number, managers: number): Promise<State> {
   return state
 }
 
-/**
- * Forms the cluster: runs `init` on the first host, and `join` on the others with the tokens from
- * `join-token`.
- */
 async function formCluster(state: State): Promise<Host> {
   const [first, ...others] = state.hosts
   if (first === undefined) throw new Error('a cluster needs a host')

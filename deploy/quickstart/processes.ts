@@ -97,7 +97,6 @@ export function removeFolder(path: string): void {
   rmSync(path, { recursive: true, force: true })
 }
 
-/** Removes a cgroup and its descendants with rmdir, deepest first. */
 function removeFolders(path: string): void {
   if (!existsSync(path)) return
   for (const name of readdirSync(path, { withFileTypes: true }))

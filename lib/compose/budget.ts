@@ -27,7 +27,6 @@ export class Budget {
     this.#left = characters
   }
 
-  /** Returns whether the remaining budget covers `count` more YAML values. */
   hasNodes(count: number): boolean {
     return count * NODE_COST <= this.#left
   }

@@ -17,7 +17,6 @@ import {
 import { type Folders, toAbsolute } from './resolve-paths.ts'
 
 export type ExtendContext = {
-  /** The path of the Compose file being processed. */
   readonly path: string
   /** The base folder for relative paths in this Compose file, and the user's home folder. */
   readonly folders: Folders

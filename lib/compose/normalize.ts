@@ -101,7 +101,6 @@ function cleanTarget(volume: Node): Node {
   return withEntry(volume, 'target', newValue(cleanPath(target), volume.place))
 }
 
-/** Connects a service to the default network if it does not name any network. */
 function joinDefaultNetwork(service: MapNode): MapNode {
   if (service.entries.has('provider') || service.entries.has('network_mode')) return service
   if (entriesOf(findNode(service, 'networks')).size > 0) return service
@@ -152,7 +151,6 @@ function addDependencies(service: MapNode): MapNode {
   return withEntry(service, 'depends_on', newMap(dependencies, service.place))
 }
 
-/** Gives each `pre_start` hook the image of its service, unless the hook names its own image. */
 function addHookImages(service: MapNode): MapNode {
   const hooks = findNode(service, 'pre_start')
   const image = findNode(service, 'image')

@@ -92,7 +92,6 @@ export function loadProject(request: ProjectRequest, read: FileReader): Project 
 }
 
 export type TextRequest = {
-  /** The name of the stack. */
   readonly name: string
   readonly text: string
   readonly budget: Budget

@@ -22,7 +22,6 @@ export const fileMode: Shape = {
   },
 }
 
-/** A ulimit: a single number, or a map with a soft and a hard limit. */
 export const ulimit: Shape = either({
   value: integer({ keepsZero: true }),
   map: object({ soft: integer(), hard: integer() }, { required: ['soft', 'hard'] }),

@@ -68,7 +68,6 @@ function expand(
   return { text: lookUp(name, substitution), end: dollar + 1 + name.length }
 }
 
-/** Returns the position of the closing brace that matches the opening brace at `open`. */
 function findEnd(template: string, open: number, substitution: Substitution): number {
   let depth = 0
   for (let at = open; at < template.length; at++) {

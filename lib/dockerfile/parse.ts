@@ -169,7 +169,6 @@ function joinLines(
   let next = start + 1
   while (end.test(text) && next < lines.length) {
     text = text.replace(end, '')
-    // Skips to the next line with content.
     while (next < lines.length && /^\s*(?:#.*)?$/.test(lines[next] ?? '')) next += 1
     if (next === lines.length) break
     text += lines[next] ?? ''

@@ -216,7 +216,6 @@ function parseHealthcheck({ flags, text }: Instruction): JsonObject {
   return { ...check, Test: test }
 }
 
-/** Parses a duration in Go's format and returns nanoseconds. */
 function parseNanoseconds(flag: string, text: string): number {
   const nanoseconds = findDuration(text)
   if (nanoseconds !== undefined) return nanoseconds

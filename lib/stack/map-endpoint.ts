@@ -22,10 +22,6 @@ import {
 const NETWORKS = ['TaskTemplate', 'Networks']
 const INTERFACE_NAME = 'com.docker.network.endpoint.ifname'
 
-/**
- * Converts `network_mode`. Only the values `host` and `bridge` are supported, and all others are
- * refused.
- */
 export const mapNetworkMode: Rule = (value, context) => {
   if (value === 'host') return [[NETWORKS, [{ Target: 'host' }]]]
   // `network_mode: bridge` adds nothing to the spec. Even a task with no networks can make outbound

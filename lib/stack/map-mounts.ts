@@ -22,7 +22,6 @@ import {
 
 const MOUNTS = ['TaskTemplate', 'ContainerSpec', 'Mounts']
 
-/** Maps each Compose `bind.recursive` value to the API's mount fields. */
 const RECURSIVE_MODES: Readonly<Record<string, JsonObject>> = {
   enabled: {},
   disabled: { NonRecursive: true },

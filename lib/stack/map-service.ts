@@ -398,7 +398,6 @@ function mapLinks(value: Json, context: ServiceContext): readonly Setting[] {
   return []
 }
 
-/** Converts a CPU quota to a number of CPUs: the quota divided by its period. */
 function mapQuota(_value: Json, { service }: ServiceContext): readonly Setting[] {
   const quota = numberAt(service, 'cpu_quota')
   if (quota <= 0 || at(service, 'cpus') !== undefined) return []

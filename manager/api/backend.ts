@@ -163,10 +163,6 @@ export interface StandaloneContainers {
     id: string,
     options: { readonly isForced: boolean; readonly hasVolumes: boolean },
   ): Promise<void>
-  /**
-   * Waits for the container to exit or be removed, depending on `condition`, and returns its exit
-   * code.
-   */
   wait(id: string, condition: StandaloneWait, signal: AbortSignal): Promise<StandaloneExit>
   /**
    * Waits for the container's next start, on behalf of an attaching client. `runs` is the number of

@@ -126,9 +126,6 @@ export class EventLog {
     }
   }
 
-  /**
-   * Calls `onNews` whenever there are new events. Returns a function that ends the subscription.
-   */
   listen(onNews: () => void): () => void {
     this.#listeners.add(onNews)
     return () => this.#listeners.delete(onNews)

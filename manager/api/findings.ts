@@ -298,7 +298,6 @@ function newBarrierFinding(barrier: Barrier): Finding {
   }
 }
 
-/** Returns the `firewall-cmd` command that opens a port or an interface in firewalld. */
 function adviseFirewalld({ traffic, links, port }: Barrier): string {
   const what =
     traffic === 'tunnel'

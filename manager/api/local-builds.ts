@@ -97,11 +97,9 @@ export type BuildEvent =
       readonly count: number
       readonly source: string
     }
-  /** Reports a build cache hit for the current instruction. */
   | { readonly kind: 'cached' }
   /** A status message from the builder, worded as in Docker's classic builder. */
   | { readonly kind: 'text'; readonly text: string }
-  /** Output that a build command wrote to stdout or stderr. */
   | { readonly kind: 'output'; readonly text: string; readonly isError: boolean }
   /** Reports that the image for one Dockerfile stage is complete. */
   | { readonly kind: 'image'; readonly id: string }

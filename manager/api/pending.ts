@@ -227,7 +227,6 @@ function describeUnavailable(nodes: readonly Node[]): string {
     .join('; ')
 }
 
-/** Returns the names of the first few nodes, followed by a count of the rest. */
 function listNames(nodes: readonly Node[]): string {
   const names = nodes.slice(0, NAMES_MAX).map(nameOfNode)
   const more = nodes.length - names.length

@@ -66,7 +66,6 @@ const PERMISSIONS: Readonly<Partial<Record<Body['kind'], Permission>>> = {
   clusterUpdate: 'cluster:update',
 }
 
-/** The client that requested a write, and the cluster's state before and after the write. */
 type Write = { readonly caller: ApiCaller; readonly before: View; readonly after: View }
 
 /**

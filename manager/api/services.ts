@@ -320,7 +320,6 @@ function findRegistryAuth(service: Service, from: number): string {
   return spec?.task?.container?.registryAuth ?? ''
 }
 
-/** Adds registry credentials to the spec, unless it already contains some. */
 function withRegistryAuth(spec: ServiceSpec, registryAuth: string): ServiceSpec {
   const { task } = spec
   if (task?.container === undefined || task.container.registryAuth !== '') return spec

@@ -84,7 +84,6 @@ export const handleRolePut: Handle<RolePut> = (view, request, { random }) => {
   return { changes: [{ kind, table: 'roles', object }], reply: { id: object.id } }
 }
 
-/** Expands `KIND:VERB` into permissions. The verb `*` matches every verb for that kind. */
 function expandPermission(text: string): readonly string[] {
   if (PERMISSIONS.includes(text)) return [text]
   const [kind = ''] = text.split(':')

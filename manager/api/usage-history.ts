@@ -53,13 +53,11 @@ export class UsageHistory {
     this.#reports.set(nodeId, { usage, atMs: nowMs })
   }
 
-  /** Returns the current usage of each node that has sent a report recently. */
   listNodes(nowMs: number): ReadonlyMap<string, NodeUsage> {
     const current = [...this.#reports].filter(([, { atMs }]) => nowMs - atMs <= REPORT_LIFE_MS)
     return new Map(current.map(([id, { usage }]) => [id, usage]))
   }
 
-  /** Returns the current usage of each service, summed over all nodes. */
   listServices(view: View, nowMs: number): ReadonlyMap<string, Load> {
     const sums = new Map<string, Load>()
     for (const { services } of this.listNodes(nowMs).values())

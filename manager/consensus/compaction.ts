@@ -42,7 +42,6 @@ export class Compaction {
     return this.#oldSnapshots
   }
 
-  /** Adds the size of newly appended entries to the count of bytes since the last snapshot. */
   noteAppended(entries: readonly Entry[]): void {
     for (const entry of entries) this.#bytes += entry.data.length
   }

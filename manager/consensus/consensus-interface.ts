@@ -31,7 +31,6 @@ export type ConsensusInput =
       readonly data: Uint8Array
     }
   | { readonly kind: 'read-index'; readonly id: number }
-  /** Reports that the main thread has applied all entries up to `index`. */
   | { readonly kind: 'applied'; readonly index: number }
   /**
    * The main thread's answer to a snapshot request. It contains the state as of `index`, which
@@ -137,7 +136,6 @@ export type MainEvent =
    */
   | { readonly kind: 'snapshot-wanted' }
 
-/** A member of the Raft group, and whether this node can exchange messages with it. */
 export type MemberState = Member & {
   readonly isVoter: boolean
   /** Whether this member is currently connected. Always true for the local node. */

@@ -128,7 +128,6 @@ export class Consensus {
    * transfer when the other managers cannot reach its control port.
    */
   #triedSuccessors = new Set<number>()
-  /** The number of ticks since the group last had an active leader. */
   #leaderlessTicks = 0
   #fatal: string | undefined
   /**

@@ -25,7 +25,6 @@ type Held = { readonly message: Message; readonly sinceMs: number }
 export class MessageCoalescer {
   #held = new Map<number, Held>()
 
-  /** Adds new messages. Returns the messages to send now, in order. */
   add(messages: readonly Message[], nowMs: number): readonly Message[] {
     const out: Message[] = []
     for (const message of messages) {

@@ -9,7 +9,6 @@ import type { Entry, HardState, Snapshot } from '../raft/message.ts'
 import type { OpenedWal, Wal } from '../wal/wal.ts'
 import type { Persist } from './consensus-interface.ts'
 
-/** The chunk size for writing a snapshot file. */
 const CHUNK_BYTES = 256 * 1024
 
 /**

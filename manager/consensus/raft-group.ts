@@ -61,7 +61,6 @@ export class RaftGroup {
     return state
   }
 
-  /** Forgets the memberships that the group had before the log index `state.index`. */
   forgetBefore(state: GroupState): void {
     this.#history = this.#history.filter((change) => change.index >= state.index)
   }
@@ -85,7 +84,6 @@ export class RaftGroup {
     return [...this.#members.values()].sort((a, b) => a.raftId - b.raftId)
   }
 
-  /** Returns the members sorted by Raft ID, each with its voting and connection status. */
   listStates(): readonly MemberState[] {
     const voters = new Set([...this.#confState.voters, ...this.#confState.votersOutgoing])
     return this.list().map((member) => ({

@@ -9,7 +9,6 @@
  */
 import { equalBytes } from '../../lib/crypto.ts'
 
-/** The timeout for retrying an unanswered ReadIndex request. */
 const READ_RETRY_TICKS = 4
 /** A read is refused if it is not confirmed within this time (5 s). */
 const READ_DEADLINE_TICKS = 100
@@ -38,7 +37,6 @@ export class ReadRounds {
     this.#nonce = nonce
   }
 
-  /** Adds a read, which the next ReadIndex request will cover. */
   add(id: number, now: number): void {
     this.#waiting.push({ id, deadlineTick: now + READ_DEADLINE_TICKS })
   }

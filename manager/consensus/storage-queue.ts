@@ -67,10 +67,6 @@ export class StorageQueue {
     return this.#persisting.some(({ persist }) => persist.snapshot !== undefined)
   }
 
-  /**
-   * Records that the committed log entries up to `index` were passed to the main thread to be
-   * applied.
-   */
   addApply(index: number, responses: readonly Message[]): void {
     this.#applying.push({ index, responses })
   }

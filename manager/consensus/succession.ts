@@ -25,9 +25,6 @@ export type LeaderState = {
   readonly isHeard: (raftId: number) => boolean
 }
 
-/**
- * Returns whether the member is connected and has sent a message within the last election timeout.
- */
 function isRecentlyActive({ group, isHeard }: LeaderState, raftId: number): boolean {
   return isHeard(raftId) && group.isConnected(raftId)
 }

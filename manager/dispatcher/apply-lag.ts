@@ -22,7 +22,6 @@ export class ApplyLag {
     this.#own = own
   }
 
-  /** Records that the local store has applied entries up to `index`. */
   applied(index: number): void {
     this.#own = index
     if (this.#awaited !== undefined && this.#awaited.index <= index) this.#awaited = undefined

@@ -509,7 +509,6 @@ export class Dispatcher {
       this.#end(session, noLeader())
   }
 
-  /** Returns why the session has expired, or undefined if it has not. */
   #expiry(session: Session, silentMs: number): string | undefined {
     const node = `node ${session.nodeId}`
     if (session.phase === 'opened')
@@ -597,10 +596,6 @@ export class Dispatcher {
     else if (session.phase === 'running') this.#writes.report(session, batch)
   }
 
-  /**
-   * Sends a ReadIndex request if a newly connected agent is waiting for one. Then sends queued
-   * writes to the leader, up to the limit on writes in flight.
-   */
   #sendRequests(): void {
     const read = this.#reads.take(this.#nowMs)
     if (read !== undefined) this.#outbox.push({ kind: 'read-index', id: read })

@@ -181,9 +181,6 @@ function toSupported(
     : { ...description, ...BEFORE_VERSION_3 }
 }
 
-/**
- * Removes the container's start time if the current cluster version does not support that field.
- */
 function toSupportedStatus(view: View, status: TaskStatus): TaskStatus {
   const { container } = status
   if (container === undefined || container.startedMs === 0 || supportsVersion3(view)) return status

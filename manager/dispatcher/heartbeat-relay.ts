@@ -12,7 +12,6 @@
 import type { RelayReply, RelayRequest } from '../../proto/gen/control.ts'
 import type { Session } from './session.ts'
 
-/** The minimum interval between two batches of heartbeats, in milliseconds. */
 const RELAY_INTERVAL_MS = 250
 /** If the leader has not answered a batch within this time, the batch is considered lost. */
 const RELAY_TIMEOUT_MS = 4_000

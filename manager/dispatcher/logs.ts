@@ -24,7 +24,6 @@ import type { View } from '../store/view.ts'
 const SUBSCRIPTIONS_MAX = 256
 /** The timeout for a node to open its log stream after it is asked for logs. */
 const DIAL_TIMEOUT_MS = 10_000
-/** The delay before a task's logs are requested again after the stream breaks. */
 const RETRY_MS = 1_000
 
 export type LogSelector = {

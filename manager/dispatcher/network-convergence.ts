@@ -46,7 +46,6 @@ export class NetworkConvergence {
     return this.#waiting.size > 0 || this.#reportedIndex < news
   }
 
-  /** Records that the log entry at `index` changed a network. */
   changed(index: number): void {
     this.#changedIndex = index
   }

@@ -45,7 +45,6 @@ const SETTLED_PERIODS = 2
  */
 const SETTLED_MS = 1_000
 
-/** Identifies one agent process on a node. */
 type Process = { readonly nodeId: string; readonly instance: string }
 
 export type NodeStatusOptions = {

@@ -67,7 +67,6 @@ export class PacedQueue<K extends object> {
     if (isWantedAgain) this.#waiting.add(key)
   }
 
-  /** Pauses the queue until the monotonic time `untilMs`. */
   pauseUntil(untilMs: number): void {
     this.#pausedUntilMs = Math.max(this.#pausedUntilMs, untilMs)
   }

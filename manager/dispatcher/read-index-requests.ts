@@ -7,7 +7,6 @@
  * Later sessions wait for the next request, because the earlier answer could miss recent commits.
  */
 
-/** The delay before retrying a ReadIndex request that failed or timed out, in milliseconds. */
 const READ_RETRY_MS = 250
 const READ_TIMEOUT_MS = 5_000
 

@@ -87,7 +87,6 @@ export class SessionUpdates {
     this.convergence.forget(session)
   }
 
-  /** Notifies the sessions affected by these store changes. */
   apply(view: View, changes: readonly Change[], nowMs: number): void {
     const before = this.#view
     this.#view = view

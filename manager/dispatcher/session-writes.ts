@@ -48,7 +48,6 @@ type Job =
   | { readonly kind: 'report'; readonly session: Session; readonly batch: StatusBatch }
   | { readonly kind: 'leave'; readonly session: Session; readonly leave: Leave }
 
-/** The result of a write, and the session that requested it. */
 export type Finished =
   | { readonly kind: 'registered'; readonly session: Session; readonly index: number }
   | { readonly kind: 'reported'; readonly session: Session; readonly sequence: number }

@@ -14,7 +14,6 @@ import { compareTaskState } from '../../proto/task-state.ts'
 import { matchesConstraints, parseConstraints } from './constraint.ts'
 import { getState } from './task.ts'
 
-/** The differences between a task's spec and its service's current spec. */
 type SpecDifference = {
   readonly placement: boolean
   readonly registryAuth: boolean

@@ -28,7 +28,6 @@ export const DEFAULT_POOLS: readonly string[] = ['10.0.0.0/8']
 export const DEFAULT_SUBNET_SIZE = 24
 export const DATA_PATH_PORT = 4_789
 
-/** The driver option that sets the MTU of a network. */
 export const MTU_OPTION = 'com.docker.network.driver.mtu'
 
 /** Returns the MTU that the user set for the network, in bytes, or undefined if none is set. */

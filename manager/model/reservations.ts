@@ -10,7 +10,6 @@ import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
 import type { View } from '../store/view.ts'
 import { addResources, getReservations } from './resources.ts'
 
-/** The resources and ports that one service has reserved on one node. */
 export type Reservation = {
   readonly serviceId: string
   readonly serviceName: string

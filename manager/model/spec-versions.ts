@@ -98,7 +98,6 @@ export function findTooNew({ kind, spec }: Spec, version: number): SpecFeature |
   return name === undefined ? undefined : { name, since: LOG_DRIVERS_SINCE }
 }
 
-/** Collects the property `name` from each of the given objects. List values are flattened. */
 function listMembers(values: readonly unknown[], name: string): readonly unknown[] {
   return values.flatMap((value) =>
     isObject(value) && Object.hasOwn(value, name) ? (value[name] ?? []) : [],

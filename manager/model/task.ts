@@ -185,7 +185,6 @@ export function withManagerState(
   return withStatus(task, status, said.now)
 }
 
-/** A task's assigned node, and the generic resources that the task gets there. */
 export type NodeAssignment = {
   readonly nodeId: string
   readonly generic: readonly GenericResource[]

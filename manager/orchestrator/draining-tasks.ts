@@ -68,10 +68,6 @@ function hasOwnData({ spec }: Service): boolean {
   )
 }
 
-/**
- * Returns whether the service uses start-first updates, where a new task starts while the old one
- * is still running.
- */
 function startsFirst(service: Service): boolean {
   return findUpdateConfig(service)?.order === 'start-first'
 }

@@ -121,7 +121,6 @@ function reconcileDownNode({ view, now }: Round, wanted: readonly Task[]): KeyOu
   return { changes: endTasks(lost, 'shutdown', now), nextMs }
 }
 
-/** Returns whether the service's existing tasks are allowed to keep running on the node. */
 function mayKeep(service: Service, node: Node): boolean {
   return node.status?.state !== 'down' && mayKeepIfUp(service, node)
 }

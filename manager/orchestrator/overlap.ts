@@ -138,7 +138,6 @@ function hasRoom(view: View, { node, others }: Candidate, task: Task): boolean {
   return (maxReplicas === 0 || replicas < maxReplicas) && meetsAffinities(view, wanted, task)
 }
 
-/** Returns whether service affinities allow the task to share a node with the tasks in `others`. */
 function meetsAffinities(view: View, others: readonly Task[], task: Task): boolean {
   const own = nameOf(task)
   const names = new Set(others.map(nameOf))

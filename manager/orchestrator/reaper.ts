@@ -153,8 +153,6 @@ function trimSlot({ view, now }: Round, key: string): KeyOutcome {
   // Tasks that count as restart attempts are deleted last, because the restart policy enforces its
   // limit by counting them.
   const isKeptLonger = (task: Task): boolean => getMaxAttempts(task) > 0 && isAttempt(task, tasks)
-  // Exclude the tasks that must be kept. Of the rest, delete the oldest until the history limit is
-  // met.
   const candidates = dead.filter(
     (task) =>
       !(isFree && task === tasks.at(-1)) &&

@@ -211,7 +211,6 @@ function findMove(
   return undefined
 }
 
-/** Returns the newest task on the node with the most tasks. */
 function findNewest(loads: readonly NodeLoad[]): Task | undefined {
   const [fullest] = loads.toSorted((left, right) => right.tasks.length - left.tasks.length)
   return fullest?.tasks.toSorted((left, right) => right.runningClusterMs - left.runningClusterMs)[0]
@@ -246,7 +245,6 @@ function isOver({ view, now }: Round, { service, slot, task, spread }: Move): bo
   })
 }
 
-/** Returns whether moving a task from node `from` to node `to` improves the balance. */
 function isBetter({ loads, levels }: Spread, from: Node, to: Node): boolean {
   let inside = loads
   for (const level of levels) {

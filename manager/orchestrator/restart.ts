@@ -334,7 +334,6 @@ function reconcileHeld(round: Round, { service, tasks }: SlotView): KeyOutcome {
   return { changes: [updateTask(withDesired(held, 'running', round.now))] }
 }
 
-/** Replaces a task that has never started with a task that has the service's current spec. */
 function replaceUnstarted(
   round: Round,
   { service, tasks }: SlotView,

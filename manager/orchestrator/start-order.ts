@@ -169,7 +169,6 @@ function isStuck(round: Round, service: Service): boolean {
   return tasks.filter(newCurrentTest(round, service)).some(hasTrouble)
 }
 
-/** Returns whether the task has failed or cannot be scheduled on any node. */
 function hasTrouble(task: Task): boolean {
   const state = getState(task)
   return isUnplaced(task) || (isTerminal(state) && state !== 'complete' && state !== 'shutdown')

@@ -10,10 +10,6 @@ export class Timers {
   /** No timer expires before this time, so the map need not be searched until then. */
   #soonestMs = Number.POSITIVE_INFINITY
 
-  /**
-   * Sets the time at which the object must be checked. If the time is undefined, the object's timer
-   * is removed.
-   */
   set(id: string, atMs: number | undefined): void {
     if (atMs === undefined) {
       this.#times.delete(id)
@@ -23,7 +19,6 @@ export class Timers {
     if (atMs < this.#soonestMs) this.#soonestMs = atMs
   }
 
-  /** Removes and returns the objects whose timers have expired. */
   take(now: number): readonly string[] {
     if (now < this.#soonestMs) return []
     const due: string[] = []

@@ -193,7 +193,6 @@ function listSpare(tasks: SlotTasks, { view }: Round): readonly Task[] {
   return isHeld ? [best, ...worse] : worse
 }
 
-/** Returns whether the new task starts before the old one ends. */
 function isStartFirst({ mayOverlap, isMakingRoom }: SlotTasks): boolean {
   return mayOverlap && !isMakingRoom
 }
@@ -234,7 +233,6 @@ function kindWithoutNext({ slot, old }: SlotTasks, { round, service, isDirty }: 
   return isAnyDisconnected(old, round.view) ? 'postponed' : 'due'
 }
 
-/** Returns whether one of the tasks is running or starting on a node that is not down. */
 function isAnyUp(view: View, tasks: readonly Task[]): boolean {
   return tasks.some(
     (task) =>

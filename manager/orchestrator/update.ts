@@ -347,7 +347,6 @@ function describeUnreplaced(works: readonly SlotWork[]): string {
   return `, but ${tasks} on: ${reason}`
 }
 
-/** Aborts an update with too many failures, and names the last failed task as the cause. */
 function abortForTask(round: Round, update: Update, { status, taskId }: EarlyEnd): KeyOutcome {
   const cause = `due to failure or early termination of task ${taskId}${findReason(round, taskId)}`
   return abortUpdate(round, update, { status, cause })
@@ -386,10 +385,6 @@ function abortUpdate(
   return { changes: [{ kind: 'update', table: 'services', object: rolledBack }] }
 }
 
-/**
- * Returns the task's error prefixed with a colon, for appending to a message. Returns an empty
- * string if the task has no error.
- */
 function findReason({ view }: Round, taskId: string): string {
   const error = view.tasks.get(taskId)?.status?.error ?? ''
   return error === '' ? '' : `: ${error}`

@@ -209,7 +209,6 @@ export class Log {
     return this.#unstable.snapshot ?? this.#storage.snapshot()
   }
 
-  /** Raises the commit index to `index`. A lower `index` has no effect. */
   commitTo(index: number): void {
     if (index <= this.#committed) return
     assert(index <= this.lastIndex(), 'commit past the end: was the log damaged or lost?', {

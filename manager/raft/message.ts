@@ -234,7 +234,6 @@ export const emptySnapshot: Snapshot = {
   data: NO_BYTES,
 }
 
-/** The membership change that ends a joint configuration. */
 export const leaveJointChange: ConfChangeV2 = {
   transition: 'auto',
   changes: [],

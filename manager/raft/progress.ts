@@ -105,8 +105,6 @@ export function sentEntries(progress: Progress, count: number, bytes: number): v
     progress.next += count
     progress.inflights.add(progress.next - 1, bytes)
   }
-  // Once the in-flight limit is reached, the leader waits for a response before sending the next
-  // append message.
   progress.flowPaused = progress.inflights.isFull()
 }
 

@@ -200,7 +200,6 @@ export class RawNode {
     drawElectionTimeout(this.#raft)
   }
 
-  /** Tells Raft that a message could not be sent to the node `id`. */
   reportUnreachable(id: number): void {
     step(this.#raft, { ...emptyMessage, type: 'unreachable', from: id })
   }

@@ -55,7 +55,6 @@ export class ReadQueue {
     this.#acknowledged.set(from, Math.max(this.#acknowledged.get(from) ?? 0, position))
   }
 
-  /** Removes and returns the reads that a quorum has confirmed, in arrival order. */
   takeConfirmed(quorum: Quorum): readonly WaitingRead[] {
     const position = committedIndex(quorum, (voter) => this.#acknowledged.get(voter))
     const count = Math.min(Math.max(position - this.#confirmed, 0), this.#waiting.length)

@@ -59,7 +59,6 @@ export type Config = {
    * relying on its lease (which requires `checkQuorum`).
    */
   readonly readOnly?: 'safe' | 'lease-based'
-  /** If true, followers drop proposals instead of forwarding them to the leader. */
   readonly disableProposalForwarding?: boolean
   /**
    * If true, proposed membership changes are not validated, because the caller has already done
@@ -169,7 +168,6 @@ export type Raft = {
    * vote, or starts an election.
    */
   electionElapsedTicks: number
-  /** On the leader, the number of ticks since the last heartbeat. */
   heartbeatElapsedTicks: number
   /**
    * The current election timeout, in ticks. It is normally a random value in [`electionTicks`, 2 ·

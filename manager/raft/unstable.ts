@@ -142,7 +142,6 @@ export class Unstable {
     this.#snapshotInProgress = false
   }
 
-  /** Replaces all entries with the snapshot. */
   restore(snapshot: Snapshot): void {
     this.#offset = snapshot.index + 1
     this.#offsetInProgress = this.#offset

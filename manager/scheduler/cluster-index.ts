@@ -41,7 +41,6 @@ type Loading = {
   readonly changed: Set<string>
 }
 
-/** The node and the service that a task belongs to. */
 type TaskLocation = { readonly info: NodeInfo; readonly service: ServiceState }
 
 export class ClusterIndex {
@@ -111,7 +110,6 @@ export class ClusterIndex {
     return fresh
   }
 
-  /** Updates the index for all objects that changed since the scheduler's last run. */
   observe(view: View, { ids }: Changed): void {
     for (const id of ids.nodes) this.#observeNode(id, view)
     for (const id of ids.tasks) {
@@ -151,7 +149,6 @@ export class ClusterIndex {
     return listExistingNodes(this.#services.get(serviceId ?? '')?.counts)
   }
 
-  /** Whether any task has an anti-affinity, that is, must not share a node with some service. */
   get hasAntiAffinities(): boolean {
     return this.#antiAffinities.size > 0
   }
@@ -197,7 +194,6 @@ export class ClusterIndex {
     else if (!changed.has(task.id)) this.#observeTask(task.id, task)
   }
 
-  /** Adds a task to the index, and updates the data of its node and its service. */
   #addTask(task: Task): void {
     const state = task.status?.state
     const info = isHolding(task) ? this.nodes.get(task.nodeId) : undefined
@@ -267,10 +263,6 @@ export class ClusterIndex {
   }
 }
 
-/**
- * Returns the nodes that have at least one task in `counts`, skipping nodes that were removed from
- * the cluster.
- */
 function listExistingNodes(counts: NodeCounts | undefined): readonly NodeInfo[] {
   return counts === undefined ? NO_NODES : [...counts.nodes()].filter((info) => !info.isGone)
 }

@@ -228,10 +228,6 @@ function refuseAll(group: Group, candidates: Candidates, work: Work): GroupStatu
   return 'waiting'
 }
 
-/**
- * Records in the task's status why it cannot be scheduled, unless the status already gives that
- * reason.
- */
 function refuse(known: TrackedTask, error: string, { round, changes }: Work): void {
   if (known.task.status?.error === error) return
   const { now, wallMs } = round

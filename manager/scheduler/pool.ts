@@ -75,7 +75,6 @@ export class Pool {
     return this.#counts[0] ?? 0
   }
 
-  /** Rechecks the suitability of the nodes that have changed since the last call. */
   refresh(): void {
     const version = this.#nodes.version
     if (version === this.#version) return
@@ -149,10 +148,6 @@ export class Pool {
     this.#change(infos, () => Number.POSITIVE_INFINITY)
   }
 
-  /**
-   * Rechecks whether these nodes are suitable, and updates their places in the priority queue of
-   * suitable nodes.
-   */
   enqueueAll(infos: readonly NodeInfo[]): void {
     this.#change(infos, (info) => {
       this.check(info)

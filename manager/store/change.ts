@@ -14,7 +14,6 @@ import { findTaskStep } from './task-step.ts'
 import type { TableName, Tables } from './view.ts'
 import type { StoreEvent } from './watch.ts'
 
-/** A change that creates one object, replaces it as a whole, or removes it by id. */
 export type Change = Put | Remove
 
 /** A change that creates or updates an object. `K` restricts which tables the object can be in. */
@@ -114,7 +113,6 @@ function wrapId<K extends TableName>(remove: Remove<K>): StoreChange['object'] {
   return wrap({ ...empty, id: remove.id })
 }
 
-/** An object, together with the name of the table that contains it. */
 export type Row = {
   [K in TableName]: { readonly table: K; readonly object: Tables[K] }
 }[TableName]

@@ -139,7 +139,6 @@ function countObjects(view: View): number {
   return TABLE_NAMES.reduce((count, name) => count + view[name].size, 0)
 }
 
-/** Yields all records of a snapshot, without their length prefixes. */
 function* recordsOf(view: View, head: StoreSnapshotHead): Generator<Uint8Array, undefined> {
   yield encodeStoreSnapshotHead(head)
   for (const name of TABLE_NAMES) yield* objectsOf(view, name)

@@ -151,7 +151,6 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
     })
   }
 
-  /** Replaces an existing object and returns the old one. */
   update(object: Tables[K]): Tables[K] {
     return this.replace(object.id, () => object).before
   }
@@ -185,7 +184,6 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
     return { before, after }
   }
 
-  /** Removes an existing object and returns it. */
   remove(id: string): Tables[K] {
     const key = orderedKey(id)
     const before = this.#getExisting(id)

@@ -251,7 +251,6 @@ function leafWithRoom<V>(top: Node<V>, key: Key): Node<V> {
   return node
 }
 
-/** Inserts a new key into a leaf and returns its position. */
 function insertText<V>(leaf: Node<V>, key: Key): number {
   const position = lowerBound(leaf, key)
   assert(leaf.texts[position] !== key.text, 'an inserted key is new', { key: key.text })
@@ -271,7 +270,6 @@ function lowerBound<V>(node: Node<V>, key: Key): number {
   return low
 }
 
-/** Returns the position of the child that can contain `key`. */
 function childPosition<V>(node: Node<V>, key: Key): number {
   let low = 1
   let high = node.ranks.length

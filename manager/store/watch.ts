@@ -70,7 +70,6 @@ export class WatchFeed {
     }
   }
 
-  /** Adds an applied log entry to the queue of each subscriber. The store calls this method. */
   publish(entry: Omit<Extract<Delivery, { readonly kind: 'entry' }>, 'kind'>): void {
     if (entry.events.length === 0) return
     for (const queue of this.#queues) queue.push({ kind: 'entry', ...entry })

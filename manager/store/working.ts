@@ -95,7 +95,6 @@ export class Working {
     return this.#takenCount + this.#open.length
   }
 
-  /** Reverts all changes after the savepoint `to`. */
   rollback(to: number): void {
     this.#assertUsable()
     const length = to - this.#takenCount

@@ -22,7 +22,6 @@ import {
   type WalIdentity,
 } from './segment.ts'
 
-/** The vote value that means the member has not voted in the current term. */
 export const NO_VOTE = 0
 
 /** The information needed to decide whether a segment file can be removed. */
@@ -100,7 +99,6 @@ export function isReplacement({ metadata }: SegmentHead): boolean {
   return metadata.replacesRaftId !== 0
 }
 
-/** Computes the state of the log by applying one batch after another. */
 class ReplayState {
   #hardState: HardState = emptyHardState
   #snapshot: SnapshotMeta | undefined

@@ -32,7 +32,6 @@ export const FORMAT_VERSION = 1
 
 export type FileType = 'segment' | 'snapshot'
 
-/** The eight-character magic string at the start of each type of file. */
 const MAGIC_BY_TYPE: Readonly<Record<FileType, string>> = {
   segment: 'tsswmlog',
   snapshot: 'tsswmsnp',

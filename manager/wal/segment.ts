@@ -78,7 +78,6 @@ export type SegmentEnd = {
    * no batches, this is the offset at which the first batch would start.
    */
   readonly lastAt: number
-  /** The sequence number that the next record will get. */
   readonly nextSequence: number
   /** Whether an incomplete record follows the valid ones. Such a record was never acknowledged. */
   readonly isTorn: boolean
@@ -249,10 +248,6 @@ export class SegmentWriter {
     this.#at = head.batchesAt
   }
 
-  /**
-   * Returns whether the segment has enough space for another record. `plaintextBytes` is the size
-   * of the record's unencrypted contents.
-   */
   hasRoomFor(plaintextBytes: number): boolean {
     return this.#at + recordBytes(plaintextBytes) <= this.#head.metadata.sizeBytes
   }

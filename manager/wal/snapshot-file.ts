@@ -63,7 +63,6 @@ export class SnapshotWriter {
   #sequence = 0
   #sizeBytes = 0
   #unsyncedBytes = 0
-  /** Whether the file is still writable. False after `finish` or `abort`. */
   #isOpen = true
 
   constructor(
@@ -110,7 +109,6 @@ export class SnapshotWriter {
     this.#disk.syncDirectory(this.#directory)
   }
 
-  /** Removes the unfinished file. After `finish`, this method does nothing. */
   abort(): void {
     if (!this.#isOpen) return
     this.#isOpen = false

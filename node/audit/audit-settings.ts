@@ -13,7 +13,6 @@ export type AuditSettings = {
   readonly driver: LogDriver | undefined
 }
 
-/** The values of the `--audit-…` flags. */
 export type AuditFlags = {
   readonly maxSize: string | undefined
   readonly maxAge: string | undefined

@@ -443,7 +443,6 @@ export class Build {
     )
   }
 
-  /** Returns the build arguments that an ARG instruction declares, with their defaults. */
   #listArgs(
     { text }: Instruction,
     find: (name: string) => string | undefined,

@@ -71,7 +71,6 @@ export class Context {
     }
   }
 
-  /** The folder that holds the build context. */
   get root(): string {
     return join(this.#folder, 'context')
   }

@@ -76,7 +76,6 @@ export class NodeBuilds implements LocalBuilds {
   }
 }
 
-/** Returns the text of the Dockerfile, and the files that its instructions can use. */
 async function readInputs(
   { context: source, dockerfile, buildx }: BuildRequest,
   context: Context,

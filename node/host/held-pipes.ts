@@ -12,7 +12,6 @@ import { join } from 'node:path'
 export class HeldPipes {
   readonly #files = new Map<string, readonly number[]>()
 
-  /** Opens the task's pipes. Does nothing if they are already open. */
   hold(taskId: string, paths: readonly string[]): void {
     if (this.#files.has(taskId)) return
     this.#files.set(taskId, paths.flatMap(openPipe))

@@ -21,7 +21,6 @@ export class HostLans {
     this.#find = find
   }
 
-  /** Returns whether the parent interface of this macvlan network is missing on the host. */
   lacksParent({ spec }: Network, linkNames: readonly string[]): boolean {
     const parent = this.#find(spec?.configFrom ?? '')?.options.get('parent')
     return parent !== undefined && !hasParent(linkNames, parent)

@@ -239,13 +239,11 @@ export class HostNetwork {
     return this.#describe(link)
   }
 
-  /** Returns the task's addresses on its networks, or an empty list if it has no interfaces. */
   listAddresses(taskId: string): readonly NetworkAddress[] {
     const networks = this.#links.get(taskId)?.networks ?? []
     return networks.map(({ networkId, addresses }) => ({ networkId, addresses }))
   }
 
-  /** Returns the task's address on its network link to the host, if it has such a link. */
   findLinkAddress(taskId: string): string | undefined {
     return this.#links.get(taskId)?.address
   }

@@ -218,10 +218,6 @@ function isInUse(error: unknown, port: PublishedPort): boolean {
   )
 }
 
-/**
- * Returns true if two published ports conflict: they have the same number and protocol, and share a
- * host address.
- */
 function collides(left: PublishedPort, right: PublishedPort): boolean {
   if (left.publishedPort !== right.publishedPort || left.protocol !== right.protocol) return false
   if (left.openOn === undefined || right.openOn === undefined) return true

@@ -296,10 +296,6 @@ export class KeeperHost implements Host {
     return this.#ingressPorts.closed
   }
 
-  /**
-   * Reads the host's current routes. Falls back to the last known routes if the kernel cannot be
-   * read.
-   */
   async readSiteRoutes(): Promise<readonly string[]> {
     try {
       this.#changeFacts({ routes: await this.#network.readSiteRoutes() })

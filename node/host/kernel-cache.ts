@@ -70,7 +70,6 @@ export class KernelCache {
    */
   #reading: Reading | undefined
   #readings = 0
-  /** The network changes currently in progress. */
   #inFlight: readonly NetworkChange[] = []
   /**
    * Holds one list for each unfinished read of the kernel's state. The list collects the network

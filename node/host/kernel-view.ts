@@ -151,7 +151,6 @@ function listOthersRoutes(hash: string, routes: readonly Route[]): readonly stri
   return routes.filter(({ link }) => !isTaskLink(hash, link)).map(({ destination }) => destination)
 }
 
-/** Whether the network link connects the host to one of its tasks. */
 function isTaskLink(hash: string, name: string): boolean {
   return name.startsWith(`${linkPrefix(hash)}-`)
 }

@@ -26,10 +26,6 @@ export class Rounds<T> {
     return this.#next
   }
 
-  /**
-   * Resolves when the current run of the function has ended, or immediately if the function is not
-   * running.
-   */
   async untilIdle(): Promise<void> {
     await this.#running.catch(() => undefined)
   }

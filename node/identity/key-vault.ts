@@ -100,7 +100,6 @@ export class KeyVault {
     return this.#has(name) ? readFileSync(this.#path(name)) : undefined
   }
 
-  /** Returns the key from its file. If the file does not exist, creates the file with a new key. */
   loadKey(name: 'raft.key' | 'agent.key'): Uint8Array {
     const known = this.read(name)
     if (known === undefined) {

@@ -59,7 +59,6 @@ export class OwnIdentity {
     this.#use(identity)
   }
 
-  /** Updates fields of the saved cluster data. Does nothing if the node is not in a cluster. */
   record(change: Partial<NodeRecord>): void {
     const identity = this.#present
     if (identity !== undefined)

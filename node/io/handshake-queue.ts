@@ -173,7 +173,6 @@ export class HandshakeQueue<T> {
   }
 }
 
-/** A set of connections in arrival order, with a count per client address. */
 class ConnectionSet<A extends { readonly from: string; readonly sinceMs: number }> {
   readonly #members: Set<A> = new Set()
   readonly #counts: Map<string, number> = new Map()

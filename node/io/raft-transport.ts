@@ -423,7 +423,6 @@ export class RaftTransport {
   }
 
   #accept(socket: TLSSocket): void {
-    // If the transport was closed during the TLS handshake, close the new connection too.
     if (this.#isClosed) {
       socket.destroy()
       return

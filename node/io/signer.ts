@@ -281,7 +281,6 @@ async function exportKey(key: webcrypto.CryptoKey): Promise<string> {
   return `-----BEGIN PRIVATE KEY-----\n${lines.join('\n')}\n-----END PRIVATE KEY-----\n`
 }
 
-/** Returns the signing parameters for the issuer's key type. */
 async function signingParamsOf(
   issuer: x509.X509Certificate,
   keyPem: string,

@@ -31,7 +31,6 @@ const ATTEMPT_MS = 50
 const RETRY_MS = 1_000
 const STOP_TIMEOUT_MS = 10_000
 const LOG_BYTES_MAX: number = 10 * 1024 * 1024
-/** How often to check the size of containerd's log file. */
 const LOG_CHECK_MS = 10_000
 
 export class Containerd {

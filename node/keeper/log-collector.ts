@@ -254,9 +254,6 @@ export class LogCollector {
     return join(this.#options.pipeDirectory, taskId, 'limits')
   }
 
-  /**
-   * Returns the task's log size limits as saved by `open`, or the defaults if they cannot be read.
-   */
   #readLimits(taskId: string): LogLimits {
     try {
       return readLogLimits(new Fields(JSON.parse(readFileSync(this.#limitsPath(taskId), 'utf8'))))
@@ -505,7 +502,6 @@ function listLogFiles(directory: string): readonly number[] {
   return [...new Set(indexes)].sort((a, b) => a - b)
 }
 
-/** Returns the size of a log file, or 0 if it cannot be read. */
 function sizeOf(directory: string, index: number): number {
   try {
     return statSync(join(directory, logFileName(index))).size

@@ -63,7 +63,6 @@ export class ProcessProbes {
     })
   }
 
-  /** Aborts the task's running health check. Does nothing if there is none. */
   end(taskId: string): void {
     this.#running.get(taskId)?.giveUp()
   }

@@ -107,9 +107,6 @@ export class ProcessTable {
     return this.status(taskId)
   }
 
-  /**
-   * Returns the state of the task's process. Throws a SwarmError `not-found` if the task has none.
-   */
   status(taskId: string): ProcessStatus {
     const record = this.#running.get(taskId)
     if (record !== undefined) {
@@ -150,10 +147,6 @@ export class ProcessTable {
     process.kill(-identity.pid, signal)
   }
 
-  /**
-   * Removes the record of the task's process. Throws a SwarmError `failed-precondition` if the
-   * process is running.
-   */
   remove(taskId: string): void {
     if (this.#running.has(taskId)) {
       throw new SwarmError('failed-precondition', `the process of task "${taskId}" still runs`)
@@ -225,7 +218,6 @@ export class ProcessTable {
       this.#timer = setTimeout(() => this.#checkAdopted(), CHECK_INTERVAL_MS)
   }
 
-  /** Saves the exit code of the task's process to disk, and calls `onExit`. */
   #noteExit(taskId: string, waiterCode: number | undefined): void {
     const record = this.#running.get(taskId)
     if (record === undefined) return
@@ -275,7 +267,6 @@ function splitVariable(variable: string): readonly [string, string] {
   return at < 0 ? [variable, ''] : [variable.slice(0, at), variable.slice(at + 1)]
 }
 
-/** Writes a file atomically. After a crash, the file is either complete or does not exist. */
 function writeAtomically(path: string, value: object): void {
   writeFileSync(`${path}.new`, JSON.stringify(value), { mode: 0o600 })
   renameSync(`${path}.new`, path)

@@ -45,7 +45,6 @@ export type KeeperRequest =
   | { readonly kind: 'probe'; readonly isNew?: boolean }
   | { readonly kind: 'containerd' }
   | CommandRequest
-  /** Sets a sysctl (a file under /proc/sys). */
   | { readonly kind: 'sysctl'; readonly path: string; readonly value: string }
   | { readonly kind: 'open-logs'; readonly taskId: string; readonly logs: LogLimits }
   | { readonly kind: 'close-logs'; readonly taskId: string }

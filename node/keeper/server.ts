@@ -21,7 +21,6 @@ import {
  */
 const CONNECTIONS_MAX = 16
 
-/** Handles a request and returns the reply. */
 export type Handler = (request: KeeperRequest) => Promise<object>
 
 export class KeeperServer {

@@ -18,7 +18,6 @@ export class LogPositions {
    */
   readonly #known = new Map<string, Position>()
 
-  /** Records that a task's log line has been sent to the client. */
   note(taskId: string, { stream, timestampMs, timestampNs }: LogLine): void {
     const position = this.#tasks.get(taskId) ?? {}
     position[stream] = { timestampMs, timestampNs }

@@ -116,9 +116,6 @@ export class Listener {
     this.#server?.setSecureContext(this.#context())
   }
 
-  /**
-   * Rechecks the roles of the given nodes, and disconnects any node that was removed or demoted.
-   */
   recheck(nodeIds: Iterable<string> = this.#membersOf.keys()): void {
     for (const nodeId of nodeIds)
       for (const [socket, { claims, role }] of this.#membersOf.get(nodeId) ?? []) {
@@ -188,10 +185,6 @@ export class Listener {
     this.#injectMember(socket)
   }
 
-  /**
-   * Returns the node id, role and cluster from the certificate. Returns undefined if it is not a
-   * node's certificate.
-   */
   #findClaims(certificate: X509Certificate): CertificateClaims | undefined {
     try {
       return this.#options.readClaims(certificate.raw)

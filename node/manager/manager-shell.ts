@@ -63,7 +63,6 @@ export type ManagerShellOptions = {
   readonly log: Log
   readonly identity: () => TransportIdentity
   readonly onFatal: (error: unknown) => void
-  /** Called when the Raft group's membership or leader changes. */
   readonly onMembers: (members: readonly MemberState[], leaderId: number) => void
 }
 
@@ -502,7 +501,6 @@ class SessionEnd {
     this.#sender.send(message)
   }
 
-  /** Closes the agent's stream. If `reason` is given, the agent receives it as an error. */
   close(reason: SwarmError | undefined): void {
     if (reason === undefined) this.#end?.resolve()
     else this.#end?.reject(reason)

@@ -78,7 +78,6 @@ export class ForwardCall {
     this.#sender.send({ id, request })
   }
 
-  /** Expires requests that have passed their deadline, and reports their outcome as unknown. */
   tick(nowMs: number): void {
     for (const [id, untilMs] of this.#waiting) {
       if (untilMs > nowMs) return

@@ -93,7 +93,6 @@ function findAdvertised(record: NodeRecord, setting: string, interfaces: Interfa
   return next === undefined ? record.advertiseAddr : formatAddress({ host: next.address, port })
 }
 
-/** Returns the name of the network interface that has this address. */
 function linkOf(host: string, interfaces: Interfaces): string | undefined {
   for (const [name, addresses] of Object.entries(interfaces))
     if (addresses?.some(({ address }) => address === host) === true) return name

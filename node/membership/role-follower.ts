@@ -16,7 +16,6 @@ import { renewalMs, type Validity } from '../../manager/ca/certificate-life.ts'
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
 import type { NodeChange } from '../../proto/gen/dispatcher.ts'
 
-/** How long to wait before retrying a failed certificate renewal. */
 const RENEW_RETRY_MS = 5_000
 /**
  * The minimum interval between routine certificate renewals. If this node's clock is far off from
@@ -172,7 +171,6 @@ export class RoleFollower {
     return true
   }
 
-  /** Records that this manager was removed from the Raft group. */
   removed(): void {
     this.#isRemoved = true
   }

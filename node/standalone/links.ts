@@ -121,10 +121,6 @@ function formatPrefix(alias: string): string {
   return alias.toUpperCase().replaceAll('-', '_')
 }
 
-/**
- * Returns the address that `container` uses to reach `other`. An address on a shared network is
- * preferred, and the default network is the fallback.
- */
 function findAddress(container: StandaloneContainer, other: StandaloneContainer): string {
   const own = new Set((container.task?.networks ?? []).map(({ networkId }) => networkId))
   const shared = (other.task?.networks ?? []).find(({ networkId }) => own.has(networkId))

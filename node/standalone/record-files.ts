@@ -38,10 +38,6 @@ export type Codec<T> = {
   readonly decode: (bytes: Uint8Array) => T
 }
 
-/**
- * Returns an object that reads and writes the files in `directory`. The directory is created if it
- * does not exist.
- */
 function newRecordFiles<T extends { readonly id: string }>(
   directory: string,
   { encode, decode, log }: Codec<T> & { readonly log: Log },

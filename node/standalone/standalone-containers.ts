@@ -922,7 +922,6 @@ export class NodeStandalone implements StandaloneContainers {
   #change(held: HeldContainer, container: StandaloneContainer): void {
     held.container = container
     try {
-      // A removed container must not be saved again.
       if (!held.isRemoved) this.#options.files.save(container)
     } catch (error) {
       this.#options.log.warn(
@@ -976,7 +975,6 @@ export class NodeStandalone implements StandaloneContainers {
   }
 }
 
-/** Calls `check`. If it throws a SwarmError, prepends `prefix` to the error message. */
 function withPrefix(prefix: string, check: () => void): void {
   try {
     check()

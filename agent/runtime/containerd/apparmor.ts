@@ -113,7 +113,6 @@ export async function loadAppArmor(
   return { profile: PROFILE, warnings: [], ensure }
 }
 
-/** Returns the file's text, or an empty string if the file cannot be read. */
 function readText(path: string): string {
   try {
     return readFileSync(path, 'utf8')

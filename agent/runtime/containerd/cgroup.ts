@@ -113,9 +113,6 @@ export class Cgroups {
     return this.version === 1 && existsSync(join(this.#options.root, 'memory/memory.swappiness'))
   }
 
-  /**
-   * Whether the kernel OOM-killed one of the container's processes for exceeding the memory limit.
-   */
   async wasOomKilled(taskId: string): Promise<boolean> {
     const [folder] = this.#folders(taskId, 'memory')
     if (folder === undefined) return false

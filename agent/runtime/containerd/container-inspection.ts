@@ -237,10 +237,6 @@ export class ContainerdInspection implements ContainerInspection {
     return parseProcessTable(stdout, new Set(this.#options.cgroups.listPids(taskId)))
   }
 
-  /**
-   * Looks up a path in the container, passes the file to the `use` callback, and returns the
-   * callback's result.
-   */
   async #withFile<T>(
     taskId: string,
     path: string,

@@ -34,7 +34,6 @@ export class ContainerRoot {
     this.#options = options
   }
 
-  /** Streams a tar archive of all the container's files to the `take` callback. */
   async export(taskId: string, take: (data: Uint8Array) => Promise<void>): Promise<void> {
     await this.#withRoot(taskId, await this.#getKey(taskId), async (root) => {
       await using folder = await open(root, O_PATH | constants.O_DIRECTORY)
@@ -57,7 +56,6 @@ export class ContainerRoot {
     )
   }
 
-  /** Returns containerd's snapshot key for the container's root file system. */
   async #getKey(taskId: string): Promise<string> {
     const record = await this.#options.processes.getRecord(taskId).catch(ignoreNotFound)
     if (record !== undefined) return record.snapshotKey

@@ -25,7 +25,6 @@ export class DockerEngine {
     this.#socket = socket
   }
 
-  /** Returns the ID of the image with this name, or undefined if the Engine has no such image. */
   async findImageId(name: string): Promise<string | undefined> {
     const image = await this.#find(`/images/${encodeURI(name)}/json`)
     return textAt(image, 'Id') || undefined
@@ -38,7 +37,6 @@ export class DockerEngine {
     throw this.#failure(textAt(await readJson(answer), 'message'))
   }
 
-  /** Returns the volume with this name, or undefined if the Engine has no such volume. */
   async findVolume(name: string): Promise<EngineVolume | undefined> {
     const volume = await this.#find(`/volumes/${encodeURIComponent(name)}`)
     if (volume === undefined) return undefined

@@ -20,7 +20,6 @@ import { encodeProcess, type OciProcess } from './spec/oci.ts'
 export type ExecNames = { readonly containerId: string; readonly execId: string }
 
 const PROCESS_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/Process'
-/** How long to wait for a process to exit after SIGKILL. */
 const KILL_TIMEOUT_MS = 5_000
 const DELETE_ATTEMPTS = 50
 const DELETE_RETRY_MS = 100
@@ -48,10 +47,6 @@ export class ExecProcesses {
     return (await this.#client.tasks.start(names, inNamespace({ deadlineMs }))).pid
   }
 
-  /**
-   * Waits for the process to exit and returns its exit code. Returns undefined if `signal` is
-   * aborted first.
-   */
   async waitForExit(names: ExecNames, signal: AbortSignal): Promise<number | undefined> {
     const call = inNamespace({ signal, deadlineMs: Infinity })
     try {

@@ -190,7 +190,6 @@ export type NetworkAttachment = {
    * networks, the node chooses the address.
    */
   readonly networks: readonly NetworkAddress[]
-  /** The contents of the container's /etc/resolv.conf. */
   readonly resolvConf: string
 }
 

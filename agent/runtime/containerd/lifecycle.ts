@@ -108,10 +108,6 @@ export class Lifecycle {
     this.#closed.abort()
   }
 
-  /**
-   * Calls `start`, which creates the container's process, and marks the container as running on
-   * success.
-   */
   async start<T>(taskId: string, start: () => Promise<T>): Promise<T> {
     const started = start()
     this.#starting.set(taskId, started)
@@ -307,7 +303,6 @@ export class Lifecycle {
     return exit
   }
 
-  /** Saves the container's exit status in its labels. */
   async storeExit(exit: Exit): Promise<void> {
     const labels = new Map([[EXIT_LABEL, formatExit(exit)]])
     const container = { ...emptyContainer, id: exit.taskId, labels }

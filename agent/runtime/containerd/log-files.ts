@@ -234,9 +234,6 @@ async function findEnd(file: FileHandle): Promise<number> {
   }
 }
 
-/**
- * Returns the complete records at the beginning of `bytes`, and the total length of these records.
- */
 function parsePieces(bytes: Uint8Array): {
   readonly pieces: readonly LogPiece[]
   readonly length: number

@@ -88,7 +88,6 @@ function readNumber(path: string): number | undefined {
   return Number.isSafeInteger(number) ? number : undefined
 }
 
-/** Returns the contents of the file, or an empty string if the file does not exist. */
 function readText(path: string): string {
   return existsSync(path) ? readFileSync(path, 'utf8') : ''
 }

@@ -65,7 +65,6 @@ export type ProcessesOptions = {
 const GRACE_MS = 10_000
 const SHORT_LOGS: LogLimits = { fileBytes: 1_000_000, fileCount: 1 }
 const CREATE_TIMEOUT_MS = 120_000
-/** How long to wait for killed processes to exit, in milliseconds. */
 const KILL_TIMEOUT_MS = 5_000
 
 export class Processes {

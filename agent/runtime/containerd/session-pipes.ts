@@ -130,7 +130,6 @@ export async function writeInput(input: Socket, data: Uint8Array): Promise<void>
   await new Promise<void>((resolve) => input.write(data, () => resolve()))
 }
 
-/** One output stream of a process: stdout or stderr. */
 class Output {
   readonly #kind: OutputPiece['kind']
   /**
@@ -203,7 +202,6 @@ class Output {
   }
 }
 
-/** Resolves when the socket has data or has ended. */
 function readable(socket: Socket): Promise<void> {
   return new Promise((resolve) => {
     const events = ['readable', 'end', 'close'] as const

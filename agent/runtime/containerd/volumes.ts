@@ -191,10 +191,6 @@ export class ContainerVolumes {
     await this.#withImageFolder(chainId, target, (from) => copyInto(host, { from, to, room }))
   }
 
-  /**
-   * Finds the folder `target` in the image and calls `use` with its path on the host. Does nothing
-   * if the image has no such folder.
-   */
   async #withImageFolder(
     chainId: string,
     target: string,

@@ -28,7 +28,6 @@ export type Link = {
   readonly expiresMs: number
 }
 
-/** A login link, or the session created from it. */
 type Login = {
   readonly id: string
   readonly kind: 'link' | 'session'

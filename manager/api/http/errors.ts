@@ -28,7 +28,6 @@ const STATUS: Readonly<Record<Code, number>> = {
   unauthenticated: 401,
 }
 
-/** Headers for replies that clients and proxies must not store. */
 export const NO_CACHE: Readonly<Record<string, string>> = {
   'Cache-Control': 'no-cache, no-store, must-revalidate',
   Pragma: 'no-cache',

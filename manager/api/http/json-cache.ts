@@ -29,7 +29,6 @@ export class JsonCache<T extends object> {
     return added === '{}' ? text : `${text.slice(0, -1)},${added.slice(1)}`
   }
 
-  /** Returns the JSON text of a list of objects. `membersOf` can add fields to each object. */
   list(objects: readonly T[], membersOf: (object: T) => JsonObject = () => ({})): string {
     return `[${objects.map((object) => this.text(object, membersOf(object))).join(',')}]`
   }

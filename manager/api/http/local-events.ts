@@ -55,7 +55,6 @@ export class LocalEvents {
     return count <= 0 ? [] : this.#events.slice(-count)
   }
 
-  /** Calls `listener` after each new event. Returns a function that ends the subscription. */
   listen(listener: () => void): () => void {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)

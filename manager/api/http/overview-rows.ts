@@ -25,7 +25,6 @@ import type { View } from '../../store/view.ts'
 import type { KnownManager } from '../backend.ts'
 import { countTasks } from './service-status.ts'
 
-/** The inputs for building task and service rows from one view of the cluster state. */
 export type RowContext = {
   readonly view: View
   /** Annotates a pending task with an error message that explains why it is waiting. */

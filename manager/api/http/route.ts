@@ -168,7 +168,6 @@ export type Takeover = {
 }
 
 export type TakeoverRoute = {
-  /** The route's path, with parameters such as `:id`. */
   readonly path: string
   readonly permission?: RoutePermission
   /** If true, the request is a WebSocket handshake instead of a POST with `Upgrade: tcp`. */

@@ -88,7 +88,6 @@ function scopeHost(backend: Backend, caller: ApiCaller): Partial<Backend> {
   }
 }
 
-/** Returns an object that behaves like `target`, except for the members in `replacements`. */
 function override<T extends object>(target: T, replacements: Partial<T>): T {
   return new Proxy(target, {
     get: (_target, name) => {

@@ -55,7 +55,6 @@ export class Progress {
     }
   }
 
-  /** Ends the current build step in the progress display, and begins the next one. */
   async begin(name: string): Promise<void> {
     await this.end()
     this.#count += 1
@@ -88,7 +87,6 @@ export class Progress {
     return this.#send({ warnings: [{ vertex: this.#digest, level: 1, short: Buffer.from(text) }] })
   }
 
-  /** Adds to the count of bytes that the client has uploaded for the current build step. */
   countTransfer(bytes: number): void {
     this.#transferredBytes += bytes
     if (Date.now() - this.#transferShownMs < TRANSFER_REPORT_MS) return

@@ -26,7 +26,6 @@ export type Metadata = Readonly<Record<string, string | string[]>>
  */
 export type ReverseCall<Request, Response> = AsyncIterable<Response> & {
   send(request: Request): void
-  /** Tells the other side that no more requests follow. */
   end(): void
 }
 
@@ -80,7 +79,6 @@ export class ReverseChannel {
     }
   }
 
-  /** Makes a unary gRPC call: one request and one response. */
   async call<Request, Response>(
     method: Method<Request, Response, false, false>,
     request: Request,

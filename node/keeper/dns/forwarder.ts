@@ -97,10 +97,6 @@ export class Forwarder {
     return exchanged
   }
 
-  /**
-   * Returns the name servers in the order to try them. Those that recently failed to answer come
-   * last.
-   */
   #inOrder(servers: readonly string[]): readonly string[] {
     const now = this.#options.nowMs()
     for (const [server, untilMs] of this.#avoidUntilMs)

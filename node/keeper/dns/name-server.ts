@@ -55,7 +55,6 @@ export class NameServer {
     this.#options = options
   }
 
-  /** Replaces the table used to resolve cluster names. Subsequent queries use the new table. */
   setNames(names: Names): void {
     this.#names = names
   }

@@ -21,10 +21,6 @@ export type ComparedFolders = {
   readonly written: string | undefined
 }
 
-/**
- * The tolerance, in milliseconds, for comparing a copied file's modification time with the
- * original's.
- */
 const MTIME_TOLERANCE_MS = 1
 
 type Folders = {

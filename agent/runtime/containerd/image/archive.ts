@@ -31,7 +31,6 @@ import { indexTar, readAt, type TarIndex, type TarRange } from './tar.ts'
 
 export type ImportOptions = DecompressOptions & {
   readonly leaseId: string
-  /** The labels to set on the imported images in containerd. */
   readonly labels: ReadonlyMap<string, string>
   /** The scratch folder for decompressing archives. */
   readonly directory: string
@@ -48,7 +47,6 @@ type Archive = {
   readonly options: ImportOptions
 }
 
-/** Matches the file extensions of image archives. */
 export const ARCHIVE_EXTENSION: RegExp = /\.(?:tar(?:\.(?:gz|zst|xz|bz2))?|tgz|txz|tbz2?)$/
 
 const PIECE_BYTES: number = 1024 * 1024

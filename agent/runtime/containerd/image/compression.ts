@@ -129,7 +129,6 @@ function requireSuccess({ exitCode, stderr }: RunResult): void {
   throw new SwarmError('invalid-argument', `the archive cannot be unpacked: ${reason}`)
 }
 
-/** Returns the first bytes of the file as a hex string. */
 async function readHead(path: string): Promise<string> {
   await using file: FileHandle = await open(path, 'r')
   const { buffer, bytesRead } = await file.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0)

@@ -68,7 +68,6 @@ export class Content {
     return Buffer.concat(pieces)
   }
 
-  /** Streams the blob's data, starting at `offset`. */
   async *read(digest: string, signal: AbortSignal, offset = 0): AsyncGenerator<Uint8Array, void> {
     const request = { digest, offset, size: 0 }
     const options = inNamespace({ signal, deadlineMs: Infinity })

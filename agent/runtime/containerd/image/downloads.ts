@@ -80,7 +80,6 @@ export class Downloads {
     return { fetched, progress }
   }
 
-  /** Returns the in-progress download of an image blob, or undefined if there is none. */
   findRunning(digest: string): RunningBlob | undefined {
     return this.#blobs.get(digest)
   }

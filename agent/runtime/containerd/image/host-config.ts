@@ -39,7 +39,6 @@ export type HostEntry = {
    */
   readonly canResolve: boolean
   readonly canPull: boolean
-  /** Whether to skip TLS certificate verification for this endpoint. */
   readonly skipsVerify: boolean
   /** Whether the registry address already contains the full API path. If not, `/v2` is appended. */
   readonly isWhole: boolean
@@ -116,7 +115,6 @@ function listFolders(root: string, registry: string): readonly string[] {
   return [...new Set(names)].map((name) => join(root, name))
 }
 
-/** Returns the names of the folder's files, or undefined if the folder does not exist. */
 async function listFiles(folder: string): Promise<readonly string[] | undefined> {
   try {
     return (await readdir(folder)).sort()
@@ -234,10 +232,6 @@ function readHeaders(place: JsonPlace): Readonly<Record<string, string>> {
   )
 }
 
-/**
- * Returns the elements of an array in `hosts.toml`. A single value is treated as an array with one
- * element.
- */
 function listOneOrMore(place: JsonPlace): readonly JsonPlace[] {
   if (place.json === undefined) return []
   return Array.isArray(place.json) ? listOf(place, (item) => item) : [place]

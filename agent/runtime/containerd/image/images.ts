@@ -186,7 +186,6 @@ export class Images {
     this.#onTagged = onChange
   }
 
-  /** Reports that a tag was created, moved or removed. */
   tagsChanged(): Promise<void> {
     return this.#onTagged()
   }
@@ -289,18 +288,15 @@ export class Images {
     return parseImageConfig(bytes, 'the config of an image').platform
   }
 
-  /** Returns the progress of an image pull, or undefined if the image is not being pulled. */
   findProgress(image: string): readonly LayerProgress[] | undefined {
     const [pull] = this.listPulls(formatReference(parseReference(image)), undefined)
     return pull?.findProgress?.()
   }
 
-  /** Returns the in-progress download of an image blob, or undefined if there is none. */
   findRunningBlob(digest: string): RunningBlob | undefined {
     return this.#downloads.findRunning(digest)
   }
 
-  /** Returns the in-progress pulls that match the image name or digest. */
   listPulls(name: string, digest: string | undefined): readonly RunningPull[] {
     return this.#pulls.list(name, digest)
   }

@@ -8,7 +8,6 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
 
 export type ImageLimits = {
-  /** The disk space that must remain free when images are stored, in bytes. */
   readonly freeBytesMin: number
   /** The maximum unpacked size of one image, across all of its layers, in bytes. */
   readonly unpackedBytesMax: number

@@ -49,7 +49,6 @@ export class Pusher {
     this.#content = content
   }
 
-  /** Uploads the image to the registry, under the name and tag in `fetch.reference`. */
   async push(image: PushedImage, fetch: Fetch, options: PushOptions): Promise<void> {
     const from = [...new Set(options.mounts.values())].sort()
     const own = { ...fetch, push: { from } }

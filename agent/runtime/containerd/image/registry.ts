@@ -86,7 +86,6 @@ type Token = { readonly value: string; readonly untilMs: number }
  */
 const ATTEMPTS_MAX = 4
 const BACKOFF_MS = 500
-/** HTTP status "Too Many Requests": the registry's rate limit was exceeded. */
 const TOO_MANY_REQUESTS = 429
 /**
  * The maximum number of attempts for an upload request that the registry rate-limits. The limit is
@@ -104,7 +103,6 @@ const TOKENS_MAX = 1_000
 const LOGINS_MAX = 4
 /** Docker Hub's search endpoint. */
 const DOCKER_INDEX = 'https://index.docker.io'
-/** The maximum number of tags to read from a repository. */
 const TAGS_MAX = 10_000
 const NO_AUTHORIZATION = (): string => ''
 

@@ -5,7 +5,6 @@
  * `pruner.ts` does the removal.
  */
 
-/** An image with the time of its last use, both overall and per service. */
 export type ImageUse = {
   readonly name: string
   /** When the image was last used, in wall-clock milliseconds. */

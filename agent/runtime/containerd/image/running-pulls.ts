@@ -48,9 +48,6 @@ export class RunningPull {
 export class RunningPulls {
   readonly #pulls = new Map<string, Set<RunningPull>>()
 
-  /**
-   * Runs `work`, which pulls an image, and lists the pull under the image's name until it finishes.
-   */
   async run<T>(
     name: string,
     isPrivate: boolean,
@@ -67,7 +64,6 @@ export class RunningPulls {
     }
   }
 
-  /** Returns the in-progress pulls of images that have this name or this digest. */
   list(name: string, digest: string | undefined): readonly RunningPull[] {
     if (digest === undefined) return [...(this.#pulls.get(name) ?? [])]
     return [...this.#pulls]

@@ -28,7 +28,6 @@ export type PlannedMount =
       readonly propagation: MountPropagation
       /** Whether the source folder's submounts are mounted too. */
       readonly isRecursive: boolean
-      /** Whether the source folder is created on the host if it does not exist. */
       readonly createSource: boolean
       readonly readOnlyDepth: ReadOnlyDepth
     }

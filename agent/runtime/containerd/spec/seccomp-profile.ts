@@ -44,7 +44,6 @@ const PERSONALITIES = [0x0, 0x8, 0x20000, 0x20008, 0xffffffff]
 
 const words = (text: string): readonly string[] => text.trim().split(/\s+/)
 
-/** System calls that are allowed in all containers and on all hosts. */
 const ALWAYS_ALLOWED: readonly string[] = [
   // System calls for files and directories.
   ...words(`

@@ -11,7 +11,6 @@ const SHARES: readonly string[] = ['nfs', 'nfs4', 'cifs']
 const SHARE_TIMEOUT_MS = 10_000
 const DISK_TIMEOUT_MS = 60_000
 
-/** Resolves a server's hostname to one of its addresses. */
 export type Resolve = (name: string) => Promise<string>
 
 /**

@@ -134,10 +134,6 @@ function hasExitedWith(task: Task, exitCode: string): boolean {
   return containerState(task) === 'exited' && String(status?.container?.exitCode) === exitCode
 }
 
-/**
- * Returns whether the container uses a volume. `value` is the name of the volume or its path in the
- * container.
- */
 function hasVolume({ spec }: Task, value: string): boolean {
   return (spec?.container?.mounts ?? []).some(
     ({ source, target }) => source === value || target === value,

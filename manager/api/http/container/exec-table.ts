@@ -75,7 +75,6 @@ export class ExecTable {
     throw new SwarmError('not-found', `No such exec instance: ${id}`)
   }
 
-  /** Marks the command as started. Throws if it was already started. */
   begin(exec: ExecInstance): void {
     if (exec.state !== 'created')
       throw new SwarmError('already-exists', `exec command ${exec.id} has already run`)

@@ -6,7 +6,6 @@
 
 export const STREAMS = { stdout: 1, stderr: 2, error: 3 } as const
 
-/** The size of a frame header, in bytes. */
 export const HEADER_BYTES = 8
 
 /**

@@ -51,7 +51,6 @@ const CHOICE_VERSION = 142
 /** How long to wait for a process's exit code to appear in the cluster state, in milliseconds. */
 const EXIT_CODE_WAIT_MS = 10_000
 const POLL_MS = 50
-/** How often a waiting client checks whether a task was deleted, in milliseconds. */
 const REMOVAL_POLL_MS = 1_000
 
 export const attachRoutes: readonly Route[] = [

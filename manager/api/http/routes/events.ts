@@ -163,7 +163,6 @@ async function* streamEvents(api: Api, wanted: EventQuery): AsyncGenerator<Uint8
   }
 }
 
-/** Returns whether the caller may read the object that the event is about. */
 function maySee(caller: ApiCaller, { type, labels, serviceLabels }: LoggedEvent): boolean {
   if (type === 'node') return may(caller, 'node:read')
   if (type === 'task') return may(caller, 'service:read', serviceLabels ?? NO_LABELS)
@@ -250,7 +249,6 @@ function newGap(api: Api, eventId: EventId, after: EventId | undefined): ClientE
   }
 }
 
-/** Returns an event's Docker scope: `local` for a container, and `swarm` for a swarm object. */
 function scopeOf(type: string): 'local' | 'swarm' {
   return type === 'container' ? 'local' : 'swarm'
 }

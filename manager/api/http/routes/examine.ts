@@ -290,9 +290,6 @@ function examineTables(api: Api, nodeId: string, signal: AbortSignal): Promise<r
   return orFailure('tables', async () => checkTables(await readHeldNetworks(api, nodeId, wanted)))
 }
 
-/**
- * Runs a check and returns its findings. If the check throws, the error is returned as a finding.
- */
 async function orFailure(
   check: Check,
   look: () => Promise<readonly Finding[]>,

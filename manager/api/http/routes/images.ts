@@ -199,7 +199,6 @@ function emitImageEvent(api: Api, action: string, id: string, name: string = id)
   emitObjectEvent(api, 'image', { action, id, attributes: { name } })
 }
 
-/** Emits the `action` event for each named image. Skips images that no longer exist. */
 async function emitNamedEvents(api: Api, action: string, names: readonly string[]): Promise<void> {
   const all = await api.backend.images.list()
   for (const name of names) {
@@ -279,10 +278,6 @@ function refusePlatform({ query, version }: ApiRequest): void {
   throw new SwarmError('unimplemented', 'platform: a node has images for its own platform only')
 }
 
-/**
- * Returns whether one of the image's names matches the pattern, such as `nginx`, `nginx:1` or
- * `ngi*`.
- */
 function hasMatchingName({ names }: NodeImage, pattern: string): boolean {
   return names.some(({ name }) => matchesName(name, pattern))
 }

@@ -124,7 +124,6 @@ type Format = {
   readonly attributes: ReadonlyMap<string, readonly string[]>
 }
 
-/** Returns the IDs of the tasks with readable logs. Throws if there are none. */
 function listReadable(tasks: readonly Task[]): readonly string[] {
   const readable = tasks.filter(
     ({ spec, logDriver }) => !isUnreadable(spec?.logDriver ?? logDriver),

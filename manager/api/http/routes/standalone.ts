@@ -287,10 +287,6 @@ function findNetwork(
   return { id, ofSwarm: true }
 }
 
-/**
- * Returns the standalone container with this name or ID. Throws an error if it does not exist or
- * belongs to a service.
- */
 async function getStandalone(api: Api, params: ApiRequest['params']): Promise<StandaloneContainer> {
   const task = await findContainer(api, params['id'] ?? '')
   const found = findStandalone(api, task)
@@ -325,7 +321,6 @@ function withoutPull<T>(find: () => T): T {
   }
 }
 
-/** Returns the image's full name. If it has several, prefers the one that the client used. */
 function nameOf({ id, names }: NodeImage, reference: string): string {
   const known = names.map(({ name }) => name)
   const [first = id] = known

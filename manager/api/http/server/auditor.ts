@@ -82,7 +82,6 @@ export class Auditor {
     }
   }
 
-  /** Records the result of a request, if the request is a write or was denied. */
   record(attempt: Attempt, { status, message }: HttpError): void {
     const { request, route, caller, subject } = attempt
     const isDenied = status === 401 || status === 403

@@ -140,10 +140,6 @@ function send(
   })
 }
 
-/**
- * Returns the header names and values to forward. Drops the headers meant only for this node, and
- * adds one that identifies the caller.
- */
 function listSent(api: Api, request: IncomingMessage, caller: ApiCaller): readonly string[] {
   const { rawHeaders, socket } = request
   const from = `${socket.remoteAddress ?? 'socket'} via ${api.backend.local().hostname}`

@@ -148,7 +148,6 @@ function isMatch(pattern: string, path: string): boolean {
   )
 }
 
-/** Returns the path parameters by name. For example, the value of `:id` is stored under `id`. */
 function readParams(pattern: string, path: string): Readonly<Record<string, string>> {
   const given = path.split('/')
   const params: Record<string, string> = {}

@@ -287,7 +287,6 @@ export function formatAge(ms: number): string {
   return `${count} ${name}${count === 1 ? '' : 's'}`
 }
 
-/** Returns a container's published ports. An exited container has none. */
 function listOpenPorts(task: Task): readonly PortConfig[] {
   return containerState(task) === 'exited' ? [] : (task.status?.hostPorts ?? [])
 }

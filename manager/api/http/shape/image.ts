@@ -30,7 +30,6 @@ export function listTags({ names }: NodeImage): readonly string[] {
   return tagged.map(formatFamiliar).sort()
 }
 
-/** Returns the image's digest references, such as `nginx@sha256:…`, without duplicates. */
 function listDigests({ names }: NodeImage): readonly string[] {
   const all = names
     .filter(({ name }) => !name.startsWith(`${UNNAMED}@`))

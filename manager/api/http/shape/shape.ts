@@ -209,7 +209,6 @@ export const flag: Shape<boolean> = {
   isEmpty: (value) => !value,
 }
 
-/** An integer that JavaScript can represent exactly. */
 export const integer: Shape<number> = {
   read: (json, path) => {
     if (typeof json !== 'number' || !Number.isSafeInteger(json))
@@ -220,7 +219,6 @@ export const integer: Shape<number> = {
   isEmpty: (value) => value === 0,
 }
 
-/** A non-negative integer. */
 export const count: Shape<number> = {
   ...integer,
   read: (json, path) => {
@@ -230,7 +228,6 @@ export const count: Shape<number> = {
   },
 }
 
-/** An unsigned 32-bit integer. */
 export const count32: Shape<number> = {
   ...integer,
   read: (json, path) => {
@@ -262,7 +259,6 @@ export const durationMs: Shape<number> = {
   isEmpty: (value) => value === 0,
 }
 
-/** Binary data, encoded as a base64 string in JSON. */
 export const bytes: Shape<Uint8Array> = {
   read: (json, path) => {
     const encoded = text.read(json, path)
@@ -370,10 +366,6 @@ export function isBlank(json: unknown, depth = 0): boolean {
   return Object.values(json).every((inner) => isBlank(inner, depth + 1))
 }
 
-/**
- * Returns the non-null fields of a JSON object. Throws SwarmError `invalid-argument` if the value
- * is not an object.
- */
 function readMembers(json: unknown, path: string): ReadonlyMap<string, unknown> {
   if (!isObject(json))
     throw refusal(path === '' ? 'the body must be a JSON object' : `${path}: must be an object`)

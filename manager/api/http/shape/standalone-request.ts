@@ -424,7 +424,6 @@ const hostFields: Fields<ContainerRequest> = {
   ReadonlyPaths: into('options', ofOptions.some('readonlyPaths', pathList)),
 }
 
-/** The settings for the container's connection to one network. */
 export type EndpointRequest = Pick<WantedEndpoint, 'aliases' | 'address' | 'address6' | 'links'> &
   InterfaceSettings
 

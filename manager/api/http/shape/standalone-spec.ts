@@ -54,7 +54,6 @@ export type StandaloneSources = {
     readonly id: string
     readonly hostname: string
     readonly mounts: readonly Mount[]
-    /** Whether other containers may use the container's IPC namespace. */
     readonly isIpcShareable?: boolean
   }
   /**

@@ -240,10 +240,6 @@ function portToJson(port: PortConfig): readonly JsonObject[] {
   }))
 }
 
-/**
- * Returns the addresses that a published port listens on. Unless the user chose an address, these
- * are the IPv4 and IPv6 wildcard addresses.
- */
 function listAddresses({ address }: PortConfig): readonly string[] {
   return address === '' ? ['0.0.0.0', '::'] : [address]
 }
