@@ -4,18 +4,19 @@
  * network's endpoints. The host configures a local network as if it were an overlay network with
  * only one node.
  */
-import { defined } from '../lib/assert.ts'
 import {
   addressAt,
   findAddress,
   findSubnet,
   formatAddress,
   formatSubnet,
+  getSubnet,
   isInSubnet,
   overlaps,
   type Subnet,
+  withoutPrefixLength,
 } from '../lib/cidr.ts'
-import { SwarmError } from '../lib/errors.ts'
+import { refusal, SwarmError } from '../lib/errors.ts'
 import type { Endpoint, NetworkService } from '../proto/gen/dispatcher.ts'
 import { emptyTask, type Network, type NetworkAddress } from '../proto/gen/objects.ts'
 import { emptyIpamConfig, type IpamConfig, type NetworkSpec } from '../proto/gen/specs.ts'
@@ -203,7 +204,7 @@ function listAddresses(
   return containers.flatMap(({ task }) =>
     (task?.networks ?? [])
       .filter(({ networkId }) => networkId === id)
-      .flatMap(({ addresses }) => addresses.map((address) => address.split('/')[0] ?? '')),
+      .flatMap(({ addresses }) => addresses.map(withoutPrefixLength)),
   )
 }
 
@@ -223,7 +224,7 @@ export function planBridgeTables(
       const own = container.task?.networks.find(({ networkId }) => networkId === network.id)
       if (own === undefined || own.addresses.length === 0) continue
       const isOn = isAlive(statusOf(container))
-      const addresses = own.addresses.map((address) => address.split('/')[0] ?? '')
+      const addresses = own.addresses.map(withoutPrefixLength)
       const path = { nodeAddr: '', path: undefined }
       endpoints.set(id, {
         ...{ id, name: isOn ? name : '', addresses, serviceId: id, ...path },
@@ -236,12 +237,4 @@ export function planBridgeTables(
     }
     return { network, endpoints, services }
   })
-}
-
-function getSubnet(text: string): Subnet {
-  return defined(findSubnet(text), `"${text}" is a subnet`)
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -4,6 +4,7 @@
  * leading zeros. An IPv4-mapped address (::ffff:a.b.c.d) counts as IPv4, as in Go's net package and
  * therefore in Docker. Zones (%eth0) are refused.
  */
+import { defined } from './assert.ts'
 
 export type Address = {
   readonly bits: 32 | 128
@@ -43,6 +44,16 @@ export function findSubnet(text: string): Subnet | undefined {
   const shift = BigInt(address.bits - prefixLength)
   const value = (address.value >> shift) << shift
   return { address: { bits: address.bits, value }, prefixLength }
+}
+
+/** Parses a subnet that is known to be valid. */
+export function getSubnet(text: string): Subnet {
+  return defined(findSubnet(text), `"${text}" is a subnet`)
+}
+
+/** Returns the address part of `address/length`. A plain address is returned unchanged. */
+export function withoutPrefixLength(address: string): string {
+  return address.split('/')[0] ?? ''
 }
 
 /**

@@ -52,3 +52,28 @@ export class SwarmError extends Error {
     this.facts = options.facts ?? {}
   }
 }
+
+/** Returns the error for a refused request. The caller throws the error. */
+export function refusal(message: string, code: Code = 'invalid-argument'): SwarmError {
+  return new SwarmError(code, message)
+}
+
+/** Returns whether the error is a SwarmError with this code. */
+export function isCode(error: unknown, code: Code): error is SwarmError {
+  return error instanceof SwarmError && error.code === code
+}
+
+/** Returns the message of a thrown value, which may not be an Error. */
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error)
+}
+
+/** Runs `work`. If it throws a SwarmError, puts `what` and a colon in front of the message. */
+export function withErrorContext<T>(what: string, work: () => T): T {
+  try {
+    return work()
+  } catch (cause) {
+    if (!(cause instanceof SwarmError)) throw cause
+    throw new SwarmError(cause.code, `${what}: ${cause.message}`, { cause })
+  }
+}

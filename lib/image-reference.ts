@@ -100,3 +100,12 @@ function refusal(text: string, reason: string): SwarmError {
     facts: { image: text },
   })
 }
+
+/** Returns whether `name` is a valid reference in the form that `formatReference` writes. */
+export function isFullName(name: string): boolean {
+  try {
+    return formatReference(parseReference(name)) === name
+  } catch {
+    return false
+  }
+}

@@ -6,7 +6,7 @@
  * are refused.
  */
 import { setFlagsFromString } from 'node:v8'
-import { SwarmError } from './errors.ts'
+import { messageOf, SwarmError } from './errors.ts'
 
 setFlagsFromString('--enable-experimental-regexp-engine')
 
@@ -28,7 +28,7 @@ export function compileLinear(text: string): LinearRegExp {
     const expression = new RegExp(pattern, 'l')
     return { test: (tried) => expression.test(ignoresCase ? tried.toLowerCase() : tried) }
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : String(cause)
+    const reason = messageOf(cause)
     throw new SwarmError(
       'invalid-argument',
       `"${text}" is not a valid regular expression: ${reason}`,

@@ -4,7 +4,7 @@
  * must guard against path traversal themselves.
  */
 import { createTarDecoder, createTarPacker, type TarHeader } from 'modern-tar'
-import { SwarmError } from './errors.ts'
+import { messageOf, SwarmError } from './errors.ts'
 import { trimEndOf } from './trim-end.ts'
 
 export type TarEntry = {
@@ -75,7 +75,7 @@ export async function* readTar(archive: Pieces): AsyncGenerator<TarPart> {
     }
   }
   const toError = (cause: unknown): unknown => {
-    const reason = cause instanceof Error ? cause.message : String(cause)
+    const reason = messageOf(cause)
     const message = `this is not a tar archive, or is damaged: ${reason}`
     return failure ?? new SwarmError('invalid-argument', message, { cause })
   }

@@ -8,7 +8,7 @@
  * and memory. The cost of each step and each value is deducted before the work is done. Errors give
  * a position but never quote the template, because it may contain a secret.
  */
-import { SwarmError } from './errors.ts'
+import { refusal, SwarmError } from './errors.ts'
 import {
   type Call,
   type Operand,
@@ -143,7 +143,7 @@ class Budget {
   spend(amount: number): void {
     this.spent += amount
     this.#left -= amount
-    if (this.#left < 0) throw evaluationError('the template takes too much time or memory')
+    if (this.#left < 0) throw refusal('the template takes too much time or memory')
   }
 
   /**
@@ -165,10 +165,6 @@ class Budget {
       }
     else this.spend(1)
   }
-}
-
-function evaluationError(reason: string): SwarmError {
-  return new SwarmError('invalid-argument', reason)
 }
 
 /**
@@ -229,7 +225,7 @@ function innerScope(outer: Scope, variables: readonly (readonly [string, Templat
 function findVariable(name: string, from: Scope): TemplateValue {
   for (let scope: Scope | undefined = from; scope !== undefined; scope = scope.outer)
     if (scope.variables.has(name)) return scope.variables.get(name)
-  throw evaluationError('undefined variable')
+  throw refusal('undefined variable')
 }
 
 function evaluate(pipe: Pipe, scope: Scope): TemplateValue {
@@ -248,7 +244,7 @@ function evaluateCall(
   if (first.kind === 'function') return callFunction(first, args, scope)
   const value = evaluateOperand(first, scope)
   if (typeof value === 'function') return value(...args)
-  if (args.length > 0) throw evaluationError('a value was given arguments')
+  if (args.length > 0) throw refusal('a value was given arguments')
   return value
 }
 
@@ -263,7 +259,7 @@ function callFunction(
 ): TemplateValue {
   const call = findFunction(name, functions)
   work.at = at
-  if (call === undefined) throw evaluationError('there is no such function')
+  if (call === undefined) throw refusal('there is no such function')
   if (UNMETERED.has(name)) return call(args, work)
   for (const value of args) work.spendValue(value)
   const result = call(args, work)
@@ -296,7 +292,7 @@ function followFields(from: TemplateValue, fields: readonly string[], scope: Sco
     if (isMap(value)) value = value.get(name)
     else if (isTemplateObject(value) && Object.hasOwn(value, name)) value = value[name]
     else if (scope.isStrict && isTemplateObject(value))
-      throw evaluationError(
+      throw refusal(
         `there is no such field, use one of ${Object.keys(value)
           .map((known) => `.${known}`)
           .join(' ')}`,
@@ -364,7 +360,7 @@ function truncate(text: string, length: number, work: Budget): string {
 function blanks(count: TemplateValue): string {
   const width = Number(count)
   if (width >= 0 && width <= WIDTH_MAX) return ' '.repeat(width)
-  throw evaluationError(`a field can be at most ${WIDTH_MAX} wide`)
+  throw refusal(`a field can be at most ${WIDTH_MAX} wide`)
 }
 
 function findFunction(name: string, functions: Functions): Builtin | undefined {
@@ -415,8 +411,7 @@ function printf(format: string, values: readonly TemplateValue[], work: Budget):
       next += 1
       const cut = precision === undefined ? value : value.slice(0, Number(precision))
       const text = verb === 'q' ? JSON.stringify(cut) : cut
-      if (Number(width) > WIDTH_MAX)
-        throw evaluationError(`a field can be at most ${WIDTH_MAX} wide`)
+      if (Number(width) > WIDTH_MAX) throw refusal(`a field can be at most ${WIDTH_MAX} wide`)
       work.spend(text.length + Number(width))
       return left === '-' ? text.padEnd(Number(width)) : text.padStart(Number(width))
     },

@@ -4,7 +4,8 @@
  * is refused with a line number rather than silently corrupted. The caller reads the file and
  * passes its bytes, along with a `name` for error messages.
  */
-import { SwarmError } from './errors.ts'
+import { messageOf, refusal } from './errors.ts'
+import { systemCodeOf } from './system-error.ts'
 
 const NEWLINE = 10
 const LINE_END = /\r\n?/g
@@ -23,12 +24,12 @@ export function decodeCharacters(bytes: Uint8Array, name: string): string {
   const text = findText(bytes, encoding)
   if (text === undefined) {
     const line = encoding === 'utf-8' ? ` in line ${findInvalidLine(bytes)}` : ''
-    throw refuse(`${name}: invalid ${encoding.toUpperCase()}${line}: save the file as UTF-8`)
+    throw refusal(`${name}: invalid ${encoding.toUpperCase()}${line}: save the file as UTF-8`)
   }
   const at = text.indexOf('\0')
   if (at < 0) return text
   const line = text.slice(0, at).split(/\r\n?|\n/).length
-  throw refuse(`${name}: NUL character in line ${line}: save the file as UTF-8`)
+  throw refusal(`${name}: NUL character in line ${line}: save the file as UTF-8`)
 }
 
 /** Like `decodeCharacters`, but replaces invalid bytes instead of refusing them. */
@@ -49,9 +50,7 @@ export function decodePem(bytes: Uint8Array): string {
  * included.
  */
 export function describeReadError(cause: unknown): string {
-  const code = cause instanceof Error && 'code' in cause ? String(cause.code) : ''
-  const reason = REASONS.get(code)
-  return reason ?? (cause instanceof Error ? cause.message : String(cause))
+  return REASONS.get(systemCodeOf(cause)) ?? messageOf(cause)
 }
 
 const REASONS: ReadonlyMap<string, string> = new Map([
@@ -86,8 +85,4 @@ function findInvalidLine(bytes: Uint8Array): number {
     if (end < 0 || findText(part, 'utf-8') === undefined) return line
     start = end + 1
   }
-}
-
-function refuse(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

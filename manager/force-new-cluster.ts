@@ -13,9 +13,10 @@ import { decodeSnapshotPayload, encodeSnapshotPayload } from '../proto/gen/conse
 import { decodeStoreEntry, emptyStoreEntry, type StoreEntry } from '../proto/gen/store.ts'
 import type { Member } from '../proto/gen/types.ts'
 import { type Entry, emptyConfState, type HardState, NONE, type Snapshot } from './raft/message.ts'
+import { restoreStore } from './snapshot-job.ts'
 import { newEntry } from './store/entry.ts'
-import { SnapshotReader, saveSnapshot } from './store/snapshot.ts'
-import { Store } from './store/store.ts'
+import { saveSnapshot } from './store/snapshot.ts'
+import type { Store } from './store/store.ts'
 
 export type SurvivingLog = {
   readonly hardState: HardState
@@ -41,7 +42,7 @@ export type NewGroup = {
  * yet, and 'unimplemented' if the log was written by a newer version of tsswarm.
  */
 export function planNewGroup(log: SurvivingLog, member: Member, wallMs: number): NewGroup {
-  const store = storeOf(log.snapshot)
+  const store = restoreStore(log.snapshot.index, decodeSnapshotPayload(log.snapshot.data).store)
   for (const entry of log.entries) store.apply(entry.index, storeEntryOf(entry, store))
   const { index, timeMs, clusters } = store.view()
   const [cluster] = clusters.list()
@@ -69,16 +70,6 @@ export function planNewGroup(log: SurvivingLog, member: Member, wallMs: number):
     epoch,
     uncommitted: log.entries.filter((entry) => entry.index > log.hardState.commit).length,
   }
-}
-
-function storeOf(snapshot: Snapshot): Store {
-  const { store: bytes } = decodeSnapshotPayload(snapshot.data)
-  const reader = new SnapshotReader()
-  reader.feed(bytes)
-  const store = bytes.length === 0 ? new Store() : reader.finish()
-  const { index, timeMs } = store.view()
-  if (index < snapshot.index) store.apply(snapshot.index, { ...emptyStoreEntry, timeMs })
-  return store
 }
 
 /**

@@ -4,8 +4,8 @@
  * one.
  */
 
-import { readFileSync } from 'node:fs'
 import { hostname, release } from 'node:os'
+import { readText } from '../agent/runtime/containerd/read-text.ts'
 import type { Runtime } from '../agent/runtime/runtime.ts'
 import { SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -367,10 +367,6 @@ function kernelArchitecture(): string {
 }
 
 function readOsName(): string {
-  try {
-    const text = readFileSync('/etc/os-release', 'utf8')
-    return /^PRETTY_NAME="?([^"\n]*)"?$/m.exec(text)?.[1] ?? process.platform
-  } catch {
-    return process.platform
-  }
+  const text = readText('/etc/os-release')
+  return /^PRETTY_NAME="?([^"\n]*)"?$/m.exec(text)?.[1] ?? process.platform
 }

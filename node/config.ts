@@ -7,7 +7,7 @@ import { isIP } from 'node:net'
 import { parseArgs } from 'node:util'
 import { PATH_PORT_FIRST, PATH_PORTS } from '../agent/network/encryption.ts'
 import { findBytes, findNanoCpus } from '../lib/amount.ts'
-import { SwarmError } from '../lib/errors.ts'
+import { messageOf, SwarmError } from '../lib/errors.ts'
 import { parseJsonText } from '../lib/json-text.ts'
 import { decodeText } from '../lib/text-file.ts'
 import {
@@ -185,8 +185,7 @@ function parseFlags(args: readonly string[]): Values {
   try {
     return parseArgs({ args: [...args], options: OPTIONS, strict: true }).values
   } catch (cause) {
-    const text = cause instanceof Error ? cause.message : String(cause)
-    throw new SwarmError('invalid-argument', `tsswarm daemon: ${text}`, { cause })
+    throw new SwarmError('invalid-argument', `tsswarm daemon: ${messageOf(cause)}`, { cause })
   }
 }
 
@@ -368,7 +367,7 @@ function genericResourcesOf(values: Values): readonly GenericResource[] {
   try {
     return parseGenericResources(listOf(values, 'node-generic-resource'))
   } catch (cause) {
-    const text = cause instanceof Error ? cause.message : String(cause)
+    const text = messageOf(cause)
     throw new SwarmError('invalid-argument', `--node-generic-resource: ${text}`, { cause })
   }
 }

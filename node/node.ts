@@ -7,6 +7,7 @@
  * out promotions and demotions.
  */
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import type { Runtime } from '../agent/runtime/runtime.ts'
 import { SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -622,7 +623,7 @@ export class Node {
   async #untilSession(): Promise<void> {
     for (let waited = 0; waited < SESSION_MS; waited += POLL_MS) {
       if (this.#agent?.status().session === 'running') return
-      await new Promise((resolve) => setTimeout(resolve, POLL_MS))
+      await delay(POLL_MS)
     }
   }
 

@@ -4,7 +4,7 @@
  * connect to it directly, but to a swarm-wide macvlan network. On each node, that macvlan network
  * reads its settings from the local config-only network.
  */
-import { SwarmError } from '../lib/errors.ts'
+import { refusal } from '../lib/errors.ts'
 import type { IpamConfig } from './gen/specs.ts'
 
 export type ConfigNetworkSpec = {
@@ -59,8 +59,4 @@ export function parseMacvlanOptions(options: ReadonlyMap<string, string>): Macvl
   if (mode === undefined)
     throw refusal(`option macvlan_mode: "${text}" must be one of ${MODES.join(', ')}`)
   return { parent, mode }
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

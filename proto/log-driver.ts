@@ -4,7 +4,7 @@
  * `none` keep log files on the node, which `service logs` reads. Some drivers also send the lines
  * to a server, and `log-target.ts` parses their options.
  */
-import { SwarmError } from '../lib/errors.ts'
+import { refusal, SwarmError } from '../lib/errors.ts'
 import type { LogDriver } from './gen/specs.ts'
 import { checkAttributes } from './log-attributes.ts'
 import { findFlag, parseLogTarget, TARGET_OPTIONS } from './log-target.ts'
@@ -222,8 +222,4 @@ function checkFlag(text: string | undefined, field: string): void {
 
 function isTrue(text: string): boolean {
   return findFlag(text) === true
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

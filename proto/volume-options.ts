@@ -4,7 +4,7 @@
  * volume is a plain directory on its node. Managers validate the options when a service is created
  * or updated, and nodes validate them when they create a volume.
  */
-import { SwarmError } from '../lib/errors.ts'
+import { refusal, SwarmError } from '../lib/errors.ts'
 
 /** The label that Docker puts on anonymous volumes. */
 export const ANONYMOUS_LABEL = 'com.docker.volume.anonymous'
@@ -75,8 +75,4 @@ export function checkVolume({ name, options }: VolumeRequest): void {
     if (error instanceof SwarmError) throw refusal(`create ${name}: ${error.message}`)
     throw error
   }
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -10,7 +10,7 @@
  * To save allocations, the input is copied once, and all long byte arrays are views into that copy.
  */
 import protobuf from 'protobufjs/minimal.js'
-import { SwarmError } from '../lib/errors.ts'
+import { messageOf, SwarmError } from '../lib/errors.ts'
 
 /** The maximum depth of nested messages, map entries and packed lists. */
 export const DEPTH_MAX = 64
@@ -474,8 +474,7 @@ export function decode<T>(
     return read(reader, reader.openAll())
   } catch (cause) {
     if (cause instanceof SwarmError) throw cause
-    const reason = cause instanceof Error ? cause.message : String(cause)
-    throw new SwarmError('invalid-argument', `malformed ${name}: ${reason}`, { cause })
+    throw new SwarmError('invalid-argument', `malformed ${name}: ${messageOf(cause)}`, { cause })
   }
 }
 

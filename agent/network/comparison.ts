@@ -8,6 +8,7 @@
  *
  * `node/host/diagnosis.ts` reads the kernel's configuration.
  */
+import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { macOf } from '../../lib/mac.ts'
 import type {
   HeldEndpoint,
@@ -120,7 +121,7 @@ function kernelLocations({ segment, links }: KernelPart, ownAddr: string): Locat
     if (mac !== SEGMENT_MAC && mac !== '')
       locations.set(address, { mac, nodeAddr: segment?.forwards.get(mac) ?? '' })
   for (const { addresses } of links) {
-    const own = addresses.map((address) => address.split('/')[0] ?? '')
+    const own = addresses.map(withoutPrefixLength)
     const mac = own.map(macOf).find((each) => each !== undefined) ?? ''
     for (const address of own) locations.set(address, { mac, nodeAddr: ownAddr })
   }

@@ -5,6 +5,7 @@
  * Tasks have no such settings.
  */
 
+import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { macOf } from '../../lib/mac.ts'
 import type { InterfaceSettings } from '../../proto/gen/standalone.ts'
 import type { TaskLink } from './plan.ts'
@@ -67,7 +68,7 @@ export function withInterfaceSettings(segment: Segment, links: readonly TaskLink
   if (own.length === 0) return segment
   const neighbours = new Map(segment.neighbours)
   for (const { addresses, settings } of own) {
-    const plain = addresses.map((address) => address.split('/')[0] ?? '')
+    const plain = addresses.map(withoutPrefixLength)
     const mac = settings?.macAddress || (macOf(plain[0] ?? '') ?? '')
     for (const address of [...plain, ...(settings?.linkLocalAddresses ?? [])])
       neighbours.set(address, mac)

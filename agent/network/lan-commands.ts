@@ -9,6 +9,7 @@
  * interfaces tsswarm can safely remove.
  */
 import { defined } from '../../lib/assert.ts'
+import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { sha256 } from '../../lib/crypto.ts'
 import { macOf } from '../../lib/mac.ts'
 import {
@@ -42,7 +43,7 @@ export function addLanLink(change: LanLinkChange): readonly NetworkCommand[] {
   const { namespace, network, group, isWayOut } = change
   const { lan, place, settings } = network
   const [address = ''] = network.addresses
-  const own = address.split('/')[0] ?? ''
+  const own = withoutPrefixLength(address)
   const mac =
     settings?.macAddress || defined(macOf(own), 'a task has an IPv4 address on a macvlan network')
   const name = taskLinkName(place)

@@ -4,14 +4,14 @@
  * range. The range and the other settings come from a network created on that node with
  * `--config-only` (docs/networking.md).
  */
-import { defined } from '../../lib/assert.ts'
 import {
   addressAt,
   findAddress,
-  findSubnet,
   formatAddress,
+  getSubnet,
   isInSubnet,
   type Subnet,
+  withoutPrefixLength,
 } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import {
@@ -68,7 +68,7 @@ export function matchesConfig(
   { lan, addresses }: LanLink,
 ): boolean {
   const subnet = getSubnet(ipam.subnet)
-  const address = findAddress(addresses[0]?.split('/')[0] ?? '')
+  const address = findAddress(withoutPrefixLength(addresses[0] ?? ''))
   return (
     lan.parent === options.get('parent') && address !== undefined && isInSubnet(address, subnet)
   )
@@ -131,12 +131,4 @@ function findFree(
 
 function offsetIn({ address }: Subnet, value: bigint): number {
   return Number(value - address.value)
-}
-
-function getSubnet(text: string): Subnet {
-  return defined(findSubnet(text), `"${text}" is a subnet`)
-}
-
-function withoutPrefixLength(address: string): string {
-  return address.split('/')[0] ?? ''
 }

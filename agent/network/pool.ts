@@ -4,12 +4,13 @@
  * and saves that choice. 10.0.0.0/9 is left free for overlay networks, whose default address pool
  * starts there.
  */
-import { assert, defined } from '../../lib/assert.ts'
+import { assert } from '../../lib/assert.ts'
 import {
   addressAt,
   findSubnet,
   formatAddress,
   formatSubnet,
+  getSubnet,
   overlaps,
   type Subnet,
 } from '../../lib/cidr.ts'
@@ -109,10 +110,6 @@ export function indexIn(pool: string, address: string): number {
 
 function atIndex(pool: string, index: number): string {
   return formatAddress(addressAt(getSubnet(pool), index))
-}
-
-function getSubnet(text: string): Subnet {
-  return defined(findSubnet(text), `"${text}" is a subnet`)
 }
 
 /**

@@ -10,6 +10,7 @@
  * namespace instead, so that unencrypted packets cannot enter the network.
  */
 import { defined } from '../../lib/assert.ts'
+import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { macOf } from '../../lib/mac.ts'
 import {
   formatTaskEnd,
@@ -264,7 +265,7 @@ function macsOf({ addresses, settings }: SegmentLink): {
   readonly taskMac: string
   readonly segmentMac: string
 } {
-  const address = addresses.map((each) => each.split('/')[0] ?? '').find((each) => macOf(each))
+  const address = addresses.map(withoutPrefixLength).find((each) => macOf(each))
   const derived = defined(
     macOf(address ?? ''),
     'a task has an IPv4 address on each of its networks',

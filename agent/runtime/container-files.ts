@@ -2,7 +2,7 @@
  * Plans the files that contain a container's secrets and configs: their paths, owners, permissions
  * and data. The container runtime writes the files and mounts them into the container.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { SwarmError, withErrorContext } from '../../lib/errors.ts'
 import { decodeLeniently } from '../../lib/text-file.ts'
 import { type FileKind, locateFile } from '../../proto/file-target.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -64,15 +64,6 @@ export function listFiles(
     )
     return { target, uid, gid, mode, data: new TextEncoder().encode(text) }
   })
-}
-
-function withErrorContext<T>(what: string, work: () => T): T {
-  try {
-    return work()
-  } catch (cause) {
-    if (!(cause instanceof SwarmError)) throw cause
-    throw new SwarmError(cause.code, `${what}: ${cause.message}`, { cause })
-  }
 }
 
 function listReferences({

@@ -5,6 +5,7 @@
  * all of this and verifies the results.
  */
 import { parseArgs } from 'node:util'
+import { messageOf } from '../../lib/errors.ts'
 import { checkCluster } from './check.ts'
 import {
   cutPower,
@@ -199,6 +200,6 @@ function say(text: string): void {
 }
 
 main().catch((error: unknown) => {
-  process.stderr.write(`quickstart: ${error instanceof Error ? error.message : String(error)}\n`)
+  process.stderr.write(`quickstart: ${messageOf(error)}\n`)
   process.exitCode = 1
 })

@@ -3,7 +3,7 @@
  * Values may be quoted, span multiple lines, and refer to other variables. Errors never quote the
  * file's contents, because any line could be part of a password or key.
  */
-import { SwarmError } from '../errors.ts'
+import { refusal, SwarmError } from '../errors.ts'
 import { type Lookup, type Substitution, substitute } from './template.ts'
 
 const SPACE = /[^\S\n]*/y
@@ -53,7 +53,7 @@ export function parseRawVariables(
     const equals = start.indexOf('=')
     const name = equals < 0 ? start : start.slice(0, equals)
     if (name === '' || /\s/.test(name))
-      throw refuse(`${file}: line ${index + 1}: the name of the variable is empty or has a space`)
+      throw refusal(`${file}: line ${index + 1}: the name of the variable is empty or has a space`)
     const value = equals < 0 ? lookup(name) : start.slice(equals + 1)
     if (value !== undefined) found.set(name, value)
   }
@@ -162,7 +162,7 @@ class DotenvParser {
 
   #refuse(at: number, reason: string): SwarmError {
     const line = this.#text.slice(0, at).split('\n').length
-    return refuse(`${this.#source.file}: line ${line}: ${reason}`)
+    return refusal(`${this.#source.file}: line ${line}: ${reason}`)
   }
 }
 
@@ -173,8 +173,4 @@ function expandEscape(sequence: string): string {
   return code.length === 3 && Number(code) < 400 && !/[89]/.test(code)
     ? String.fromCharCode(Number.parseInt(code, 8))
     : sequence
-}
-
-function refuse(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -3,7 +3,7 @@
  * alternative (`:+`, `+`) or an error (`:?`, `?`). `$$` becomes a single `$`. Defaults may contain
  * variables too.
  */
-import { SwarmError } from '../errors.ts'
+import { refusal, type SwarmError } from '../errors.ts'
 import type { Budget } from './budget.ts'
 
 export type Lookup = (name: string) => string | undefined
@@ -32,7 +32,7 @@ const DEPTH_MAX = 50
  */
 export function substitute(template: string, substitution: Substitution, depth = 0): string {
   if (!template.includes('$')) return template
-  if (depth > DEPTH_MAX) throw refuse('invalid interpolation: its defaults are nested too deeply')
+  if (depth > DEPTH_MAX) throw refusal('invalid interpolation: its defaults are nested too deeply')
   let result = ''
   let at = 0
   for (;;) {
@@ -102,7 +102,7 @@ function expandBraces(
   const replacement = substitute(rest, substitution, depth + 1)
   if (operator.endsWith('-')) return replacement
   const reason = replacement === '' ? '' : `: ${replacement}`
-  throw refuse(`the required variable ${name} is missing a value${reason}`)
+  throw refusal(`the required variable ${name} is missing a value${reason}`)
 }
 
 function lookUp(name: string, { lookup, onMissing }: Substitution): string {
@@ -119,9 +119,5 @@ function matchAt(pattern: RegExp, text: string, at: number): string {
 function refuseTemplate(template: string, { isSecret = false }: Substitution): SwarmError {
   const shown = template.length > 60 ? `${template.slice(0, 60)}…` : template
   const where = isSecret ? '' : ` in "${shown}"`
-  return refuse(`invalid interpolation format${where}: write $$ for a dollar`)
-}
-
-function refuse(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
+  return refusal(`invalid interpolation format${where}: write $$ for a dollar`)
 }

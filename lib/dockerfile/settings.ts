@@ -4,8 +4,9 @@
  * --change` and `docker import --change` all use these rules.
  */
 import { findDuration } from '../amount.ts'
-import { SwarmError } from '../errors.ts'
+import { refusal } from '../errors.ts'
 import { type Json, type JsonObject, objectAt, textAt, textsAt } from '../json.ts'
+import { splitVariable } from '../variable.ts'
 import { formatWithHeredocs, type Instruction, parseArray, parseInstruction } from './parse.ts'
 import { type Expansion, expandWord, expandWords, splitWords } from './words.ts'
 
@@ -162,14 +163,9 @@ export function withEnv(
   config: JsonObject,
   pairs: readonly (readonly [string, string])[],
 ): JsonObject {
-  const env = new Map(textsAt(config, 'Env').map((each) => splitPair(each)))
+  const env = new Map(textsAt(config, 'Env').map(splitVariable))
   for (const [key, value] of pairs) env.set(key, value)
   return { ...config, Env: [...env].map(([key, value]) => `${key}=${value}`) }
-}
-
-export function splitPair(text: string): readonly [string, string] {
-  const at = text.indexOf('=')
-  return at < 0 ? [text, ''] : [text.slice(0, at), text.slice(at + 1)]
 }
 
 /**
@@ -241,8 +237,4 @@ function quoteList(words: readonly string[]): string {
 
 function setOf(keys: readonly string[]): JsonObject {
   return Object.fromEntries(keys.map((key) => [key, {}]))
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -2,7 +2,7 @@
  * Expands variables and removes quotes in Dockerfile arguments, like a shell. The syntax matches
  * Docker's own lexer: `$NAME`, `${NAME}`, and `${NAME:-word}` with the operators `-`, `+` and `?`.
  */
-import { SwarmError } from '../errors.ts'
+import { refusal } from '../errors.ts'
 
 export type Expansion = {
   readonly find: (name: string) => string | undefined
@@ -188,8 +188,4 @@ class Lexer {
     if (this.#word !== undefined) this.#words.push(this.#word)
     this.#word = undefined
   }
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

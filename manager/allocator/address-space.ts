@@ -7,7 +7,14 @@
  * represents both.
  */
 import { defined } from '../../lib/assert.ts'
-import { addressAt, findAddress, findSubnet, formatAddress, type Subnet } from '../../lib/cidr.ts'
+import {
+  addressAt,
+  findAddress,
+  findSubnet,
+  formatAddress,
+  type Subnet,
+  withoutPrefixLength,
+} from '../../lib/cidr.ts'
 import type { IpamConfig } from '../../proto/gen/specs.ts'
 
 export class AddressSpace {
@@ -107,7 +114,7 @@ export class AddressSpace {
   }
 
   #findOffset([first = '']: readonly string[]): number | undefined {
-    const address = findAddress(first.split('/')[0] ?? '')
+    const address = findAddress(withoutPrefixLength(first))
     const subnet = this.#subnets.find((each) => each.address.bits === address?.bits)
     if (address === undefined || subnet === undefined) return undefined
     const place = Number(address.value - subnet.address.value)

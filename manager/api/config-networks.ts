@@ -3,7 +3,7 @@
  * one node and only holds settings: subnet, address range, gateway, reserved addresses, options and
  * labels. A swarm network that refers to it uses these settings on that node (docs/networking.md).
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import { type ConfigNetworkSpec, parseMacvlanOptions } from '../../proto/config-network.ts'
 import type { NetworkSpec } from '../../proto/gen/specs.ts'
 import { checkNetworkName } from '../model/naming.ts'
@@ -48,8 +48,4 @@ export function newConfigNetwork(spec: NetworkSpec): ConfigNetworkSpec {
       `subnet ${config.subnet} must have a length from /${PREFIX_MIN} to /${PREFIX_MAX}`,
     )
   return { name, labels: annotations?.labels ?? new Map(), options, ipam: config }
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

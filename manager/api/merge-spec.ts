@@ -54,8 +54,12 @@ export function mergeSpecs(specs: {
  * credentials therefore do not mean that the client wants to remove them.
  */
 function withAuthOf(asked: ServiceSpec, read: ServiceSpec): ServiceSpec {
-  const registryAuth = read.task?.container?.registryAuth ?? ''
-  const { task } = asked
-  if (task?.container === undefined || task.container.registryAuth !== '') return asked
-  return { ...asked, task: { ...task, container: { ...task.container, registryAuth } } }
+  return withRegistryAuth(asked, read.task?.container?.registryAuth ?? '')
+}
+
+/** Returns the spec with these registry credentials, unless it already has some. */
+export function withRegistryAuth(spec: ServiceSpec, registryAuth: string): ServiceSpec {
+  const { task } = spec
+  if (task?.container === undefined || task.container.registryAuth !== '') return spec
+  return { ...spec, task: { ...task, container: { ...task.container, registryAuth } } }
 }

@@ -4,7 +4,7 @@
  * lack of a free subnet. Error messages match Docker Swarm's where it has an equivalent.
  */
 import { findAddress, findSubnet, isInSubnet, overlaps, type Subnet } from '../../lib/cidr.ts'
-import { type Code, SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import { ENCRYPTED_OPTION } from '../../proto/encryption.ts'
 import type { NetworkCreate, NetworkRemove, NetworkRotateKeys } from '../../proto/gen/control.ts'
@@ -243,8 +243,4 @@ export function checkIpamConfig({ subnet: text, range, gateway, auxiliary }: Ipa
       throw refusal(`IPAM: address "${address}" is not in subnet ${text}`)
   }
   return subnet
-}
-
-function refusal(message: string, code: Code = 'invalid-argument'): SwarmError {
-  return new SwarmError(code, message)
 }

@@ -41,6 +41,7 @@ import type { Handle, HandlerContext } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { checkNoCycle, forgetRemoved, listChanged, restartDependents } from './dependencies.ts'
+import { withRegistryAuth } from './merge-spec.ts'
 import { newRandomName } from './random-name.ts'
 import { checkServiceSpec } from './validate.ts'
 import { checkStopAfter } from './validate-disconnect.ts'
@@ -318,12 +319,6 @@ function findRegistryAuth(service: Service, from: number): string {
     )
   const spec = from === 1 ? service.previousSpec : service.spec
   return spec?.task?.container?.registryAuth ?? ''
-}
-
-function withRegistryAuth(spec: ServiceSpec, registryAuth: string): ServiceSpec {
-  const { task } = spec
-  if (task?.container === undefined || task.container.registryAuth !== '') return spec
-  return { ...spec, task: { ...task, container: { ...task.container, registryAuth } } }
 }
 
 function withName(spec: ServiceSpec, name: string): ServiceSpec {

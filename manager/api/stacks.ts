@@ -5,7 +5,7 @@
  * deployment is stored as a revision that users can roll back to.
  */
 import { isEqual } from '../../lib/equal.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import type { FileKind } from '../../proto/file-target.ts'
 import type {
   ObjectChange,
@@ -493,8 +493,4 @@ function nameOf(
 
 function missing(name: string): SwarmError {
   return new SwarmError('not-found', `there is no stack ${name} with stored revisions`)
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

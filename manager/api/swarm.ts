@@ -4,7 +4,7 @@
  * `manager/ca`.
  */
 import { DAY_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { Random } from '../../lib/random.ts'
 import type { ClusterCreate, ClusterUpdate } from '../../proto/gen/control.ts'
@@ -165,8 +165,4 @@ function checkHasSigner(spec: ClusterSpec, rootCa: RootCa = emptyRootCa): void {
   throw refusal(
     'CAConfig.ExternalCAs: certificates could not be signed, because the managers do not have the key of the root: keep an authority that signs with it, or rotate the root first',
   )
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -4,7 +4,7 @@
  * Docker's. Node-specific conditions, such as whether a directory exists, are checked later on the
  * node.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal, type SwarmError } from '../../lib/errors.ts'
 import type { Mount } from '../../proto/gen/specs.ts'
 import { findVolumeDevice } from '../../proto/volume-options.ts'
 
@@ -47,8 +47,4 @@ function isLocal(path: string): boolean {
 
 function invalidVolume(reason: string): SwarmError {
   return refusal(`invalid mount config for type "volume": ${reason}`)
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

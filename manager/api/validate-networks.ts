@@ -4,7 +4,7 @@
  * rejected.
  */
 import { addressAt, findAddress, findSubnet, formatAddress, isInSubnet } from '../../lib/cidr.ts'
-import { type Code, SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import type { Network } from '../../proto/gen/objects.ts'
 import type { NetworkAttachment, ServiceSpec } from '../../proto/gen/specs.ts'
 import { parseLinkOptions } from '../../proto/link-options.ts'
@@ -129,8 +129,4 @@ function checkFixed(network: Network, text: string): void {
 
 function nameOf(network: Network | undefined): string {
   return network?.spec?.annotations?.name ?? ''
-}
-
-function refusal(message: string, code: Code = 'invalid-argument'): SwarmError {
-  return new SwarmError(code, message)
 }

@@ -3,7 +3,7 @@
  * affinities, generic resources and the disruption budget. As in Docker Swarm, a preference for a
  * node label is accepted even if no node has that label.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import { type DisruptionBudget, emptyPlacement, type ServiceSpec } from '../../proto/gen/specs.ts'
 import type { GenericResource } from '../../proto/gen/types.ts'
 import { parseConstraints } from '../model/constraint.ts'
@@ -77,8 +77,4 @@ function checkBudget(budget: DisruptionBudget | undefined, mode: ServiceSpec['mo
 function checkCount(field: string, list: readonly unknown[], max: number): void {
   if (list.length > max)
     throw refusal(`${field}: ${list.length} entries exceed the limit of ${max}`)
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

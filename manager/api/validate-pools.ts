@@ -3,7 +3,7 @@
  * changed later.
  */
 import { findSubnet, overlaps } from '../../lib/cidr.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import type { Cluster } from '../../proto/gen/objects.ts'
 import { DEFAULT_SUBNET_SIZE } from '../model/networks.ts'
 
@@ -32,8 +32,4 @@ export function checkPools({
     const other = pools.slice(0, at).find((each) => overlaps(each.pool, pool))
     if (other !== undefined) throw refusal(`DefaultAddrPool: ${text} overlaps with ${other.text}`)
   }
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

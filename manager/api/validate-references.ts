@@ -3,7 +3,7 @@
  * container. A secret or config in use by a service cannot be removed. Error messages match Docker
  * Swarm's where it has an equivalent.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import { type FileKind, locateFile } from '../../proto/file-target.ts'
 import type { ContainerSpec, FileReference, ServiceSpec } from '../../proto/gen/specs.ts'
 import {
@@ -79,8 +79,4 @@ export function checkUnused(view: View, kind: FileKind, ids: readonly string[]):
   const name = view[TABLES[kind]].get(id)?.spec?.annotations?.name ?? id
   const which = users.length > 1 ? 'services' : 'service'
   throw refusal(`${kind} '${name}' is in use by the following ${which}: ${users.join(', ')}`)
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -4,7 +4,7 @@
  * file looks only at the spec itself. Conflicts with other objects, such as a duplicate name, are
  * detected elsewhere.
  */
-import { type Code, SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import { parseReference } from '../../lib/image-reference.ts'
 import { trimEndOf } from '../../lib/trim-end.ts'
 import { findCapability } from '../../proto/capability.ts'
@@ -292,8 +292,4 @@ function checkEndpoint({ mode, ports }: EndpointSpec): void {
 
 function hasZero(text: string): boolean {
   return text.includes('\0')
-}
-
-function refusal(message: string, code: Code = 'invalid-argument'): SwarmError {
-  return new SwarmError(code, message)
 }

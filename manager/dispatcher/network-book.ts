@@ -7,6 +7,7 @@
  * All of a manager's sessions share one NetworkBook. It receives every change to the store and
  * reports which networks are affected. `session-networks.ts` selects the data for each node.
  */
+import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { isEncrypted } from '../../proto/encryption.ts'
 import type { Endpoint, NetworkService, NodePath } from '../../proto/gen/dispatcher.ts'
@@ -413,8 +414,4 @@ function serviceOf(service: Service, { networkId, addresses }: NetworkAddress): 
     ports: listPorts(service),
     stack: service.spec?.annotations?.labels.get(STACK_LABEL) ?? '',
   }
-}
-
-function withoutPrefixLength(address: string): string {
-  return address.split('/')[0] ?? ''
 }

@@ -8,7 +8,7 @@
  */
 import { findAddress, findHostAddress, findSubnet, formatSubnet } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { formatReference, parseReference } from '../../lib/image-reference.ts'
+import { isFullName } from '../../lib/image-reference.ts'
 import { isPathKey } from '../../proto/encryption.ts'
 import type { Node, NodeDescription } from '../../proto/gen/objects.ts'
 import { isStandaloneId } from '../../proto/standalone-id.ts'
@@ -109,14 +109,6 @@ function checkImages({ imagePort, loadedImages }: NodeDescription): void {
   )
   if (wrong !== undefined)
     throw refusal('loaded_images', `${JSON.stringify(wrong.name)} is not an image with its digest`)
-}
-
-function isFullName(name: string): boolean {
-  try {
-    return formatReference(parseReference(name)) === name
-  } catch {
-    return false
-  }
 }
 
 function isRoute(text: string): boolean {

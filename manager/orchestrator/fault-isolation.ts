@@ -3,6 +3,7 @@
  * that object is skipped and the reconciler continues with the rest. The leader reports the
  * exception. Reconcilers have no expected errors, so every exception is a bug.
  */
+import { messageOf } from '../../lib/errors.ts'
 import type { Change } from '../store/change.ts'
 import type { Problem } from '../store/round.ts'
 import type { TableName } from '../store/view.ts'
@@ -30,7 +31,7 @@ export function isolated<T>(
     try {
       for (const change of reconcileOne(object)) changes.push(change)
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error)
+      const reason = messageOf(error)
       problems.push({ ...subjectOf(object), reason })
     }
   }

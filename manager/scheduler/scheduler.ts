@@ -9,6 +9,7 @@
  * in several steps. Control loops are normally notified of every change. The scheduler is not
  * notified of its own changes (`Loop.knowsOwn`), because it records them in the index at once.
  */
+import { messageOf } from '../../lib/errors.ts'
 import type { Outcome, Problem, Round } from '../store/round.ts'
 import { ClusterIndex } from './cluster-index.ts'
 import { type GroupStatus, newWork, placeGroup } from './place.ts'
@@ -74,7 +75,7 @@ export class Scheduler {
       } catch (error) {
         // Placing this group of tasks threw an exception. Report it, and do not retry the group
         // until a new task is added to it.
-        const reason = error instanceof Error ? error.message : String(error)
+        const reason = messageOf(error)
         problems.push({ table: 'services', id: group.service.id, reason })
       }
     }

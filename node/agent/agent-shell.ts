@@ -3,13 +3,13 @@
  * manager, starts and stops tasks through a Runtime, stores the agent's encrypted state on disk,
  * and reads log files on request. All decisions are made by the state machine (in `agent/`).
  */
-import { readFileSync } from 'node:fs'
 import { Agent, type AgentOutput } from '../../agent/agent.ts'
 import type { ProbeResult } from '../../agent/health.ts'
 import type { NetworkUpdate } from '../../agent/networks.ts'
+import { readText } from '../../agent/runtime/containerd/read-text.ts'
 import type { PullProgress, Runtime } from '../../agent/runtime/runtime.ts'
 import type { Operation, OperationResult } from '../../agent/task.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { Log } from '../../lib/log.ts'
 import { isRemovalRefusal } from '../../manager/ca/authorize.ts'
@@ -433,16 +433,12 @@ export class AgentShell implements LoopPart {
 
 function toSwarmError(error: unknown): SwarmError {
   if (error instanceof SwarmError) return error
-  return new SwarmError('internal', error instanceof Error ? error.message : String(error), {
+  return new SwarmError('internal', messageOf(error), {
     cause: error,
   })
 }
 
 /** Returns an id that changes with each boot, or an empty string if the kernel has none. */
 function readBootId(): string {
-  try {
-    return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
-  } catch {
-    return ''
-  }
+  return readText('/proc/sys/kernel/random/boot_id').trim()
 }

@@ -1,6 +1,6 @@
 /** Parses the daemon's settings for the audit log (docs/access.md). */
 import { DAY_UNITS, findBytes, findDuration } from '../../lib/amount.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import type { LogDriver } from '../../proto/gen/specs.ts'
 import { isServerDriver, parseLogDriver } from '../../proto/log-driver.ts'
 
@@ -50,8 +50,4 @@ function parseDriver({ driver: name, options }: AuditFlags): LogDriver | undefin
   const driver = { name, options: new Map(pairs) }
   parseLogDriver(driver, '--audit-log-driver')
   return driver
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -19,7 +19,7 @@ import {
 } from '../../lib/dockerfile/parse.ts'
 import { applySetting, isSetting, parseCommand, shellOf } from '../../lib/dockerfile/settings.ts'
 import { expandWord, splitWords } from '../../lib/dockerfile/words.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
 import { formatReference, parseReference } from '../../lib/image-reference.ts'
 import { textAt, textsAt } from '../../lib/json.ts'
 import { type BuildEvent, BuildFailure, type BuildRequest } from '../../manager/api/local-builds.ts'
@@ -403,7 +403,7 @@ export class Build {
     try {
       return (await this.#options.images.get(reference)).image.id
     } catch (error) {
-      if (error instanceof SwarmError && error.code === 'not-found') return undefined
+      if (isCode(error, 'not-found')) return undefined
       throw error
     }
   }
@@ -491,8 +491,4 @@ export class Build {
 
 function isImageId(reference: string): boolean {
   return /^(?:sha256:)?[0-9a-f]{64}$/.test(reference)
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -7,7 +7,7 @@ import { resolveUser } from '../../agent/runtime/containerd/spec/user.ts'
 import type { BuildImage, ImageBuild, StepFiles } from '../../agent/runtime/image-building.ts'
 import { type Instruction, parseArray } from '../../lib/dockerfile/parse.ts'
 import { type Expansion, expandText, expandWord, splitWords } from '../../lib/dockerfile/words.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import type { BuildRequest } from '../../manager/api/local-builds.ts'
 import type { Files } from './client-files.ts'
 import type { Context, HostPrograms } from './context.ts'
@@ -192,8 +192,4 @@ export async function findOwner(root: string, owner: string): Promise<Owner> {
   const passwd = await readFileInRoot(root, '/etc/passwd')
   const files = { passwd, group: await readFileInRoot(root, '/etc/group') }
   return resolveUser(owner, files)
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

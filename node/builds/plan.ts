@@ -5,7 +5,7 @@
  */
 import { type Dockerfile, type Instruction, parseInstruction } from '../../lib/dockerfile/parse.ts'
 import { expandWord } from '../../lib/dockerfile/words.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 
 export type Plan = {
   /** The ARG instructions before the first FROM. */
@@ -135,8 +135,4 @@ function parseFrom({ text, line }: Instruction): Pick<PlannedStage, 'base' | 'na
 function quote(text: string, escapeChar: string): string {
   const isSpecial = (char: string): boolean => char === '"' || char === '$' || char === escapeChar
   return `"${[...text].map((char) => (isSpecial(char) ? escapeChar + char : char)).join('')}"`
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -8,7 +8,7 @@ import { basename, join } from 'node:path'
 import type { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
 import type { ImageBuild } from '../../agent/runtime/image-building.ts'
 import { joinPath } from '../../lib/dockerfile/settings.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import type { JsonObject } from '../../lib/json.ts'
 import type { BuildxInputs } from '../../manager/api/local-builds.ts'
 import type { LocalVolumes } from '../../proto/node-stores.ts'
@@ -231,8 +231,4 @@ function isWritable(options: Options, byDefault: boolean): boolean {
 /** Parses a boolean mount option. An option without a value counts as true. */
 function isOn(value: string | undefined): boolean {
   return value !== undefined && /^(?:|1|t|true)$/i.test(value)
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

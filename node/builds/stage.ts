@@ -3,9 +3,10 @@
  * Dockerfile instruction changes the config or the files, and so produces the next image.
  */
 import type { BuildImage } from '../../agent/runtime/image-building.ts'
-import { splitPair, withEnv } from '../../lib/dockerfile/settings.ts'
+import { withEnv } from '../../lib/dockerfile/settings.ts'
 import type { Expansion } from '../../lib/dockerfile/words.ts'
 import { type JsonObject, objectAt, textAt, textsAt } from '../../lib/json.ts'
+import { splitVariable } from '../../lib/variable.ts'
 import type { BuildArgs } from './build-args.ts'
 
 const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
@@ -39,7 +40,7 @@ export function newStage(name: string, image: BuildImage | undefined, document: 
 }
 
 export function envOf({ config }: Stage): ReadonlyMap<string, string> {
-  return new Map(textsAt(config, 'Env').map(splitPair))
+  return new Map(textsAt(config, 'Env').map(splitVariable))
 }
 
 /**

@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
 import { Fields } from '../../lib/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
+import { systemCodeOf } from '../../lib/system-error.ts'
 import type { LocalNetworks } from '../../manager/api/backend.ts'
 import type { ConfigNetwork, ConfigNetworkSpec } from '../../proto/config-network.ts'
 
@@ -112,7 +113,7 @@ function readNetworks(path: string): readonly ConfigNetwork[] {
   } catch (error) {
     // Treat only a missing file as an empty list. If an I/O error counted as empty too, the next
     // change would overwrite the file and lose its networks.
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return []
+    if (systemCodeOf(error) === 'ENOENT') return []
     throw error
   }
   return new Fields(JSON.parse(text)).objects('networks', readNetwork)

@@ -29,7 +29,8 @@ import { pathLinkName, pathsName } from '../../agent/network/names.ts'
 import { sanitizeTable } from '../../agent/network/sanitize-table.ts'
 import type { PathsDescription } from '../../agent/runtime/containerd/host.ts'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { withoutPrefixLength } from '../../lib/cidr.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { PathKey } from '../../proto/gen/objects.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
@@ -275,7 +276,7 @@ export class Encryption {
       if (exitCode !== 0) throw newCommandFailure(argv, stderr)
       return stdout
     } catch (error) {
-      if (error instanceof SwarmError && error.code === 'not-found')
+      if (isCode(error, 'not-found'))
         throw new SwarmError(
           'failed-precondition',
           `encrypted networks need ${argv[0]} on this node: install wireguard-tools, and wireguard-go where the kernel has no WireGuard`,
@@ -295,6 +296,6 @@ function listKeys(links: readonly PathLink[]): readonly PathKey[] {
  */
 function parsePeer(line: string): readonly [string, PathPeer] {
   const [key = '', , endpoint = '', addresses = '', metS = '0'] = line.split('\t')
-  const address = addresses.split('/')[0] ?? ''
+  const address = withoutPrefixLength(addresses)
   return [key, { endpoint, address, isMet: Number(metS) > 0 }]
 }

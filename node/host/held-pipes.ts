@@ -8,6 +8,7 @@
  */
 import { closeSync, constants, existsSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
+import { systemCodeOf } from '../../lib/system-error.ts'
 
 export class HeldPipes {
   readonly #files = new Map<string, readonly number[]>()
@@ -49,7 +50,7 @@ function openPipe(path: string): readonly number[] {
     // Opening a FIFO read-write never blocks waiting for another process.
     return [openSync(path, constants.O_RDWR | constants.O_NONBLOCK)]
   } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return []
+    if (systemCodeOf(error) === 'ENOENT') return []
     throw error
   }
 }

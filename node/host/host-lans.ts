@@ -5,6 +5,7 @@
  * to tasks in ascending order.
  */
 import { hasParent, type LanLink, newLanLink } from '../../agent/network/lan.ts'
+import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { ConfigNetwork } from '../../proto/config-network.ts'
 import type { Network } from '../../proto/gen/objects.ts'
@@ -50,7 +51,7 @@ export class HostLans {
       )
     const last = this.#lastAddresses.get(parent)
     const link = newLanLink({ networkId: id, place }, config, { others: host.others, last })
-    this.#lastAddresses.set(parent, link.addresses[0]?.split('/')[0] ?? '')
+    this.#lastAddresses.set(parent, withoutPrefixLength(link.addresses[0] ?? ''))
     return link
   }
 }

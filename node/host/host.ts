@@ -3,7 +3,6 @@
  * networking in the kernel. It delegates logs, commands and published ports to the keeper, the
  * daemon's helper process.
  */
-import { readFileSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import { findAssignedAddress } from '../../agent/attachments.ts'
 import { PATH_PORT_FIRST } from '../../agent/network/encryption.ts'
@@ -22,6 +21,7 @@ import type {
   RunOptions,
   RunResult,
 } from '../../agent/runtime/containerd/host.ts'
+import { readText } from '../../agent/runtime/containerd/read-text.ts'
 import type { BridgeNetworks, DesiredNetworks } from '../../agent/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -426,13 +426,5 @@ export class KeeperHost implements Host {
       `port ${targetPort}/${protocol} is published on ${place}: add it, or use a constraint to limit the service to nodes ` +
         'that have it',
     )
-  }
-}
-
-function readText(path: string): string {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch {
-    return ''
   }
 }

@@ -4,8 +4,9 @@
  * (`docs/logs.md`). Without it, the shim would copy all output in small blocks, slowing down
  * containers that log heavily.
  */
-import { chmodSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { readText } from '../../agent/runtime/containerd/read-text.ts'
 import { isNoSpace } from '../io/disk-space.ts'
 import type { HostPaths } from '../keeper/host-paths.ts'
 import type { KeeperClient } from './keeper-client.ts'
@@ -63,13 +64,5 @@ function write(path: string, program: string): boolean {
     if (!isNoSpace(error)) throw error
     rmSync(`${path}.new`, { force: true })
     return false
-  }
-}
-
-function readText(path: string): string | undefined {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch {
-    return undefined
   }
 }

@@ -4,12 +4,13 @@
  * - The interfaces that had IP forwarding turned off before tsswarm enabled it. The host must still
  *   not forward packets between them.
  */
-import { readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type ClosedLinks, findClosedLinks, NONE_CLOSED } from '../../agent/network/closed-links.ts'
 import type { Kernel, KernelView } from '../../agent/network/kernel.ts'
 import { choosePool, gatewayOf, isFree, poolOf } from '../../agent/network/pool.ts'
 import { Fields } from '../../lib/json-fields.ts'
+import { replaceFile } from '../io/safe-file.ts'
 
 const STORED_FILE = 'network.json'
 
@@ -78,7 +79,5 @@ function readStored({ stateDirectory }: StoreOptions): StoredNetwork | undefined
 }
 
 function writeStored({ stateDirectory }: StoreOptions, place: StoredNetwork): void {
-  const path = join(stateDirectory, STORED_FILE)
-  writeFileSync(`${path}.new`, JSON.stringify(place), { mode: 0o600 })
-  renameSync(`${path}.new`, path)
+  replaceFile(join(stateDirectory, STORED_FILE), JSON.stringify(place))
 }

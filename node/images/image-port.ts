@@ -6,6 +6,7 @@
  * If another program is using the port, the worker still runs, and other nodes get their images
  * elsewhere.
  */
+import { messageOf } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
 import type { TransportIdentity } from '../io/raft-transport.ts'
@@ -63,7 +64,7 @@ export class ImagePort {
       await this.close()
       const isFirst = this.#retryAtMs === 0
       this.#retryAtMs = performance.now() + RETRY_MS
-      const reason = error instanceof Error ? error.message : String(error)
+      const reason = messageOf(error)
       if (isFirst) log.warn({ listen, reason }, 'cannot serve images to other nodes')
     }
   }

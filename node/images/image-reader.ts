@@ -9,7 +9,7 @@ import type {
   ImagePeer,
   ImagePeers,
 } from '../../agent/runtime/image-sharing.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import {
   type ImagePeer as FoundPeer,
@@ -132,8 +132,7 @@ export class ImageReader implements ImagePeers {
   async #untilFound(nodeId: string, messages: AsyncIterator<ImagePart>): Promise<ImagePart> {
     const { answerMs, silenceMs, stallMs } = this.#timeouts
     let message = await next(messages, answerMs).catch((error: unknown) => {
-      if (error instanceof SwarmError && error.code === 'unavailable')
-        this.#avoidUntilMs.set(nodeId, performance.now() + AVOID_MS)
+      if (isCode(error, 'unavailable')) this.#avoidUntilMs.set(nodeId, performance.now() + AVOID_MS)
       throw error
     })
     this.#avoidUntilMs.delete(nodeId)

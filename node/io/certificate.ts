@@ -126,7 +126,8 @@ function isSignedBy(certificatePem: string, issuerPem: string): boolean {
   return parse(certificatePem).verify(parse(issuerPem).publicKey)
 }
 
-function withNewline(pem: string): string {
+/** Returns the PEM text with exactly one newline at its end. */
+export function withNewline(pem: string): string {
   return `${pem.trimEnd()}\n`
 }
 

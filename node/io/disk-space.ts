@@ -3,13 +3,14 @@
  * a new task.
  */
 import { statfs } from 'node:fs/promises'
+import { systemCodeOf } from '../../lib/system-error.ts'
 
 const FREE_BYTES_MIN: number = 16 * 1024 * 1024
 const FREE_FILES_MIN = 100
 
 /** Returns whether the error means that a disk is full or a quota is exceeded. */
 export function isNoSpace(error: unknown): boolean {
-  const code = error instanceof Error && 'code' in error ? error.code : undefined
+  const code = systemCodeOf(error)
   return code === 'ENOSPC' || code === 'EDQUOT'
 }
 

@@ -5,6 +5,7 @@
  */
 import { request } from 'node:https'
 import { SwarmError } from '../../lib/errors.ts'
+import { parseJson } from '../../lib/json.ts'
 import type { CertificateClaims, ExternalSigner } from '../../manager/ca/signer.ts'
 import { isIssuedBy, namesOf, readClaims, unitOf } from './certificate.ts'
 import type { TransportIdentity } from './raft-transport.ts'
@@ -44,18 +45,10 @@ function claimsMatch(has: CertificateClaims, wanted: CertificateClaims): boolean
  * {"certificate": "…"}}`.
  */
 function findCertificate(answer: string): string {
-  const { success, result, errors }: Readonly<Record<string, unknown>> = Object(parse(answer))
+  const { success, result, errors }: Readonly<Record<string, unknown>> = Object(parseJson(answer))
   const { certificate }: { readonly certificate?: unknown } = Object(result)
   if (success === true && typeof certificate === 'string') return certificate
   throw refusal(`it answered ${JSON.stringify(errors ?? answer.slice(0, 200))}`)
-}
-
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
 }
 
 type TlsFiles = { readonly cert: string; readonly key: string; readonly ca: string[] }

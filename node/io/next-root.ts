@@ -13,7 +13,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { BACKDATE_MS } from '../../manager/ca/certificate-life.ts'
 import type { CertificateClaims, KeyAndCertificate, Signer } from '../../manager/ca/signer.ts'
 import type { NextRoot } from '../../proto/gen/objects.ts'
-import { digestOf } from './certificate.ts'
+import { digestOf, withNewline } from './certificate.ts'
 
 const HANDSHAKE_MS = 5_000
 const LIFE_MS = 24 * 3_600_000
@@ -142,8 +142,4 @@ function refusal(message: string): SwarmError {
     'invalid-argument',
     `the root of the swarm: ${message}. Nothing was changed`,
   )
-}
-
-function withNewline(pem: string): string {
-  return `${pem.trimEnd()}\n`
 }

@@ -5,6 +5,7 @@
 import { readdir, readFile, readlink } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { SwarmError } from '../../lib/errors.ts'
+import { systemCodeOf } from '../../lib/system-error.ts'
 import { type Address, formatAddress } from '../address.ts'
 
 const TCP_LISTEN = '0A'
@@ -32,7 +33,7 @@ export async function requirePorts(addresses: readonly Address[]): Promise<void>
  * Returns the original error if there is nothing to add.
  */
 export async function explainListenError(error: Error, address: Address): Promise<Error> {
-  const code = 'code' in error ? error.code : undefined
+  const code = systemCodeOf(error)
   const { host, port } = address
   if (code === 'EADDRINUSE') {
     const holder = await findHolder(port)

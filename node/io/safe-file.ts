@@ -1,8 +1,17 @@
 /**
- * Writes small files so that they survive a power failure. It writes a temporary file, syncs and
- * renames it, and then syncs the directory. Files have mode 0600.
+ * Replaces small files by writing a temporary file and renaming it. To survive a power failure, the
+ * file and its directory must also be synced, which `writeFileSafely` does. Files have mode 0600.
  */
-import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from 'node:fs'
+import {
+  closeSync,
+  existsSync,
+  fsyncSync,
+  openSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs'
 import { dirname } from 'node:path'
 
 /**
@@ -18,6 +27,12 @@ export function writeFileSafely(path: string, content: string | Uint8Array): voi
   })
   renameSync(temporary, path)
   withFile(dirname(path), 'r', fsyncSync)
+}
+
+/** Replaces the file's contents without syncing. A reader never sees a half-written file. */
+export function replaceFile(path: string, text: string): void {
+  writeFileSync(`${path}.new`, text, { mode: 0o600 })
+  renameSync(`${path}.new`, path)
 }
 
 /** Removes the file durably. Does nothing if it does not exist. */

@@ -9,6 +9,7 @@
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { SwarmError } from '../../lib/errors.ts'
+import { systemCodeOf } from '../../lib/system-error.ts'
 import { proxyDatagrams } from './datagram-proxy.ts'
 import type { HostPort } from './protocol.ts'
 
@@ -182,7 +183,8 @@ async function listenOn(server: Server, port: HostPort, address: string): Promis
   try {
     return await listen(server, port, address)
   } catch (error) {
-    const isWithoutIpv6 = address === ANY_ADDRESS && hasCode(error, 'EAFNOSUPPORT', 'EADDRNOTAVAIL')
+    const isWithoutIpv6 =
+      address === ANY_ADDRESS && ['EAFNOSUPPORT', 'EADDRNOTAVAIL'].includes(systemCodeOf(error))
     if (!isWithoutIpv6) throw newBindError(port, error)
   }
   try {
@@ -214,7 +216,8 @@ async function openUdp(
     socket = await bindUdp(port, address)
   } catch (error) {
     const isWithoutIpv6 =
-      address === ANY_ADDRESS && hasCode(error, 'EAFNOSUPPORT', 'EADDRNOTAVAIL', 'EINVAL')
+      address === ANY_ADDRESS &&
+      ['EAFNOSUPPORT', 'EADDRNOTAVAIL', 'EINVAL'].includes(systemCodeOf(error))
     if (!isWithoutIpv6) throw newBindError(port, error)
     socket = await bindUdp(port, '0.0.0.0').catch((cause: unknown) => {
       throw newBindError(port, cause)
@@ -248,16 +251,7 @@ function ignore(): void {}
 
 function newBindError(port: HostPort, cause: unknown): SwarmError {
   const name = `port ${port.publishedPort}/${port.protocol}`
-  return hasCode(cause, 'EADDRINUSE')
+  return systemCodeOf(cause) === 'EADDRINUSE'
     ? new SwarmError('already-exists', `${name} is in use on this node`, { cause })
     : new SwarmError('failed-precondition', `${name} cannot be opened: ${String(cause)}`, { cause })
-}
-
-function hasCode(error: unknown, ...codes: readonly string[]): boolean {
-  return (
-    error instanceof Error &&
-    'code' in error &&
-    typeof error.code === 'string' &&
-    codes.includes(error.code)
-  )
 }

@@ -39,6 +39,7 @@ import {
 import { SwarmError } from '../../lib/errors.ts'
 import { Fields } from '../../lib/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
+import { systemCodeOf } from '../../lib/system-error.ts'
 import { LOG_LIMITS, type LogLimits } from '../../proto/log-driver.ts'
 import type { CommandRunner } from './command-runner.ts'
 import {
@@ -523,7 +524,7 @@ function readAvailable(file: number, buffer: Uint8Array): number {
     // Pass all optional arguments to `readSync`, because computing their defaults takes time.
     return readSync(file, buffer, 0, buffer.length, -1)
   } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'EAGAIN') return 0
+    if (systemCodeOf(error) === 'EAGAIN') return 0
     throw error
   }
 }

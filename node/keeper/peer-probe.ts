@@ -10,6 +10,7 @@
 import { createSocket, type Socket } from 'node:dgram'
 import { isIPv6 } from 'node:net'
 import { type Peers, Reachability } from '../../agent/network/reachability.ts'
+import { systemCodeOf } from '../../lib/system-error.ts'
 import { systemRandom } from '../io/random.ts'
 
 /**
@@ -70,7 +71,7 @@ export class PeerProbe {
   }
 
   #noteError(address: string, error: Error | null): void {
-    if (error === null || !('code' in error) || error.code !== REFUSED) return
+    if (systemCodeOf(error) !== REFUSED) return
     this.#reachability.recordReply(address, performance.now())
     this.#notify()
   }

@@ -3,10 +3,11 @@
  * file, so that a restarted keeper can reopen them. `held-port.ts` opens and forwards a single
  * port.
  */
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { Fields } from '../../lib/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
+import { replaceFile } from '../io/safe-file.ts'
 import { HeldPort } from './held-port.ts'
 import { type HostPort, readTaskPorts, type TaskPorts } from './protocol.ts'
 
@@ -109,9 +110,7 @@ export class PortHolder {
   }
 
   #save(request: TaskPorts): void {
-    const path = join(this.#directory, `${request.taskId}.json`)
-    writeFileSync(`${path}.new`, JSON.stringify(request), { mode: 0o600 })
-    renameSync(`${path}.new`, path)
+    replaceFile(join(this.#directory, `${request.taskId}.json`), JSON.stringify(request))
   }
 
   #closeAll(ports: readonly HeldPort[]): void {

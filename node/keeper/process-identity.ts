@@ -4,6 +4,7 @@
  * /proc, only the PID is compared.
  */
 import { existsSync, readFileSync } from 'node:fs'
+import { systemCodeOf } from '../../lib/system-error.ts'
 
 export type ProcessIdentity = {
   readonly pid: number
@@ -25,7 +26,7 @@ export function isAlive(identity: ProcessIdentity): boolean {
     process.kill(identity.pid, 0)
   } catch (error) {
     // The error EPERM means that the process exists but belongs to another user.
-    return error instanceof Error && 'code' in error && error.code === 'EPERM'
+    return systemCodeOf(error) === 'EPERM'
   }
   const stat = readStat(identity.pid)
   return stat === undefined || (stat.startTime === identity.startTime && stat.state !== 'Z')

@@ -9,6 +9,7 @@ import { LimitedOutput } from '../../agent/runtime/limited-output.ts'
 import type { ProcessProbe } from '../../agent/runtime/process.ts'
 import type { ProbeOutcome } from '../../agent/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { splitVariable } from '../../lib/variable.ts'
 
 export class ProcessProbes {
   /** Each task's running health check, keyed by task id. */
@@ -79,9 +80,4 @@ function killGroup({ pid }: ChildProcess): void {
   } catch {
     // The health check's processes have already exited, so there is nothing to kill.
   }
-}
-
-function splitVariable(variable: string): readonly [string, string] {
-  const at = variable.indexOf('=')
-  return at < 0 ? [variable, ''] : [variable.slice(0, at), variable.slice(at + 1)]
 }

@@ -19,7 +19,6 @@ import {
   openSync,
   readdirSync,
   readFileSync,
-  renameSync,
   rmSync,
   writeFileSync,
 } from 'node:fs'
@@ -28,6 +27,8 @@ import { join } from 'node:path'
 import type { ProcessStatus } from '../../agent/runtime/process.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { Fields } from '../../lib/json-fields.ts'
+import { splitVariable } from '../../lib/variable.ts'
+import { replaceFile } from '../io/safe-file.ts'
 import { identityOf, isAlive, type ProcessIdentity } from './process-identity.ts'
 import type { StartProcessRequest } from './protocol.ts'
 
@@ -98,7 +99,7 @@ export class ProcessTable {
     try {
       const { label } = request
       const record = { ...identityOf(this.#spawn(request, output)), label }
-      writeAtomically(this.#path(taskId, 'process.json'), record)
+      replaceFile(this.#path(taskId, 'process.json'), JSON.stringify(record))
       this.#running.set(taskId, record)
     } catch (error) {
       rmSync(this.#path(taskId), { recursive: true, force: true })
@@ -222,13 +223,14 @@ export class ProcessTable {
     const record = this.#running.get(taskId)
     if (record === undefined) return
     const exitCode = this.#exitCode(taskId, waiterCode)
-    writeAtomically(this.#path(taskId, 'exit.json'), {
+    const ended = {
       label: record.label,
       pid: record.pid,
       exitCode: exitCode ?? -1,
       error: exitCode === undefined ? 'exit code lost' : '',
       exitedAtMs: Date.now(),
-    })
+    }
+    replaceFile(this.#path(taskId, 'exit.json'), JSON.stringify(ended))
     this.#running.delete(taskId)
     this.#adopted.delete(taskId)
     this.#onExit(this.status(taskId))
@@ -260,14 +262,4 @@ export class ProcessTable {
   #path(taskId: string, file = ''): string {
     return join(this.#directory, taskId, file)
   }
-}
-
-function splitVariable(variable: string): readonly [string, string] {
-  const at = variable.indexOf('=')
-  return at < 0 ? [variable, ''] : [variable.slice(0, at), variable.slice(at + 1)]
-}
-
-function writeAtomically(path: string, value: object): void {
-  writeFileSync(`${path}.new`, JSON.stringify(value), { mode: 0o600 })
-  renameSync(`${path}.new`, path)
 }

@@ -10,7 +10,7 @@
 import type { PublishedPort } from '../../agent/network/published.ts'
 import type { ProcessCommand, ProcessProbe, ProcessStatus } from '../../agent/runtime/process.ts'
 import type { ProbeOutcome } from '../../agent/runtime/runtime.ts'
-import { CODES, type Code, SwarmError } from '../../lib/errors.ts'
+import { CODES, type Code, messageOf, SwarmError } from '../../lib/errors.ts'
 import { Fields } from '../../lib/json-fields.ts'
 import type { LogLimits } from '../../proto/log-driver.ts'
 
@@ -297,7 +297,7 @@ export function readProbeOutcome(fields: Fields): ProbeOutcome {
 export function encodeError(error: unknown): Readonly<Record<string, unknown>> {
   const { code, retriable } =
     error instanceof SwarmError ? error : { code: 'internal', retriable: false }
-  return { code, retriable, message: error instanceof Error ? error.message : String(error) }
+  return { code, retriable, message: messageOf(error) }
 }
 
 export function decodeError(fields: Fields): SwarmError {

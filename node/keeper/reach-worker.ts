@@ -7,6 +7,7 @@
  * packet that got a response.
  */
 import { createSocket } from 'node:dgram'
+import { systemCodeOf } from '../../lib/system-error.ts'
 
 /**
  * The destination UDP port for test packets. The packets go to an empty network namespace on each
@@ -72,7 +73,7 @@ function askOnce(address: string, length: number): Promise<boolean> {
     // `setImmediate` lets Node.js read it before the packet counts as lost.
     const timer = setTimeout(() => setImmediate(() => !isOver && end(false)), ANSWER_MS)
     socket.on('error', (error) => {
-      if ('code' in error && error.code === 'ECONNREFUSED') end(true)
+      if (systemCodeOf(error) === 'ECONNREFUSED') end(true)
     })
     socket.on('connect', () => socket.send(Buffer.alloc(length - HEADERS_BYTES)))
     socket.connect(PORT, address)

@@ -2,7 +2,7 @@
  * Warns on hosts that enforce SELinux, because containers run without SELinux labels unless their
  * service sets them. Docker behaves the same way without its `selinux-enabled` option.
  */
-import { readFileSync } from 'node:fs'
+import { readText } from '../../agent/runtime/containerd/read-text.ts'
 
 /** This file exists if SELinux is active. It contains 1 if SELinux is enforced. */
 const ENFORCE_PATH = '/sys/fs/selinux/enforce'
@@ -12,11 +12,7 @@ const ENFORCE_PATH = '/sys/fs/selinux/enforce'
  * run without SELinux labels. Otherwise returns an empty list. Only tests pass `path`.
  */
 export function findSelinux(path: string = ENFORCE_PATH): readonly string[] {
-  try {
-    if (readFileSync(path, 'utf8').trim() !== '1') return []
-  } catch {
-    return []
-  }
+  if (readText(path).trim() !== '1') return []
   return [
     'SELinux is enforcing, and containers run without SELinux labels: if it denies them something, ' +
       'see "SELinux" in deploy/README.md',

@@ -5,6 +5,7 @@
  */
 import { connect, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
+import { systemCodeOf } from '../../lib/system-error.ts'
 import { decodePem } from '../../lib/text-file.ts'
 import type { LogTarget } from '../../proto/log-target.ts'
 import { readNamedFile } from '../io/named-file.ts'
@@ -76,7 +77,7 @@ export class ConnectionSender implements LogSender {
         this.#socket = undefined
         // After a connection reset, mark the last batch for resending, because the log server may
         // not have read it. A server that has read everything closes the connection normally.
-        if ('code' in error && RESETS.includes(String(error.code))) this.#lost = this.#last
+        if (RESETS.includes(systemCodeOf(error))) this.#lost = this.#last
       }
       end.reject(error)
     }

@@ -6,6 +6,7 @@
 import { createSocket, type Socket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
+import { setTimeout as delay } from 'node:timers/promises'
 import type { LogAddress } from '../../proto/log-target.ts'
 import type { Batch, LogSender } from './log-sender.ts'
 
@@ -33,7 +34,7 @@ export class DatagramSender implements LogSender {
         await new Promise<void>((resolve, reject) =>
           socket.send(packet, (error) => (error ? reject(error) : resolve())),
         )
-      await new Promise((resolve) => setTimeout(resolve, REFUSAL_MS))
+      await delay(REFUSAL_MS)
       if (this.#refusal !== undefined) throw this.#refusal
     } catch (error) {
       this.close()

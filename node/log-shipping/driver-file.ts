@@ -3,9 +3,10 @@
  * The file holds the driver, its options, and the container metadata that goes into log messages.
  * Environment variables and labels are stored only if the options select them.
  */
-import { readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { LogDriver } from '../../proto/gen/specs.ts'
+import { replaceFile } from '../io/safe-file.ts'
 import type { ShippedSource } from './shipped-line.ts'
 
 export const DRIVER_FILE = 'driver.json'
@@ -20,9 +21,7 @@ export function writeDriverFile(folder: string, { driver, source }: DriverFile):
     driver: { ...driver, options: [...driver.options] },
     source: { ...source, attributes: [...source.attributes] },
   })
-  const path = join(folder, DRIVER_FILE)
-  writeFileSync(`${path}.new`, text, { mode: 0o600 })
-  renameSync(`${path}.new`, path)
+  replaceFile(join(folder, DRIVER_FILE), text)
 }
 
 /**

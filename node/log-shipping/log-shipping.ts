@@ -7,6 +7,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { Worker } from 'node:worker_threads'
 import type { LogShipping } from '../../agent/runtime/log-shipping.ts'
 import type { Log } from '../../lib/log.ts'
@@ -84,7 +85,7 @@ export class NodeLogShipping implements LogShipping {
     if (thread === undefined) return
     const ended = new Promise((resolve) => thread.once('exit', resolve))
     thread.postMessage('end')
-    await Promise.race([ended, new Promise((resolve) => setTimeout(resolve, END_MS))])
+    await Promise.race([ended, delay(END_MS)])
     await thread.terminate()
   }
 

@@ -7,6 +7,7 @@
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { createInterface } from 'node:readline'
+import { systemCodeOf } from '../../lib/system-error.ts'
 import type { Batch, LogSender } from './log-sender.ts'
 
 /** The usual paths of the syslog socket on a node. The first one that exists is used. */
@@ -74,7 +75,7 @@ export class UnixDatagrams implements LogSender {
       for (const { reject } of waiting) reject(error)
     }
     program.on('error', (error) => {
-      const isMissing = 'code' in error && error.code === 'ENOENT'
+      const isMissing = systemCodeOf(error) === 'ENOENT'
       fail(isMissing ? new Error('perl is missing on this node: install it') : error)
     })
     program.on('exit', () => fail(new Error('the program that sends datagrams has ended')))

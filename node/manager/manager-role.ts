@@ -3,6 +3,7 @@
  * manager's state machine, and the gRPC listener for other nodes. It also runs the brokers that
  * collect logs, collect resource usage, and connect users to containers.
  */
+import { setTimeout as delay } from 'node:timers/promises'
 import type { Log } from '../../lib/log.ts'
 import {
   addBootstrapService,
@@ -261,8 +262,7 @@ export class ManagerRole {
   }
 
   async #until(isDone: () => boolean): Promise<void> {
-    while (!isDone() && !this.#isClosed)
-      await new Promise((resolve) => setTimeout(resolve, POLL_MS))
+    while (!isDone() && !this.#isClosed) await delay(POLL_MS)
   }
 
   #rpcHost(log: Log): RpcHost {

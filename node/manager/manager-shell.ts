@@ -4,6 +4,7 @@
  * promise-based interface. All decisions are made by the pure code in the top-level folder
  * `manager/`.
  */
+import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { MainEvent, MemberState } from '../../manager/consensus/consensus-interface.ts'
@@ -306,7 +307,7 @@ export class ManagerShell implements LoopPart {
 
   async #untilNotLeading(): Promise<void> {
     for (let waited = 0; waited < HAND_OVER_MS && this.#manager.isLeading; waited += POLL_MS)
-      await new Promise((resolve) => setTimeout(resolve, POLL_MS))
+      await delay(POLL_MS)
   }
 
   async #read(session: number, stream: Stream, step: (input: SessionInput) => void): Promise<void> {

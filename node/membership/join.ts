@@ -5,7 +5,7 @@
  * connection. This file writes nothing to disk. `askManagers` also works for other calls that any
  * manager can answer.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import { isValidAt, newClockRefusal, Offers } from '../../manager/ca/certificate-life.ts'
 import { parseJoinToken } from '../../manager/ca/join-token.ts'
 import type { CertificateClaims, Signer } from '../../manager/ca/signer.ts'
@@ -159,7 +159,7 @@ async function fetchRoot(addr: string, digest: string): Promise<string> {
     const { certificatePem } = await newClient(channel, bootstrapService)
       .getRootCertificate({}, { deadlineMs: CALL_MS })
       .catch((cause: unknown) => {
-        if (!(cause instanceof SwarmError && cause.code === 'unimplemented')) throw cause
+        if (!isCode(cause, 'unimplemented')) throw cause
         // The remote node does not implement this gRPC call, so it must be a worker. Workers listen
         // on the same port as managers, but only to send images to other nodes.
         throw new SwarmError('unavailable', `${addr} is not a manager`, { cause })

@@ -10,7 +10,7 @@
  */
 import { closeSync, existsSync, fsyncSync, openSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
-import { SwarmError } from '../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { type Identity, SET_ASIDE_PREFIX } from '../identity/identity.ts'
 
@@ -44,7 +44,7 @@ export function listRebuildSources(identity: Identity | undefined): readonly str
 
 /** Returns an error that tells the operator why this manager could not rejoin the Raft group. */
 export function newRebuildRefusal(sources: readonly string[], cause: unknown): SwarmError {
-  const said = cause instanceof Error ? cause.message : String(cause)
+  const said = messageOf(cause)
   return new SwarmError(
     'failed-precondition',
     '--rebuild: the other managers did not accept this one again, and nothing was changed: ' +

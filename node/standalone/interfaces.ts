@@ -5,6 +5,7 @@
 import { newBridgeAddresses } from '../../agent/bridges.ts'
 import { SEGMENT_MAC } from '../../agent/network/segment-setup.ts'
 import { isAlive, statusOf } from '../../agent/standalone.ts'
+import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { findMacOwner, macOf } from '../../lib/mac.ts'
 import type { WantedEndpoint } from '../../manager/api/backend.ts'
@@ -122,5 +123,5 @@ function findMac(
   { options }: StandaloneContainer,
   { networkId, addresses: [address = ''] }: NetworkAddress,
 ): string | undefined {
-  return options?.interfaces.get(networkId)?.macAddress || macOf(address.split('/')[0] ?? '')
+  return options?.interfaces.get(networkId)?.macAddress || macOf(withoutPrefixLength(address))
 }

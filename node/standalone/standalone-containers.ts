@@ -29,7 +29,7 @@ import {
   withHealth,
 } from '../../agent/standalone.ts'
 import { isEqual } from '../../lib/equal.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { SwarmError, withErrorContext } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type {
   StandaloneContainers,
@@ -344,7 +344,7 @@ export class NodeStandalone implements StandaloneContainers {
           'invalid-argument',
           'Renaming a container with the same name as its current name',
         )
-      withPrefix('Error when allocating new name: ', () => this.#refuseName(name))
+      withErrorContext('Error when allocating new name', () => this.#refuseName(name))
       const serviceAnnotations = { name, labels: new Map<string, string>() }
       const renamed = { ...held.container, name, task: { ...task, serviceAnnotations } }
       if (isOnSwarm(renamed)) this.#options.places.check(renamed)
@@ -972,15 +972,6 @@ export class NodeStandalone implements StandaloneContainers {
   ): void {
     const event = { action, container: held.container, attributes, wallMs: Date.now() }
     for (const onEvent of this.#watchers) onEvent(event)
-  }
-}
-
-function withPrefix(prefix: string, check: () => void): void {
-  try {
-    check()
-  } catch (cause) {
-    if (!(cause instanceof SwarmError)) throw cause
-    throw new SwarmError(cause.code, `${prefix}${cause.message}`, { cause })
   }
 }
 

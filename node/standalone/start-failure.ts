@@ -4,7 +4,7 @@
  * missing, and 126 if it cannot be executed.
  */
 import { statusOf } from '../../agent/standalone.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
 import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
 
 const MISSING = /executable file not found|no such file or directory/i
@@ -36,7 +36,7 @@ export function newStartFailure(
   container: StandaloneContainer,
   containers: readonly StandaloneContainer[],
 ): StartFailure {
-  const reason = cause instanceof Error ? cause.message : String(cause)
+  const reason = messageOf(cause)
   const [, port, protocol, user = ''] = TAKEN.exec(reason) ?? []
   if (port !== undefined) {
     const other = containers.find(

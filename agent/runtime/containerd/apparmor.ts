@@ -6,11 +6,12 @@
  * An upgrade of the `apparmor` package unloads the profile. So the daemon checks it before starting
  * a container, and reloads it if it is missing.
  */
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { SwarmError } from '../../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../../lib/errors.ts'
 import type { Host } from './host.ts'
+import { readText } from './read-text.ts'
 
 export type AppArmor = {
   /** The name of the AppArmor profile. Undefined if containers run without a profile. */
@@ -113,14 +114,6 @@ export async function loadAppArmor(
   return { profile: PROFILE, warnings: [], ensure }
 }
 
-function readText(path: string): string {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch {
-    return ''
-  }
-}
-
 /**
  * Loads the AppArmor profile. Returns undefined on success, or the reason for the failure, such as
  * a missing profile loader.
@@ -130,6 +123,6 @@ async function tryLoad(host: Host, path: string): Promise<string | undefined> {
     const { exitCode, stderr } = await host.run(['apparmor_parser', '--replace', '--quiet', path])
     return exitCode === 0 ? undefined : stderr.trim()
   } catch (error) {
-    return error instanceof Error ? error.message : String(error)
+    return messageOf(error)
   }
 }

@@ -7,11 +7,11 @@
  */
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
+import { isCode } from '../../../lib/errors.ts'
 import type { Attach, OutputPiece, Session, TerminalSize } from '../runtime.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'
 import type { ExecProcesses } from './exec-processes.ts'
 import type { Host } from './host.ts'
-import { isCode } from './image/content.ts'
 import { findExit } from './labels.ts'
 import { type Lifecycle, NO_EXIT_CODE } from './lifecycle.ts'
 import { followPieces } from './logs.ts'

@@ -10,6 +10,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../lib/errors.ts'
 import { isObject, textAt } from '../../../lib/json.ts'
 import { SIGKILL } from '../../../proto/signal.ts'
+import { readText } from './read-text.ts'
 
 export type CgroupOptions = {
   /** The mount point of the cgroup file systems. */
@@ -175,11 +176,7 @@ export class Cgroups {
    */
   readText(taskId: string, hierarchy: string, file: string): string {
     const [folder] = this.#folders(taskId, hierarchy)
-    try {
-      return folder === undefined ? '' : readFileSync(join(folder, file), 'utf8')
-    } catch {
-      return ''
-    }
+    return folder === undefined ? '' : readText(join(folder, file))
   }
 
   /**
@@ -207,13 +204,8 @@ export class Cgroups {
 }
 
 function listPids(folder: string): readonly number[] {
-  try {
-    const text = readFileSync(join(folder, 'cgroup.procs'), 'utf8')
-    return text.split('\n').filter(Boolean).map(Number)
-  } catch {
-    // The cgroup was removed after its folder was found, so it has no processes.
-    return []
-  }
+  // A cgroup that was removed after its folder was found has no processes.
+  return readText(join(folder, 'cgroup.procs')).split('\n').filter(Boolean).map(Number)
 }
 
 /**

@@ -4,7 +4,7 @@
  * imports the images, and `volume/volume-store.ts` mounts the volumes.
  */
 import { get, type IncomingMessage } from 'node:http'
-import { SwarmError } from '../../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../../lib/errors.ts'
 import { type Json, labelsAt, parseJson, textAt } from '../../../lib/json.ts'
 import { readDocument } from './image/document.ts'
 
@@ -64,7 +64,7 @@ export class DockerEngine {
       if (answer.statusCode === OK && body !== undefined) return body
       throw new Error(textAt(body, 'message') || `status ${answer.statusCode}`)
     } catch (cause) {
-      throw this.#failure(cause instanceof Error ? cause.message : String(cause))
+      throw this.#failure(messageOf(cause))
     }
   }
 

@@ -4,7 +4,7 @@
  * for health checks, and `execs.ts` uses them for `docker exec`.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { SwarmError } from '../../../lib/errors.ts'
+import { isCode, SwarmError } from '../../../lib/errors.ts'
 import type { Container as ContainerRecord } from '../../../proto/gen/containerd/containers.ts'
 import {
   type ExecProcessRequest,
@@ -14,7 +14,6 @@ import { emptyAny } from '../../../proto/gen/google/protobuf/any.ts'
 import { SIGKILL } from '../../../proto/signal.ts'
 import type { Cgroups } from './cgroup.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'
-import { isCode } from './image/content.ts'
 import { encodeProcess, type OciProcess } from './spec/oci.ts'
 
 export type ExecNames = { readonly containerId: string; readonly execId: string }

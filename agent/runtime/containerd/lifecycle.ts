@@ -8,7 +8,7 @@
  *   created ──start──▶ starting ──▶ running ──exit, or shim lost──▶ winding up ──▶ exited
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { SwarmError } from '../../../lib/errors.ts'
+import { isCode, SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import {
   type Container as ContainerRecord,
@@ -24,7 +24,7 @@ import type { Cgroups } from './cgroup.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'
 import { listRecords } from './container-records.ts'
 import type { Host } from './host.ts'
-import { ignoreNotFound, isCode } from './image/content.ts'
+import { ignoreNotFound } from './image/content.ts'
 import { parseImageCheck } from './image-check.ts'
 import {
   CONTAINER_FILTERS,

@@ -12,6 +12,7 @@ import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
 import { SwarmError } from '../../../lib/errors.ts'
 import { NEWLINE } from '../../../lib/lines.ts'
+import { ignoreMissing } from '../../../lib/system-error.ts'
 import {
   COMPRESSED_SUFFIX,
   type LogPiece,
@@ -272,7 +273,8 @@ async function listIndexes(folder: string): Promise<readonly number[]> {
 async function openFile(folder: string, index: number): Promise<FileHandle | undefined> {
   const path = join(folder, logFileName(index))
   return (
-    (await unlessMissing(open(path, 'r'))) ?? (await unlessMissing(openCompressed(folder, path)))
+    (await open(path, 'r').catch(ignoreMissing)) ??
+    (await openCompressed(folder, path).catch(ignoreMissing))
   )
 }
 
@@ -290,15 +292,6 @@ async function openCompressed(folder: string, path: string): Promise<FileHandle>
     return file
   } finally {
     await rm(temporary, { force: true })
-  }
-}
-
-async function unlessMissing<T>(work: Promise<T>): Promise<T | undefined> {
-  try {
-    return await work
-  } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined
-    throw error
   }
 }
 

@@ -8,6 +8,7 @@ import { mkdir } from 'node:fs/promises'
 import { Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
+import { systemCodeOf } from '../../../lib/system-error.ts'
 import { LimitedOutput } from '../limited-output.ts'
 import type { Host } from './host.ts'
 
@@ -48,7 +49,7 @@ export class ProbeOutput {
         output.push(buffer.subarray(0, size))
       }
     } catch (error) {
-      if (!(error instanceof Error && 'code' in error && error.code === 'EAGAIN')) throw error
+      if (systemCodeOf(error) !== 'EAGAIN') throw error
     }
   }
 }

@@ -6,7 +6,7 @@
 
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { SwarmError } from '../../../lib/errors.ts'
+import { isCode, SwarmError } from '../../../lib/errors.ts'
 import {
   type Container as ContainerRecord,
   emptyContainer,
@@ -27,7 +27,7 @@ import { makeInput } from './attachment.ts'
 import type { Cgroups } from './cgroup.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'
 import type { Host } from './host.ts'
-import { ignoreNotFound, isCode } from './image/content.ts'
+import { ignoreNotFound } from './image/content.ts'
 import { parseImageCheck } from './image-check.ts'
 import {
   ADDRESS_LABEL,

@@ -5,7 +5,7 @@
  */
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { SwarmError } from '../../../lib/errors.ts'
+import { isCode, SwarmError } from '../../../lib/errors.ts'
 import type { Mount } from '../../../proto/gen/specs.ts'
 import type { Host } from './host.ts'
 import { findInRoot, type Rootfs } from './rootfs.ts'
@@ -180,7 +180,7 @@ export class ContainerVolumes {
     } catch (error) {
       // Tolerate a volume subpath that does not exist yet, because it may be created before the
       // container starts. If it is still missing by then, the start fails.
-      if (!(error instanceof SwarmError && error.code === 'not-found')) throw error
+      if (!isCode(error, 'not-found')) throw error
     } finally {
       await subpaths.close(taskId)
     }

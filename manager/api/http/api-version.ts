@@ -2,7 +2,7 @@
  * Parses Docker Engine API versions, and rejects unsupported ones with Docker's error messages.
  * Versions are represented as integers: 141 means 1.41.
  */
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal } from '../../../lib/errors.ts'
 
 export const API_VERSION_MIN = 124
 export const API_VERSION_MAX = 150
@@ -27,8 +27,4 @@ export function parseApiVersion(text: string, min: number = API_VERSION_MIN): nu
 
 export function formatApiVersion(version: number): string {
   return `${Math.floor(version / 100)}.${version % 100}`
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

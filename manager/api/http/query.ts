@@ -2,7 +2,7 @@
  * Parses query parameters in Docker's formats: booleans, object versions, filters and terminal
  * sizes. Also looks up objects by name, ID or ID prefix.
  */
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { compileLinear, type LinearRegExp } from '../../../lib/linear-regexp.ts'
 import type { ApiRequest } from './route.ts'
 import { OWN } from './shape/shape.ts'
@@ -226,8 +226,4 @@ function valuesOf(json: unknown): readonly string[] | undefined {
   return Object.entries(json)
     .filter(([, isWanted]) => isWanted === true)
     .map(([value]) => value)
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

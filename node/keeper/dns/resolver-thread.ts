@@ -7,6 +7,7 @@ import { readFileSync } from 'node:fs'
 import { parentPort, workerData } from 'node:worker_threads'
 import { newNames } from '../../../agent/network/name-answer.ts'
 import { listNameServers } from '../../../agent/network/resolver.ts'
+import { readText } from '../../../agent/runtime/containerd/read-text.ts'
 import { Fields } from '../../../lib/json-fields.ts'
 import { systemRandom } from '../../io/random.ts'
 import { Forwarder } from './forwarder.ts'
@@ -55,13 +56,5 @@ function load(): string | undefined {
     return undefined
   } catch (error) {
     return String(error)
-  }
-}
-
-function readText(path: string): string {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch {
-    return ''
   }
 }

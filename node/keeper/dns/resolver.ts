@@ -6,12 +6,14 @@
  * or the keeper process, even while the daemon is down. Only the resolver thread parses the table,
  * so that the keeper's main thread is not blocked.
  */
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { Worker } from 'node:worker_threads'
+import { readText } from '../../../agent/runtime/containerd/read-text.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { Fields } from '../../../lib/json-fields.ts'
 import type { Log } from '../../../lib/log.ts'
+import { replaceFile } from '../../io/safe-file.ts'
 
 const RESTART_MS = 1_000
 const NO_NAMES = '{"networks":[],"askers":[]}'
@@ -74,7 +76,7 @@ export class Resolver {
    * load it. A restarted thread reloads the file.
    */
   async setNames(names: string): Promise<void> {
-    this.#save(this.#namesPath, names)
+    replaceFile(this.#namesPath, names)
     const thread = this.#thread
     if (thread === undefined) return
     const error = await new Promise<string | undefined>((resolve) => {
@@ -96,7 +98,7 @@ export class Resolver {
   }
 
   #start(address: string, port: number): Promise<number> {
-    if (readText(this.#namesPath) === '') this.#save(this.#namesPath, NO_NAMES)
+    if (readText(this.#namesPath) === '') replaceFile(this.#namesPath, NO_NAMES)
     const start: ResolverStart = { address, port, namesPath: this.#namesPath }
     const thread = new Worker(new URL('./resolver-thread.ts', import.meta.url), {
       workerData: start,
@@ -117,7 +119,7 @@ export class Resolver {
       if (message.error !== undefined)
         this.#log.error({ reason: message.error }, 'the name server could not load its records')
       lastPort = message.port
-      this.#save(this.#endpointPath, JSON.stringify({ address, port: lastPort }))
+      replaceFile(this.#endpointPath, JSON.stringify({ address, port: lastPort }))
       listening.resolve(lastPort)
     })
     thread.on('error', (error) => this.#log.error({ address, error }, 'name server failed'))
@@ -150,23 +152,10 @@ export class Resolver {
   get #namesPath(): string {
     return join(this.#directory, 'names.json')
   }
-
-  #save(path: string, text: string): void {
-    writeFileSync(`${path}.new`, text, { mode: 0o600 })
-    renameSync(`${path}.new`, path)
-  }
 }
 
 function newEnded(address: string): SwarmError {
   return new SwarmError('failed-precondition', `cannot serve DNS on ${address}`, {
     retriable: true,
   })
-}
-
-function readText(path: string): string {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch {
-    return ''
-  }
 }

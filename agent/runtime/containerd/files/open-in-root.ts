@@ -7,6 +7,7 @@
 import { constants } from 'node:fs'
 import { type FileHandle, open, readlink } from 'node:fs/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
+import { systemCodeOf } from '../../../../lib/system-error.ts'
 
 /**
  * The O_PATH flag for open(2), which Node.js does not define. This is its value on x86 and ARM. An
@@ -169,7 +170,7 @@ const REFUSALS: ReadonlyMap<string, readonly [SwarmError['code'], string]> = new
 
 /** Converts a container file system error into a user-friendly SwarmError. */
 export function toRefusal(cause: unknown, path: string): unknown {
-  const code = cause instanceof Error && 'code' in cause ? String(cause.code) : ''
+  const code = systemCodeOf(cause)
   const refusal = REFUSALS.get(code)
   if (refusal === undefined) return cause
   return new SwarmError(refusal[0], `${path}: ${refusal[1]}`, { cause })

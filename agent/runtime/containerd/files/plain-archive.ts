@@ -7,7 +7,8 @@ import { createReadStream, createWriteStream } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../../../lib/errors.ts'
+import { systemCodeOf } from '../../../../lib/system-error.ts'
 import { type DecompressOptions, decompress, isCompressed } from '../image/compression.ts'
 import { toRefusal } from './open-in-root.ts'
 import { joined } from './unpack.ts'
@@ -52,8 +53,8 @@ export async function usingPlainArchive(
 }
 
 function toFailure(cause: unknown): unknown {
-  const isDamaged = cause instanceof Error && 'code' in cause && /^Z/.test(String(cause.code))
+  const isDamaged = /^Z/.test(systemCodeOf(cause))
   if (!isDamaged) return toRefusal(cause, 'the archive')
-  const message = `the archive cannot be unpacked: ${cause.message}`
+  const message = `the archive cannot be unpacked: ${messageOf(cause)}`
   return new SwarmError('invalid-argument', message, { cause })
 }

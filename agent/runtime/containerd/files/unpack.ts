@@ -14,7 +14,8 @@ import {
   symlink,
   unlink,
 } from 'node:fs/promises'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, SwarmError } from '../../../../lib/errors.ts'
+import { systemCodeOf } from '../../../../lib/system-error.ts'
 import { readTar, type TarEntry } from '../../../../lib/tar.ts'
 import { entryOf, namesOf, O_PATH, openInRoot, toRefusal } from './open-in-root.ts'
 import { removeTree } from './remove-tree.ts'
@@ -136,7 +137,7 @@ async function openFolder(root: string, names: readonly string[]): Promise<FileH
   try {
     return (await openInRoot(root, names.join('/'), { isLastFollowed: true })).handle
   } catch (error) {
-    const isMissing = error instanceof SwarmError && error.code === 'not-found'
+    const isMissing = isCode(error, 'not-found')
     if (!isMissing || names.length === 1) throw error
   }
   const parent = await openFolder(root, names.slice(0, -1))
@@ -152,7 +153,7 @@ async function makeFolder(path: string, entry: TarEntry): Promise<undefined> {
   try {
     await mkdir(path, FOLDER_MODE)
   } catch (error) {
-    if (!isCode(error, 'EEXIST')) throw error
+    if (systemCodeOf(error) !== 'EEXIST') throw error
     await using there = await open(path, O_PATH | O_NOFOLLOW)
     const stat = await there.stat()
     // If the folder already exists, leave its owner and contents unchanged. Also accept an existing
@@ -174,8 +175,8 @@ async function removeExisting(path: string, { name }: TarEntry): Promise<void> {
   try {
     await unlink(path)
   } catch (error) {
-    if (isCode(error, 'ENOENT')) return
-    if (!isCode(error, 'EISDIR') && !isCode(error, 'EPERM')) throw error
+    if (systemCodeOf(error) === 'ENOENT') return
+    if (systemCodeOf(error) !== 'EISDIR' && systemCodeOf(error) !== 'EPERM') throw error
     const message = `cannot overwrite directory "${name}" with non-directory`
     throw new SwarmError('invalid-argument', message, { cause: error })
   }
@@ -209,10 +210,6 @@ async function setAttributes(file: FileHandle, entry: TarEntry): Promise<void> {
   await file.chown(entry.uid, entry.gid)
   await file.chmod(entry.mode)
   await file.utimes(entry.modifiedMs / 1_000, entry.modifiedMs / 1_000)
-}
-
-function isCode(error: unknown, code: string): boolean {
-  return error instanceof Error && 'code' in error && error.code === code
 }
 
 /** Yields `first`, and then the rest of the stream that it was taken from. */

@@ -5,9 +5,10 @@
  */
 
 import { type Instruction, parseDockerfile } from '../../../../lib/dockerfile/parse.ts'
-import { applySetting, isSetting, splitPair } from '../../../../lib/dockerfile/settings.ts'
+import { applySetting, isSetting } from '../../../../lib/dockerfile/settings.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { type JsonObject, objectAt, textAt, textsAt } from '../../../../lib/json.ts'
+import { splitVariable } from '../../../../lib/variable.ts'
 import { parseSignal } from '../../../../proto/signal.ts'
 
 /**
@@ -19,7 +20,7 @@ export function applyChanges(config: JsonObject, changes: readonly string[]): Js
   let hasCommand = false
   for (const instruction of changes.flatMap(parseChange)) {
     const { name } = instruction
-    const env = new Map(textsAt(changed, 'Env').map(splitPair))
+    const env = new Map(textsAt(changed, 'Env').map(splitVariable))
     const expansion = { find: (variable: string) => env.get(variable), escapeChar: '\\' }
     changed = applySetting(changed, instruction, expansion).config
     if (name === 'STOPSIGNAL') parseSignal(textAt(changed, 'StopSignal'))

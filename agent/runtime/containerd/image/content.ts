@@ -5,7 +5,7 @@
  * containerd's garbage collector.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, SwarmError } from '../../../../lib/errors.ts'
 import {
   emptyWriteContentRequest,
   type WriteContentRequest,
@@ -365,10 +365,6 @@ function wrongSize(
 ): SwarmError {
   const message = `blob ${digest} has ${found} bytes, not the ${sizeBytes} that its image declares`
   return new SwarmError('data-loss', message, { retriable: true, facts: { digest } })
-}
-
-export function isCode(error: unknown, code: SwarmError['code']): error is SwarmError {
-  return error instanceof SwarmError && error.code === code
 }
 
 export function ignoreNotFound(error: unknown): void {

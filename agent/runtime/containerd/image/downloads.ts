@@ -3,9 +3,10 @@
  * and reports progress. Each blob is downloaded once, even if several images share it. Up to a few
  * layers per image are downloaded in parallel. `content.ts` verifies the digests.
  */
+import { isCode } from '../../../../lib/errors.ts'
 import type { PullProgress } from '../../runtime.ts'
 import { type ContainerdClient, inNamespace } from '../client.ts'
-import { type Content, isCode } from './content.ts'
+import type { Content } from './content.ts'
 import type { Descriptor } from './manifest.ts'
 import { RunningBlob } from './running-blob.ts'
 import { SingleFlight } from './single-flight.ts'

@@ -9,7 +9,7 @@
  */
 
 import { hash } from 'node:crypto'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, SwarmError } from '../../../../lib/errors.ts'
 import { formatReference, parseReference } from '../../../../lib/image-reference.ts'
 import type { Log } from '../../../../lib/log.ts'
 import { type Credentials, parseRegistryAuth } from '../../../../lib/registry-auth.ts'
@@ -38,7 +38,7 @@ import {
   PUBLIC_LABEL,
   PUSHED_LABEL,
 } from '../labels.ts'
-import { Content, ignoreNotFound, isCode } from './content.ts'
+import { Content, ignoreNotFound } from './content.ts'
 import { DOCUMENT_BYTES_MAX, readDocument } from './document.ts'
 import { type Download, Downloads } from './downloads.ts'
 import { findDiskFullError, type ImageLimits, runWithLimitCheck } from './limits.ts'

@@ -5,7 +5,7 @@
  * digests, and `push.ts` uploads images.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, SwarmError } from '../../../../lib/errors.ts'
 import {
   formatReference,
   type ImageReference,
@@ -293,7 +293,7 @@ export class Registry {
       const { value } = await this.#authenticate(challenge, { endpoint, asker: first.url, fetch })
       if ((await ask(value)).status === 200) return
     } catch (error) {
-      if (!(error instanceof SwarmError && error.code === 'permission-denied')) throw error
+      if (!isCode(error, 'permission-denied')) throw error
     }
     const message = `login attempt to ${url.href} failed with status: 401 Unauthorized`
     throw new SwarmError('unauthenticated', message)
@@ -554,7 +554,7 @@ function isOwnHost({ base }: Endpoint, url: URL): boolean {
 }
 
 function isUnreachable(error: unknown): boolean {
-  return error instanceof SwarmError && error.code === 'unavailable'
+  return isCode(error, 'unavailable')
 }
 
 function retryDelayMs(response: HttpResponse, attempt: number): number {

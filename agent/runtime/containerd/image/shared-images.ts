@@ -5,7 +5,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
-import { formatReference, parseReference } from '../../../../lib/image-reference.ts'
+import { formatReference, isFullName, parseReference } from '../../../../lib/image-reference.ts'
 import type { Image } from '../../../../proto/gen/containerd/images.ts'
 import type { LoadedImage } from '../../../../proto/gen/objects.ts'
 import type {
@@ -181,12 +181,4 @@ function refusal(image: string): SwarmError {
 
 async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array, void> {
   yield bytes
-}
-
-function isFullName(name: string): boolean {
-  try {
-    return formatReference(parseReference(name)) === name
-  } catch {
-    return false
-  }
 }

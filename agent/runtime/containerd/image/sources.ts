@@ -10,11 +10,10 @@
  *   more delay.
  */
 
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, SwarmError } from '../../../../lib/errors.ts'
 import { referenceTarget } from '../../../../lib/image-reference.ts'
 import type { Log } from '../../../../lib/log.ts'
 import type { ImagePartStream, ImagePeer, ImagePeers } from '../../image-sharing.ts'
-import { isCode } from './content.ts'
 import { readDocument } from './document.ts'
 import { matchesDigest, mediaTypeOf } from './manifest.ts'
 import type { BlobStream, Fetch, FetchedManifest, Registry } from './registry.ts'

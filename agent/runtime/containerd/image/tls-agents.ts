@@ -8,7 +8,7 @@ import { hash } from 'node:crypto'
 import { Agent as PlainAgent } from 'node:http'
 import { Agent } from 'node:https'
 import { createSecureContext, getCACertificates } from 'node:tls'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../../../lib/errors.ts'
 import type { Certificates } from './host-config.ts'
 
 /**
@@ -56,7 +56,7 @@ export class TlsAgents {
       this.#agents.set(key, agent)
       return agent
     } catch (cause) {
-      const reason = cause instanceof Error ? cause.message : String(cause)
+      const reason = messageOf(cause)
       const message = `the certificates for registry ${registry} cannot be used: ${reason}`
       throw new SwarmError('failed-precondition', message, { cause })
     }

@@ -8,11 +8,11 @@
  * digests and gain access to that image's snapshots (docs/containers.md).
  */
 import { randomUUID } from 'node:crypto'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, SwarmError } from '../../../../lib/errors.ts'
 import { emptyDescriptor, type Mount } from '../../../../proto/gen/containerd/types.ts'
 import type { ImageConfig } from '../../../../proto/node-image.ts'
 import { type ContainerdClient, inNamespace } from '../client.ts'
-import { ignoreNotFound, isCode } from './content.ts'
+import { ignoreNotFound } from './content.ts'
 import { findDiskFullError, type ImageLimits, runWithLimitCheck } from './limits.ts'
 import type { Descriptor } from './manifest.ts'
 

@@ -5,7 +5,7 @@
  * Docker's.
  */
 import { posix } from 'node:path'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, type SwarmError } from '../../../../lib/errors.ts'
 import { emptyMount, type Mount, type MountPropagation } from '../../../../proto/gen/specs.ts'
 import type { TmpfsOwner } from '../../../../proto/gen/standalone.ts'
 import { VOLUME_NAME } from '../../../../proto/volume-options.ts'
@@ -203,8 +203,4 @@ function cleanTarget(target: string): string {
 
 function invalidConfig(type: string, reason: string): SwarmError {
   return refusal(`invalid mount config for type "${type}": ${reason}`)
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

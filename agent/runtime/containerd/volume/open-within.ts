@@ -5,7 +5,8 @@
  */
 import type { FileHandle } from 'node:fs/promises'
 import { join } from 'node:path'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../../../lib/errors.ts'
+import { systemCodeOf } from '../../../../lib/system-error.ts'
 import { followPath } from '../files/open-in-root.ts'
 
 /**
@@ -35,8 +36,8 @@ function newEscapeError(root: string, path: string): SwarmError {
 }
 
 function reasonOf(cause: unknown): string {
-  const code = cause instanceof Error && 'code' in cause ? cause.code : undefined
+  const code = systemCodeOf(cause)
   if (code === 'ENOENT') return 'no such file or directory'
   if (code === 'ENOTDIR') return 'not a directory'
-  return cause instanceof Error ? cause.message : String(cause)
+  return messageOf(cause)
 }

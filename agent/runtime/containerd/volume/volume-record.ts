@@ -4,8 +4,9 @@
  */
 import { readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode } from '../../../../lib/errors.ts'
 import { integerAt, labelsAt, parseJsonObject } from '../../../../lib/json.ts'
+import { ignoreMissing } from '../../../../lib/system-error.ts'
 
 export type VolumeRecord = {
   readonly labels: ReadonlyMap<string, string>
@@ -52,7 +53,7 @@ export async function findRecord(folder: string): Promise<VolumeRecord | undefin
  */
 export async function findShownRecord(folder: string): Promise<VolumeRecord | undefined> {
   return findRecord(folder).catch((error: unknown) => {
-    if (!(error instanceof SwarmError && error.code === 'data-loss')) throw error
+    if (!isCode(error, 'data-loss')) throw error
     return { labels: new Map(), options: new Map(), createdMs: 0 }
   })
 }
@@ -68,9 +69,4 @@ export async function writeRecord(folder: string, record: VolumeRecord): Promise
   // Make the file readable only by root, because the volume's options may contain a network share's
   // password.
   await writeFile(join(folder, FILE), JSON.stringify(json), { mode: 0o600, flush: true })
-}
-
-export function ignoreMissing(error: unknown): undefined {
-  if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined
-  throw error
 }

@@ -12,7 +12,8 @@ import { lookup } from 'node:dns/promises'
 import { type FileHandle, mkdir, open, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { sha256 } from '../../../../lib/crypto.ts'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../../../lib/errors.ts'
+import { ignoreMissing } from '../../../../lib/system-error.ts'
 import type { LocalVolumes } from '../../../../proto/node-stores.ts'
 import {
   ANONYMOUS_LABEL,
@@ -29,13 +30,7 @@ import type { Host } from '../host.ts'
 import { KeyedLock } from '../keyed-lock.ts'
 import { mountCommand, mountTimeoutMs, planDeviceMount } from './device-mount.ts'
 import { isWithin, listMountPoints } from './mount-table.ts'
-import {
-  findRecord,
-  findShownRecord,
-  ignoreMissing,
-  type VolumeRecord,
-  writeRecord,
-} from './volume-record.ts'
+import { findRecord, findShownRecord, type VolumeRecord, writeRecord } from './volume-record.ts'
 
 export type VolumeUser = {
   readonly taskId: string
@@ -356,8 +351,7 @@ export class VolumeStore implements LocalVolumes {
     try {
       line = await planDeviceMount(device, data, resolve)
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error)
-      return `error resolving passed in network volume address: ${reason}`
+      return `error resolving passed in network volume address: ${messageOf(error)}`
     }
     const table = join(dirname(data), 'fstab')
     await writeFile(table, line, { mode: 0o600 })

@@ -2,7 +2,7 @@
  * Streams service, task and container logs to clients. The lines come from the nodes that run the
  * tasks. This file encodes them in Docker's format, adding timestamps and other details on request.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { NEWLINE, splitLines } from '../../../../lib/lines.ts'
 import type { Task } from '../../../../proto/gen/objects.ts'
 import { formatTag, listAttributes } from '../../../../proto/log-attributes.ts'
@@ -255,8 +255,4 @@ function parseTail(text: string, isOfContainer: boolean): number {
   if (/^\d+$/.test(text) && Number.isSafeInteger(lines)) return lines
   if (text === '' || text === 'all' || isOfContainer) return -1
   throw refusal('tail value must be a positive integer or "all"')
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -4,7 +4,7 @@
  * validates the requests and changes the services. Clients send registry credentials in a header.
  * The credentials are stored with the service but never included in a reply.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { parseRegistryAuth } from '../../../../lib/registry-auth.ts'
 import type { WriteReply } from '../../../../proto/gen/control.ts'
 import type { Service } from '../../../../proto/gen/objects.ts'
@@ -277,8 +277,4 @@ function readRollback(ask: ApiRequest): boolean {
   if (rollback === 'previous') return true
   if (rollback === '' || rollback === 'none') return false
   throw refusal(`rollback: invalid value "${rollback}", use one of previous and none`)
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -8,7 +8,7 @@
  * - Docker fields that tsswarm does not support are rejected with an error that names them.
  * - Unsupported fields are accepted if they are empty, because Docker clients send many of those.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { isObject } from '../../../../lib/json.ts'
 
 /**
@@ -440,8 +440,4 @@ function isSameJson(left: unknown, right: unknown): boolean {
 
 function join(path: string, name: string): string {
   return path === '' ? name : `${path}.${name}`
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -3,7 +3,7 @@
  * the MAC address and link-local addresses. `standalone-request.ts` reads the rest of the request.
  */
 import { findHostAddress } from '../../../../lib/cidr.ts'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal } from '../../../../lib/errors.ts'
 import { findMac } from '../../../../lib/mac.ts'
 import { list, type Shape, text } from './shape.ts'
 
@@ -54,8 +54,4 @@ export const linkLocalAddresses: Shape<readonly string[]> = {
       `${path}: ${addresses.length} addresses are too many, use ${LINK_LOCAL_MAX} at most`,
     )
   },
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

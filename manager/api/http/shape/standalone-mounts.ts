@@ -3,7 +3,7 @@
  * messages match Docker's.
  */
 import { findBytes } from '../../../../lib/amount.ts'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { trimEndOf } from '../../../../lib/trim-end.ts'
 import { emptyMount, type Mount, type MountPropagation } from '../../../../proto/gen/specs.ts'
 import type { TmpfsOwner } from '../../../../proto/gen/standalone.ts'
@@ -148,8 +148,4 @@ export function parseVolumesFrom(text: string): {
 
 function invalidTmpfs(target: string, option: string): SwarmError {
   return refusal(`HostConfig.Tmpfs: invalid tmpfs option "${option}" of ${target}`)
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

@@ -2,7 +2,7 @@
  * Parses a standalone container's published ports (`docker run -p` and `-P`). Docker's JSON groups
  * host ports by container port, as in `{"80/tcp": [{"HostIp": "", "HostPort": "8080"}]}`.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal } from '../../../../lib/errors.ts'
 import { emptyPortConfig, type PortConfig } from '../../../../proto/gen/types.ts'
 import { fieldsOf, list, object, type Shape, text } from './shape.ts'
 
@@ -96,8 +96,4 @@ function isSameTarget(
   right: Pick<PortConfig, 'targetPort' | 'protocol'>,
 ): boolean {
   return left.targetPort === right.targetPort && left.protocol === right.protocol
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }

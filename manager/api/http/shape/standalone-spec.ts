@@ -3,7 +3,7 @@
  * supplies the command and any other settings that the request omits. The result holds what the
  * node needs to create the container, plus the client's original settings for `docker inspect`.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { isObject } from '../../../../lib/json.ts'
 import { DEFAULT_NETWORK } from '../../../../proto/container-interface.ts'
 import { parseDeviceRule } from '../../../../proto/device-rule.ts'
@@ -522,10 +522,6 @@ function withoutPath(check: () => void): void {
     )
     throw new SwarmError(error.code, message, { cause: error })
   }
-}
-
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', message)
 }
 
 /**
