@@ -9,6 +9,7 @@ import {
   findText,
   isNull,
   type MapNode,
+  mapChildren,
   type Node,
   newList,
   newMap,
@@ -74,25 +75,11 @@ export function addDefaults(node: Node, budget: Budget): Node {
  * `rules` holds the conversion for each path in the tree.
  */
 function transform(node: Node, path: Path, rules: PathTable<Transform>, budget: Budget): Node {
-  const inner = transformInner(node, path, rules, budget)
+  const inner = mapChildren(node, path, (child, at) => transform(child, at, rules, budget))
   const transformed = rules.find(path)?.(inner, path, budget) ?? inner
   // Keep the value's YAML tag (`!reset` or `!override`). The tag is needed later, when this Compose
   // file is merged with the preceding ones.
   return inner.mark === undefined ? transformed : { ...transformed, mark: inner.mark }
-}
-
-function transformInner(node: Node, path: Path, rules: PathTable<Transform>, budget: Budget): Node {
-  if (node.kind === 'value') return node
-  if (node.kind === 'list') {
-    const items = node.items.map((item, index) =>
-      transform(item, [...path, `[${index}]`], rules, budget),
-    )
-    return { ...node, items }
-  }
-  const entries = [...node.entries].map(
-    ([name, entry]) => [name, transform(entry, [...path, name], rules, budget)] as const,
-  )
-  return { ...node, entries: new Map(entries) }
 }
 
 function wrapText(node: Node, name: string): Node {

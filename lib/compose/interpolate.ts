@@ -4,7 +4,7 @@
  * converted. For example, a variable set to `true` works like a literal `true` in the file.
  */
 import { SwarmError } from '../errors.ts'
-import { type Node, newValue, type Path, refuseNode, type ValueNode } from './node.ts'
+import { mapChildren, type Node, newValue, type Path, refuseNode, type ValueNode } from './node.ts'
 import { newPathTable } from './path-table.ts'
 import { type Substitution, substitute } from './template.ts'
 
@@ -73,18 +73,8 @@ const CASTS = newPathTable<Cast>({
 })
 
 export function interpolate(node: Node, substitution: Substitution, path: Path = []): Node {
-  if (node.kind === 'map') {
-    const entries = new Map<string, Node>()
-    for (const [name, entry] of node.entries)
-      entries.set(name, interpolate(entry, substitution, [...path, name]))
-    return { ...node, entries }
-  }
-  if (node.kind === 'list') {
-    const items = node.items.map((item, index) =>
-      interpolate(item, substitution, [...path, `[${index}]`]),
-    )
-    return { ...node, items }
-  }
+  if (node.kind !== 'value')
+    return mapChildren(node, path, (child, at) => interpolate(child, substitution, at))
   return typeof node.value === 'string'
     ? interpolateText(node, node.value, substitution, path)
     : node

@@ -15,6 +15,7 @@ import {
   newValue,
   type Path,
   refuseNode,
+  valueText,
 } from './node.ts'
 import { newPathTable } from './path-table.ts'
 
@@ -98,22 +99,18 @@ function joinPairs(earlier: Node, later: Node): Node {
     [...entriesOf(later)].filter(([, { mark }]) => mark === 'reset').map(([name]) => name),
   )
   const kept = listPairs(earlier).filter(
-    (pair) => !removed.has(textOf(pair).split('=', 1)[0] ?? ''),
+    (pair) => !removed.has(valueText(pair).split('=', 1)[0] ?? ''),
   )
   return newList([...kept, ...listPairs(later)], later.place)
 }
 
 function joinHosts(earlier: Node, later: Node): Node {
   const hosts = listPairs(earlier)
-  const known = new Set(hosts.map(textOf))
+  const known = new Set(hosts.map(valueText))
   return newList(
-    [...hosts, ...listPairs(later).filter((host) => !known.has(textOf(host)))],
+    [...hosts, ...listPairs(later).filter((host) => !known.has(valueText(host)))],
     later.place,
   )
-}
-
-function textOf(node: Node): string {
-  return node.kind === 'value' ? node.text : ''
 }
 
 /**
@@ -129,7 +126,7 @@ function listPairs(node: Node): readonly Node[] {
       if (value.mark === 'reset') return []
       if (isNull(value)) return [newValue(name, value.place)]
       const values = value.kind === 'list' ? value.items : [value]
-      return values.map((each) => newValue(`${name}=${textOf(each)}`, each.place))
+      return values.map((each) => newValue(`${name}=${valueText(each)}`, each.place))
     })
     .sort((a, b) => (a.text < b.text ? -1 : a.text > b.text ? 1 : 0))
 }
@@ -175,7 +172,7 @@ export function namesToMap(
   if (node.kind === 'map') return node
   const names = node.kind === 'list' ? node.items : []
   return newMap(
-    names.map((name) => [textOf(name), newEntry(name.place)] as const),
+    names.map((name) => [valueText(name), newEntry(name.place)] as const),
     node.place,
   )
 }
@@ -188,7 +185,8 @@ function mergeLogging(earlier: Node, later: Node, path: Path): Node {
   if (isNull(later)) return earlier
   if (earlier.kind !== 'map' || later.kind !== 'map') return later
   const [former, driver] = [findNode(earlier, 'driver'), findNode(later, 'driver')]
-  const isSame = former === undefined || driver === undefined || textOf(former) === textOf(driver)
+  const isSame =
+    former === undefined || driver === undefined || valueText(former) === valueText(driver)
   return isSame ? mergeMaps(earlier, later, path) : later
 }
 
@@ -221,5 +219,5 @@ function mergePool(former: Node, pool: Node, path: Path): Node {
 
 function subnetOf(pool: Node): string | undefined {
   const subnet = findNode(pool, 'subnet')
-  return subnet === undefined ? undefined : textOf(subnet)
+  return subnet === undefined ? undefined : valueText(subnet)
 }

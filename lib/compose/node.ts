@@ -66,6 +66,11 @@ export function findText(node: Node | undefined): string | undefined {
   return node?.kind === 'value' && typeof node.value === 'string' ? node.value : undefined
 }
 
+/** Returns a scalar of any type as text. For a map or a list, the result is empty. */
+export function valueText(node: Node): string {
+  return node.kind === 'value' ? node.text : ''
+}
+
 export function isText(node: Node | undefined, text: string): boolean {
   return findText(node) === text
 }
@@ -97,6 +102,20 @@ export function withEntry(map: MapNode, name: string, node: Node | undefined): M
   if (node === undefined) entries.delete(name)
   else entries.set(name, node)
   return { ...map, entries }
+}
+
+/** Returns a copy of a map or list with `change` applied to each child. A scalar is unchanged. */
+export function mapChildren(
+  node: Node,
+  path: Path,
+  change: (child: Node, path: Path) => Node,
+): Node {
+  if (node.kind === 'value') return node
+  if (node.kind === 'list')
+    return { ...node, items: node.items.map((item, at) => change(item, [...path, `[${at}]`])) }
+  const entries = new Map<string, Node>()
+  for (const [name, entry] of node.entries) entries.set(name, change(entry, [...path, name]))
+  return { ...node, entries }
 }
 
 /**

@@ -7,6 +7,7 @@ import {
   findNode,
   findText,
   isText,
+  mapChildren,
   type Node,
   newValue,
   type Path,
@@ -42,17 +43,7 @@ const RESOLVERS = newPathTable<Resolver>({
 export function resolvePaths(node: Node, folders: Folders, path: Path = []): Node {
   const resolver = RESOLVERS.find(path)
   if (resolver !== undefined) return resolver(node, folders, path)
-  if (node.kind === 'value') return node
-  if (node.kind === 'list') {
-    const items = node.items.map((item, index) =>
-      resolvePaths(item, folders, [...path, `[${index}]`]),
-    )
-    return { ...node, items }
-  }
-  const entries = [...node.entries].map(
-    ([name, entry]) => [name, resolvePaths(entry, folders, [...path, name])] as const,
-  )
-  return { ...node, entries: new Map(entries) }
+  return mapChildren(node, path, (child, at) => resolvePaths(child, folders, at))
 }
 
 export function toAbsolute(path: string, { folder, home }: Folders): string {

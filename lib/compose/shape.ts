@@ -15,6 +15,7 @@ import {
   type Path,
   refuseNode,
   toJson,
+  valueText,
 } from './node.ts'
 
 export type Shape = {
@@ -57,10 +58,6 @@ function expectTypes(node: Node, path: Path, types: readonly (ValueType | 'list'
   const last = wanted.pop() ?? ''
   const list = wanted.length === 0 ? last : `${wanted.join(', ')} or ${last}`
   throw refuseNode(node, path, `must be ${list}, not ${ARTICLES[type]}`)
-}
-
-function valueText(node: Node): string {
-  return node.kind === 'value' ? node.text : ''
 }
 
 type TextRules = {

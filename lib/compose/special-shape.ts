@@ -1,10 +1,6 @@
 /** The schemas of Compose keys with special syntax, such as file modes and ulimits. */
-import { findText, isNull, type Json, type Node, type Path, refuseNode } from './node.ts'
+import { findText, isNull, type Json, type Node, type Path, refuseNode, valueText } from './node.ts'
 import { either, integer, list, mapOf, object, pairs, type Shape, text, texts } from './shape.ts'
-
-function valueText(node: Node): string {
-  return node.kind === 'value' ? node.text : ''
-}
 
 /**
  * A file mode. A string such as `"0440"` is parsed as octal. A number is used as is, because the

@@ -2,7 +2,7 @@
  * Removes duplicate list entries, such as a port that two Compose files both publish. The later
  * entry replaces the earlier one and takes its position.
  */
-import { findNode, findText, type Node, type Path, refuseNode } from './node.ts'
+import { findNode, findText, type Node, type Path, refuseNode, valueText } from './node.ts'
 import { newPathTable } from './path-table.ts'
 import { parseVolume } from './short-volume.ts'
 
@@ -25,9 +25,9 @@ const KEYS = newPathTable<KeyOf>({
   'services.*.dns': nameOfPair,
   'services.*.dns_opt': nameOfPair,
   'services.*.dns_search': nameOfPair,
-  'services.*.env_file': (item) => findText(findNode(item, 'path')) ?? textOf(item),
+  'services.*.env_file': (item) => findText(findNode(item, 'path')) ?? valueText(item),
   'services.*.environment': nameOfPair,
-  'services.*.expose': textOf,
+  'services.*.expose': valueText,
   'services.*.labels': nameOfPair,
   'services.*.links': nameOfPair,
   'services.*.networks.*.aliases': nameOfPair,
@@ -58,10 +58,6 @@ export function removeDuplicates(node: Node, path: Path = []): Node {
   return items.size === node.items.length ? node : { ...node, items: [...items.values()] }
 }
 
-function textOf(item: Node): string {
-  return item.kind === 'value' ? item.text : ''
-}
-
 function nameOfPair(item: Node, path: Path): string {
   if (item.kind !== 'value') throw refuseNode(item, path, 'must be a string')
   const equals = item.text.indexOf('=')
@@ -72,7 +68,8 @@ function targetOfFile(item: Node, folder: string): string {
   if (item.kind === 'value') return `${folder}/${item.text}`
   const source = findNode(item, 'source')
   return (
-    findText(findNode(item, 'target')) ?? `${folder}/${source === undefined ? '' : textOf(source)}`
+    findText(findNode(item, 'target')) ??
+    `${folder}/${source === undefined ? '' : valueText(source)}`
   )
 }
 
@@ -96,10 +93,10 @@ function targetOfVolume(item: Node, path: Path): string {
 }
 
 function keyOfPort(item: Node, path: Path): string {
-  if (item.kind !== 'map') return textOf(item)
+  if (item.kind !== 'map') return valueText(item)
   const part = (name: string): string | undefined => {
     const node = findNode(item, name)
-    return node === undefined ? undefined : textOf(node)
+    return node === undefined ? undefined : valueText(node)
   }
   const target = part('target')
   if (target === undefined) throw refuseNode(item, path, 'the port has no target')

@@ -7,8 +7,8 @@ import { isAbsolute } from '../compose/host-path.ts'
 import { isEqual } from '../equal.ts'
 import type { SwarmError } from '../errors.ts'
 import { formatReference, parseReference } from '../image-reference.ts'
-import { at, type Json, listAt, numberAt, objectAt, textAt, textsAt } from '../json.ts'
-import { note, type StackContext } from './mapping.ts'
+import { at, type Json, listAt, objectAt, textAt, textsAt } from '../json.ts'
+import { note, type StackContext, toUlimits } from './mapping.ts'
 
 export type Build = {
   /** The image name as written in the Compose file. */
@@ -98,11 +98,7 @@ function checkKeys(build: Json, refuse: ServiceBuild['refuse']): void {
 function toBuild(image: string, service: Json): Build {
   const build = at(service, 'build')
   const names = [...new Set([image, ...textsAt(build, 'tags')])]
-  const ulimits = Object.entries(objectAt(build, 'ulimits')).map(([name, limit]) => ({
-    Name: name,
-    Soft: typeof limit === 'number' ? limit : numberAt(limit, 'soft'),
-    Hard: typeof limit === 'number' ? limit : numberAt(limit, 'hard'),
-  }))
+  const ulimits = toUlimits(at(build, 'ulimits'))
   const query: Build['query'] = [
     ...names.map((name) => ['t', name] as const),
     ...textsAt(build, 'extra_hosts').map((host) => ['extrahosts', host.replace('=', ':')] as const),

@@ -2,7 +2,6 @@
  * Converts a Compose service's `deploy` section to the API's format: replicas, updates, resources
  * and placement.
  */
-import { findNanoseconds } from '../compose/amounts.ts'
 import {
   at,
   compact,
@@ -14,7 +13,7 @@ import {
   textAt,
 } from '../json.ts'
 import { listGpus } from './map-gpus.ts'
-import { refuse, type ServiceContext, type Setting, unlessEmpty } from './mapping.ts'
+import { nanoseconds, refuse, type ServiceContext, type Setting, unlessEmpty } from './mapping.ts'
 
 const RESOURCES = ['TaskTemplate', 'Resources']
 const PLACEMENT = ['TaskTemplate', 'Placement']
@@ -143,8 +142,4 @@ function mapRestartPolicy(policy: Json): Json {
     MaxAttempts: at(policy, 'max_attempts'),
     Window: nanoseconds(at(policy, 'window')),
   })
-}
-
-function nanoseconds(value: Json): number | undefined {
-  return value === undefined ? undefined : findNanoseconds(String(value))
 }

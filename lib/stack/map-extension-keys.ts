@@ -1,9 +1,8 @@
 /**
  * Converts a Compose service's `x-tsswarm` section, which holds settings that Docker does not have.
  */
-import { findNanoseconds } from '../compose/amounts.ts'
 import { at, compact, type Json, textsAt } from '../json.ts'
-import { type Rule, type ServiceContext, unlessEmpty } from './mapping.ts'
+import { nanoseconds, type Rule, type ServiceContext, unlessEmpty } from './mapping.ts'
 
 const PLACEMENT = ['TaskTemplate', 'Placement']
 
@@ -35,8 +34,4 @@ export const mapExtensionKeys: Rule = (value, context) => {
 function toAffinity(name: string, isAnti: boolean, { project, stack }: ServiceContext): Json {
   const isOwn = at(project.model, 'services', name) !== undefined
   return compact({ Service: isOwn ? `${stack}_${name}` : name, Anti: isAnti || undefined })
-}
-
-function nanoseconds(value: Json): number | undefined {
-  return value === undefined ? undefined : findNanoseconds(String(value))
 }

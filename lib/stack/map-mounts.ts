@@ -22,7 +22,8 @@ import {
 
 const MOUNTS = ['TaskTemplate', 'ContainerSpec', 'Mounts']
 
-const RECURSIVE_MODES: Readonly<Record<string, JsonObject>> = {
+/** The API's bind options for each way to treat the mounts below a bind mount's source. */
+export const RECURSIVE_MODES: Readonly<Record<string, JsonObject>> = {
   enabled: {},
   disabled: { NonRecursive: true },
   writable: { ReadOnlyNonRecursive: true },

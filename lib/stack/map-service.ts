@@ -7,7 +7,6 @@
  */
 
 import { chooseCapabilities } from '../capability-lists.ts'
-import { findNanoseconds } from '../compose/amounts.ts'
 import {
   at,
   compact,
@@ -28,12 +27,14 @@ import { mapTmpfs, mapVolumes } from './map-mounts.ts'
 import { mapSecurityOptions } from './map-security.ts'
 import {
   applyAll,
+  nanoseconds,
   note,
   type Rule,
   refuse,
   type ServiceContext,
   type Setting,
   STACK_LABEL,
+  toUlimits,
   unlessEmpty,
 } from './mapping.ts'
 
@@ -254,10 +255,6 @@ export function mapService(context: ServiceContext): Json {
   ])
 }
 
-function nanoseconds(value: Json): number | undefined {
-  return value === undefined ? undefined : findNanoseconds(String(value))
-}
-
 function mapCapabilities(_value: Json, { service }: ServiceContext): readonly Setting[] {
   const { add, drop } = chooseCapabilities({
     add: textsAt(service, 'cap_add'),
@@ -465,10 +462,5 @@ function mapRestart(value: Json, context: ServiceContext): readonly Setting[] {
 }
 
 function mapUlimits(value: Json): readonly Setting[] {
-  const limits = Object.entries(objectAt(value)).map(([name, limit]) => ({
-    Name: name,
-    Soft: typeof limit === 'number' ? limit : numberAt(limit, 'soft'),
-    Hard: typeof limit === 'number' ? limit : numberAt(limit, 'hard'),
-  }))
-  return [[[...CONTAINER, 'Ulimits'], limits]]
+  return [[[...CONTAINER, 'Ulimits'], toUlimits(value)]]
 }

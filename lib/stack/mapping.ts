@@ -3,10 +3,11 @@
  * about keys that have no effect on a cluster, and create errors that give the file and line.
  */
 
+import { findNanoseconds } from '../compose/amounts.ts'
 import type { Project } from '../compose/project.ts'
 import type { FileReader } from '../compose/read-file.ts'
 import type { SwarmError } from '../errors.ts'
-import { at, type Json, type JsonObject, setAt } from '../json.ts'
+import { at, type Json, type JsonObject, numberAt, objectAt, setAt } from '../json.ts'
 
 /** A field to set in a service's spec: its path and its value. */
 export type Setting = readonly [path: readonly string[], value: Json]
@@ -94,4 +95,18 @@ export function nameOfObject(
 ): string {
   const name = at(project.model, section, key, 'name')
   return typeof name === 'string' ? name : key
+}
+
+/** Converts a Compose duration, such as `1m30s`, to nanoseconds. */
+export function nanoseconds(value: Json): number | undefined {
+  return value === undefined ? undefined : findNanoseconds(String(value))
+}
+
+/** Converts the `ulimits` of a service or a build to the API's format. */
+export function toUlimits(value: Json): readonly JsonObject[] {
+  return Object.entries(objectAt(value)).map(([name, limit]) => ({
+    Name: name,
+    Soft: typeof limit === 'number' ? limit : numberAt(limit, 'soft'),
+    Hard: typeof limit === 'number' ? limit : numberAt(limit, 'hard'),
+  }))
 }
