@@ -11,8 +11,8 @@ import {
   listClosedPorts,
   type PortClosedOn,
 } from '../../model/closed-ports.ts'
+import { nameOfNode } from '../../model/node.ts'
 import type { View } from '../../store/view.ts'
-import { nameOf } from './held-networks.ts'
 import type { JsonObject } from './shape/objects.ts'
 
 /**
@@ -29,7 +29,7 @@ export function newClosedPortsWriter(view: View): (service: Service) => JsonObje
         Protocol: port.protocol,
         PublishedPort: port.publishedPort,
         NodeID: node.id,
-        NodeName: nameOf(node),
+        NodeName: nameOfNode(node),
         Reason: port.reason,
       })),
     }
@@ -59,5 +59,5 @@ export function newPortErrors(view: View): (task: Task) => Task {
  * node, because Docker's clients show only about the first 30 characters.
  */
 function formatClosedPort({ port, node }: PortClosedOn): string {
-  return `${port.publishedPort}/${port.protocol} not open on ${nameOf(node)}: ${port.reason}`
+  return `${port.publishedPort}/${port.protocol} not open on ${nameOfNode(node)}: ${port.reason}`
 }

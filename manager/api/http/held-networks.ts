@@ -7,7 +7,8 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { HeldNetwork } from '../../../proto/gen/container-streams.ts'
-import { emptyNode, type Node } from '../../../proto/gen/objects.ts'
+import type { Node } from '../../../proto/gen/objects.ts'
+import { nameOfNode } from '../../model/node.ts'
 import { formatDifference } from '../findings.ts'
 import { nextMessage } from './container/container-messages.ts'
 import { type Timeouts, withNodeStream } from './container/node-stream.ts'
@@ -60,12 +61,12 @@ export async function listHolders(api: Api, networkId: string): Promise<readonly
   const tell = api.backend.expectedNetworks(view)
   const nodes = [...view.nodes.list()]
     .filter(({ id }) => tell(id).some(({ network }) => network?.id === networkId))
-    .toSorted((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1))
+    .toSorted((a, b) => (nameOfNode(a) < nameOfNode(b) ? -1 : 1))
   return Promise.all(nodes.map((node) => describeHolder(api, node, networkId)))
 }
 
 async function describeHolder(api: Api, node: Node, networkId: string): Promise<JsonObject> {
-  const name = { ID: node.id, Name: nameOf(node) }
+  const name = { ID: node.id, Name: nameOfNode(node) }
   const time = { withinMs: REPLY_TIMEOUT_MS, signal: new AbortController().signal }
   try {
     if (node.status?.state === 'down') throw new SwarmError('unavailable', 'the node is down')
@@ -94,8 +95,4 @@ function heldToJson(held: HeldNetwork | undefined): JsonObject {
       Message: formatDifference(difference),
     })),
   }
-}
-
-export function nameOf({ id, description }: Node = emptyNode): string {
-  return description?.hostname || id
 }

@@ -3,9 +3,9 @@
  * plan (a dry run), which previews the effects of a change.
  */
 import { isWanted } from '../../../proto/task-state.ts'
+import { nameOfNode } from '../../model/node.ts'
 import type { View } from '../../store/view.ts'
 import { PendingTasks } from '../pending.ts'
-import { nameOf } from './held-networks.ts'
 import type { JsonObject } from './shape/objects.ts'
 
 /**
@@ -25,7 +25,7 @@ export function describePlacement(before: View, forecast: View, serviceId: strin
     const node = forecast.nodes.get(task.nodeId)
     const error = pending.explain(task).status?.error ?? ''
     if (error !== '') count(waiting, error)
-    else if (node !== undefined) count(placed, nameOf(node))
+    else if (node !== undefined) count(placed, nameOfNode(node))
   }
   return {
     Placement: [...placed].sort().map(([Node, Tasks]) => ({ Node, Tasks })),

@@ -205,3 +205,20 @@ export function json(value: JsonObject | readonly unknown[] | string, status = 2
 export function done(status = 200): Answer {
   return { kind: 'text', status, contentType: 'text/plain', text: '' }
 }
+
+/** Returns a streaming reply that aborts `leaving` when the client disconnects. */
+export function streamed(
+  leaving: AbortController,
+  open: () => AsyncIterable<Uint8Array>,
+  contentType = 'application/json',
+): Answer {
+  return {
+    kind: 'stream',
+    contentType,
+    open: (signal) => {
+      if (signal.aborted) leaving.abort()
+      signal.addEventListener('abort', () => leaving.abort(), { once: true })
+      return open()
+    },
+  }
+}

@@ -3,6 +3,7 @@
  * would restart. Nothing is deployed, but the changes are computed by the same code as in a real
  * deployment.
  */
+import { isObject } from '../../../lib/json.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import { emptyServiceSpec } from '../../../proto/gen/specs.ts'
 import { isWanted } from '../../../proto/task-state.ts'
@@ -124,8 +125,4 @@ function missingFrom(
   items: readonly string[] = [],
 ): readonly string[] {
   return items.filter((item) => !others.includes(item))
-}
-
-function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }

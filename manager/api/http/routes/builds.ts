@@ -24,6 +24,7 @@ import {
   type ApiRequest,
   json,
   type Route,
+  streamed,
   type Takeover,
   type TakeoverRoute,
 } from '../route.ts'
@@ -114,15 +115,7 @@ async function build(api: Api, ask: ApiRequest): Promise<Answer> {
     }),
   )
   const first = await lines.next()
-  return {
-    kind: 'stream',
-    contentType: 'application/json',
-    open: (signal) => {
-      if (signal.aborted) leaving.abort()
-      signal.addEventListener('abort', () => leaving.abort(), { once: true })
-      return follow(first, lines, leaving)
-    },
-  }
+  return streamed(leaving, () => follow(first, lines, leaving))
 }
 
 /**

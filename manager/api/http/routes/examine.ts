@@ -14,7 +14,7 @@ import type {
 import type { Node } from '../../../../proto/gen/objects.ts'
 import { checkUnscoped } from '../../../model/access.ts'
 import { DATA_PATH_PORT } from '../../../model/networks.ts'
-import { getDataPathAddr, hasNetworkDriver } from '../../../model/node.ts'
+import { getDataPathAddr, hasNetworkDriver, nameOfNode } from '../../../model/node.ts'
 import type { View } from '../../../store/view.ts'
 import {
   type Check,
@@ -35,7 +35,7 @@ import { checkServices } from '../../service-findings.ts'
 import { checkSubnets } from '../../subnet-findings.ts'
 import { nextMessage } from '../container/container-messages.ts'
 import { type Timeouts, withNodeStream } from '../container/node-stream.ts'
-import { nameOf, readHeldNetworks } from '../held-networks.ts'
+import { readHeldNetworks } from '../held-networks.ts'
 import type { Answer, Api, Route } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
 
@@ -161,7 +161,7 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
     return
   }
   const view = await api.backend.read('stale')
-  const nodes = [...view.nodes.list()].toSorted((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1))
+  const nodes = [...view.nodes.list()].toSorted((a, b) => (nameOfNode(a) < nameOfNode(b) ? -1 : 1))
   const silent = new Set(
     local.managers.filter(({ isReachable }) => !isReachable).map(({ nodeId }) => nodeId),
   )
@@ -208,7 +208,9 @@ async function examineQuorum(
   const managers = [...view.nodes.by('manager', 'manager')]
   const others = new Map(
     managers.flatMap((node) =>
-      node.id === nodeId || node.member === undefined ? [] : [[node.member.raftAddr, nameOf(node)]],
+      node.id === nodeId || node.member === undefined
+        ? []
+        : [[node.member.raftAddr, nameOfNode(node)]],
     ),
   )
   return orFailure('quorum', async () => {
@@ -232,7 +234,7 @@ function toExamined(view: View, node: Node, silent: ReadonlySet<string>): Examin
     if (silent.has(manager.id) || manager.status?.state === 'down') return []
     const { addr, raftAddr } = manager.member
     const wayTo = (port: string): ManagerTarget => ({
-      name: `the ${port} port of ${nameOf(manager)}`,
+      name: `the ${port} port of ${nameOfNode(manager)}`,
       nodeId: manager.id,
     })
     return [
@@ -243,7 +245,7 @@ function toExamined(view: View, node: Node, silent: ReadonlySet<string>): Examin
     ]
   })
   const role = node.spec?.role ?? 'worker'
-  return { id: node.id, name: nameOf(node), role, ways: new Map(ways) }
+  return { id: node.id, name: nameOfNode(node), role, ways: new Map(ways) }
 }
 
 function examineHost(
@@ -333,14 +335,14 @@ function probeNetwork(
       hasAsked: Promise.withResolvers(),
     }))
   const others = new Map(
-    ends.map(({ node, member }) => [node.id, { name: nameOf(node), addr: member.nodeAddr }]),
+    ends.map(({ node, member }) => [node.id, { name: nameOfNode(node), addr: member.nodeAddr }]),
   )
   const networks = [...view.networks.list()]
   const mtu = Math.max(...networks.map((network) => network.mtu)) || MTU_DEFAULT
   const port = networks.find(({ dataPathPort }) => dataPathPort > 0)?.dataPathPort
   const way = { mtu, port: port ?? DATA_PATH_PORT }
   return ends.map(async (end) => {
-    const own = { name: nameOf(end.node), addr: end.member.nodeAddr }
+    const own = { name: nameOfNode(end.node), addr: end.member.nodeAddr }
     const findings = await orFailure('network', async () =>
       checkPeers(await probeFrom(api, end, { ends, signal, ...way }), { ...way, own, others }),
     )

@@ -12,7 +12,7 @@ import { toHttpError } from '../errors.ts'
 import { PullReport } from '../pull-report.ts'
 import { beginPush, PushReport } from '../push-report.ts'
 import { findFlag, getFilters } from '../query.ts'
-import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route, streamed } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
 import { goArchitecture } from './system.ts'
 
@@ -230,22 +230,6 @@ async function* reportLines(
   } catch (error) {
     const { message } = toHttpError(error, log)
     yield Buffer.from(lineOf({ errorDetail: { message }, error: message }))
-  }
-}
-
-/**
- * Returns a streaming reply. If the client disconnects, the AbortController `leaving` cancels the
- * image transfer.
- */
-function streamed(leaving: AbortController, open: () => AsyncIterable<Uint8Array>): Answer {
-  return {
-    kind: 'stream',
-    contentType: 'application/json',
-    open: (signal) => {
-      if (signal.aborted) leaving.abort()
-      signal.addEventListener('abort', () => leaving.abort(), { once: true })
-      return open()
-    },
   }
 }
 

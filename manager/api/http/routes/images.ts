@@ -21,7 +21,15 @@ import { emitObjectEvent } from '../container/emit-event.ts'
 import { matchesPattern } from '../name-pattern.ts'
 import { newNoRouteError } from '../no-route.ts'
 import { findFlag, getFilters, isSet, passes, passesLabels } from '../query.ts'
-import { type Answer, type Api, type ApiRequest, done, json, type Route } from '../route.ts'
+import {
+  type Answer,
+  type Api,
+  type ApiRequest,
+  done,
+  json,
+  type Route,
+  streamed,
+} from '../route.ts'
 import { historyToJson, imageSummaryToJson, imageToJson, listTags } from '../shape/image.ts'
 import type { JsonObject } from '../shape/objects.ts'
 import { newUntilTest } from '../time.ts'
@@ -244,15 +252,7 @@ async function saveImages(api: Api, ask: ApiRequest, names: readonly string[]): 
   const leaving = new AbortController()
   const archive = await api.backend.images.save(names, leaving.signal)
   await emitNamedEvents(api, 'save', names)
-  return {
-    kind: 'stream',
-    contentType: 'application/x-tar',
-    open: (signal) => {
-      if (signal.aborted) leaving.abort()
-      signal.addEventListener('abort', () => leaving.abort(), { once: true })
-      return archive
-    },
-  }
+  return streamed(leaving, () => archive, 'application/x-tar')
 }
 
 async function loadImages(api: Api, ask: ApiRequest): Promise<Answer> {

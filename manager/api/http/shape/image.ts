@@ -134,11 +134,11 @@ function configToJson(image: NodeImage, details: ImageDetails): JsonObject {
   const { entrypoint, command, healthcheck: check, stopSignal } = details
   return {
     User: details.user,
-    ...objectOf('ExposedPorts', details.ports),
+    ...setOf('ExposedPorts', details.ports),
     Env: details.env,
     Cmd: command.length === 0 ? null : command,
     ...(check === undefined ? {} : { Healthcheck: healthcheck.write(check) }),
-    ...objectOf('Volumes', details.volumes),
+    ...setOf('Volumes', details.volumes),
     WorkingDir: details.directory,
     Entrypoint: entrypoint.length === 0 ? null : entrypoint,
     OnBuild: details.onBuild.length === 0 ? null : details.onBuild,
@@ -152,6 +152,6 @@ function configToJson(image: NodeImage, details: ImageDetails): JsonObject {
  * Encodes a set of names as a JSON field called `name`, in Docker's form: `{"80/tcp": {}}`. Returns
  * an object with only that field, or an empty object if the set is empty.
  */
-function objectOf(name: string, keys: readonly string[]): JsonObject {
+export function setOf(name: string, keys: readonly string[]): JsonObject {
   return keys.length === 0 ? {} : { [name]: Object.fromEntries(keys.map((key) => [key, {}])) }
 }

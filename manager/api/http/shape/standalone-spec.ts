@@ -23,6 +23,7 @@ import type { WantedEndpoint, WantedStandalone } from '../../backend.ts'
 import { checkTask } from '../../validate.ts'
 import { checkPort } from '../../validate-port.ts'
 import { healthcheck } from './healthcheck.ts'
+import { setOf } from './image.ts'
 import type { JsonObject } from './objects.ts'
 import { findMember, isBlank } from './shape.ts'
 import {
@@ -483,10 +484,6 @@ function hasVariable(env: readonly string[], entry: string): boolean {
 
 function withProtocol(port: string): string {
   return port.includes('/') ? port : `${port}/tcp`
-}
-
-function setOf(name: string, keys: readonly string[]): JsonObject {
-  return keys.length === 0 ? {} : { [name]: Object.fromEntries(keys.map((key) => [key, {}])) }
 }
 
 /**
