@@ -9,6 +9,7 @@ import { parseApiToken } from '../lib/api-token.ts'
 import { type Code, SwarmError } from '../lib/errors.ts'
 import { type Json, parseJson, textAt } from '../lib/json.ts'
 import { exchange, type HttpReply, type HttpRequest, upgrade, uploadTo } from './http.ts'
+import { readAllText } from './read-all.ts'
 import { readPem } from './text/read-text.ts'
 import { usageError } from './usage-error.ts'
 
@@ -139,7 +140,7 @@ export class Client {
   async *stream(path: string, call: Call): AsyncGenerator<Buffer> {
     try {
       const reply = await this.#send(call.method ?? 'GET', path, call)
-      if (reply.status !== 200) throw this.#refusalOf(reply.status, await readAll(reply.body))
+      if (reply.status !== 200) throw this.#refusalOf(reply.status, await readAllText(reply.body))
       call.onBegin?.(reply.headers)
       yield* reply.body
     } catch (error) {
@@ -176,7 +177,7 @@ export class Client {
       const socket = await this.#connect()
       const request = { ...this.#request(call.method ?? 'PUT', path, call), body: undefined }
       const { status, body: said } = await uploadTo(socket, request, body)
-      const text = await readAll(said)
+      const text = await readAllText(said)
       if (status !== 200) throw this.#refusalOf(status, text)
       return text
     } catch (error) {
@@ -194,7 +195,7 @@ export class Client {
       const socket = await this.#connect()
       const request = { ...this.#request(call.method ?? 'PUT', path, call), body: undefined }
       const { status, body: said } = await uploadTo(socket, request, body)
-      if (status !== 200) throw this.#refusalOf(status, await readAll(said))
+      if (status !== 200) throw this.#refusalOf(status, await readAllText(said))
       yield* said
     } catch (error) {
       throw this.#failureOf(error)
@@ -209,7 +210,7 @@ export class Client {
     try {
       const socket = await this.#connect()
       const reply = await upgrade(socket, this.#request('POST', path, call))
-      if (reply.status !== 101) throw this.#refusalOf(reply.status, await readAll(reply.body))
+      if (reply.status !== 101) throw this.#refusalOf(reply.status, await readAllText(reply.body))
       return { socket, received: reply.body }
     } catch (error) {
       throw this.#failureOf(error)
@@ -222,7 +223,7 @@ export class Client {
     try {
       const reply = await this.#send(method, path, call)
       status = reply.status
-      text = await readAll(reply.body)
+      text = await readAllText(reply.body)
     } catch (error) {
       throw this.#failureOf(error)
     }
@@ -417,12 +418,6 @@ function encodeQuery(query: Query): string {
     value === undefined ? [] : [`${encodeURIComponent(key)}=${encodeURIComponent(value)}`],
   )
   return given.length === 0 ? '' : `?${given.join('&')}`
-}
-
-async function readAll(body: AsyncIterable<Buffer>): Promise<string> {
-  const chunks: Buffer[] = []
-  for await (const chunk of body) chunks.push(chunk)
-  return Buffer.concat(chunks).toString('utf8')
 }
 
 /**

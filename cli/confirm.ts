@@ -7,6 +7,7 @@ import { SwarmError } from '../lib/errors.ts'
 import type { Client } from './client.ts'
 import type { FlagSpec, Flags, World } from './command.ts'
 
+export const FORCE_FLAG: FlagSpec = { flags: '-f, --force', help: 'Do not ask for confirmation' }
 export const YES_FLAG: FlagSpec = { flags: '-y, --yes', help: 'Do not ask for confirmation' }
 
 type Confirmation = {

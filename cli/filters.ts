@@ -11,6 +11,11 @@ export function filterFlag(keys: string): FlagSpec {
   return { flags: '-f, --filter <KEY=VALUE>', help: `Filter the output by ${keys}`, isList: true }
 }
 
+export function pruneFilterFlag(objects: string, keys: string): FlagSpec {
+  const help = `Filter the ${objects} to remove by ${keys}`
+  return { flags: '--filter <KEY=VALUE>', help, isList: true }
+}
+
 /** Returns the filters from the flags. If one is invalid, throws a usage error that quotes it. */
 export function readFilters(flags: Flags): Filters {
   const filters: Record<string, readonly string[]> = {}

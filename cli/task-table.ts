@@ -10,7 +10,7 @@ import type { FlagSpec, Flags, World } from './command.ts'
 import { colourOfState } from './service/task-progress.ts'
 import { describeWaits } from './service/waits.ts'
 import { formatAgo } from './text/ago.ts'
-import { FORMAT_FLAG, type ListColumn, printListing } from './text/list.ts'
+import { FORMAT_FLAG, type ListColumn, printListing, QUIET_IDS_FLAG } from './text/list.ts'
 import { compareNatural, ellipsis, shortId } from './text/table.ts'
 import type { TemplateObject } from './text/template.ts'
 
@@ -18,7 +18,7 @@ export const TASK_LIST_FLAGS: readonly FlagSpec[] = [
   FORMAT_FLAG,
   { flags: '--no-resolve', help: 'Show IDs instead of names' },
   { flags: '--no-trunc', help: 'Do not truncate IDs, images and errors' },
-  { flags: '-q, --quiet', help: 'Only display IDs' },
+  QUIET_IDS_FLAG,
 ]
 
 const ERROR_LENGTH_MAX = 30

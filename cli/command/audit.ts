@@ -5,6 +5,7 @@
 import { type Json, numberAt, parseJson, textAt } from '../../lib/json.ts'
 import type { CommandSpec, Invocation } from '../command.ts'
 import { readLines } from '../frames.ts'
+import { untilInterrupted } from '../interrupt.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { parseCount, parseTimestamp } from '../text/units.ts'
 
@@ -37,24 +38,18 @@ async function showAudit({ flags, world, client }: Invocation): Promise<void> {
     tail: tail === undefined ? undefined : String(parseCount(tail, 'tail')),
     follow: flags.has('follow') ? '1' : undefined,
   }
-  const stop = new AbortController()
-  const release = world.onInterrupt(() => stop.abort())
   const onBegin = (): void => {
     if (!flags.has('json')) world.print(formatRow(HEADINGS))
   }
-  try {
-    const chunks = client.stream('/tsswarm/v1/audit', { query, signal: stop.signal, onBegin })
+  await untilInterrupted(world, async (signal) => {
+    const chunks = client.stream('/tsswarm/v1/audit', { query, signal, onBegin })
     for await (const { data } of readLines(chunks)) {
       const entry = parseJson(data.toString('utf8'))
       const warning = textAt(entry, 'Warning')
       if (warning !== '') world.warn(`WARNING: ${warning}`)
       else world.print(flags.has('json') ? JSON.stringify(entry) : formatEntry(entry))
     }
-  } catch (error) {
-    if (!stop.signal.aborted) throw error
-  } finally {
-    release()
-  }
+  })
 }
 
 function formatEntry(entry: Json): string {

@@ -10,6 +10,7 @@ import { Client, encodeFilters, findEndpoint } from '../client.ts'
 import type { CommandSpec, Invocation, Loaded, World } from '../command.ts'
 import { complete, type Kind, readHostFlags } from '../completion/complete.ts'
 import { SCRIPTS } from '../completion/scripts.ts'
+import { readAllText } from '../read-all.ts'
 import { nodeName, taskName } from '../task-table.ts'
 import { usageError } from '../usage-error.ts'
 
@@ -84,10 +85,7 @@ async function listNames(
   }
 
   async function get(client: Client, path: string, filters?: string): Promise<Json> {
-    const chunks: Buffer[] = []
-    const query = { filters }
-    for await (const chunk of client.stream(path, { query, signal })) chunks.push(chunk)
-    return parseJson(Buffer.concat(chunks).toString('utf8'))
+    return parseJson(await readAllText(client.stream(path, { query: { filters }, signal })))
   }
 }
 

@@ -6,7 +6,7 @@
 import { SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json } from '../../lib/json.ts'
 import type { Client } from '../client.ts'
-import type { CommandSpec, FlagSpec, Invocation } from '../command.ts'
+import type { CommandSpec, Invocation } from '../command.ts'
 import { changeEach, postEach } from '../container/change-state.ts'
 import { CONTAINER_FLAGS, REFUSED } from '../container/flags.ts'
 import { startInForeground } from '../container/foreground.ts'
@@ -16,15 +16,18 @@ import { createContainer, runContainer } from '../container/run.ts'
 import { filterFlag } from '../filters.ts'
 import { INSPECT_FORMAT_FLAG, inspect } from '../inspect.ts'
 import { findContainer } from '../task/relay-stdio.ts'
-import { FORMAT_FLAG } from '../text/list.ts'
+import { FORMAT_FLAG, QUIET_IDS_FLAG } from '../text/list.ts'
 import { parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
-import { attachCommand, copyCommand, execCommand, killCommand, stopCommand } from './task.ts'
+import {
+  attachCommand,
+  copyCommand,
+  DETACH_KEYS_FLAG,
+  execCommand,
+  killCommand,
+  stopCommand,
+} from './task.ts'
 
-const DETACH_KEYS_FLAG: FlagSpec = {
-  flags: '--detach-keys <KEYS>',
-  help: 'Key sequence for detaching (default "ctrl-p,ctrl-q")',
-}
 const NO_CHECKPOINTS = 'there are no checkpoints'
 
 const runCommand: CommandSpec = {
@@ -72,7 +75,7 @@ const psCommand: CommandSpec = {
     { flags: '-n, --last <N>', help: 'Show the N newest containers, in any state' },
     { flags: '-l, --latest', help: 'Show the newest container, in any state' },
     { flags: '--no-trunc', help: 'Do not truncate output' },
-    { flags: '-q, --quiet', help: 'Only display IDs' },
+    QUIET_IDS_FLAG,
     { flags: '-s, --size', help: "Show the size of each container's files" },
   ],
   examples: ['tsswarm ps', 'tsswarm ps --node h2 -a --filter is-task=false'],

@@ -9,8 +9,8 @@ import { formatDiskSize } from '../../lib/amount.ts'
 import { listAt, numberAt, setAt, textAt, textsAt } from '../../lib/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import { type CommandSpec, forEachArgument, type Invocation, type World } from '../command.ts'
-import { confirm } from '../confirm.ts'
-import { filterFlag, readFilters } from '../filters.ts'
+import { confirm, FORCE_FLAG } from '../confirm.ts'
+import { filterFlag, pruneFilterFlag, readFilters } from '../filters.ts'
 import { formatRemoved, removeEverywhere } from '../image/remove.ts'
 import {
   addCopyNodes,
@@ -28,8 +28,8 @@ import {
 } from '../image/transfer.ts'
 import { INSPECT_FORMAT_FLAG, inspect } from '../inspect.ts'
 import { formatAgo, formatTime } from '../text/ago.ts'
-import { FORMAT_FLAG, printListing } from '../text/list.ts'
-import { compareNatural } from '../text/table.ts'
+import { FORMAT_FLAG, printListing, QUIET_IDS_FLAG } from '../text/list.ts'
+import { compareNatural, shortId } from '../text/table.ts'
 import type { TemplateObject } from '../text/template.ts'
 import { usageError } from '../usage-error.ts'
 
@@ -44,7 +44,6 @@ const HEADINGS = {
   Nodes: 'NODES',
 }
 const NONE = '<none>'
-const ID_LENGTH = 12
 
 const lsCommand: CommandSpec = {
   name: 'ls',
@@ -56,7 +55,7 @@ const lsCommand: CommandSpec = {
     filterFlag('before, dangling, label, reference, since or until'),
     FORMAT_FLAG,
     { flags: '--no-trunc', help: 'Do not truncate IDs' },
-    { flags: '-q, --quiet', help: 'Only display IDs' },
+    QUIET_IDS_FLAG,
   ],
   refused: { all: 'the images of build steps are left out', tree: 'an image has one platform' },
   examples: ['tsswarm image ls', 'tsswarm --node h2 image ls --filter dangling=true'],
@@ -103,7 +102,7 @@ function toRows(
   const createdMs = numberAt(image, 'Created') * 1_000
   const digests = textsAt(image, 'RepoDigests').map((text) => text.split('@'))
   const common = {
-    ID: isWhole ? id : id.replace(/^sha256:/, '').slice(0, ID_LENGTH),
+    ID: isWhole ? id : shortId(id.replace(/^sha256:/, '')),
     CreatedSince: formatAgo(createdMs, nowMs) || 'N/A',
     CreatedAt: formatTime(createdMs),
     Size: formatDiskSize(numberAt(image, 'Size')),
@@ -274,12 +273,8 @@ const pruneCommand: CommandSpec = {
   args: '',
   flags: [
     { flags: '-a, --all', help: 'Also remove unused pulled images that have a tag' },
-    {
-      flags: '--filter <KEY=VALUE>',
-      help: 'Filter the images to remove by label or until',
-      isList: true,
-    },
-    { flags: '-f, --force', help: 'Do not ask for confirmation' },
+    pruneFilterFlag('images', 'label or until'),
+    FORCE_FLAG,
   ],
   examples: ['tsswarm image prune --all --filter until=24h'],
   run: async ({ flags, world, client }) => {

@@ -7,17 +7,16 @@
 import { at, compact, type JsonObject, labelsAt, listAt, textAt, timeAt } from '../../lib/json.ts'
 import { encodeFilters } from '../client.ts'
 import { type CommandSpec, forEachArgument } from '../command.ts'
-import { confirm } from '../confirm.ts'
-import { filterFlag, readFilters } from '../filters.ts'
+import { confirm, FORCE_FLAG } from '../confirm.ts'
+import { filterFlag, pruneFilterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { parseLabels } from '../service/label.ts'
 import { formatTime } from '../text/ago.ts'
-import { FORMAT_FLAG, printListing } from '../text/list.ts'
-import { compareNatural } from '../text/table.ts'
+import { FORMAT_FLAG, labelFields, printListing, QUIET_IDS_FLAG } from '../text/list.ts'
+import { compareNatural, shortId } from '../text/table.ts'
 import type { TemplateValue } from '../text/template.ts'
 import { usageError } from '../usage-error.ts'
 
-const ID_LENGTH = 12
 const HEADINGS = {
   ID: 'NETWORK ID',
   Name: 'NAME',
@@ -124,7 +123,7 @@ const lsCommand: CommandSpec = {
     filterFlag('dangling, driver, id, label, name, scope or type'),
     FORMAT_FLAG,
     { flags: '--no-trunc', help: 'Do not truncate IDs and names' },
-    { flags: '-q, --quiet', help: 'Only display IDs' },
+    QUIET_IDS_FLAG,
   ],
   examples: ['tsswarm network ls --filter scope=swarm'],
   run: async ({ flags, world, client }) => {
@@ -134,18 +133,16 @@ const lsCommand: CommandSpec = {
     )
     printListing(world, flags, {
       rows: objects.map((object) => {
-        const labels = labelsAt(object, 'Labels')
         const id = textAt(object, 'Id')
         return {
-          ID: flags.has('no-trunc') ? id : id.slice(0, ID_LENGTH),
+          ID: flags.has('no-trunc') ? id : shortId(id),
           Name: textAt(object, 'Name'),
           Driver: textAt(object, 'Driver'),
           Scope: textAt(object, 'Scope'),
           IPv4: String(at(object, 'EnableIPv4')),
           IPv6: String(at(object, 'EnableIPv6')),
           Internal: String(at(object, 'Internal')),
-          Labels: [...labels].map(([key, value]) => `${key}=${value}`).join(','),
-          Label: (key) => labels.get(String(key)) ?? '',
+          ...labelFields(labelsAt(object, 'Labels')),
           CreatedAt: formatTime(timeAt(object, 'Created')),
         }
       }),
@@ -210,14 +207,7 @@ const pruneCommand: CommandSpec = {
   name: 'prune',
   summary: 'Remove all unused networks',
   args: '',
-  flags: [
-    {
-      flags: '--filter <KEY=VALUE>',
-      help: 'Filter the networks to remove by label, label! or until',
-      isList: true,
-    },
-    { flags: '-f, --force', help: 'Do not ask for confirmation' },
-  ],
+  flags: [pruneFilterFlag('networks', 'label, label! or until'), FORCE_FLAG],
   examples: ['tsswarm network prune --filter until=24h'],
   run: async ({ flags, world, client }) => {
     const warning = 'This will remove all custom networks not used by at least one container.'

@@ -19,7 +19,7 @@ import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { editLabels } from '../service/label.ts'
 import { capitalize, fetchNames, printTasks, TASK_LIST_FLAGS } from '../task-table.ts'
 import type { Colour } from '../text/colour.ts'
-import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
+import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_IDS_FLAG } from '../text/list.ts'
 import { compareNatural } from '../text/table.ts'
 import type { TemplateObject } from '../text/template.ts'
 import { parseChoice, parseDuration } from '../text/units.ts'
@@ -46,7 +46,7 @@ const lsCommand: CommandSpec = {
     filterFlag('id, label, node.label, membership, name or role'),
     FORMAT_FLAG,
     NO_TRUNC_FLAG,
-    { flags: '-q, --quiet', help: 'Only display IDs' },
+    QUIET_IDS_FLAG,
   ],
   examples: [
     'tsswarm node ls',

@@ -4,7 +4,7 @@
  */
 import { flagAt, listAt, textAt, textsAt } from '../../lib/json.ts'
 import { type CommandSpec, type FlagSpec, forEachArgument, type Invocation } from '../command.ts'
-import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
+import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_NAMES_FLAG } from '../text/list.ts'
 import { usageError } from '../usage-error.ts'
 
 const ROLES = '/tsswarm/v1/roles'
@@ -46,7 +46,7 @@ export const roleCommands: readonly CommandSpec[] = [
     aliases: ['list'],
     summary: 'List roles with their permissions',
     args: '',
-    flags: [FORMAT_FLAG, NO_TRUNC_FLAG, { flags: '-q, --quiet', help: 'Only display names' }],
+    flags: [FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG],
     examples: ['tsswarm role ls --no-trunc'],
     run: listRoles,
   },

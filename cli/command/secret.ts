@@ -9,9 +9,16 @@ import { type CommandSpec, forEachArgument, type World } from '../command.ts'
 import { confirmIfInteractive, listPresent, YES_FLAG } from '../confirm.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
+import { readAll } from '../read-all.ts'
 import { editLabels, parseLabels } from '../service/label.ts'
 import { formatAgo } from '../text/ago.ts'
-import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
+import {
+  FORMAT_FLAG,
+  labelFields,
+  NO_TRUNC_FLAG,
+  printListing,
+  QUIET_IDS_FLAG,
+} from '../text/list.ts'
 import { readBytes } from '../text/read-text.ts'
 import { compareNatural } from '../text/table.ts'
 import type { TemplateValue } from '../text/template.ts'
@@ -137,12 +144,7 @@ function lsCommand(kind: Kind): CommandSpec {
     aliases: ['list'],
     summary: `List ${kind}s`,
     args: '',
-    flags: [
-      filterFlag('id, label, name or replaced'),
-      FORMAT_FLAG,
-      NO_TRUNC_FLAG,
-      { flags: '-q, --quiet', help: 'Only display IDs' },
-    ],
+    flags: [filterFlag('id, label, name or replaced'), FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG],
     examples: [`tsswarm ${kind} ls`, `tsswarm ${kind} ls --filter label=app=web -q`],
     run: async ({ flags, world, client }) => {
       const reply = await client.get(`/${kind}s`, { filters: encodeFilters(readFilters(flags)) })
@@ -152,18 +154,14 @@ function lsCommand(kind: Kind): CommandSpec {
       const nowMs = world.nowMs()
       const isSecret = kind === 'secret'
       printListing(world, flags, {
-        rows: objects.map((object) => {
-          const labels = labelsAt(object, 'Spec', 'Labels')
-          return {
-            ID: textAt(object, 'ID'),
-            Name: textAt(object, 'Spec', 'Name'),
-            ...(isSecret && { Driver: textAt(object, 'Spec', 'Driver', 'Name') }),
-            CreatedAt: formatAgo(timeAt(object, 'CreatedAt'), nowMs),
-            UpdatedAt: formatAgo(timeAt(object, 'UpdatedAt'), nowMs),
-            Labels: [...labels].map(([key, value]) => `${key}=${value}`).join(','),
-            Label: (key) => labels.get(String(key)) ?? '',
-          }
-        }),
+        rows: objects.map((object) => ({
+          ID: textAt(object, 'ID'),
+          Name: textAt(object, 'Spec', 'Name'),
+          ...(isSecret && { Driver: textAt(object, 'Spec', 'Driver', 'Name') }),
+          CreatedAt: formatAgo(timeAt(object, 'CreatedAt'), nowMs),
+          UpdatedAt: formatAgo(timeAt(object, 'UpdatedAt'), nowMs),
+          ...labelFields(labelsAt(object, 'Spec', 'Labels')),
+        })),
         headings: isSecret ? { ...HEADINGS, Driver: 'DRIVER' } : HEADINGS,
         columns: [
           { cell: '{{.ID}}', weight: 1, widthMin: 12, cut: 'id' },
@@ -229,7 +227,5 @@ async function readData(world: World, file: string): Promise<Buffer> {
   if (file !== '-') return readBytes(file, `file ${file}`)
   if (world.isStdinTty)
     throw usageError('standard input is a terminal: name a file, or pipe the data')
-  const chunks: Uint8Array[] = []
-  for await (const chunk of world.stdin) chunks.push(Buffer.from(chunk))
-  return Buffer.concat(chunks)
+  return readAll(world.stdin)
 }

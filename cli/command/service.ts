@@ -15,6 +15,7 @@ import {
 } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
+import { LOG_FLAGS } from '../log-flags.ts'
 import { withClosedNote } from '../service/closed-ports.ts'
 import { CREATE_FLAGS, REFUSED, UPDATE_FLAGS, WAIT_FLAGS } from '../service/flags.ts'
 import {
@@ -26,7 +27,13 @@ import {
   withoutDigest,
 } from '../task-table.ts'
 import type { Colour } from '../text/colour.ts'
-import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
+import {
+  FORMAT_FLAG,
+  labelFields,
+  NO_TRUNC_FLAG,
+  printListing,
+  QUIET_IDS_FLAG,
+} from '../text/list.ts'
 import { compareNatural, shortId } from '../text/table.ts'
 import type { TemplateObject, TemplateValue } from '../text/template.ts'
 import { usageError } from '../usage-error.ts'
@@ -179,12 +186,7 @@ const lsCommand: CommandSpec = {
   aliases: ['list'],
   summary: 'List services',
   args: '',
-  flags: [
-    filterFlag('id, label, mode or name'),
-    FORMAT_FLAG,
-    NO_TRUNC_FLAG,
-    { flags: '-q, --quiet', help: 'Only display IDs' },
-  ],
+  flags: [filterFlag('id, label, mode or name'), FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG],
   examples: [
     'tsswarm service ls',
     'tsswarm service ls --filter mode=global -q',
@@ -227,7 +229,6 @@ export function printServices(world: World, flags: Flags, found: readonly Json[]
 
 function rowOf(service: Json, isFull: boolean, { columns }: World): TemplateObject {
   const ports = formatPortRanges(listAt(service, 'Endpoint', 'Ports'))
-  const labels = labelsAt(service, 'Spec', 'Labels')
   const max = numberAt(service, 'Spec', 'TaskTemplate', 'Placement', 'MaxReplicas')
   const image = textAt(service, 'Spec', 'TaskTemplate', 'ContainerSpec', 'Image')
   const running = numberAt(service, 'ServiceStatus', 'RunningTasks')
@@ -239,8 +240,7 @@ function rowOf(service: Json, isFull: boolean, { columns }: World): TemplateObje
     Replicas: `${running}/${desired}${max > 0 ? ` (max ${max} per node)` : ''}${completions(service)}`,
     Image: isFull ? image : withoutDigest(image),
     Ports: withClosedNote(ports, service, columns !== undefined),
-    Labels: [...labels].map(([key, value]) => `${key}=${value}`).join(','),
-    Label: (key) => labels.get(String(key)) ?? '',
+    ...labelFields(labelsAt(service, 'Spec', 'Labels')),
   }
 }
 
@@ -362,17 +362,7 @@ const logsCommand: CommandSpec = {
   summary: 'Show the logs of a service or task',
   args: '<service|task>',
   flags: [
-    { flags: '-f, --follow', help: 'Show new lines as they are written' },
-    { flags: '-n, --tail <N>', help: 'Only show the last N lines of each task (default all)' },
-    {
-      flags: '--since <TIME>',
-      help: 'Show logs since a timestamp (2026-01-02T13:23:37Z) or a relative time (1h30m)',
-    },
-    {
-      flags: '--until <TIME>',
-      help: 'Show logs before a timestamp or a relative time (10m); cannot be used with --follow',
-    },
-    { flags: '-t, --timestamps', help: 'Show a timestamp on each line' },
+    ...LOG_FLAGS,
     { flags: '--details', help: 'Show extra details from the log driver' },
     { flags: '--no-resolve', help: 'Show IDs instead of names' },
     { flags: '--no-task-ids', help: 'Do not show task IDs' },

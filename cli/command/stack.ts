@@ -6,9 +6,16 @@ import { type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 import { encodeFilters } from '../client.ts'
 import { type CommandSpec, type FlagSpec, forEachArgument } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'
+import { LOG_FLAGS } from '../log-flags.ts'
 import { PROJECT_FLAGS, readProject } from '../stack/project-flags.ts'
 import { fetchNames, printTasks, TASK_LIST_FLAGS, warnOfWaits } from '../task-table.ts'
-import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
+import {
+  FORMAT_FLAG,
+  NO_TRUNC_FLAG,
+  printListing,
+  QUIET_IDS_FLAG,
+  QUIET_NAMES_FLAG,
+} from '../text/list.ts'
 import { compareNatural } from '../text/table.ts'
 import { usageError } from '../usage-error.ts'
 
@@ -139,19 +146,7 @@ const logsCommand: CommandSpec = {
   name: 'logs',
   summary: 'Show logs from all or selected services in a stack',
   args: '<stack> [service...]',
-  flags: [
-    { flags: '-f, --follow', help: 'Show new lines as they are written' },
-    { flags: '-n, --tail <N>', help: 'Only show the last N lines of each task (default all)' },
-    {
-      flags: '--since <TIME>',
-      help: 'Show logs since a timestamp (2026-01-02T13:23:37Z) or a relative time (1h30m)',
-    },
-    {
-      flags: '--until <TIME>',
-      help: 'Show logs before a timestamp or a relative time (10m); cannot be used with --follow',
-    },
-    { flags: '-t, --timestamps', help: 'Show a timestamp on each line' },
-  ],
+  flags: LOG_FLAGS,
   examples: ['tsswarm stack logs -f shop', 'tsswarm stack logs --tail 20 --since 10m shop web db'],
   run: async (invocation) => {
     const { printStackLogs } = await import('../stack/logs.ts')
@@ -164,7 +159,7 @@ const lsCommand: CommandSpec = {
   aliases: ['list'],
   summary: 'List stacks',
   args: '',
-  flags: [FORMAT_FLAG, NO_TRUNC_FLAG, { flags: '-q, --quiet', help: 'Only display names' }],
+  flags: [FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG],
   examples: ['tsswarm stack ls', "tsswarm stack ls --format '{{.Name}}: {{.Services}}'"],
   run: async ({ flags, world, client }) => {
     const stacks = [...listAt(await client.get('/tsswarm/v1/stacks'))].sort((a, b) =>
@@ -210,12 +205,7 @@ const servicesCommand: CommandSpec = {
   name: 'services',
   summary: 'List the services in a stack',
   args: '<stack>',
-  flags: [
-    filterFlag('id, label or name'),
-    FORMAT_FLAG,
-    NO_TRUNC_FLAG,
-    { flags: '-q, --quiet', help: 'Only display IDs' },
-  ],
+  flags: [filterFlag('id, label or name'), FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG],
   examples: ['tsswarm stack services shop'],
   run: async ({ args, flags, world, client }) => {
     const { printServices } = await import('./service.ts')

@@ -5,7 +5,7 @@
 
 import { at, flagAt, numberAt, textAt } from '../../lib/json.ts'
 import type { Query } from '../client.ts'
-import type { CommandSpec, Invocation } from '../command.ts'
+import type { CommandSpec, FlagSpec, Invocation } from '../command.ts'
 import { postEach } from '../container/change-state.ts'
 import { readEnv } from '../service/label.ts'
 import { attach } from '../task/attach.ts'
@@ -14,6 +14,11 @@ import { findContainer, newResizer, relayStdio } from '../task/relay-stdio.ts'
 import { listProcesses, showUsage } from '../task/usage.ts'
 import { NO_TRUNC_FLAG } from '../text/list.ts'
 import { exitWith, usageError } from '../usage-error.ts'
+
+export const DETACH_KEYS_FLAG: FlagSpec = {
+  flags: '--detach-keys <KEYS>',
+  help: 'Key sequence for detaching (default "ctrl-p,ctrl-q")',
+}
 
 export const execCommand: CommandSpec = {
   name: 'exec',
@@ -29,10 +34,7 @@ export const execCommand: CommandSpec = {
     { flags: '-u, --user <USER>', help: 'User to run as: NAME|UID[:GROUP|GID]' },
     { flags: '-w, --workdir <PATH>', help: 'Working directory in the container' },
     { flags: '--privileged', help: 'Grant the command all capabilities' },
-    {
-      flags: '--detach-keys <KEYS>',
-      help: 'Key sequence for detaching (default "ctrl-p,ctrl-q")',
-    },
+    DETACH_KEYS_FLAG,
   ],
   examples: [
     'tsswarm task exec -it web.1 sh',
@@ -101,10 +103,7 @@ export const attachCommand: CommandSpec = {
       flags: '--sig-proxy',
       help: 'Forward Ctrl-C and other signals if the process has no terminal (default true)',
     },
-    {
-      flags: '--detach-keys <KEYS>',
-      help: 'Key sequence for detaching (default "ctrl-p,ctrl-q")',
-    },
+    DETACH_KEYS_FLAG,
   ],
   examples: [
     'tsswarm task attach web.1',

@@ -5,11 +5,11 @@
 import { DAY_UNITS, findDuration } from '../../lib/amount.ts'
 import { type Json, labelsAt, listAt, objectAt, textAt, textsAt, timeAt } from '../../lib/json.ts'
 import { type CommandSpec, forEachArgument, type Invocation } from '../command.ts'
-import { confirm } from '../confirm.ts'
+import { confirm, FORCE_FLAG } from '../confirm.ts'
 import { checkContextName, writeContext } from '../docker-context.ts'
 import { parseLabels } from '../service/label.ts'
 import { formatAgo, formatElapsed } from '../text/ago.ts'
-import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
+import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_NAMES_FLAG } from '../text/list.ts'
 import { compareNatural } from '../text/table.ts'
 import { usageError } from '../usage-error.ts'
 
@@ -61,7 +61,7 @@ export const tokenCommands: readonly CommandSpec[] = [
     aliases: ['list'],
     summary: 'List tokens',
     args: '',
-    flags: [FORMAT_FLAG, NO_TRUNC_FLAG, { flags: '-q, --quiet', help: 'Only display names' }],
+    flags: [FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG],
     examples: ['tsswarm token ls'],
     run: listTokens,
   },
@@ -92,7 +92,7 @@ export const tokenCommands: readonly CommandSpec[] = [
     args: '',
     flags: [
       { flags: '--rotate', help: 'Replace the certificate authority and remove all tokens' },
-      { flags: '-f, --force', help: 'Do not ask for confirmation' },
+      FORCE_FLAG,
     ],
     examples: ['tsswarm token ca > ca.pem', 'tsswarm token ca --rotate'],
     run: showCa,

@@ -7,11 +7,17 @@ import { formatDiskSize } from '../../lib/amount.ts'
 import { labelsAt, listAt, numberAt, textAt } from '../../lib/json.ts'
 import { encodeFilters } from '../client.ts'
 import { type CommandSpec, forEachArgument } from '../command.ts'
-import { confirm, confirmIfInteractive, listPresent, YES_FLAG } from '../confirm.ts'
-import { filterFlag, readFilters } from '../filters.ts'
+import { confirm, confirmIfInteractive, FORCE_FLAG, listPresent, YES_FLAG } from '../confirm.ts'
+import { filterFlag, pruneFilterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { parseLabels } from '../service/label.ts'
-import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
+import {
+  FORMAT_FLAG,
+  labelFields,
+  NO_TRUNC_FLAG,
+  printListing,
+  QUIET_NAMES_FLAG,
+} from '../text/list.ts'
 import { compareNatural } from '../text/table.ts'
 import type { TemplateValue } from '../text/template.ts'
 
@@ -74,7 +80,7 @@ const lsCommand: CommandSpec = {
     filterFlag('dangling, driver, label or name'),
     FORMAT_FLAG,
     NO_TRUNC_FLAG,
-    { flags: '-q, --quiet', help: 'Only display names' },
+    QUIET_NAMES_FLAG,
   ],
   refused: { cluster: NO_CLUSTER_VOLUMES },
   examples: ['tsswarm volume ls --filter dangling=true'],
@@ -84,21 +90,17 @@ const lsCommand: CommandSpec = {
       compareNatural(textAt(a, 'Name'), textAt(b, 'Name')),
     )
     printListing(world, flags, {
-      rows: objects.map((object) => {
-        const labels = labelsAt(object, 'Labels')
-        return {
-          Name: textAt(object, 'Name'),
-          Driver: textAt(object, 'Driver'),
-          Scope: textAt(object, 'Scope'),
-          Mountpoint: textAt(object, 'Mountpoint'),
-          Labels: [...labels].map(([key, value]) => `${key}=${value}`).join(','),
-          Label: (key) => labels.get(String(key)) ?? '',
-          // Docker's `--format` templates for volumes can use these fields, so they exist here with
-          // the value `N/A`. Docker itself fills them in only for `system df` or for cluster
-          // volumes.
-          ...{ Links: 'N/A', Size: 'N/A', Group: 'N/A', Availability: 'N/A', Status: 'N/A' },
-        }
-      }),
+      rows: objects.map((object) => ({
+        Name: textAt(object, 'Name'),
+        Driver: textAt(object, 'Driver'),
+        Scope: textAt(object, 'Scope'),
+        Mountpoint: textAt(object, 'Mountpoint'),
+        ...labelFields(labelsAt(object, 'Labels')),
+        // Docker's `--format` templates for volumes can use these fields, so they exist here with
+        // the value `N/A`. Docker itself fills them in only for `system df` or for cluster
+        // volumes.
+        ...{ Links: 'N/A', Size: 'N/A', Group: 'N/A', Availability: 'N/A', Status: 'N/A' },
+      })),
       headings: HEADINGS,
       columns: [
         { cell: '{{.Driver}}', weight: 1 },
@@ -155,12 +157,8 @@ const pruneCommand: CommandSpec = {
   args: '',
   flags: [
     { flags: '-a, --all', help: 'Also remove unused named volumes' },
-    {
-      flags: '--filter <KEY=VALUE>',
-      help: 'Filter the volumes to remove by label or label!',
-      isList: true,
-    },
-    { flags: '-f, --force', help: 'Do not ask for confirmation' },
+    pruneFilterFlag('volumes', 'label or label!'),
+    FORCE_FLAG,
   ],
   examples: ['tsswarm volume prune --all --filter label!=keep'],
   run: async ({ flags, world, client }) => {

@@ -3,6 +3,7 @@
  * are listed too, each with the reason shown to the user.
  */
 import type { FlagSpec } from '../command.ts'
+import { DNS_FLAGS, healthFlags } from './setting-flags.ts'
 
 export const CONTAINER_FLAGS: readonly FlagSpec[] = [
   { flags: '--name <NAME>', help: 'Container name (default: a random name)' },
@@ -58,9 +59,7 @@ export const CONTAINER_FLAGS: readonly FlagSpec[] = [
   { flags: '--mac-address <ADDRESS>', help: 'MAC address on the first network' },
   { flags: '--link <NAME[:ALIAS]>', help: 'Link to another container', isList: true },
   { flags: '--add-host <NAME:IP>', help: 'Add an entry to /etc/hosts', isList: true },
-  { flags: '--dns <IP>', help: "DNS server to use instead of the node's", isList: true },
-  { flags: '--dns-search <DOMAIN>', help: 'DNS search domain', isList: true },
-  { flags: '--dns-option <OPTION>', help: 'DNS resolver option, such as ndots:3', isList: true },
+  ...DNS_FLAGS,
   {
     flags: '-v, --volume <MOUNT>',
     help: 'Mount a volume or a directory from the node: [SOURCE:]TARGET[:ro]',
@@ -159,22 +158,7 @@ export const CONTAINER_FLAGS: readonly FlagSpec[] = [
   },
   { flags: '--log-driver <DRIVER>', help: 'Log driver for the container (default json-file)' },
   { flags: '--log-opt <KEY=VALUE>', help: 'Log driver option', isList: true },
-  { flags: '--health-cmd <COMMAND>', help: "Shell command that checks the container's health" },
-  { flags: '--health-interval <DURATION>', help: 'Time between health checks (default 30s)' },
-  { flags: '--health-timeout <DURATION>', help: 'Time limit for each health check (default 30s)' },
-  {
-    flags: '--health-retries <N>',
-    help: 'Consecutive failed checks before the container is unhealthy (default 3)',
-  },
-  {
-    flags: '--health-start-period <DURATION>',
-    help: 'Startup time during which failed health checks do not count',
-  },
-  {
-    flags: '--health-start-interval <DURATION>',
-    help: 'Time between health checks in the start period (default 5s)',
-  },
-  { flags: '--no-healthcheck', help: "Disable the image's health check" },
+  ...healthFlags('Consecutive failed checks before the container is unhealthy (default 3)'),
 ]
 
 const REASONS: Readonly<Record<string, string>> = {

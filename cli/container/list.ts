@@ -5,7 +5,7 @@ import { encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { readFilters } from '../filters.ts'
 import { formatAgo, formatTime } from '../text/ago.ts'
-import { printListing } from '../text/list.ts'
+import { labelFields, printListing } from '../text/list.ts'
 import { ellipsis, shortId } from '../text/table.ts'
 import type { TemplateObject } from '../text/template.ts'
 import { parseInteger } from '../text/units.ts'
@@ -60,7 +60,6 @@ function toRow(
   const [id, image] = [textAt(container, 'Id'), textAt(container, 'Image')]
   const command = textAt(container, 'Command')
   const createdMs = numberAt(container, 'Created') * 1_000
-  const labels = labelsAt(container, 'Labels')
   const written = formatDiskSize(numberAt(container, 'SizeRw'))
   const total = numberAt(container, 'SizeRootFs')
   return {
@@ -76,8 +75,7 @@ function toRow(
       .map((name) => name.replace(/^\//, ''))
       .join(','),
     Size: total === 0 ? written : `${written} (virtual ${formatDiskSize(total)})`,
-    Labels: [...labels].map(([name, value]) => `${name}=${value}`).join(','),
-    Label: (name) => labels.get(String(name)) ?? '',
+    ...labelFields(labelsAt(container, 'Labels')),
     Mounts: listAt(container, 'Mounts')
       .map((mount) => textAt(mount, 'Name') || textAt(mount, 'Source'))
       .join(','),

@@ -5,6 +5,7 @@
 
 import { chooseCapabilities } from '../../lib/capability-lists.ts'
 import { compact, type Json, type JsonObject } from '../../lib/json.ts'
+import { unlessEmpty } from '../../lib/stack/mapping.ts'
 import { type Flags, nameOfFlag, type World } from '../command.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -117,8 +118,4 @@ function refuseUpdateFlags(flags: Flags): void {
     .filter((name) => name.startsWith('update-') || name.startsWith('rollback-'))
     .some((name) => flags.isGiven(name))
   if (isAnyGiven) throw usageError('update and rollback configuration is not supported for jobs')
-}
-
-function unlessEmpty(list: readonly Json[]): readonly Json[] | undefined {
-  return list.length === 0 ? undefined : list
 }

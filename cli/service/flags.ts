@@ -3,10 +3,16 @@
  * are listed too, each with the reason shown to the user.
  */
 import type { FlagSpec } from '../command.ts'
+import { DNS_FLAGS, healthFlags } from '../container/setting-flags.ts'
 
 const PLAN_FLAG: FlagSpec = {
   flags: '--plan',
   help: 'Only show what would change and on which nodes (exit code 2 if there are changes)',
+}
+
+const ENDPOINT_MODE_FLAG: FlagSpec = {
+  flags: '--endpoint-mode <MODE>',
+  help: "Resolve the service name to one virtual IP (vip) or to its tasks' addresses (dnsrr)",
 }
 
 export const WAIT_FLAGS: readonly FlagSpec[] = [
@@ -162,22 +168,7 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
     help: "Limit the data written outside mounts, such as size=10G ('': no limit)",
   },
   { flags: '--cpuset-cpus <LIST>', help: 'CPUs the container may run on, such as 0-3,8' },
-  { flags: '--health-cmd <COMMAND>', help: "Shell command that checks the container's health" },
-  { flags: '--health-interval <DURATION>', help: 'Time between health checks (default 30s)' },
-  { flags: '--health-timeout <DURATION>', help: 'Time limit for each health check (default 30s)' },
-  {
-    flags: '--health-retries <N>',
-    help: 'Consecutive failed health checks before the container is stopped (default 3)',
-  },
-  {
-    flags: '--health-start-period <DURATION>',
-    help: 'Startup time during which failed health checks do not count',
-  },
-  {
-    flags: '--health-start-interval <DURATION>',
-    help: 'Time between health checks in the start period (default 5s)',
-  },
-  { flags: '--no-healthcheck', help: "Disable the image's health check" },
+  ...healthFlags('Consecutive failed health checks before the container is stopped (default 3)'),
   { flags: '--with-registry-auth', help: 'Send registry credentials to the nodes' },
   { flags: '--no-resolve-image', help: 'Do not pin the image to its current digest' },
 ]
@@ -238,9 +229,7 @@ export const CREATE_FLAGS: readonly FlagSpec[] = [
     isList: true,
   },
   { flags: '--host <NAME:IP>', help: 'Add an entry to /etc/hosts', isList: true },
-  { flags: '--dns <IP>', help: "DNS server to use instead of the node's", isList: true },
-  { flags: '--dns-search <DOMAIN>', help: 'DNS search domain', isList: true },
-  { flags: '--dns-option <OPTION>', help: 'DNS resolver option, such as ndots:3', isList: true },
+  ...DNS_FLAGS,
   { flags: '--group <GROUP>', help: 'Add the user to a supplementary group', isList: true },
   { flags: '--sysctl <KEY=VALUE>', help: 'Set a namespaced kernel parameter', isList: true },
   { flags: '--ulimit <NAME=SOFT[:HARD]>', help: 'Set a ulimit, such as nofile=1024', isList: true },
@@ -259,10 +248,7 @@ export const CREATE_FLAGS: readonly FlagSpec[] = [
     help: "Attach to a network, such as front or name=front,alias=www (host: the node's network)",
     isList: true,
   },
-  {
-    flags: '--endpoint-mode <MODE>',
-    help: "Resolve the service name to one virtual IP (vip) or to its tasks' addresses (dnsrr)",
-  },
+  ENDPOINT_MODE_FLAG,
   PLAN_FLAG,
   ...WAIT_FLAGS,
 ]
@@ -333,10 +319,7 @@ export const UPDATE_FLAGS: readonly FlagSpec[] = [
   { flags: '--device-rm <PATH>', help: 'Remove a device by its path on the node', isList: true },
   { flags: '--network-add <NETWORK>', help: 'Attach the service to a network', isList: true },
   { flags: '--network-rm <NETWORK>', help: 'Detach the service from a network', isList: true },
-  {
-    flags: '--endpoint-mode <MODE>',
-    help: "Resolve the service name to one virtual IP (vip) or to its tasks' addresses (dnsrr)",
-  },
+  ENDPOINT_MODE_FLAG,
   { flags: '--publish-add <PORT>', help: 'Publish a port', isList: true },
   {
     flags: '--publish-rm <PORT>',

@@ -7,10 +7,11 @@ import { flagAt, type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { readFrames, readLines, STDERR } from '../frames.ts'
+import { untilInterrupted } from '../interrupt.ts'
+import { readLogQuery } from '../log-flags.ts'
 import { fetchNames, type Names, taskName } from '../task-table.ts'
 import { escapeControls, escapeLine } from '../text/control-characters.ts'
 import { shortId } from '../text/table.ts'
-import { parseTimestamp } from '../text/units.ts'
 
 const SYSTEM_ERROR = 3
 const NODE_KEY = 'com.docker.swarm.node.id'
@@ -22,22 +23,11 @@ export async function printLogs({ args, flags, world, client }: Invocation): Pro
   const ref = args[0] ?? ''
   const source = await findSource(client, ref)
   const isRaw = flags.has('raw')
-  const stop = new AbortController()
-  const release = world.onInterrupt(() => stop.abort())
   const format = isRaw || flags.has('json') ? undefined : await newPrefixer(client, source, flags)
-  try {
+  await untilInterrupted(world, async (signal) => {
     const chunks = client.stream(`${source.path}/logs`, {
-      query: {
-        stdout: '1',
-        stderr: '1',
-        details: isRaw ? undefined : '1',
-        follow: flags.has('follow') ? '1' : undefined,
-        timestamps: flags.has('timestamps') ? '1' : undefined,
-        since: parseTimestamp(flags.text('since'), 'since', world.nowMs()),
-        until: parseTimestamp(flags.text('until'), 'until', world.nowMs()),
-        tail: flags.text('tail') ?? 'all',
-      },
-      signal: stop.signal,
+      query: { ...readLogQuery(flags, world.nowMs()), details: isRaw ? undefined : '1' },
+      signal,
     })
     const pieces = source.hasTerminal ? readLines(chunks) : readFrames(chunks)
     for await (const { stream, data } of pieces) {
@@ -53,11 +43,7 @@ export async function printLogs({ args, flags, world, client }: Invocation): Pro
         await world.writeBytes(stream === STDERR ? 'stderr' : 'stdout', Buffer.from(`${shown}\n`))
       }
     }
-  } catch (error) {
-    if (!stop.signal.aborted) throw error
-  } finally {
-    release()
-  }
+  })
 }
 
 type Source = {

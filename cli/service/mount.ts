@@ -4,6 +4,7 @@
  * that names it. The server validates the source and target.
  */
 import { compact, type Json, type JsonObject, textAt } from '../../lib/json.ts'
+import { RECURSIVE_MODES } from '../../lib/stack/map-mounts.ts'
 import { parseBytes, parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { parseFields } from './csv.ts'
@@ -34,12 +35,6 @@ const KEYS: Readonly<Record<string, string>> = {
 const REFUSED = ['consistency', 'image-subpath']
 /** The `--mount` keys that can be given without a value. */
 const SWITCHES = ['readonly', 'volume-nocopy', 'bind-nonrecursive', 'bind-create-src']
-const RECURSIVE_MODES: Readonly<Record<string, JsonObject>> = {
-  enabled: {},
-  disabled: { NonRecursive: true },
-  writable: { ReadOnlyNonRecursive: true },
-  readonly: { ReadOnlyForceRecursive: true },
-}
 const PROPAGATIONS = ['rprivate', 'private', 'rshared', 'shared', 'rslave', 'slave']
 
 /** Returns a mount in the API's format. If a key is invalid, throws a usage error that names it. */

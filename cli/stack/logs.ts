@@ -8,10 +8,11 @@ import { STACK_LABEL } from '../../lib/stack/mapping.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import { type Invocation, messageOf } from '../command.ts'
 import { readFrames, readLines, STDERR } from '../frames.ts'
+import { untilInterrupted } from '../interrupt.ts'
+import { readLogQuery } from '../log-flags.ts'
 import { splitDetails } from '../service/logs.ts'
 import { fetchNames, taskName } from '../task-table.ts'
 import { escapeLine } from '../text/control-characters.ts'
-import { parseTimestamp } from '../text/units.ts'
 import { exitWith } from '../usage-error.ts'
 import { mergeSorted } from './merge-sorted.ts'
 
@@ -39,15 +40,7 @@ type Line = {
 export async function printStackLogs({ args, flags, world, client }: Invocation): Promise<void> {
   const [stack = '', ...names] = args
   const services = await findServices(client, stack, names)
-  const stop = new AbortController()
-  const release = world.onInterrupt(() => stop.abort())
-  const query = {
-    ...{ stdout: '1', stderr: '1', details: '1', timestamps: '1' },
-    follow: flags.has('follow') ? '1' : undefined,
-    since: parseTimestamp(flags.text('since'), 'since', world.nowMs()),
-    until: parseTimestamp(flags.text('until'), 'until', world.nowMs()),
-    tail: flags.text('tail') ?? 'all',
-  }
+  const query = { ...readLogQuery(flags, world.nowMs()), details: '1', timestamps: '1' }
   const prefixOf = newPrefixes(client, stack)
   const print = async (line: Line): Promise<void> => {
     if (flags.has('json')) {
@@ -65,10 +58,10 @@ export async function printStackLogs({ args, flags, world, client }: Invocation)
   const fail = (): void => {
     hasFailed = true
   }
-  const readers = services.map((service) =>
-    readService(client, service, { query, signal: stop.signal, warn: world.warn, fail }),
-  )
-  try {
+  await untilInterrupted(world, async (signal) => {
+    const readers = services.map((service) =>
+      readService(client, service, { query, signal, warn: world.warn, fail }),
+    )
     if (flags.has('follow'))
       await Promise.all(
         readers.map(async (lines) => {
@@ -76,11 +69,7 @@ export async function printStackLogs({ args, flags, world, client }: Invocation)
         }),
       )
     else for await (const line of mergeSorted(readers, ({ time }) => time)) await print(line)
-  } catch (error) {
-    if (!stop.signal.aborted) throw error
-  } finally {
-    release()
-  }
+  })
   if (hasFailed) throw exitWith(1)
 }
 

@@ -2,6 +2,7 @@
 import { loadProject, type Project } from '../../lib/compose/project.ts'
 import type { FileReader } from '../../lib/compose/read-file.ts'
 import type { FlagSpec, Invocation } from '../command.ts'
+import { readAll } from '../read-all.ts'
 import { usageError } from '../usage-error.ts'
 import { newFileReader } from './read-files.ts'
 
@@ -51,10 +52,4 @@ export async function readProject(
   const project = loadProject(request, read)
   for (const notice of project.notices) world.warn(`note: ${notice}`)
   return { project, read }
-}
-
-async function readAll(stream: AsyncIterable<Uint8Array | string>): Promise<Uint8Array> {
-  const chunks: Buffer[] = []
-  for await (const chunk of stream) chunks.push(Buffer.from(chunk))
-  return Buffer.concat(chunks)
 }

@@ -25,6 +25,9 @@ export const NO_TRUNC_FLAG: FlagSpec = {
   help: 'Do not truncate output, even on a narrow terminal',
 }
 
+export const QUIET_IDS_FLAG: FlagSpec = { flags: '-q, --quiet', help: 'Only display IDs' }
+export const QUIET_NAMES_FLAG: FlagSpec = { flags: '-q, --quiet', help: 'Only display names' }
+
 export type ListColumn = TableColumn & {
   /** The template that produces the column's cells from a row. */
   readonly cell: string
@@ -138,4 +141,12 @@ function cellOf(value: TemplateValue): TemplateValue {
  */
 export function expandEscapes(format: string): string {
   return format.replaceAll('\\t', '\t').replaceAll('\\n', '\n')
+}
+
+/** Returns a row's fields for `{{.Labels}}` and `{{.Label "key"}}`. */
+export function labelFields(labels: ReadonlyMap<string, string>): TemplateObject {
+  return {
+    Labels: [...labels].map(([key, value]) => `${key}=${value}`).join(','),
+    Label: (key) => labels.get(String(key)) ?? '',
+  }
 }

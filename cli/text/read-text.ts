@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs'
 import { parseJsonText } from '../../lib/json-text.ts'
 import { decodePem, decodeText, describeReadError } from '../../lib/text-file.ts'
+import { messageOf } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 
 /** Returns the file's text. All line endings are converted to `\n`. */
@@ -39,6 +40,6 @@ function orUsageError<T>(work: () => T): T {
   try {
     return work()
   } catch (cause) {
-    throw usageError(cause instanceof Error ? cause.message : String(cause))
+    throw usageError(messageOf(cause))
   }
 }

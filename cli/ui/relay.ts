@@ -9,6 +9,7 @@ import { createServer, type Socket } from 'node:net'
 import { pipeline } from 'node:stream/promises'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Client } from '../client.ts'
+import { messageOf } from '../command.ts'
 
 const CONNECTIONS_MAX = 200
 
@@ -34,7 +35,7 @@ export async function startRelay(
       )
       socket.destroy()
     } catch (error) {
-      const problem = error instanceof Error ? error.message : String(error)
+      const problem = messageOf(error)
       // The dashboard keeps reconnecting, so a repeated error is printed only once.
       if (problem !== lastProblem) warn(problem)
       lastProblem = problem
