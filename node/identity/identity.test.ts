@@ -16,11 +16,14 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
+import { silentLog } from '../../lib/log.ts'
 import type { KeyAndCertificate } from '../../manager/ca/signer.ts'
+import { emptyCertificateReply } from '../../proto/gen/ca.ts'
 import { readClaims } from '../io/certificate.ts'
 import { newSigner } from '../io/signer.ts'
 import { type Identity, loadIdentity, removeIdentity, saveIdentity } from './identity.ts'
 import { KeyVault } from './key-vault.ts'
+import { OwnIdentity } from './own-identity.ts'
 
 const signer = newSigner()
 let root: KeyAndCertificate
@@ -175,4 +178,28 @@ test('a node.json without the interface of the address can be loaded', () => {
   writeFileSync(file('node.json'), JSON.stringify(older))
 
   expect(loadIdentity(new KeyVault(state))?.record).toEqual({ ...older, advertiseLink: '' })
+})
+
+test('a late renewal does not bring back a root that the rotation has retired', async () => {
+  const retired = await signer.createRoot(Date.now())
+  const bothRoots = root.certificatePem + retired.certificatePem
+  const loop = { now: () => ({ monotonicMs: 0, wallMs: Date.now(), isOver: () => false }) }
+  const own = new OwnIdentity({
+    ...{ stateDirectory: state, vault: new KeyVault(state), signer, loop, log: silentLog },
+    ...{ onSaved: () => undefined, onRenewed: () => undefined },
+  })
+  const identity = { ...first, rootPem: bothRoots }
+  own.save(identity)
+
+  await own.renew(identity, {
+    managers: [],
+    renewOwn: async (csrPem) => {
+      own.trust(root.certificatePem)
+      const certificatePem = await signer.sign(csrPem, first.claims, root)
+      return { ...emptyCertificateReply, certificatePem, rootCertificatePem: bothRoots }
+    },
+  })
+
+  expect(own.present?.keyPem).not.toBe(first.keyPem)
+  expect(own.present?.rootPem).toBe(root.certificatePem)
 })

@@ -113,11 +113,16 @@ export class OwnIdentity {
       wallMs: () => loop.now().wallMs,
       renewOwn,
     })
+    const present = this.#present ?? identity
+    // A manager announces each change of the roots only once. Roots that arrived during the renewal
+    // are kept, because the reply can be older and still contain a retired root.
+    const keepsRoots =
+      present.rootPem !== identity.rootPem && isIssuedBy(reply.certificatePem, present.rootPem)
     this.save({
-      ...(this.#present ?? identity),
+      ...present,
       keyPem,
       certificatePem: reply.certificatePem,
-      rootPem: reply.rootCertificatePem,
+      rootPem: keepsRoots ? present.rootPem : reply.rootCertificatePem,
       claims: readClaims(reply.certificatePem),
     })
     log.info({ role: reply.role }, 'certificate renewed')

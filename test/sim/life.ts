@@ -176,7 +176,7 @@ export class Life {
       (at, reply) => renewAt(this.#world, at, { claims, reply }),
       (outcome) => {
         const taken = outcome instanceof SwarmError ? offers.best : outcome
-        if (taken !== undefined) this.#certified(taken)
+        if (taken !== undefined) this.#certified(this.#withNewerRoots(taken, claims))
         done(taken !== undefined)
       },
       (offer) => {
@@ -184,6 +184,12 @@ export class Life {
         return offers.add(offer, offer, wallMs) ? undefined : newClockRefusal(offer, wallMs)
       },
     )
+  }
+
+  /** Keeps the roots that a manager announced during the renewal, as a real daemon does. */
+  #withNewerRoots(taken: SimCertificate, before: SimCertificate): SimCertificate {
+    const kept = { ...taken, roots: this.#node.claims?.roots ?? before.roots }
+    return kept.roots !== before.roots && knows(kept, kept) ? kept : taken
   }
 
   #certified(claims: SimCertificate): void {
