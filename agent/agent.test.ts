@@ -501,8 +501,8 @@ test('managers named by one that cannot start a session are tried too, and added
 
   host.receive({ kind: 'managers', managers: { managers: [{ nodeId: 'm2', addr: 'm2' }] } })
 
-  // The manager sent this list of managers without accepting the agent's session, so the list may
-  // be outdated. The agent therefore adds the new managers, but also keeps the known ones.
+  // The manager has not accepted the session, so its list of managers could be outdated. The agent
+  // therefore adds this list to the saved one instead of replacing it.
   expect(host.log).toEqual([])
   const heard = decodeAgentState(host.persists[0]?.state ?? new Uint8Array(0))
   expect(heard.managers.map(({ addr }) => addr)).toEqual(['m2', 'm1'])

@@ -69,8 +69,8 @@ export type AgentInput =
    */
   | { readonly kind: 'not-persisted'; readonly error: string }
   /**
-   * Tells the agent that the kernel now has the networks that the agent requested. `mark` is the
-   * version number from that request. The agent reports this version to the managers.
+   * Tells the agent that a network update has been applied to the kernel. `mark` is the update's
+   * sequence number, which the agent then reports to the managers.
    */
   | { readonly kind: 'networks-held'; readonly mark: AssignmentMark }
   | { readonly kind: 'operation-done'; readonly id: number; readonly result: OperationResult }

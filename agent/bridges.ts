@@ -134,8 +134,8 @@ export function newBridgeAddresses(
 }
 
 /**
- * Whether `container` already uses an address in `wanted`. `wanted` holds the IPv4 and IPv6
- * addresses that a user requested for another container.
+ * Whether `container` already uses the IPv4 or IPv6 address that a user requested for another
+ * container (`wanted`).
  */
 export function holdsAddress(
   container: StandaloneContainer,
@@ -169,8 +169,7 @@ function chooseAddress(ipam: IpamConfig, used: ReadonlySet<string>): string {
   const range = getSubnet(ipam.range || ipam.subnet)
   const reserved = listReserved(ipam)
   const subnet = getSubnet(ipam.subnet)
-  // The subnet's first and last addresses are reserved. The first and last addresses of a smaller
-  // `range` are usable.
+  // Never assign the subnet's network address or broadcast address.
   const ends = [0, sizeOf(subnet) - 1].map((at) => formatAddress(addressAt(subnet, at)))
   for (let at = 0; at < sizeOf(range); at++) {
     const address = formatAddress(addressAt(range, at))

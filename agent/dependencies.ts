@@ -1,9 +1,9 @@
 /**
  * Holds the contents of secrets and configs ("dependencies") for tasks that have not started yet.
- * The manager sends each dependency in its own message, and then the list of tasks. The agent
- * removes a dependency once the managers stop listing it and no local task is waiting for it
- * (docs/secrets.md). The contents are kept only in memory, so the manager sends them again after
- * the daemon restarts.
+ * The manager sends one message per dependency, and then the list of tasks. The agent removes a
+ * dependency once the manager stops listing it and no local task is waiting for it
+ * (docs/secrets.md). The contents are kept only in memory, so the manager resends them after the
+ * daemon restarts.
  */
 import { referencesOf } from '../proto/file-target.ts'
 import type { Assignments, Dependency } from '../proto/gen/dispatcher.ts'
@@ -18,15 +18,14 @@ export class Dependencies {
    */
   #arrived = new Map<string, Content>()
   /**
-   * Ids of secrets and configs that the managers have withdrawn too early, while a local task still
-   * needs them to start. This can happen if a clone of this node's virtual machine reports the task
-   * as started.
+   * Ids of secrets and configs that the managers no longer assign to this node. Each one is deleted
+   * as soon as no local task needs it to start.
    */
   #unwanted: Set<string> = new Set()
 
   /**
-   * Prepares for a new manager session, in which the manager resends the secrets and configs of all
-   * tasks that have not started yet.
+   * Clears the buffer of incoming secrets and configs for a new manager session. The manager
+   * resends those that are still needed.
    */
   restart(): void {
     this.#arrived.clear()

@@ -1,6 +1,6 @@
 /**
- * Tests connection draining: a task that must shut down keeps running for a short time, because
- * clients on its network may still open connections to it.
+ * Tests connection draining. Other nodes learn of a task's shutdown with a delay, so the task keeps
+ * running briefly to serve their connections.
  */
 import { expect, test } from 'vitest'
 import { emptyNetworkChange } from '../proto/gen/dispatcher.ts'

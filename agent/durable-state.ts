@@ -29,8 +29,8 @@ export class DurableState {
   }
 
   /**
-   * Returns the version number of the agent's state if the state must be written to disk now.
-   * Returns undefined if all changes are on disk or if a write is in progress.
+   * Begins a write of the agent's state to disk, and returns the version to write. Returns
+   * undefined if all changes are on disk or if a write is in progress.
    */
   take(): number | undefined {
     if (this.#writingVersion !== undefined || this.#version === this.#durableVersion)

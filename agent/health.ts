@@ -38,9 +38,7 @@ export type HealthMonitor = {
   /** The settings of the health check, with all defaults filled in. */
   readonly check: Healthcheck
   readonly health: Health
-  /**
-   * When the next health check is due. Undefined until the agent first sees the container running.
-   */
+  /** The time of the next health check. Undefined until the agent sees the container running. */
   readonly schedule: Schedule | undefined
   readonly probe: RunningProbe | undefined
 }
@@ -109,8 +107,8 @@ export function newHealthMonitor(check: Healthcheck, health: Health = emptyHealt
 }
 
 /**
- * Schedules the first health check after the container or the daemon starts. The check is due one
- * interval from now.
+ * Schedules the first health check for one interval from now. Called when the container or the
+ * daemon starts.
  */
 export function schedule(watch: HealthMonitor, startedWallMs: number, now: Now): HealthMonitor {
   const startedMs = now.nowMs - Math.max(0, now.wallMs - startedWallMs)

@@ -1,6 +1,6 @@
 /**
- * Tests how an agent determines the time of its last contact with the managers. Also tests in which
- * cases the agent remembers that time after a restart.
+ * Tests how an agent tracks the time of its last contact with the managers, and whether that time
+ * survives a restart.
  */
 import { expect, test } from 'vitest'
 import { ManagerContact } from './manager-contact.ts'

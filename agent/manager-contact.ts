@@ -1,13 +1,13 @@
 /**
- * ManagerContact: tracks the time of the node's last contact with the managers. A task's spec can
- * limit how long the task is allowed to run without contact (`Disconnect.stop_after_ms`). The agent
- * stops the task at that limit. The managers wait longer than the limit before they start a
- * replacement (docs/disconnect.md).
+ * Tracks the time of the node's last contact with the managers. A task's spec can limit how long
+ * the task runs without contact (`Disconnect.stop_after_ms`). The agent stops the task at that
+ * limit. The managers wait longer than the limit before they start a replacement
+ * (docs/disconnect.md).
  *
- * A contact is a heartbeat that the leader answered by confirming that the node is ready. The time
- * of the contact is the heartbeat's send time. Answers count only after the node has received its
- * current task list. Otherwise an answer could keep a task running that the managers have already
- * replaced.
+ * The contact time advances when the leader answers a heartbeat and confirms that the node is
+ * ready. The new contact time is that heartbeat's send time. The update is postponed until the node
+ * has its current task list. Without that list, the node might keep running tasks that the managers
+ * have already replaced.
  */
 import type { Contact as SavedContact } from '../proto/gen/agent.ts'
 
@@ -17,8 +17,8 @@ import type { Contact as SavedContact } from '../proto/gen/agent.ts'
  */
 const WAITING_MAX = 16
 /**
- * To reduce disk writes, the agent saves the time of its last manager contact only about this many
- * times per disconnect timeout (`stop_after_ms`). The shortest timeout of all local tasks applies.
+ * Limits disk writes. The agent saves the time of its last manager contact about this many times
+ * per disconnect timeout (`stop_after_ms`). The shortest timeout of all local tasks applies.
  */
 const SAVE_LAG_DIVISOR = 6
 
@@ -37,9 +37,9 @@ export class ManagerContact {
   /** The send time of each heartbeat in the current session, keyed by sequence number. */
   #sent = new Map<number, number>()
   /**
-   * The time of the latest manager contact, held here until the node receives its current task
-   * list. Only then does the contact reset the tasks' disconnect timeouts. Without the list, the
-   * node could keep running a task that has already been replaced.
+   * The time of the latest manager contact, held here until the current task list arrives. Contact
+   * extends the tasks' disconnect timeouts, and without the list it could keep a replaced task
+   * running.
    */
   #pendingMs: number | undefined
 
@@ -55,9 +55,8 @@ export class ManagerContact {
   }
 
   /**
-   * Records the start of a new manager session at the time `bootMs`, in milliseconds since boot.
-   * Once the node's task list arrives, the tasks' disconnect timeouts count from this time.
-   * Heartbeats from the previous session are discarded.
+   * Records the start of a new manager session at `bootMs`, in milliseconds since boot. Once the
+   * node's task list arrives, the tasks' disconnect timeouts count from that time.
    */
   restart(bootMs: number): void {
     this.#sent.clear()
@@ -65,8 +64,8 @@ export class ManagerContact {
   }
 
   /**
-   * Records a heartbeat's send time, in milliseconds since boot. If in doubt, pass an earlier time.
-   * A time after the actual send would let tasks run past their disconnect timeout.
+   * Records a heartbeat's send time, in ms since boot. If in doubt, pass an earlier time. Tasks
+   * stop if this time gets too old, so a late value would let them run too long.
    */
   sent(sequence: number, bootMs: number): void {
     this.#sent.set(sequence, bootMs)
@@ -78,8 +77,8 @@ export class ManagerContact {
 
   /**
    * Records that the leader answered a heartbeat and considers the node ready. The heartbeat's send
-   * time becomes the last contact time, but not before the node has its current task list. `isTold`
-   * is true if that list has already arrived.
+   * time becomes the last contact time once the node has its current task list. `isTold` is true if
+   * the list has already arrived.
    */
   answered(sequence: number, isTold: boolean): void {
     const sentMs = this.#sent.get(sequence)
@@ -90,8 +89,8 @@ export class ManagerContact {
   }
 
   /**
-   * Records that the node has received its current task list in this session. From now on, each
-   * answered heartbeat updates the time of the last contact with the managers.
+   * Records that the node has received its current task list. From now on, each answered heartbeat
+   * updates the time of the last manager contact.
    */
   synced(): void {
     if (this.#pendingMs === undefined) return
@@ -111,9 +110,9 @@ export class ManagerContact {
   }
 
   /**
-   * Whether the time of the last manager contact must be saved again, because the value on disk is
-   * too far behind the value in memory. The allowed lag is a fraction of `stopAfterMs`, the
-   * shortest disconnect timeout of any local task.
+   * Whether the last manager contact time on disk is too outdated and must be saved again. The
+   * allowed lag is a fraction of `stopAfterMs`, the shortest time that any local task is allowed to
+   * run without contact.
    */
   isStale(stopAfterMs: number): boolean {
     if (this.#lastMs === undefined) return false
@@ -123,8 +122,8 @@ export class ManagerContact {
   }
 
   /**
-   * Returns the time of the last contact with the managers, and marks that time as saved. The
-   * caller must write the result to disk.
+   * Returns the time of the last manager contact, and marks it as saved. The caller must write the
+   * result to disk.
    */
   save(): SavedContact | undefined {
     this.#savedMs = this.#lastMs

@@ -112,7 +112,7 @@ test('if no present manager answers for 20 s, each round ends with a former one,
   expect(managers.list().map(({ addr }) => addr)).toEqual(['e'])
   expect([...early, ...last]).toEqual(['e |', 'e |', 'e |'])
   expect(late).toEqual(['e', 'd |', 'e', 'a |', 'e', 'b |', 'e', 'c |', 'e', 'd |'])
-  // Report a successful connection. The agent should then stop trying former managers.
+  // After a successful connection, the agent no longer tries former manager nodes.
   managers.observe('d', 'good', 40_000)
   expect(dialInVain(managers, 2, 41_000)).toEqual(['e |', 'e |'])
 })

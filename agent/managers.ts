@@ -12,8 +12,8 @@ import type { Random } from '../lib/random.ts'
 import type { ManagerAddress } from '../proto/gen/dispatcher.ts'
 
 /**
- * The maximum weight of a manager. The agent prefers to connect to managers with high weights. Each
- * successful connection moves a manager's weight halfway toward this maximum.
+ * The agent prefers to connect to managers with high weights. Each successful connection moves a
+ * manager's weight halfway toward this maximum.
  */
 const GOOD_WEIGHT = 10
 const BAD_WEIGHT = -10
@@ -23,9 +23,8 @@ const MANAGERS_MAX = 64
 const FORMER_MAX = 16
 /**
  * How long all current managers must be unreachable before the agent also tries former managers. By
- * then the node has already been declared down, so a wasted attempt does no harm. Counting attempts
- * instead would be unreliable, because one attempt to reach a powered-off host can take many
- * seconds.
+ * then the agent's node counts as down, so a wasted attempt does no harm. The limit is a time, not
+ * a number of attempts, because one attempt on a powered-off host can take many seconds.
  */
 const FORMER_AFTER_MS = 20_000
 
@@ -47,8 +46,8 @@ export class Managers {
    */
   #failingSinceMs: number | undefined
   /**
-   * True once the current managers have been unreachable long enough for the agent to try former
-   * managers too.
+   * True once the managers have been unreachable for so long that the agent also tries former
+   * manager nodes.
    */
   #isFormerDue = false
   /**

@@ -1,9 +1,9 @@
 /**
- * Networks: holds a table for every network that this node needs. A table lists the network's tasks
- * and services with their addresses. Managers send the tables along with the node's task list
- * (docs/overlay.md). After each change, the agent passes all tables on to be applied to the kernel.
- * After a restart, the agent first waits for a complete task list from the managers. Until it
- * arrives, the kernel keeps its existing configuration.
+ * Stores the tasks, services and addresses of every network that this node needs, as one table per
+ * network. Managers send the tables along with the node's task list (docs/overlay.md). After each
+ * change, the agent hands all tables to the container runtime, which configures the kernel. After a
+ * restart, the agent leaves the kernel's configuration unchanged until a complete task list arrives
+ * from the managers.
  */
 import { ZERO_MARK } from '../proto/assignment-mark.ts'
 import type { AssignmentMark, Assignments } from '../proto/gen/dispatcher.ts'
@@ -14,9 +14,8 @@ import { changeTable } from './network/network-table.ts'
 import type { DesiredNetworks } from './runtime/runtime.ts'
 
 /**
- * A request to update the networks that are configured in the kernel. The field `told` holds the
- * new set of networks. The field `mark` is the sequence number of the manager's message that caused
- * the update.
+ * A request to configure the node's networks in the kernel. `told` is the desired state, as told by
+ * the managers. `mark` is the sequence number of the manager's message that caused the update.
  */
 export type NetworkUpdate = { readonly told: DesiredNetworks; readonly mark: AssignmentMark }
 
@@ -24,8 +23,8 @@ export class Networks {
   readonly #nodeId: string
   #tables: ReadonlyMap<string, NetworkTable> = new Map()
   /**
-   * The version of the latest network change that is still waiting to be passed on to the kernel.
-   * Undefined if no change is waiting.
+   * The sequence number of the last manager message that changed a network. Undefined once the
+   * change is handed to the runtime.
    */
   #pendingMark: AssignmentMark | undefined
 
@@ -57,8 +56,8 @@ export class Networks {
 
   /**
    * Returns the desired configuration of this node's networks, or undefined if the managers have
-   * sent no network change since the last call. Adding a task always counts as a change to the
-   * task's networks. `tasks` supplies each task's DNS servers and interface options.
+   * sent no network change since the last call. They send such a change with every new task on a
+   * network. `tasks` supplies each task's DNS servers and interface options.
    */
   take(tasks: () => Iterable<Task>): NetworkUpdate | undefined {
     const mark = this.#pendingMark

@@ -51,8 +51,7 @@ test('a status that is queued again during its transfer is sent again', () => {
   reporter.enqueue('t1', running)
   reporter.take(0, 2_000)
 
-  // Queue the status again. The managers ignored the first report because the task was not yet
-  // assigned to this node.
+  // Queue the same status again, as the agent does if the managers seem to have missed it.
   reporter.enqueue('t1', running)
   reporter.acknowledge(1)
   const again = reporter.take(1, 2_000)

@@ -1,6 +1,6 @@
 /**
- * Tests how the agent's state is encoded for the disk. The file is a concatenation of separately
- * encoded blocks, and must decode as a single protobuf message.
+ * Tests how the agent's state is encoded for the disk. Groups of tasks are encoded separately, but
+ * together must decode as one protobuf message.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

@@ -19,8 +19,8 @@ type Block = { readonly records: readonly TaskRecord[]; readonly bytes: Uint8Arr
 export class SavedState {
   readonly #pieces = new WeakMap<TaskRecord, Uint8Array>()
   /**
-   * The result of the last `encode` call, as blocks of several tasks each. The next call reuses any
-   * block whose tasks have not changed.
+   * A cache of the agent's encoded tasks, in groups. The next `encode` call reuses each group whose
+   * tasks have not changed.
    */
   #blocks: readonly Block[] = []
 

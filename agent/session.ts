@@ -24,8 +24,8 @@ import type { Managers } from './managers.ts'
 
 /**
  * The backoff after the agent has tried every manager without success. The delay must be short,
- * because the leader marks a node as down after 12 s without contact. Attempts to connect to
- * unreachable managers also use up part of that time.
+ * because the leader marks a node as down after 12 s without contact. The failed connection
+ * attempts also count toward those 12 s.
  */
 const RECONNECT: Backoff = { baseMs: 100, maxMs: 5_000 }
 /** A session that lasts at least this many milliseconds resets the reconnect backoff. */
@@ -37,9 +37,8 @@ const GOOD_SESSION_MS = 10_000
  */
 const DIAL_PERIODS = 1.5
 /**
- * The minimum and maximum of the base connect timeout, in milliseconds. The base timeout is a
- * multiple of the heartbeat period. Repeated connection failures can raise the actual timeout above
- * this maximum.
+ * The initial connect timeout is a multiple of the heartbeat period, clamped to these bounds (in
+ * milliseconds). Repeated connection failures can raise the timeout further.
  */
 const DIAL_MS_MIN = 3_000
 const DIAL_MS_MAX = 7_500
@@ -199,9 +198,9 @@ export class Session {
   }
 
   /**
-   * Advances the clock and performs any work that is due, such as sending a heartbeat or
-   * disconnecting from an unresponsive manager. Connecting to a manager is also such work. The
-   * caller can prevent new connections by setting `isWanted` to false.
+   * Advances the clock and performs any work that is due: connecting to a manager, sending a
+   * heartbeat, or leaving an unresponsive manager. `isWanted` says whether the agent wants a
+   * session. If it is false, no new connection is opened.
    */
   tick(nowMs: number, isWanted: boolean): void {
     const stoodMs = nowMs - this.#nowMs - GAP_MAX_MS
@@ -288,9 +287,9 @@ export class Session {
     // Accept the list of managers even before the session has started. A manager that cannot start
     // the session still sends the list, so that the agent can try another manager.
     if (body.kind === 'managers') return body
-    // The manager's `start` message has not arrived. At this point, only a heartbeat reply without
-    // an assignment version (`mark`) is legitimate. Any other message shows that `start` was lost,
-    // so open a new session.
+    // The manager's `start` message has not arrived. A heartbeat reply without an assignment
+    // version (`mark`) can precede `start`. Any other message shows that `start` was lost, so open
+    // a new session.
     if (body.kind !== 'heartbeatAck' || body.heartbeatAck.mark !== undefined)
       this.reopen('the start of the session was lost in transit', 'good')
     return undefined
@@ -301,8 +300,8 @@ export class Session {
   }
 
   /**
-   * Ends this session so that the agent opens a new one. The `manager` argument rates the current
-   * manager. If the rating is `bad`, the agent prefers a different manager next time.
+   * Ends this session so that the agent opens a new one. Pass `bad` if the current manager is at
+   * fault. The agent then prefers a different manager next time.
    */
   reopen(reason: string, manager: 'good' | 'bad'): void {
     const id = this.#idOf()

@@ -84,8 +84,8 @@ type Ending = {
   readonly state: 'failed' | 'shutdown'
   readonly error: string
   /**
-   * Whether the container exited while the agent was not watching, for example because the host was
-   * down.
+   * Whether the container exited while the agent was down, or could not start because of a
+   * temporary runtime error.
    */
   readonly unseen?: boolean
   /**
@@ -123,8 +123,8 @@ export type Step =
   /** Store `record` as the agent's new local state for the task. */
   | { readonly kind: 'become'; readonly record: TaskRecord }
   /**
-   * Wait briefly, so that the container's program has time to open its ports. Then mark the task as
-   * running by storing `record` as its new state.
+   * Wait briefly, so that the container's program has time to open its ports. Then store `record`,
+   * which has the state `running`.
    */
   | { readonly kind: 'settle'; readonly record: TaskRecord }
   /** Remove the task's record, because the task is fully cleaned up on this node. */
@@ -267,9 +267,9 @@ export function isFencing({ ending }: TaskRecord): boolean {
 }
 
 /**
- * Returns the next step in stopping a task that has run too long without contact with the managers
- * (see `isCutOff`). Returns undefined if there is nothing to stop, or if an operation is in
- * progress.
+ * Returns the next step in stopping a task that has run too long without manager contact (see
+ * `isCutOff`). Returns undefined if there is nothing to stop, or during a runtime call for the
+ * task.
  */
 export function planFence(record: TaskRecord, wallMs: number): Step | undefined {
   if (record.operation !== undefined) return undefined
@@ -308,8 +308,8 @@ function planShutdown(record: TaskRecord, wallMs: number): Step {
 /** Records that an operation (a call to the container runtime) was started for the task. */
 export function begin(record: TaskRecord, id: number, kind: OperationKind): TaskRecord {
   const operation = { id, kind, isCancelled: false }
-  // Preparing a task creates its container. Mark the container as `created` before the preparation
-  // begins, so that the container is cleaned up even if the preparation fails partway.
+  // Preparing a task can create its container and then fail. The agent cleans up only containers
+  // that it has recorded, so record this one as `created` in advance.
   return kind === 'prepare'
     ? { ...record, operation, container: 'created' }
     : { ...record, operation }
@@ -324,8 +324,8 @@ export function begin(record: TaskRecord, id: number, kind: OperationKind): Task
  */
 export function refuse(record: TaskRecord, error: string, wallMs: number): TaskRecord | undefined {
   const { task, status, container, operation, ending, isForgotten } = record
-  // The agent sets the state `starting` before it starts the container. So check the container too,
-  // to learn whether it has really started.
+  // A task in the state `starting` can still be rejected if its container has been created but not
+  // started.
   const isPrepared = status.state === 'starting' && container === 'created'
   const isNew = container === 'none' && !wasStarted(status.state)
   if (operation !== undefined || ending !== undefined || !(isNew || isPrepared)) return undefined
@@ -386,9 +386,9 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
       // The operation was cancelled, because the task should no longer run. This does not count as
       // a failure.
       if (idle.isForgotten || !isWanted(idle.task.desiredState)) return { ...idle, failures: 0 }
-      // A rolling update waits until each new task is prepared (image pulled, container created).
-      // If preparing such a task keeps failing for too long, the task ends in the `rejected` state.
-      // The update then stops waiting and handles the failure.
+      // Stop retrying if a rolling update created this task and its preparation (image pull,
+      // container creation) has been failing for too long. The update waits for the task, and would
+      // otherwise be stuck forever.
       const isInVain = idle.task.madeByUpdate && wallMs - failingSinceMs >= PREPARE_MAX_MS
       if (!error.retriable || isInVain)
         return transition(idle, { state: 'rejected', error: error.message, wallMs })
@@ -397,11 +397,11 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
         : transition(idle, { state: 'preparing', error: error.message, wallMs })
     }
     case 'start':
-      // The container might be running even though the start call failed, so stop it before
-      // reporting the failure.
+      // The start call failed, but the container might be running. Stop it before reporting the
+      // failure.
       //
-      // A retriable error is the fault of the container runtime, not of the task. For such an
-      // error, set the flag `unseen`, which tells the managers to replace the task immediately.
+      // If the error is retriable, the start failed because of the container runtime, not the task.
+      // In that case, ask the managers to replace the task immediately (flag `unseen`).
       return {
         ...idle,
         failures: 0,
@@ -527,9 +527,9 @@ export function reassign(record: TaskRecord, task: Task, wallMs: number): TaskRe
 }
 
 /**
- * Whether to cancel the task's pending shutdown because the managers now want the task to run
- * again. This can happen if the managers lose their latest changes, including the order to shut
- * down. It is too late to cancel once the agent has begun to stop the container.
+ * Whether to cancel the task's pending shutdown because the managers want the task to run again.
+ * This can happen if the managers lose their latest changes, such as their decision to stop the
+ * task. It is too late once the agent has begun to stop the container.
  */
 function canCancelShutdown({ ending, operation, container }: TaskRecord, task: Task): boolean {
   const isUntouched = operation === undefined && container === 'running'

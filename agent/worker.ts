@@ -104,9 +104,8 @@ export type Verdict =
   /** The message is a duplicate of one that the agent has already accepted. */
   | 'known'
   /**
-   * This verdict means that the message has a lower version (cluster epoch and Raft log index) than
-   * one that the agent already accepted. The sending manager is behind, so the agent must connect
-   * to a different manager.
+   * The received task list is older than one that the agent has already accepted. The manager that
+   * sent it is behind, so the agent must connect to a different manager.
    */
   | 'stale'
   /**
@@ -118,18 +117,17 @@ export type Verdict =
 type Entry = {
   record: TaskRecord
   /**
-   * The first version of the agent's saved state that includes this task's latest change (see
-   * `DurableState`). The agent acts on the change only after that version is on disk.
+   * The agent acts on this task's latest change only after the change is on disk. This number
+   * identifies the disk write to wait for (see `DurableState`).
    */
   version: number
   reported: TaskStatus | undefined
   /** The earliest time to retry a failed operation, in monotonic milliseconds. */
   retryMs: number
   /**
-   * The time until which the agent waits before this task's next step, in monotonic milliseconds.
-   * Undefined if the agent is not waiting. The agent waits before it reports a task as running, so
-   * that the container can open its ports. It also waits before it stops a task, so that
-   * connections can drain.
+   * The earliest time for this task's next step, in monotonic milliseconds. Undefined if there is
+   * no delay. The agent delays reporting a task as running, so that the container can open its
+   * ports. It also delays stopping a task, so that connections can drain.
    */
   waitMs: number | undefined
   /**
@@ -138,13 +136,13 @@ type Entry = {
    */
   endIndex: number
   /**
-   * The drain deadline, in monotonic milliseconds. At this time the task is stopped even if other
-   * nodes may still be sending it connections. Undefined unless the task is shutting down.
+   * The deadline for connection draining, in monotonic ms. At this time the task is stopped even if
+   * other nodes still send it connections. Undefined unless the task is shutting down.
    */
   endByMs: number | undefined
   /**
-   * Lets the agent skip idle tasks. When a task becomes idle, its state object is stored here. The
-   * agent skips the task until that state object is replaced. Undefined if the task is not idle.
+   * A reference to the task's `record`, taken when the task became idle. The agent skips the task
+   * until `record` is replaced by a new object. Undefined if the task is busy.
    */
   restsAs: TaskRecord | undefined
 }
@@ -178,21 +176,18 @@ export class Worker {
    */
   #isSynced = false
   /**
-   * Whether the agent is allowed to start or stop containers. This is false at startup. It becomes
-   * true when the agent accepts the first task list from the managers, or when the node leaves the
-   * cluster.
+   * True if the agent is allowed to start or stop containers. The first task list from the managers
+   * sets this flag. Leaving the cluster also sets it, because all containers must then be stopped.
    */
   #mayStartOrStop = false
   #isLeaving = false
   /**
-   * The IDs of the tasks that were removed because the node is leaving the cluster. If the daemon
-   * crashes before the node has left, the managers may send these tasks again. This set keeps them
-   * from starting a second time.
+   * The IDs of the tasks that were removed because the node is leaving the cluster. Their records
+   * stay on disk, so that the tasks do not start again if the daemon crashes and the managers
+   * resend them.
    */
   #gone: Set<string> = new Set()
-  /**
-   * True once the agent has received the list of containers that already existed at its startup.
-   */
+  /** True once the container runtime has listed the containers that existed at agent startup. */
   #isAdopted = false
   /** The Raft log index up to which every node has applied all network changes to its kernel. */
   #settledIndex = 0
@@ -309,9 +304,8 @@ export class Worker {
   }
 
   /**
-   * Records that all nodes have applied the network changes up to this Raft log index. A stopping
-   * task waits for this, because nodes send it new connections until they have applied its removal
-   * from load balancing.
+   * Records that all nodes have applied the network changes up to the Raft log index `index`. A
+   * stopping task keeps running until `index` includes the task's removal from load balancing.
    */
   networksSettled(index: number): void {
     this.#settledIndex = Math.max(this.#settledIndex, index)
@@ -608,12 +602,12 @@ export class Worker {
   }
 
   /**
-   * Reports a task's status if it has changed. The status is saved to disk first, so that the agent
-   * cannot forget a reported status in a crash.
+   * Reports a task's status if it has changed. The status is saved to disk first, so that a crash
+   * cannot lose a reported status.
    *
-   * If the disk is full, a final state is reported without being saved, so that another node can
-   * replace the task. A crash cannot make the task run twice, because the agent saves the
-   * `starting` state before it starts any container.
+   * If the disk is full, a final state is reported without being saved, so that the managers can
+   * replace the task. Even after a crash, the saved `starting` state keeps the agent from running
+   * the task again.
    */
   #report(entry: Entry, effects: WorkerEffect[]): void {
     const { record, reported } = entry

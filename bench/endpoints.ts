@@ -2,9 +2,9 @@
  * Measures how long a removed task keeps receiving new connections. The clock starts when the
  * removal is acknowledged, and stops when no host routes to the task anymore.
  *
- * One host has 200 tasks on 10 networks. Another host has three more tasks on each network. All
- * settings are defaults. The benchmark needs root on Linux. Option: `--rounds N` is the number of
- * changes to measure per network.
+ * There are 10 networks. Each has 20 tasks on one host and 3 tasks on another. All settings are
+ * defaults. The benchmark needs root on Linux. Option: `--rounds N` is the number of removals per
+ * network.
  */
 import type { ChildProcess } from 'node:child_process'
 import { createInterface } from 'node:readline'
@@ -97,9 +97,7 @@ type Watched = {
   readonly segments: readonly {
     readonly namespace: string
     readonly monitor: ChildProcess
-    /**
-     * The time of the latest load balancer update, keyed by the backend count after that update.
-     */
+    /** Maps a backend count to the time at which the load balancer last changed to that count. */
     readonly toldMs: Map<number, number>
   }[]
 }

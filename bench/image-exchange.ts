@@ -126,7 +126,7 @@ http: {addr: "0.0.0.0:${PORT}", secret: s}
   return child
 }
 
-/** Returns this machine's busy time since boot, averaged over its CPUs. */
+/** Returns the CPU time used since boot, in milliseconds, averaged over this machine's CPUs. */
 function readBusyMs(): number {
   const all = cpus().map(({ times }) => times.user + times.nice + times.sys + times.irq)
   return all.reduce((sum, ms) => sum + ms, 0) / all.length

@@ -39,8 +39,8 @@ const WAIT_MS = 60_000
 const MUST_BE_BACK_MS = 2_000
 const LINE_BYTES = 100
 /**
- * A shell command that writes about 1 MB/s of numbered lines. It writes 20 KB every 20 ms, but
- * sleeps for only 12 ms, because starting `usleep` also takes time.
+ * A shell command that writes about 1 MB/s of numbered lines, as 20 KB every 20 ms. The sleep takes
+ * 12 ms, and starting the `usleep` process takes the rest.
  */
 const WRITER =
   'awk \'BEGIN { for (;;) { for (k = 0; k < 200; k++) printf("%08d %090d\\n", i++, 0); fflush(); system("usleep 12000") } }\''

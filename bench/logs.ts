@@ -106,8 +106,8 @@ async function measure(host: Host, load: Load, stoppedMs: number): Promise<void>
   const name = `writer-${load.lineBytes}`
   await startWriter(host, name, { ...load, seconds: stoppedMs / 1_000 + 3 * FOLLOWED_SECONDS })
   const keeperPid = await findKeeper(host)
-  // The container first writes to a plain file as a baseline, and only then starts logging. Wait
-  // for its first log line, which shows that the baseline is finished.
+  // The container first measures how fast it can write to a plain file, for comparison. Its first
+  // log line signals that this measurement has ended.
   await waitFor('the writer to have written a plain file', WAIT_MS, async () =>
     (await lastWords(host, name)) === '' ? undefined : true,
   )
@@ -189,8 +189,8 @@ async function startWriter(
   const script = [
     `${write(PLAIN_SECONDS)} > /tmp/file 2> /tmp/plain`,
     'rm /tmp/file',
-    // Print `plain` to tell the benchmark that the baseline run has ended. Then sleep, so that the
-    // benchmark sees this line before the next run floods the log.
+    // This `echo` tells the benchmark that the baseline run has ended. The sleep lets the benchmark
+    // see the line before the next run floods the log.
     'echo plain; sleep 2',
     `${write(seconds)} 2> /tmp/logged`,
     'echo speeds $(cat /tmp/plain /tmp/logged)',
@@ -216,7 +216,7 @@ async function startWriter(
 }
 
 async function lastWords(host: Host, service: string): Promise<string> {
-  // The result is empty until the service's task is scheduled, because there is no log yet.
+  // The log is empty until the service's task is scheduled.
   return (await tsswarmLogs(host, service)).trim().split('\n').at(-1) ?? ''
 }
 

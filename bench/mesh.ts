@@ -228,7 +228,7 @@ async function scale(cluster: Cluster, replicas: number): Promise<void> {
   await cluster.untilRunning(cluster.host(1), 'site', replicas)
 }
 
-// Phase 3 stops all daemons.
+// The benchmark's third phase tests the network while all daemons are stopped.
 
 async function stopAllDaemons(cluster: Cluster, seconds: number): Promise<number> {
   const first = cluster.host(1)

@@ -1,12 +1,12 @@
 /**
- * Measures the time from service creation to running tasks. Three managers run as daemons on
- * loopback, with on-disk Raft logs and mutual TLS. The agents run in other processes and only
- * simulate containers. The clock stops when the leader sees all tasks running.
+ * Measures the time from service creation until the leader sees all tasks running. Three managers
+ * run as daemons on loopback, with on-disk Raft logs and mutual TLS. The agents run in other
+ * processes and only simulate containers.
  *
- * The benchmark also reports how long the managers' main threads were blocked (`load/slices.ts`).
- * Other programs inflate the elapsed time, so the report includes CPU time too. CPU time is shown
- * with and without pauses of the virtual machine (`cluster/standstills.ts`). The first round warms
- * up V8 and is reported separately.
+ * The benchmark also reports how long the managers' main threads were blocked (`load/slices.ts`),
+ * as elapsed time and as CPU time. CPU time depends less on background load. It is shown with and
+ * without the pauses that a hypervisor causes (`cluster/standstills.ts`). The first round warms up
+ * V8 and is reported separately.
  *
  * Options: `--agents N --tasks N --services N --rounds N --nice=-10`.
  */

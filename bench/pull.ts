@@ -132,7 +132,10 @@ async function timeOf(work: () => Promise<void>): Promise<number> {
   return performance.now() - start
 }
 
-/** Measures this process's peak memory growth, including lazily loaded code. */
+/**
+ * Starts sampling this process's memory use. `end` returns the peak growth since the start, in
+ * bytes. Modules that are loaded in between count too.
+ */
 function watchMemory(): { end(): number } {
   const before = process.memoryUsage.rss()
   let peak = before

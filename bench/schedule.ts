@@ -1,10 +1,10 @@
 /**
- * Benchmarks the scheduler: `npm run bench -- schedule [SCENARIO…] [times N]`. It measures the time
- * to assign all pending tasks to nodes, including the scheduler's initial read of the store.
+ * Benchmarks the scheduler: `npm run bench -- schedule [SCENARIO…] [times N] [writer]`. It measures
+ * the time to assign all pending tasks to nodes, including the initial read of the store.
  *
- * The scheduler runs in `ControlLoops`, as on a real leader. Each scheduling round produces one log
- * entry, and a subscriber reads all resulting events. The `writer` variant adds the leader's other
- * work, such as encoding and decoding log entries. Hashing the state is timed separately.
+ * The scheduler runs in `ControlLoops`, as on a real leader. Each scheduling round writes one log
+ * entry, and the benchmark reads the store's change events. The `writer` option adds the leader's
+ * other work, such as encoding and decoding log entries. Hashing the state is timed separately.
  *
  * Each sample runs in its own process, after a warm-up run that is reported separately. The
  * SwarmKit baselines were measured the same way (docs/scheduler.md).

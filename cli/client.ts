@@ -249,9 +249,9 @@ export class Client {
       method,
       target: `${path}${encodeQuery(query)}`,
       headers: {
-        // This header tells the daemon that the client knows every spec field, so a field that an
-        // update omits is removed. In an update from a Docker client, the daemon preserves the
-        // fields that the client does not know about.
+        // This header tells the daemon that the client knows every spec field. The daemon then
+        // removes any field that an update omits. Without the header, the daemon keeps the fields
+        // that Docker clients do not know.
         'User-Agent': 'tsswarm',
         Host: socketPath === undefined ? `${hostname}:${port}` : 'tsswarm',
         ...(token === undefined ? {} : { Authorization: `Bearer ${token.text}` }),

@@ -164,8 +164,8 @@ export const ENTRIES: readonly Entry[] = [
 ]
 
 /**
- * Returns the items of the CLI's command list for several top-level commands that are defined in
- * one module. Each item loads its command on demand and adds the `--node` flag to it.
+ * Returns the command list entries for top-level commands that share one module. The module is
+ * loaded on demand. Each command gets the `--node` flag.
  */
 function listOfModule(
   load: () => Promise<readonly CommandSpec[]>,

@@ -1,7 +1,7 @@
 /**
- * Asks for confirmation before a destructive action. If the equivalent Docker command also prompts,
- * a script without a terminal must pass `--force`. If Docker does not prompt, tsswarm prompts only
- * on a terminal, so that scripts written for Docker keep working.
+ * Asks for confirmation before a destructive action. Without a terminal, tsswarm cannot ask. The
+ * command then requires `--force` if the equivalent Docker command prompts. Otherwise it goes
+ * ahead, so that scripts written for Docker keep working.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { Client } from './client.ts'

@@ -1,12 +1,12 @@
 /**
- * Caches a checkout's TypeScript as JavaScript, to avoid stripping types at every start.
+ * Converts the TypeScript sources to JavaScript and caches the result, to speed up startup.
  *
  * Each version of the sources gets an immutable folder, called a *generation*, which is named after
  * its content hash. A generation is kept while any process uses it, because running daemons load
  * modules lazily and restart their helper processes from that folder.
  *
- * The file `current` names the generation to run. The mtime of `current` is the time at which the
- * sources were read. The launcher compares it with the sources' mtimes to detect changes.
+ * The file `current` names the generation to run. Its mtime is the time at which this script read
+ * the sources. `cli/tsswarm` reruns this script if a source file is newer.
  *
  * Usage: `node cli/start-cache.ts ROOT CACHE`.
  */

@@ -100,8 +100,8 @@ export function nodeName(node: Json): string {
 export function taskName(task: Json, services: ReadonlyMap<string, string>): string {
   const serviceId = textAt(task, 'ServiceID')
   const service = services.get(serviceId) ?? serviceId
-  // Check whether the task has a slot number, which tasks of global services lack. The number 0
-  // cannot stand for a missing slot, because a job's slots are numbered from 0.
+  // Tasks of global services have no slot number. Test for undefined rather than 0, because a job's
+  // slots are numbered from 0.
   const isNumbered = at(task, 'Slot') !== undefined
   return `${service}.${isNumbered ? numberAt(task, 'Slot') : textAt(task, 'NodeID')}`
 }

@@ -1,6 +1,6 @@
 /**
- * Errors for invalid command lines. They are detected before any request is sent and exit with code
- * 125, as in Docker. All other errors exit with code 1.
+ * Errors for invalid command lines. The CLI detects them before any request. It exits with code 125
+ * for these errors, as Docker does, and 1 for others.
  */
 import { SwarmError } from '../lib/errors.ts'
 

@@ -66,9 +66,9 @@ export class IdTable<V> {
     for (let at = (gap + 1) & last; ; at = (at + 1) & last) {
       const hash = hashes[at] ?? FREE
       if (hash === FREE) break
-      // A deletion leaves a gap in the hash table, so values from the following slots move back to
-      // fill the gap. A lookup starts at a value's home slot and only probes forward. A value whose
-      // home slot comes after the gap must therefore stay where it is.
+      // Fill the gap from the deletion by moving a later value back. A lookup starts at the slot
+      // that the hash selects, and probes only forward. So skip a value whose hash selects a slot
+      // after the gap: a lookup would miss it there.
       if (((at - hash) & last) < ((at - gap) & last)) continue
       hashes[gap] = hash
       this.#values[gap] = this.#values[at]

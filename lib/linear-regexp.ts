@@ -16,8 +16,8 @@ export type LinearRegExp = { readonly test: (text: string) => boolean }
  * Compiles the expression. Throws SwarmError `invalid-argument` if it is invalid or not supported.
  */
 export function compileLinear(text: string): LinearRegExp {
-  // In Go, a leading `(?i)` makes an expression case-insensitive. V8's linear-time engine does not
-  // support this, so both the expression and the text are converted to lower case.
+  // In Go, a leading `(?i)` makes an expression case-insensitive. V8's linear-time engine lacks
+  // this flag, so emulate it by lowercasing both the expression and the text.
   const ignoresCase = text.startsWith('(?i)')
   const pattern = ignoresCase
     ? text

@@ -7,9 +7,8 @@
 import { isEqual } from './equal.ts'
 
 /**
- * A callback that decides how to merge a list. The callback receives the name of the field that
- * holds the list. For an item-by-item merge, the callback returns a function that gives each item's
- * key. A result of undefined treats the whole list as a single value.
+ * Decides how to merge the list in the field named `member`. To merge item by item, return a
+ * function that gives each item's key. To treat the whole list as a single value, return undefined.
  */
 export type KeyOf = (member: string) => ((item: unknown) => string) | undefined
 
@@ -55,8 +54,8 @@ function mergeValue({ base, mine, theirs }: Sides, path: string, keyOf: KeyOf): 
 }
 
 /**
- * Merges two versions of a map, with a three-way merge for each entry. In the result, the keys of
- * `theirs` come first, in their original order. The keys that only `mine` has come last.
+ * Performs a three-way merge of maps, entry by entry. In the result, the keys of `theirs` come
+ * first, in their original order, followed by the remaining keys of `mine`.
  */
 function mergeMaps(
   sides: {

@@ -7,7 +7,7 @@ import { assert } from './assert.ts'
 
 export class Outbox<T> {
   #waiting: T[] = []
-  /** The last batch returned by `ready`, until the caller acknowledges it with `advance`. */
+  /** The batch of effects that `ready` last returned. `advance` clears this field. */
   #inFlight: readonly T[] | undefined
 
   push(effect: T): void {

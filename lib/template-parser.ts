@@ -140,7 +140,10 @@ class Parser {
     return name === undefined ? { kind: 'output', pipe } : { kind: 'assign', name, pipe }
   }
 
-  /** Parses the beginning of a block: `$key, $value := PIPE`, or only a pipeline. */
+  /**
+   * Parses the header of a Go template block such as `range`: an expression, optionally after
+   * `$key, $value :=`.
+   */
   #parseHeader(
     tokens: readonly Token[],
     at: number,

@@ -45,8 +45,8 @@ export type Template = (value: TemplateValue) => string
  */
 const WIDTH_MAX = 1_000
 /**
- * The memory overhead of one list item, in characters. The overhead counts toward the limit on the
- * time and memory that a template can use.
+ * Evaluating a template has a work limit, counted in characters. Each list item counts as this many
+ * characters.
  */
 const ITEM_COST = 10
 
@@ -80,7 +80,7 @@ export type TemplateOptions = {
    * set it for user-supplied templates.
    */
   readonly workMax?: number
-  /** A budget that several templates share. The cost of each evaluation is subtracted from it. */
+  /** A budget that several templates share, in the same unit as `workMax`. */
   readonly account?: { left: number }
   /**
    * Additional functions that the template can call. A function must not include its arguments in
@@ -111,9 +111,8 @@ export function compileTemplate(
   }
   checkFunctions(source, nodes, functions)
   return (value) => {
-    // To limit time and memory, every character that the template reads or prints is charged to a
-    // budget. Raise the budget by the template's length, so that even a long template can print its
-    // literal text once.
+    // The budget caps the number of characters processed, to limit time and memory. Raise it by the
+    // template's length, so that even a long template can print its literal text once.
     const work = new Budget(source.length + Math.min(workMax, account?.left ?? workMax))
     const variables = new Map([['$', value]])
     try {
@@ -329,9 +328,8 @@ const FUNCTIONS: Functions = {
 }
 
 /**
- * Calls to template functions normally count toward the template's memory limit. These functions
- * are exempt, because they allocate almost nothing. Each returns an argument, part of an argument,
- * or a small value.
+ * The template functions that do not count toward the template's memory limit. They allocate almost
+ * nothing: each returns an argument, part of an argument, or a small value.
  */
 const UNMETERED: ReadonlySet<string> = new Set(['and', 'index', 'len', 'not', 'or'])
 

@@ -26,7 +26,7 @@ export type RoutingState = {
   readonly raftId: number
   readonly members: readonly Member[]
   /**
-   * The leader, if another manager is the leader. Undefined if this manager leads or no leader is
+   * The manager that this follower knows as the leader. Undefined on the leader, or if none is
    * known.
    */
   readonly leader: Member | undefined
@@ -122,9 +122,9 @@ export class AgentCalls {
   }
 
   /**
-   * Passes the result of a Raft ReadIndex request to the dispatcher, which runs the agent sessions
-   * and made the request. `outcome` is the read index, which this manager has already applied. If
-   * the read was refused, `outcome` is the error.
+   * Passes the result of a Raft ReadIndex request to the dispatcher, which runs the agent sessions.
+   * `outcome` is either an error or the read index. This manager has already applied the log up to
+   * that index.
    */
   readDone(id: number, outcome: number | SwarmError): void {
     const index = outcome instanceof SwarmError ? undefined : outcome

@@ -115,8 +115,8 @@ export class ControlLoops {
 
   /**
    * Runs each control loop that has the `completes` flag at most once, and yields its result. The
-   * caller must apply each result before resuming the generator. A loop that is due to scan the
-   * whole store is skipped, because such a scan is slow and can wait.
+   * caller must apply each result before requesting the next. A loop that needs a scan of the whole
+   * store is skipped, because a scan is slow and not urgent.
    */
   *complete(options: RunOptions): Generator<LoopRun, void, undefined> {
     for (const state of this.#loops)

@@ -8,7 +8,7 @@
 export type DigestVerdict =
   /** This manager's state differs from the state that a majority of the managers share. */
   | 'wrong'
-  /** A majority of the managers agree with this one, so another manager's state is wrong. */
+  /** The states differ, but this manager's state is the same as the majority's. */
   | 'right'
   | 'undecided'
 
@@ -38,8 +38,8 @@ export class DigestVote {
   }
 
   /**
-   * Returns the result of the vote. Returns undefined if the result still depends on members that
-   * have not answered yet.
+   * Returns whether this manager's state hash matches the majority's, or undefined while more
+   * answers are needed.
    */
   verdict(): DigestVerdict | undefined {
     for (const [digest, count] of this.#counts)

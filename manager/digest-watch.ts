@@ -1,10 +1,10 @@
 /**
- * DigestWatch handles the case that the managers' copies of the replicated state diverge. The other
- * managers are asked for the digest (hash) of their state at the same log index, and
- * `digest-vote.ts` counts the answers. If this manager's state differs from the majority's, this
- * manager must exit. A leader first tries to transfer leadership.
+ * DigestWatch reacts when the managers' copies of the replicated state diverge. The local manager
+ * asks all others for the digest (hash) of their state at the same log index, and `digest-vote.ts`
+ * counts the answers. If the local state differs from the majority's, the local manager must exit.
+ * A leader tries to transfer leadership before it exits.
  *
- * DigestWatch only makes the decisions. Its caller sends the requests and ends the process.
+ * DigestWatch only decides. Its caller sends the requests and ends the process.
  */
 import type { Log } from '../lib/log.ts'
 import type { Member } from '../proto/gen/types.ts'
@@ -77,9 +77,9 @@ export class DigestWatch {
   }
 
   /**
-   * Answers a request for the digest (hash) of this manager's state. Such a request means that two
-   * managers' states differ. This manager might be the faulty one, so it also collects the other
-   * managers' digests.
+   * Answers a request for the digest (hash) of this manager's state. A manager sends such a request
+   * only after it finds a mismatch. This manager therefore also compares its own digest with the
+   * others'.
    */
   handleRequest(id: number, index: number, situation: DigestSituation): readonly DigestEffect[] {
     const digest = this.#findDigest(index) ?? NO_BYTES
@@ -111,8 +111,8 @@ export class DigestWatch {
   }
 
   /**
-   * Checks whether the digests (hashes) received so far show which manager has the wrong state. If
-   * the wrong state is this manager's, schedules the process to exit.
+   * Compares this manager's state digest (hash) with those from the other managers. If a majority
+   * shares a different digest, schedules the process to exit.
    */
   #checkVerdict({ isRaftLeader, nowMs }: DigestSituation): readonly DigestEffect[] {
     const verdict = this.#vote?.verdict()

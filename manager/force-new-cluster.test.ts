@@ -37,8 +37,8 @@ const config = (id: string): Change => ({
 })
 
 /**
- * The log contains the first snapshot of a new cluster, the cluster object, a membership change,
- * and the configs `one` to `three`.
+ * A new cluster's log. The entries create the cluster object, change the membership and create the
+ * configs `one` to `three`.
  */
 const log: SurvivingLog = {
   hardState: { term: 5, vote: 9, commit: 4 },

@@ -17,15 +17,15 @@ import type { View } from './store/view.ts'
 /** The names of the control loops that create tasks and choose nodes for them. */
 const LOOPS: readonly string[] = ['replicated', 'global', 'jobs', 'allocator', 'scheduler']
 /**
- * The maximum number of control loop runs in one placement prediction. This bounds the running
- * time, but the prediction may be incomplete for a service with a very large number of tasks.
+ * A dry run simulates the control loops to predict task placement. It stops after this many
+ * iterations, so a huge service might get an incomplete prediction.
  */
 const RUNS_MAX = 500
 
 /**
- * Simulates how the control loops will place these services' tasks, and returns the resulting
- * state. `view` must already contain the new service specs. In the result, tasks of removed
- * services no longer use resources.
+ * Predicts where the tasks of the services in `serviceIds` will run, and returns the predicted
+ * state. `view` must already contain the new specs. The tasks of a service that is not in `view`
+ * are dropped.
  */
 export function forecastTasks(view: View, serviceIds: ReadonlySet<string>): View {
   const draft = new Draft(view)

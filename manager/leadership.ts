@@ -1,9 +1,11 @@
 /**
- * The `Leadership` class holds the components that run only on the leader: the write queue (the
- * writer), the control loops, and node liveness tracking. A new leader creates an instance after
- * applying the first entry of its term. The instance is discarded when the manager loses
- * leadership. The writer is a public field, which `manager.ts` uses to pass in writes and committed
- * entries.
+ * The `Leadership` class holds the components that run only on the leader:
+ * - the writer, which turns write requests into log entries
+ * - the control loops
+ * - node liveness tracking
+ *
+ * A new leader creates an instance after applying the first entry of its term. The instance is
+ * discarded when the manager loses leadership.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { RelayReply, RelayRequest, WriteRequest } from '../proto/gen/control.ts'
@@ -24,7 +26,7 @@ import { Writer, type WriterEffect } from './writer.ts'
 export type LeadershipConfig = Pick<ManagerConfig, 'random' | 'log' | 'handle' | 'loops'> & {
   readonly store: Store
   readonly term: number
-  /** When this manager was elected leader, in monotonic milliseconds. */
+  /** The time at which this manager was elected leader, in monotonic milliseconds. */
   readonly electedMs: number
   readonly members: () => readonly MemberState[]
 }
@@ -68,9 +70,9 @@ export class Leadership {
   }
 
   /**
-   * Advances the clock that the leader uses to detect missed heartbeats. The clock is paused while
-   * `isReached` is false, so that no node is marked as down. The caller passes false when the other
-   * managers cannot connect to the leader to forward heartbeats.
+   * Checks for missed heartbeats. `isReached` is false if the other managers cannot connect to the
+   * leader to forward their agents' heartbeats. While `isReached` is false, no node is marked as
+   * down.
    */
   tick(monotonicMs: number, isReached: boolean): void {
     this.#nodeStatus.setPaused(!isReached)

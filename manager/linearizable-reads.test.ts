@@ -1,7 +1,6 @@
 /**
- * Tests when linearizable reads are answered. A reply that needs no log entry, such as a refusal,
- * is treated like a read. It must wait until a quorum confirms that this manager is still the
- * leader.
+ * Tests that a linearizable read is answered only after a quorum has confirmed the leader. The same
+ * rule applies to a reply that needs no log entry, such as the error for an invalid write.
  */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'

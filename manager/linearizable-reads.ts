@@ -1,11 +1,10 @@
 /**
- * LinearizableReads tracks the main thread's reads until a quorum confirms them. The confirmation
- * carries a log index, the ReadIndex. A read is answered once the local store reaches that index.
- *
- * Some replies from the leader, such as refusals, depend on the leader's state but write no log
- * entry. A deposed leader could base such a reply on stale state. These replies therefore also wait
- * until a quorum confirms that this manager is still the leader. `consensus.ts` obtains the
- * confirmations.
+ * LinearizableReads holds back answers until a quorum has confirmed the current leader.
+ * `consensus.ts` obtains the confirmations. Two kinds of answer wait here:
+ * - The answer to a read. The confirmation carries a log index, the ReadIndex. The read is answered
+ *   once the local store reaches that index.
+ * - The reply to a write that adds no log entry, for example because the write is invalid. Without
+ *   the confirmation, a deposed leader could base the reply on stale state.
  */
 import type { SwarmError } from '../lib/errors.ts'
 import type { WriteReply } from '../proto/gen/control.ts'
@@ -16,10 +15,8 @@ import { newNoLeader, newNotLeader } from './refusals.ts'
 const WAITING_MAX = 50_000
 
 /**
- * Something that must wait until a quorum has confirmed the current leader. There are three kinds:
- * - a linearizable read
- * - a reply that the leader has prepared but not sent
- * - the component that proposes log entries (`writer.ts`)
+ * A request, such as a linearizable read, that waits for a quorum to confirm the leader. This
+ * prevents answers that are based on stale state.
  */
 export type Reader =
   | { readonly kind: 'caller'; readonly origin: Origin }
@@ -74,9 +71,9 @@ export class LinearizableReads {
   }
 
   /**
-   * Records that a quorum has confirmed the leader for the request `id`. Returns the request's
-   * result if it can be delivered now. For a linearizable read, returns undefined, because the read
-   * must first wait for the store to reach the log index `index`.
+   * Records that a quorum has confirmed the leader for the waiting request `id`, and returns the
+   * answer to that request. For a read, returns undefined: the store must first reach the log index
+   * `index`.
    */
   ready(id: number, index: number): ReadResult | undefined {
     const reader = this.#unconfirmed.get(id)
@@ -125,11 +122,11 @@ export class LinearizableReads {
   }
 
   /**
-   * Must be called when this manager loses leadership. Returns a "not leader" error for each reply
-   * that was still waiting for a quorum to confirm the leadership.
+   * Must be called when this manager loses leadership. Replaces each reply that is still held back
+   * with a "not leader" error, and returns those errors.
    *
-   * Also drops the leadership checks that `writer.ts` requested. That module reuses its request ids
-   * in each term, so it could mistake an old result for a new one.
+   * Also drops the leadership checks that `writer.ts` requested. Their ids are reused in the next
+   * term, so a late answer could match the wrong check.
    */
   stopLeading(): readonly ReadResult[] {
     const refused: ReadResult[] = []

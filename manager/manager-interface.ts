@@ -23,8 +23,8 @@ import type { View } from './store/view.ts'
 export type ManagerInput =
   | { readonly kind: 'event'; readonly event: MainEvent }
   /**
-   * A request to change the cluster state. `isForwarded` is true if it came from another manager. A
-   * manager that is not the leader rejects forwarded writes, and the sender retries.
+   * A request to change the cluster state. `isForwarded` is true if another manager sent it. A
+   * follower rejects forwarded requests, and the sender then retries.
    */
   | {
       readonly kind: 'write'
@@ -33,7 +33,7 @@ export type ManagerInput =
       readonly isForwarded: boolean
     }
   | { readonly kind: 'read'; readonly id: number }
-  /** Heartbeats forwarded by another manager that believes this one is the leader. */
+  /** Agent heartbeats, which another manager forwards to the presumed leader. */
   | { readonly kind: 'relay'; readonly id: number; readonly request: RelayRequest }
   | {
       readonly kind: 'forward-done'
@@ -57,8 +57,8 @@ export type ManagerInput =
     }
   | { readonly kind: 'pass-done'; readonly id: number; readonly isDelivered: boolean }
   /**
-   * Another manager asks for a digest (hash) of this manager's state at a log index. It has
-   * detected that the managers' copies of the state differ at that index.
+   * A request for the digest (hash) of this manager's state at a log index. The sender has seen two
+   * managers' states differ, and is looking for the majority.
    */
   | { readonly kind: 'digest-asked'; readonly id: number; readonly index: number }
   /**
@@ -96,8 +96,8 @@ export type ManagerOutput =
   | { readonly kind: 'consensus'; readonly input: ConsensusInput }
   | { readonly kind: 'answer'; readonly id: number; readonly outcome: WriteReply | SwarmError }
   /**
-   * The answer to a read. `outcome` is the log index that the store has reached, or the reason why
-   * the read was refused.
+   * The answer to a read request. `outcome` is the local store's log index on success, or an error
+   * on failure.
    */
   | { readonly kind: 'read-answer'; readonly id: number; readonly outcome: number | SwarmError }
   | {
@@ -135,8 +135,8 @@ export type ManagerOutput =
       readonly hops: number
     }
   /**
-   * Asks another manager for the digest of its state at a log index. A `digest-done` input always
-   * follows, even if that manager does not answer.
+   * Asks another manager for the digest of its state at a log index. The caller must report back
+   * with `digest-done`, even if no answer arrives.
    */
   | { readonly kind: 'ask-digest'; readonly to: Member; readonly index: number }
   | { readonly kind: 'digest-answer'; readonly id: number; readonly digest: Uint8Array }

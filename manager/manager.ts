@@ -63,7 +63,7 @@ export class Manager {
   readonly #memberRequests: MemberRequests = new MemberRequests()
   readonly #digestWatch: DigestWatch
   readonly #reachability: Reachability
-  /** Whether a quorum of managers can reach this one, as last reported to the consensus thread. */
+  /** Whether a quorum can connect to this manager's control port. Raft is told of changes. */
   #isReachable = true
   #outputs: ManagerOutput[] = []
 

@@ -19,9 +19,9 @@ export type JoinedMember = Member & { readonly isConnected: boolean }
 
 export type JoinPlan =
   /**
-   * The join is accepted, and `member` is the node's entry in the Raft group. `change` is the
-   * membership change to propose. It is undefined if the group already has this entry with the
-   * right addresses.
+   * The plan for an accepted join. `member` describes the node as a Raft member. `change` is the
+   * membership change to propose. It is undefined if the node is already a member with the right
+   * addresses.
    */
   | { readonly member: Member; readonly change: MembershipChange | undefined }
   /** The Raft id in the join request no longer belongs to a member of the group. */

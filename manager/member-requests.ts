@@ -29,10 +29,7 @@ export type MemberChange = {
   readonly change: MembershipChange
 }
 
-/**
- * The answer to a request to join the Raft group. `origin` identifies the caller that gets the
- * answer.
- */
+/** The answer to a node's request to join the Raft group. `origin` identifies that request. */
 export type MemberAnswer = {
   readonly origin: Origin
   readonly outcome: WriteReply | SwarmError
@@ -49,7 +46,7 @@ export type JoinContext = CurrentGroup & {
 export class MemberRequests {
   /** Pending join requests, by the id of their membership change. */
   #joining = new Map<number, Joining>()
-  /** The Raft ids in the latest request to remove members from the Raft group. */
+  /** The Raft ids of the members whose removal the leader last requested. */
   #askedIds: readonly number[] = []
   /**
    * When the leader last requested the removal of members from the Raft group, as monotonic time in
@@ -118,9 +115,8 @@ export class MemberRequests {
   }
 
   /**
-   * Returns the Raft members whose removal the caller should request now. The result is `raftIds`,
-   * unless all of these removals were requested only a moment ago. In that case, the result is
-   * empty.
+   * Limits how often the leader retries the removal of Raft members. Returns an empty list if the
+   * removal of all `raftIds` was requested a moment ago. Otherwise returns `raftIds`.
    */
   leave(raftIds: readonly number[], nowMs: number): readonly number[] {
     if (raftIds.length === 0) return []

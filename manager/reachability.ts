@@ -17,9 +17,9 @@ import type { MemberState } from './consensus/consensus-interface.ts'
 const VERSION = 3
 const PROBE_INTERVAL_MS = 1_000
 /**
- * This manager counts as unreachable from a member if that member sends no probe for this long. The
- * value is half the default heartbeat timeout for nodes. An unreachable leader therefore steps down
- * before it wrongly marks nodes as down.
+ * Managers probe each other's control port. A probe counts as proof of reachability for this long.
+ * The value is half the default heartbeat timeout, so that an unreachable leader steps down before
+ * it wrongly marks nodes as down.
  */
 const SILENT_MS = 5_000
 
@@ -53,8 +53,8 @@ export class Reachability {
   tick(nowMs: number, clusterVersion: number): boolean {
     this.#nowMs = this.#time.at(nowMs)
     if (clusterVersion < VERSION) {
-      // At this cluster version, managers do not probe each other. Clear the recorded probe times,
-      // so that the lack of probes does not make this manager look unreachable.
+      // At this cluster version, managers do not test their connections to each other. Clear the
+      // timers, or this manager would soon look unreachable.
       this.#probedMs.clear()
       return false
     }

@@ -1,8 +1,9 @@
 /**
- * Replica holds this manager's copy of the replicated state and keeps it up to date by applying
- * committed log entries in order. A snapshot from the leader replaces the whole state. This
- * manager's own snapshots are saved incrementally, one step per main loop iteration. `manager.ts`
- * notifies other components of the changes, and reacts if two managers' copies diverge.
+ * Replica holds this manager's copy of the replicated state. It keeps the copy up to date by
+ * applying committed log entries in order, or by installing a snapshot from the leader.
+ *
+ * Replica also saves this manager's own snapshots. It does so incrementally, one step per main loop
+ * iteration.
  */
 import { assert } from '../lib/assert.ts'
 import { decodeStoreEntry, emptyStoreEntry } from '../proto/gen/store.ts'

@@ -5,8 +5,7 @@
  * may be caused by another request's uncommitted change.
  *
  * The writer also stamps each log entry with the cluster time. If this manager loses leadership,
- * all uncommitted changes are discarded. Their callers get an error saying that the outcome is
- * unknown.
+ * the next leader might still commit its proposals. So callers get an "outcome unknown" error.
  */
 import { assert } from '../lib/assert.ts'
 import { SwarmError } from '../lib/errors.ts'
@@ -92,16 +91,16 @@ type Answer = { readonly origin: Origin; readonly outcome: Omit<WriteReply, 'ind
 export type Waiting = { readonly origin: Origin; readonly request: WriteRequest }
 /**
  * The replies for write requests that changed nothing. Most of these replies are errors. The leader
- * holds them back until both conditions hold:
- * - A quorum has confirmed that this manager is still the leader.
- * - All earlier proposals have committed. An uncommitted change might have caused an error, for
- *   example by taking a name.
+ * sends them only after both of these events:
+ * - A quorum confirms that this manager is still the leader.
+ * - All earlier proposals commit. An error such as "name in use" could otherwise be based on a
+ *   change that never commits.
  */
 type Confirming = {
   readonly answers: readonly Answer[]
   /**
-   * The id of the proposal that must commit before the leader sends the replies in `answers`. The
-   * value is 0 if there is no proposal to wait for.
+   * The id of the last uncommitted proposal that the replies might depend on, or 0 if there is
+   * none. The replies are sent after it commits.
    */
   readonly after: number
   /**
@@ -120,9 +119,8 @@ export class Writer {
   #waiting: Waiting[] = []
   #inFlight: InFlight[] = []
   /**
-   * Replies to write requests that changed nothing, keyed by ReadIndex request id. The replies wait
-   * until a quorum confirms that this manager still leads, because a deposed leader's state could
-   * be stale.
+   * The delayed replies to writes that changed nothing. A deposed leader's state could be stale, so
+   * the replies wait for a leadership check (ReadIndex). The key is the id of that check.
    */
   #confirming = new Map<number, Confirming>()
   /** The sequence number of the last committed proposal, or 0 if there is none. */
@@ -139,8 +137,8 @@ export class Writer {
   /** The cluster time of the last proposed entry, in milliseconds. */
   #lastTimeMs: number
   /**
-   * Managers hash the cluster state at certain log indexes. This is the index of the last hash that
-   * this leader has proposed.
+   * The leader sends hashes of its state to the other managers. This is the log index of the state
+   * whose hash was sent last.
    */
   #digestIndex = 0
 
@@ -197,16 +195,14 @@ export class Writer {
    */
   run(options: WriterRun): void {
     if (!this.isDue(options.monotonicMs)) return
-    // Do not propose if this main loop iteration has run out of time and another proposal is still
-    // in flight. This method runs again when that proposal commits, and can then propose a larger
-    // batch.
+    // If the caller's time budget is used up and a Raft proposal is in flight, start no new one.
+    // This method runs again when that proposal commits, and can then batch more changes.
     if (this.#inFlight.length > 0 && options.isOver()) return
     const now = this.clusterMs(options.monotonicMs)
     const answers = this.#evaluate(now, options)
     while (!this.#isFull() && !options.isOver()) if (!this.#runLoop(now, options.wallMs)) break
-    // Run the allocator and the scheduler before proposing the changes to Raft. Creating a task,
-    // giving it addresses and assigning it to a node then take one change in the log instead of
-    // three.
+    // Run the allocator and the scheduler before proposing the changes to Raft. This way, one
+    // change in the log creates a task with its addresses and its node, instead of three changes.
     if (this.#working.openCount > 0)
       for (const run of this.#config.loops.complete(this.#runOptions(now, options.wallMs)))
         this.#take(run)
@@ -389,10 +385,9 @@ export class Writer {
   }
 
   /**
-   * Schedules the replies to a batch of requests that changed nothing, normally because they all
-   * failed. An uncommitted change might have caused a failure, so the replies wait until all
-   * earlier proposals commit. They also wait until a quorum confirms that this manager is still the
-   * leader.
+   * Schedules the replies to a batch of requests that changed nothing, normally because they were
+   * all rejected. A rejection can be based on a change that never commits, so the replies wait for
+   * all earlier proposals. They also wait until a quorum confirms that this manager still leads.
    */
   #confirm(answers: readonly Answer[]): void {
     const id = ++this.#sequence

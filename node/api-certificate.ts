@@ -20,7 +20,7 @@ export type CertificateOptions = Issuer & {
   readonly log: Log
 }
 
-/** Calls `onTls` with each new certificate. */
+/** Issues and renews the HTTPS API's certificate, and passes each one to the callback `onTls`. */
 export function watchCertificate(
   { names, log, ...issuer }: CertificateOptions,
   onTls: (tls: ServerTls) => void,
@@ -65,8 +65,8 @@ export function watchCertificate(
   void check()
   return {
     refresh: async () => {
-      // A certificate check that is already running might still see the previous CA. So wait for
-      // that check to finish, and then start a new one.
+      // The CA might have just changed, and a running renewal could still use the old CA. So wait
+      // for that renewal, and then start a new one.
       await running
       await check()
     },

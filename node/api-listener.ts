@@ -15,8 +15,8 @@ import { readNamedFile } from './io/named-file.ts'
 import { TlsGate } from './io/tls-gate.ts'
 
 /**
- * Only a limited number of TLS handshakes run at once. After this time, a slow handshake no longer
- * counts toward that limit. The time is generous, because API clients can be slow or far away.
+ * The time after which a slow TLS handshake stops counting toward the limit on concurrent
+ * handshakes. The value is generous, because API clients can be slow or far away.
  */
 const HANDSHAKE_SLOT_MS = 1_000
 

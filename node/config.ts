@@ -120,8 +120,8 @@ const OPTIONS = {
 } as const
 
 /**
- * Flags that are not allowed in the configuration file: the file's own path, and flags that apply
- * to a single start.
+ * Flags that the configuration file must not set: the file's own path, and flags meant for just one
+ * daemon start.
  */
 const FLAGS_ONLY: readonly string[] = ['config', 'rebuild']
 

@@ -57,9 +57,9 @@ async function main(config: Config, log: Log): Promise<void> {
   })
   loop.start()
   const { runtime, networks, keeper, logShipping, clean } = await openRuntime(config, log)
-  // This call only validates the settings. It throws if the CPU or memory reserved for other
-  // programs leaves nothing for tasks. Without it, the daemon would start, and the same error would
-  // then occur whenever the node tried to report its resources.
+  // This call only validates the settings: it throws if the operator has reserved so much CPU or
+  // memory that none is left for tasks. Otherwise the error would appear only later, each time the
+  // node reports its resources.
   offered((await runtime.describe()).resources, config)
   const standalone = await openStandalone({ runtime, config, log })
   const describe = async (identity: Identity) => {
@@ -100,9 +100,8 @@ async function main(config: Config, log: Log): Promise<void> {
   })
   for (const address of config.api) await api.listen(listenerOf(address, config, issuer))
   const socket = findApiSocket(config)
-  // Containers that mount the Docker socket actually get a relay socket, served by the keeper (the
-  // daemon's helper process). The relay socket is given the owner and mode of the API socket. So
-  // start the relay only after the API is listening.
+  // Containers reach the API through a relay socket. The relay socket copies the owner and mode of
+  // the API socket, so the API socket must exist first.
   if (socket !== undefined && runtime.name === 'containerd') await keeper.relayApi(socket)
   if (config.metrics !== undefined) listenMetrics(config.metrics, backend, log)
   let refreshed = Promise.resolve()

@@ -231,7 +231,7 @@ export class Node {
     this.#state = 'active'
   }
 
-  /** Decrypts a locked manager's secrets with the unlock key, and then starts the manager. */
+  /** Decrypts a locked manager's keys with the unlock key, and then starts the manager. */
   async unlock(key: Uint8Array): Promise<void> {
     await this.#membershipKnown.promise
     if (this.#state !== 'locked') throw new SwarmError('already-exists', 'swarm is not locked')
@@ -239,8 +239,8 @@ export class Node {
     try {
       await this.#resume()
     } catch (error) {
-      // The unlock key was correct, but the manager failed to start. Such an error is fatal at
-      // daemon startup, so treat it as fatal here too.
+      // The manager was unlocked but failed to start. That failure is fatal at daemon startup, so
+      // it is also fatal after an unlock.
       this.#options.onFatal(error)
       throw error
     }
@@ -433,9 +433,8 @@ export class Node {
   }
 
   /**
-   * Leaves the cluster while autolock still has this node's keys locked. Without its keys, the node
-   * cannot notify the managers. Its tasks' containers are removed, because no cluster manages them
-   * anymore.
+   * Leaves the cluster while this node is locked by autolock. The node cannot read its keys, so it
+   * cannot notify the managers. The containers of all swarm tasks on this node are removed.
    */
   async #leaveLocked(): Promise<void> {
     const { runtime, log, onLeft } = this.#options

@@ -44,7 +44,7 @@ export type OpenedRuntime = {
  * of it.
  */
 const REPAIR_INTERVAL_MS = 10_000
-/** The maximum number of images from `docker load` that the node reports to the managers. */
+/** The node reports at most this many imported images (`docker load`) to the managers. */
 const LOADED_IMAGES_MAX = 64
 
 /**
@@ -72,8 +72,8 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
     ...(config.containerd === undefined ? {} : { containerd: withScheme(config.containerd) }),
   })
   const target = findApiSocket(config)
-  // Containers reach the API through a relay socket in the keeper, the daemon's helper process.
-  // Open that socket now, because a task that mounts it may start before the API is listening.
+  // Containers reach the API through a relay socket. Create that socket before the runtime opens,
+  // because a task that mounts the socket may start before the API is listening.
   if (target !== undefined) await keeper.relayApi(target)
   const runtime = await openContainerd({
     ...{ host, logShipping },
@@ -139,8 +139,8 @@ export async function describeNode(
 }
 
 /**
- * Returns the resources that this node offers to the cluster: the machine's total minus the
- * reservations. Throws an `invalid-argument` SwarmError if nothing is left.
+ * Returns the resources that this node offers to tasks: its total minus `--reserve-cpu` and
+ * `--reserve-memory`. Throws `invalid-argument` if nothing is left.
  */
 export function offered(has: Resources, { reserved }: Pick<Config, 'reserved'>): Resources {
   const left = {

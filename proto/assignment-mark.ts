@@ -9,8 +9,8 @@
 import type { AssignmentMark } from './gen/dispatcher.ts'
 
 /**
- * The mark (sequence number) of an agent that has not received any task assignments yet. It is
- * lower than the mark of every assignment message.
+ * An agent remembers the mark (sequence number) of its latest task assignments. This initial value
+ * is lower than the mark of every message.
  */
 export const ZERO_MARK: AssignmentMark = { epoch: 0, index: 0 }
 

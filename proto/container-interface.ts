@@ -10,8 +10,8 @@ export const DEFAULT_NETWORK = 'bridge'
 /**
  * A container's interface on one network. Only standalone containers have `settings`.
  *
- * The interface on the default network is the container's link to the host. It is listed only to
- * carry its settings, so its address list is empty.
+ * For the default network, which links the container to the host, only `settings` is used. The
+ * address list is empty.
  */
 export type ContainerInterface = NetworkAddress & { readonly settings?: InterfaceSettings }
 

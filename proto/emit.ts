@@ -35,8 +35,8 @@ interface Scalar {
  */
 interface Element extends Scalar {
   /**
-   * Returns the code that writes the value with one call of the `Writer`. Undefined for a message,
-   * which needs several calls.
+   * Generates one `Writer` call that encodes a field's value. Undefined for a nested message, which
+   * needs several calls.
    */
   readonly write: ((value: string) => string) | undefined
   /** Returns the generated statements that write the field's tag and value. */
@@ -64,8 +64,7 @@ interface FieldText {
   readonly write: string
   readonly read: string
   /**
-   * The generated expression for the field's decoded value. It reads the local variable in which
-   * the decoder has collected that value.
+   * The source code of the expression that the generated decoder uses as this field's final value.
    */
   readonly result: string
 }
@@ -180,7 +179,7 @@ export function foreignTypes(file: ProtoFile): ReadonlyMap<string, ReadonlySet<s
 }
 
 /**
- * Returns all names that a generated file exports for a message or enum, and how each is imported.
+ * Returns the names that a generated file exports for a message or enum, with import specifiers.
  */
 function namesOf(type: string): readonly (readonly [string, string])[] {
   return [

@@ -34,8 +34,8 @@ export function tunnelAddressOf(nodeId: string): string {
   const digest = sha256(new TextEncoder().encode(nodeId)).subarray(0, HASH_BYTES)
   const groups = Array.from({ length: HASH_BYTES / 2 }, (_, at) => {
     const group = (digest[2 * at] ?? 0) * 256 + (digest[2 * at + 1] ?? 0)
-    // If a 16-bit group of the address would be 0, use 1 instead. The kernel abbreviates zero
-    // groups when it prints an IPv6 address, and its output must match this string exactly.
+    // Avoid zeros among the 16-bit groups of the IPv6 address. The kernel would print them as `::`,
+    // and its output must match this string exactly.
     return (group || 1).toString(16)
   })
   return [PREFIX, ...groups].join(':')

@@ -25,7 +25,7 @@ import type {
   ValueType,
 } from './proto-file.ts'
 
-/** A parsed .proto file. Its declarations have no TypeScript names yet. */
+/** A parsed .proto file, before the generator has chosen TypeScript names for its declarations. */
 interface Source {
   readonly path: string
   readonly imports: readonly string[]

@@ -326,8 +326,8 @@ export function newClient<S extends Service>(channel: Channel, service: S): Clie
       (request: unknown, options?: CallOptions) => call(channel.native, method, request, options),
     ] as const
   })
-  // TypeScript cannot verify this cast, but it is safe. A method's `requestStream` and
-  // `responseStream` flags select both its implementation here and its type in `Client<S>`.
+  // The cast is safe: each method above was built from the same streaming flags that determine its
+  // type in `Client<S>`.
   return Object.fromEntries(methods) as Client<S>
 }
 
@@ -392,8 +392,8 @@ function openStream(
       resolve(error)
     })
   })
-  // The call's `error` events are ignored, because its final status carries the same error. The
-  // status arrives even if the caller never reads the stream.
+  // Ignore the gRPC call's `error` events. The `status` event carries the same error, and is
+  // emitted even if nobody reads the responses.
   call.on('error', () => undefined)
   onAbort(options.signal, cancel)
   return new RpcStream<unknown, unknown>({

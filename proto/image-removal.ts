@@ -82,9 +82,9 @@ export function isBuildStep(images: readonly NodeImage[], { id, names }: NodeIma
 }
 
 /**
- * Returns the image names to remove. `going` holds the names that the user asked to remove. As in
- * Docker, a repository that loses its last tag also loses its digest references, such as
- * `web:1@sha256:…`. Pulling an image for a service creates such a reference.
+ * Extends `going`, the image names that the user asked to remove. As in Docker, a repository that
+ * loses its last tag also loses its names that contain a digest. Pulling an image for a service
+ * creates such a name.
  */
 function withDigestNames({ names }: NodeImage, going: readonly ImageName[]): readonly ImageName[] {
   const isTag = ({ name }: ImageName): boolean => !name.includes('@')

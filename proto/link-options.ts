@@ -16,9 +16,8 @@ const DOCKER_OPTIONS = 'com.docker.network.'
 const NAME_OPTION = 'com.docker.network.endpoint.ifname'
 const SYSCTLS_OPTION = 'com.docker.network.endpoint.sysctls'
 /**
- * Matches the names that a user can give to a container's network interface: all valid Linux
- * interface names except `lo` and `ethN`. The node uses those names for the container's other
- * interfaces.
+ * Matches the names that a user can give to a container's network interface. Any valid Linux
+ * interface name is allowed, except `lo` and `ethN`, which are reserved for the node's own use.
  */
 const NAME = /^(?!eth[0-9]+$|lo$|\.{1,2}$)[^\s:/,%]{1,15}$/
 /**
@@ -34,7 +33,7 @@ export type LinkOptions = {
 }
 
 export type LinkSysctl = {
-  /** The sysctl's directory, for example `ipv4/conf`. */
+  /** The directory of a per-interface sysctl, relative to `/proc/sys/net`, such as `ipv4/conf`. */
   readonly folder: string
   readonly key: string
   readonly value: string

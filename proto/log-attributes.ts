@@ -26,8 +26,8 @@ type Options = ReadonlyMap<string, string>
 
 const SHORT_ID_LENGTH = 12
 /**
- * Limits the work spent on expanding a log tag's template. Both evaluation steps and characters
- * count toward the limit.
+ * The work limit for expanding a log tag's template. Each evaluation step and each processed
+ * character counts as work.
  */
 const WORK_MAX = 50_000
 const SAMPLE_ORIGIN: LogOrigin = {

@@ -18,8 +18,8 @@ test.each([
   [driver('local', { 'max-size': '1.5 GB' }), [1_500_000_000, 5]],
   [driver('json-file', { 'max-size': '10k', 'max-file': '3' }), [150_000, 3]],
   [driver('local', { 'max-file': '7' }), [LOG_LIMITS.fileBytes, 7]],
-  // By default, Docker keeps a single log file of `max-size`. tsswarm keeps two files of half that
-  // size instead.
+  // With `max-size` but no `max-file`, Docker keeps one log file. tsswarm keeps two of half the
+  // size.
   [driver('json-file', { 'max-size': '20MiB' }), [10_000_000, 2]],
   [driver('json-file', { 'max-size': '20000001', 'max-file': '1' }), [10_000_000, 2]],
 ])('%j keeps %j', (given, expected) => {

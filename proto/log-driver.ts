@@ -14,9 +14,9 @@ export type LogLimits = { readonly fileBytes: number; readonly fileCount: number
 
 export const LOG_LIMITS: LogLimits = { fileBytes: 10 * 1024 * 1024, fileCount: 10 }
 /**
- * The log file limits for the `none` log driver. A size of 0 tells the keeper (the process that
- * writes log files) to store nothing. This also works with older keepers, which empty the file
- * after every write.
+ * The log file limits for the `none` log driver. A file size of 0 tells the log writer to store
+ * nothing. Given that size, older log writers empty the file after every write, with the same
+ * result.
  */
 const NO_LOGS: LogLimits = { fileBytes: 0, fileCount: 1 }
 
@@ -64,8 +64,8 @@ const LEGACY_DRIVERS = ['', 'json-file', 'local']
 const LEGACY_OPTIONS = ['max-size', 'max-file']
 
 /**
- * The smallest allowed `max-size` of a log file, in bytes. A lower setting is raised to this value.
- * The largest log record must fit in half a file (`agent/runtime/log-file.ts`).
+ * The minimum `max-size` in bytes. A lower setting is raised to this value. The size may be split
+ * between two log files, and each file must have room for the largest record.
  */
 const SIZE_MIN = 150_000
 const FILES_MAX = 1_000

@@ -134,8 +134,8 @@ export type PullEvent =
   /** The progress of each layer, base layer first. */
   | { readonly kind: 'layers'; readonly layers: readonly LayerProgress[] }
   /**
-   * The last event of a pull. `isNew` is true if the pull created the image name or pointed it to a
-   * different image.
+   * The last event of a pull. `isNew` is true unless the node already had the same image under that
+   * name.
    */
   | { readonly kind: 'done'; readonly digest: string; readonly isNew: boolean }
 
@@ -226,8 +226,8 @@ export function getNodeImage(images: readonly NodeImage[], text: string): NodeIm
 }
 
 /**
- * Whether `text` refers to this image by its id or an id prefix. If a prefix is also one of the
- * image's names, it counts as a name, and the result is false.
+ * Whether `text` is this image's id or a prefix of the id. Names take precedence: if `text` is both
+ * a prefix and a name of the image, returns false.
  */
 export function isImageId({ id, names }: NodeImage, text: string): boolean {
   const hex = ID.exec(text)?.[1]

@@ -108,8 +108,8 @@ export interface LocalImages {
 /** Container details that only its own node knows. The managers do not have them. */
 export type ContainerHostInfo = {
   /**
-   * The container's IP address on the default network, which links the container to its host. Empty
-   * if the container has no such link.
+   * The container's IP address on the default `bridge` network. Empty if the container is not
+   * connected to that network.
    */
   readonly address: string
   /** The host paths of the container's /etc/hosts, /etc/hostname and /etc/resolv.conf. */

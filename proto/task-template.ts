@@ -23,8 +23,8 @@ export type TemplateHost = { readonly hostname: string; readonly platform: Platf
  */
 const WORK_MAX = 50_000
 /**
- * Limits the total cost of expanding the templates in all strings of one container spec, counted in
- * evaluation steps and processed characters.
+ * The work limit for expanding all templates in one container spec. Each evaluation step and each
+ * processed character counts as work.
  */
 const TEXTS_WORK_MAX = 1_000_000
 /**
@@ -88,9 +88,8 @@ export function expandContainer(
 }
 
 /**
- * Returns the label for an environment variable in an error message: `Env` followed by the
- * variable's name. If the name has unusual characters, such as those of a template, the label is
- * just `Env`.
+ * Returns how an error message refers to an environment variable: `Env NAME`. If the name has
+ * characters other than letters, digits, `_`, `.` and `-`, returns just `Env`.
  */
 function envField(entry: string): string {
   const name = /^[\w.-]{1,100}(?==)/.exec(entry)?.[0]

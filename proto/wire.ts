@@ -6,8 +6,8 @@
  * - strings that are not valid Unicode
  * - nesting deeper than DEPTH_MAX
  *
- * Decoded byte arrays never share memory with the input, because the caller may reuse that buffer.
- * To save allocations, the input is copied once, and all long byte arrays are views into that copy.
+ * The caller is free to reuse the input buffer after decoding. To save allocations, the reader
+ * copies the input once, and large `bytes` fields are views into that copy.
  */
 import protobuf from 'protobufjs/minimal.js'
 import { messageOf, SwarmError } from '../lib/errors.ts'
@@ -62,9 +62,8 @@ export const EMPTY_LIST: readonly never[] = Object.freeze([])
 export const EMPTY_MAP: ReadonlyMap<never, never> = new Map<never, never>()
 
 /**
- * A range of bytes in `buf` that holds one encoded message. The decoder compares the range with the
- * bytes of messages that it decoded earlier. Offsets are used because creating a `subarray` would
- * take longer than the comparison itself.
+ * The range of `buf` that holds one encoded message. The decoder uses the range to look the message
+ * up in its cache. Creating a `subarray` instead would take longer than the lookup itself.
  */
 type Bytes = { readonly buf: Uint8Array; readonly start: number; readonly end: number }
 
@@ -87,21 +86,19 @@ export class Shared<T> {
   readonly #entries: (CacheEntry<T> | undefined)[] = new Array(SHARED_SLOTS).fill(undefined)
   #written: T | undefined
   /**
-   * The bytes of the most recently encoded message, with their length prefix. They are cached only
-   * once the same message has been encoded twice in a row, and are undefined until then.
+   * A cache of the last message's encoding, including the length prefix. The cache is filled only
+   * when a message is encoded twice in a row.
    */
   #writtenBytes: Uint8Array | undefined
 
   find(bytes: Bytes, depth: number): T | undefined {
     const kept = this.#entries[hashOf(bytes) % SHARED_SLOTS]
-    // Require the same nesting depth, so that a cache hit cannot bypass the decoder's depth limit.
-    // Bytes that were accepted at one depth might exceed the limit at a greater depth.
+    // Use a cached message only at the nesting depth at which it was decoded. At a greater depth,
+    // the same bytes might exceed the decoder's depth limit.
     return kept?.depth === depth && isEqual(kept.bytes, bytes) ? kept.value : undefined
   }
 
-  /**
-   * Remembers that `bytes` decode to `value`, so that `find` can return `value` for equal bytes.
-   */
+  /** Caches `value` as the result of decoding `bytes`, so that `find` can return it later. */
   keep(bytes: Bytes, depth: number, value: T): void {
     const { buf, start, end } = bytes
     if (end - start > SHARED_BYTES_MAX) return
@@ -117,8 +114,8 @@ export class Shared<T> {
   }
 
   /**
-   * Call this method after encoding each message. If two consecutive calls pass the same object,
-   * its bytes are cached for reuse.
+   * Records that the message `value` was just encoded. If a message is encoded twice in a row, its
+   * bytes are cached.
    */
   noteWritten(value: T, bytes: () => Uint8Array): void {
     if (this.#written === value) this.#writtenBytes = bytes()
@@ -331,8 +328,8 @@ export class Reader {
   }
 
   /**
-   * Reads a length-prefixed message. `shared` caches earlier results, so that equal bytes yield the
-   * same object.
+   * Reads a length-prefixed message. If the cache `shared` has its bytes, returns the cached
+   * object.
    */
   shared<T>(shared: Shared<T>, read: (reader: Reader, end: number) => T): T {
     const end = this.open()
@@ -439,8 +436,8 @@ export function encode<T>(value: T, write: (value: T, writer: Writer) => void): 
   if (scratch.reset() > SCRATCH_BYTES_MAX) scratch = new Writer()
   write(value, scratch)
   const bytes = scratch.written()
-  // Oversized buffers are never reused. So if the message fills one exactly, the caller can keep
-  // that buffer and needs no copy.
+  // A buffer above `SCRATCH_BYTES_MAX` is never reused. If the message fills such a buffer exactly,
+  // skip the copy.
   const isOwn = bytes.length > SCRATCH_BYTES_MAX && bytes.length === bytes.buffer.byteLength
   if (!isOwn) return scratch.finish()
   scratch = new Writer()

@@ -65,8 +65,8 @@ export class Host {
   readonly agent: Agent
   nowMs: number = 0
   /**
-   * The ids of the container operations in progress. Each key consists of the operation's kind and
-   * the task's id, such as `start t1`.
+   * Maps each container operation in progress to its id. A key names the operation's kind and its
+   * task, such as `start t1`.
    */
   readonly operations: Map<string, number> = new Map()
   readonly cancelled: number[] = []

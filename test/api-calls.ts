@@ -1,6 +1,6 @@
 /**
- * A table of sample requests for each HTTP API operation: one that succeeds, and one for each other
- * status code. They assume a node that has objects of every kind. Tests send them unchanged
+ * Sample requests for each HTTP API operation: one that succeeds, and one per additional status
+ * code. The requests assume a node that has objects of every kind. Tests send them unchanged
  * (`statuses.test.ts`) or with random mutations (`random-requests.ts`).
  */
 import { SwarmError } from '../lib/errors.ts'
@@ -69,8 +69,8 @@ export type Call = {
   readonly keys?: number
 }
 /**
- * The sample requests for one API operation. The main request succeeds. `also` maps each other
- * status code to a request that produces it.
+ * The sample requests for one API operation. The main request succeeds. `also` holds one request
+ * per additional status code.
  */
 export type Calls = Call & { readonly also?: Readonly<Record<number, Call>> }
 
@@ -123,7 +123,7 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     ...{ id: 'here', query: 'stream=1&stdout=1' },
     also: { 400: { query: 'stream=1&detachKeys=xx' } },
   },
-  // Only the request for status 101 is a WebSocket handshake. Any other request gets status 400.
+  // Sent as a WebSocket handshake, this request gets status 101. As plain HTTP, it gets 400.
   'GET /containers/{id}/attach/ws': { id: 'here', query: 'stream=1&stdout=1' },
   'POST /containers/{id}/wait': { id: 'ended', also: { 400: { query: 'condition=x' } } },
   'HEAD /containers/{id}/archive': {

@@ -127,7 +127,7 @@ export function secret(part: Part<Secret> = {}): Secret {
   ])
 }
 
-/** Returns a one-byte config. The name defaults to the id. */
+/** Returns a Swarm config object whose data is one byte. The name defaults to the id. */
 export function config(part: Part<Config> = {}): Config {
   const id = part.id ?? 'config1'
   return build(CONFIG, CONFIG, [
@@ -159,8 +159,8 @@ export type World = {
    */
   readonly index?: number
   /**
-   * The cluster time and the wall-clock time of the log entry that creates the objects, in
-   * milliseconds. The defaults are 1,000 and 1,700,000,000,000.
+   * The timestamps of the log entry that fills the store: `timeMs` on the replicated clock (default
+   * 1,000) and `wallMs` (default 1,700,000,000,000).
    */
   readonly timeMs?: number
   readonly wallMs?: number
@@ -341,8 +341,7 @@ const CLUSTER_DEFAULT: Cluster = {
 function build<T>(template: T, base: NoInfer<T>, parts: readonly Part<NoInfer<T>>[]): T {
   let built: unknown = base
   for (const part of parts) built = merged(template, built, part)
-  // The cast is safe, because `merged` fills in every field that the test omitted. It takes the
-  // values from `base` or `template`.
+  // The cast is safe, because `merged()` supplies a default for every field that the test omitted.
   return frozen(built) as T
 }
 
@@ -353,8 +352,8 @@ function merged(template: unknown, base: unknown, part: unknown): unknown {
   const out: Record<string, unknown> = { ...from }
   for (const [key, value] of Object.entries(part))
     out[key] = merged(isMessage(template) ? template[key] : undefined, from[key], value)
-  // The template has sample values for all nested messages. Keep only the nested messages that the
-  // test asked for.
+  // Remove the template's nested sample messages from the result, except for those that the test
+  // asked for.
   if (from === template)
     for (const [key, value] of Object.entries(from))
       if (!(key in part) && isMessage(value)) out[key] = undefined

@@ -1,8 +1,8 @@
 /**
  * A fake buildx client for tests that cannot use the real plugin. It makes the same calls as buildx
  * 0.34 with its default driver. It connects through the HTTP API, and serves files and secrets over
- * a BuildKit session. The client treats each path that the node requests as a prefix, and lists all
- * files that match.
+ * a BuildKit session. When the daemon requests a path, the client lists all files whose paths start
+ * with it.
  */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'

@@ -13,8 +13,8 @@ import type { TaskState } from '../proto/gen/types.ts'
 import { config, network, node, secret, service, stack, task } from './build.ts'
 
 /**
- * A randomly chosen object and operation. `changeFor` turns it into a change that is valid in the
- * current state.
+ * A random request to change one object in the store. `changeFor` turns the request into a valid
+ * store change.
  */
 export type Wish = {
   readonly table: Exclude<TableName, 'clusters' | AccessTableName>
@@ -62,9 +62,8 @@ export function modelOf(view: View): Model {
 }
 
 /**
- * Returns the store change that creates, updates or removes the object that the random `wish`
- * selects. Returns undefined if the change is impossible, for example because another object
- * already has the name.
+ * Turns a random request (`wish`) into a store change: a creation, update or removal. Returns
+ * undefined if the change is impossible, for example because another object already has the name.
  */
 export function changeFor(view: View, wish: Wish): Change | undefined {
   const id = `${wish.table}${wish.id}`

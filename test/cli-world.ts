@@ -165,8 +165,8 @@ export class ScriptedDaemon {
       response.writeHead(status)
       response.end(Buffer.isBuffer(body) || body === undefined ? body : JSON.stringify(body))
     }
-    // The CLI adds an `Expect` header to requests that target another node. For such requests,
-    // Node.js emits `checkExpectation` instead of `request`, so both events need the handler.
+    // Some CLI requests have a custom `Expect` header. For those, Node.js emits `checkExpectation`
+    // instead of `request`, so `onRequest` must handle both events.
     this.#server = createServer(onRequest).on('checkExpectation', onRequest)
   }
 

@@ -138,9 +138,8 @@ const FIRST: Exec = {
 }
 
 /**
- * A fake for the runtime's access to containers: their files, resource usage and signals. The
- * containers' files are kept in a temporary directory, and are accessed through the production
- * code. The reported CPU time increases by one second with each request.
+ * Fakes a container's files, resource usage and signals. The files are real files in a temporary
+ * directory. The reported CPU time increases by one second with each request.
  */
 class TestInspection implements ContainerInspection {
   readonly #root: string
@@ -160,8 +159,8 @@ class TestInspection implements ContainerInspection {
   }
 
   /**
-   * Signals the container's main process. This fake represents that process by one object per
-   * attached client, so all of those objects get the signal.
+   * Signals the container's main process. This test double keeps one process object per attached
+   * client, and signals them all.
    */
   async signal(_taskId: string, number: number): Promise<void> {
     this.#containers.signals.push(number)
@@ -200,8 +199,8 @@ class TestInspection implements ContainerInspection {
   }
 
   /**
-   * Changing a file's owner requires root. The unpacked files are therefore owned by the user
-   * running the test, and the requested owners are only recorded.
+   * Unpacks the archive. Tests might not run as root, so the current user owns all files. The
+   * owners that the archive names are only recorded in `owners`.
    */
   writeFiles(
     _taskId: string,
@@ -299,8 +298,8 @@ export class TestContainers {
   }
 
   /**
-   * Opens a stream for one operation on a fake container, such as `docker exec`. The caller takes
-   * the manager's end of the stream.
+   * Opens a stream for one operation, such as `docker exec`, on a fake container. Returns the
+   * manager's end of the stream.
    */
   open(): ContainerStream {
     const stream = this.streams.openLocal()

@@ -1,11 +1,11 @@
 /**
- * `npm test` runs all tests in this order:
- * - unit tests, including conformance tests and style checks, which need no privileges
- * - end-to-end tests, which need network namespaces and containerd
- * - at the same time, the simulator with 30 random seeds
+ * `npm test` runs all tests in two phases:
+ * 1. Unit tests, including conformance tests and style checks, which need no privileges.
+ * 2. End-to-end tests, which need network namespaces and containerd. The simulator runs in
+ *    parallel, with 30 random seeds.
  *
- * On Debian, it installs any packages that the end-to-end tests need. If those tests cannot run on
- * this machine, the output says why.
+ * On Debian, it installs any packages that the end-to-end tests need. If those tests cannot run
+ * here, the output says why.
  *
  * The last line is `N passed, N failed`. A run with no tests counts as failed. `npm test --
  * PATTERN…` runs only the vitest files whose paths match.

@@ -14,8 +14,8 @@ const FOLDER = join(import.meta.dirname, 'e2e')
 const FIRST = 78
 
 /**
- * Returns the numbers of all virtual networks that a test file uses. The IP addresses of a test
- * cluster's hosts are derived from such a number.
+ * Each virtual test network has a numeric id, which determines its IP addresses. Returns the ids of
+ * all networks that a test file uses.
  */
 function listNumbers(text: string): readonly number[] {
   const clusters = text.matchAll(/(?:openCluster\(|(?:CLUSTER|NUMBER) = )(\d+)/g)
@@ -24,8 +24,8 @@ function listNumbers(text: string): readonly number[] {
     ...[...clusters].map(([, number]) => 80 + 2 * Number(number)),
     ...[...nets].map(([, number]) => Number(number)),
   ]
-  // A cluster uses two networks. Network `number` contains its hosts, and network `number - 1`
-  // links the hosts to the test machine.
+  // A cluster uses two networks with consecutive ids. One connects the hosts, and one links them to
+  // the test machine.
   return numbers.flatMap((number) => [number - 1, number])
 }
 

@@ -68,7 +68,9 @@ export function newLoops(): readonly Loop[] {
 
 const NO_IDS: ReadonlySet<string> = new Set()
 
-/** Returns a control loop input that marks only the given tasks as changed. */
+/**
+ * Returns the set of changed objects to pass to a control loop. It contains only the given tasks.
+ */
 export function changedTasks(tasks: readonly string[]): Changed {
   const ids = {
     clusters: NO_IDS,
@@ -84,9 +86,8 @@ export function changedTasks(tasks: readonly string[]): Changed {
 }
 
 /**
- * Runs a new control loop over all objects until the loop needs no more iterations. Returns the
- * changes that the loop proposes. The changes are not applied, so every iteration sees the same
- * state.
+ * Runs a control loop over all objects, and returns the changes that it proposes without applying
+ * them. The loop runs again for as long as it asks to continue immediately.
  */
 export function lookAtAll(reconcile: Reconcile, view: View, now = 1_000): Outcome {
   const random = newSeededRandom('look')
@@ -105,7 +106,7 @@ export function lookAtAll(reconcile: Reconcile, view: View, now = 1_000): Outcom
 
 export class Orchestration {
   readonly store: Store
-  /** The cluster time in milliseconds. */
+  /** The time on the managers' replicated clock, in milliseconds. */
   now = 1_000
   readonly random: SeededRandom
   /** Called after each change with the states of the store before and after it. */

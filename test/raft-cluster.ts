@@ -307,7 +307,7 @@ export function storageAt(
   return storage
 }
 
-/** Creates a pending read request for a test. Only its index varies. */
+/** Creates a pending Raft read with an empty request. The read waits for log index `index`. */
 export function emptyRead(index: number): WaitingRead {
   return { request: emptyMessage, index }
 }

@@ -44,8 +44,8 @@ function listExpressions(source: string): readonly Found[] {
 }
 
 /**
- * Returns fragments for building slow inputs: the pattern's literal characters and words, and one
- * character from each character class.
+ * Returns fragments for inputs that could slow the regex `pattern` down: its literals and words,
+ * and one character per class.
  */
 function listPieces(pattern: string): readonly string[] {
   const plain = pattern.replaceAll(/\\[dDsSwWbB]|\\0|\\[nrt]/g, (code) => SAMPLES[code] ?? '')

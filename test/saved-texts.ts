@@ -1,11 +1,10 @@
 /**
- * Encodes text with the character encodings and line endings that editors commonly save. A program
- * must read the same text from every variant.
+ * Encodes a text in the character encodings and line endings that editors commonly use. tsswarm
+ * must read all of these forms alike.
  */
 
 /**
- * Returns the text in every encoding and line ending style, as pairs of a description and the
- * bytes.
+ * Returns the text in several encodings and line ending styles, as `[description, bytes]` pairs.
  */
 export function savedForms(text: string): readonly (readonly [string, Uint8Array])[] {
   const encode = (written: string): Uint8Array => new TextEncoder().encode(written)

@@ -7,8 +7,8 @@ import { createRequire } from 'node:module'
 import type fastCheck from 'fast-check'
 
 /**
- * The real `fast-check` package. vitest's alias applies only to `import` statements, so `require`
- * still loads the original.
+ * The real `fast-check` package. vitest redirects every `import` of it to this file, but does not
+ * redirect `require`.
  */
 const fc: typeof fastCheck = createRequire(import.meta.url)('fast-check')
 

@@ -132,8 +132,8 @@ type AgentHost = {
   disk: Uint8Array | undefined
   readonly containers: Map<string, Container>
   /**
-   * The sequence number (epoch and Raft log index) of the newest task assignments that the agent
-   * ever saved to disk.
+   * Identifies the newest task assignments that the agent has saved to disk at any point in the
+   * test.
    */
   mark: AssignmentMark
   /**
@@ -442,8 +442,7 @@ export class SessionWorld {
 
   #crashManager(manager: ManagerHost): void {
     for (const stream of this.#streams.filter((open) => open.manager === manager)) this.#cut(stream)
-    // Restart the manager as if from an old backup. It keeps a random number of its first log
-    // entries, possibly none.
+    // Restart the manager as if from an old backup: cut its log at a random index, possibly 0.
     this.#startManager(manager, this.#random.integer(this.#log.length + 1))
   }
 
@@ -461,8 +460,8 @@ export class SessionWorld {
   }
 
   /**
-   * Applies the log entries that the manager is missing. If the manager has a `lag`, this randomly
-   * does nothing, so that the manager stays behind the leader.
+   * Applies the log entries that the manager is missing. To simulate a slow follower, some calls do
+   * nothing. A higher `lag` makes that more likely.
    */
   #follow(manager: ManagerHost): void {
     const isLeader = manager === this.#managers[this.#leader]
@@ -611,10 +610,9 @@ export class SessionWorld {
     checkOperation(this.#truth.view(), operation)
     this.#after(this.#random.integer(400), () => {
       const isAlive = host.life === life && host.agent === agent
-      // If the agent died after requesting this container operation, the operation still runs with
-      // a probability of 50%. It never runs if the agent also lost its saved state. The restarted
-      // agent would have no record of the operation, and could not be expected to handle its
-      // effect.
+      // If the agent died after requesting this operation, the simulator runs it with a probability
+      // of 50%. If the agent also lost its saved state, the simulator skips the operation, because
+      // the restarted agent could not know about it.
       if (!isAlive && (host.losses === 'state' || this.#chance(500))) return
       const result = this.#runOperation(host, operation)
       if (isAlive) agent.step({ kind: 'operation-done', id, result })
@@ -906,8 +904,7 @@ function checkOperation(view: View, operation: Operation): void {
   if (operation.kind === 'start')
     assert(object?.desiredState !== 'ready', 'a task was started that was held back', facts)
   if (operation.kind === 'stop') {
-    // An agent is allowed to stop a task that should be running only if the task is still starting
-    // or has already ended.
+    // The agent must not stop a task whose desired and reported states both say that it runs.
     const wasStarting = compareTaskState(object?.status?.state ?? 'new', 'running') < 0
     const isWantedStill = object !== undefined && isWanted(object.desiredState)
     const isGivenUp = isTerminal(object?.status?.state ?? 'new')

@@ -13,9 +13,9 @@ const TOP = ['lib', 'proto', 'manager', 'agent', 'node', 'cli', 'test', 'bench',
 type Source = { readonly path: string; readonly text: string }
 
 /**
- * Maps each folder to the other folders and files that it is allowed to import. A folder name
- * includes its subfolders, unless the name ends in `/`. If several keys match a source file, the
- * longest key applies.
+ * Maps each folder to the other folders and files that it is allowed to import. In keys and values,
+ * `a` covers subfolders too, and `a/` only the files directly in `a`. The longest matching key
+ * applies.
  */
 const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   lib: [],
@@ -114,8 +114,7 @@ const NODE_MODULES_ALLOWED = [
  */
 const SPAWN_ALLOWED = [
   'node/keeper/',
-  // This file is allowed to spawn a process, because it does so on a separate thread and does not
-  // block the event loop.
+  // `unix-datagrams.ts` spawns from a separate thread, so it does not block the event loop.
   'node/log-shipping/unix-datagrams.ts',
   'cli/',
   'test/',
@@ -146,8 +145,8 @@ const IMPURE = [
   'proto/grpc.ts',
   'lib/crypto.ts',
   'lib/linear-regexp.ts',
-  // Pure code must not be asynchronous. The following file is exempt, because it reads and writes
-  // archives as streams.
+  // The following file is listed only because it is asynchronous. It reads and writes archives as
+  // streams.
   'lib/tar.ts',
   'manager/api/http/',
   'manager/api/rpc.ts',
@@ -338,8 +337,8 @@ function isUnder(path: string, prefix: string): boolean {
 }
 
 /**
- * Returns whether `path` lies in `folder`, an entry of `MAY_IMPORT`. Subfolders count unless
- * `folder` ends in `/`.
+ * Returns whether `path` lies in `folder`. If `folder` ends in `/`, only the files directly inside
+ * it match.
  */
 function isCovered(path: string, folder: string): boolean {
   return folder.endsWith('/') ? posix.dirname(path) === folder.slice(0, -1) : isUnder(path, folder)

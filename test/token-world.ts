@@ -59,10 +59,7 @@ export class TokenWorld {
 
   readonly admin: Asker = (operation, body) => this.#client.ask(operation, body)
 
-  /**
-   * Deploys both stacks. Each has a `web` service, a network, and a secret and a config that are
-   * both named `key`.
-   */
+  /** Deploys the stacks `shop` and `blog`. Each has a service, a network, a secret and a config. */
   async deploy(): Promise<this> {
     for (const stack of ['shop', 'blog']) {
       const file = { ...inStack(stack, 'key'), Data: btoa(`data of ${stack}`) }

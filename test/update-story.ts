@@ -25,8 +25,8 @@ export type UpdateShape = {
   /** Maximum number of tasks on each node. The default is unlimited. */
   readonly maxReplicas?: number
   /**
-   * Whether the simulated nodes automatically report new tasks as prepared. If this is false, the
-   * test itself must report them.
+   * Whether the simulated nodes automatically move new tasks to the state `ready`. If this is
+   * false, the test must do so.
    */
   readonly isPreparing?: boolean
 }
@@ -103,7 +103,7 @@ export class UpdateStory {
     this.#event()
   }
 
-  /** Changes the update settings of the service `web`, but not its tasks. */
+  /** Changes the update settings of the service `web` without replacing its tasks. */
   configure(config: Partial<UpdateConfig>): void {
     this.#setForce(this.world.getService('web').spec?.task?.forceUpdate ?? 0, config)
   }

@@ -5,7 +5,7 @@ import { WebSocket } from 'ws'
 export class WebSocketClient {
   /** The text of all messages so far. */
   output = ''
-  /** The kinds of the messages so far. */
+  /** The types of the messages received so far. */
   readonly kinds: Set<'binary' | 'text'> = new Set()
   /** Resolves with the close code. */
   readonly closed: Promise<number>

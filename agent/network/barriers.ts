@@ -44,8 +44,8 @@ export type Match = {
   readonly key: string
   readonly isNegated: boolean
   /**
-   * The values that a firewall rule compares with the packet field, such as `tcp`, `eth*` or
-   * `80-90`. A final asterisk is a wildcard, and two numbers with a hyphen are a range.
+   * The values that the firewall rule matches, such as `tcp`, `eth*` or `80-90`. A final asterisk
+   * is a wildcard, and two numbers with a hyphen are a range.
    */
   readonly values: readonly string[]
 }
@@ -137,8 +137,8 @@ function fitsMatch(
 ): 'yes' | 'no' | 'maybe' {
   const known = findValue(key, packet)
   const isInterface = key === 'iifname' || key === 'oifname'
-  // A simulated packet from or to another machine uses an external interface, whose name is
-  // unknown. Even so, that interface cannot be loopback or a task's interface (`ts…`).
+  // A packet from or to another machine uses an unknown host interface. That interface is certainly
+  // not loopback or a task's interface (`ts*`).
   const isElsewhere = isInterface && values.every((value) => /^(?:lo$|ts)/.test(value))
   if (known === undefined && !isElsewhere) return 'maybe'
   const isThere = known !== undefined && values.some((value) => includes(value, known))
@@ -167,7 +167,7 @@ function findValue(key: string, packet: SamplePacket): string | undefined {
       return packet.protocol
     case 'dport':
       return packet.dport?.toString()
-    // Assume that the packet is the first one of a connection. Its conntrack state is then "new".
+    // Evaluate the firewall rules for the first packet of a connection (conntrack state "new").
     case 'state':
       return 'new'
     default:

@@ -17,10 +17,9 @@ export type ClosedLinks = {
 export const NONE_CLOSED: ClosedLinks = { links: [], bridges: [] }
 
 /**
- * Returns the host interfaces between which the firewall must block routing. tsswarm turns on
- * `ip_forward`, which would otherwise make the host a router between these interfaces. The result
- * is empty if `ip_forward` is already on. Must be called before tsswarm configures its first
- * network.
+ * Returns the host interfaces that must not route packets to each other once tsswarm turns on
+ * `ip_forward`. The result is empty if `ip_forward` is already on, because the host is then a
+ * router anyway. Must be called before tsswarm configures its first network.
  */
 export function findClosedLinks({
   isForwarding,
@@ -28,16 +27,16 @@ export function findClosedLinks({
   bridgeNames,
 }: Pick<KernelView, 'isForwarding' | 'linkNames' | 'bridgeNames'>): ClosedLinks {
   if (isForwarding) return NONE_CLOSED
-  // Do not block routing for loopback or for the tasks' interfaces (`ts…`). The tasks' interfaces
-  // have their own firewall rules (`table.ts`).
+  // Select all host interfaces except loopback and the tasks' interfaces, whose names start with
+  // "ts". Tasks have their own firewall rules.
   const links = linkNames.filter((name) => !/^(?:lo$|ts)/.test(name) && canBeQuoted(name)).sort()
   return { links, bridges: bridgeNames.filter((name) => links.includes(name)).sort() }
 }
 
 /**
- * Returns the rules for the `forward` chain that block routing between these interfaces. On some
- * kernels, packets between two ports of the same bridge also pass through this chain. The rules let
- * those packets through, because they are bridged and not routed.
+ * Returns `forward` chain rules that block routing between the host interfaces in `links`. The
+ * rules do not affect traffic between two ports of the same bridge, which some kernels also pass
+ * through this chain.
  */
 export function formatClosedLinks({ links, bridges }: ClosedLinks): readonly string[] {
   const all = formatNames(links)

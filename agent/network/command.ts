@@ -55,10 +55,10 @@ export function runBatch(argv: readonly string[], lines: readonly string[]): Run
 }
 
 /**
- * Returns the `ip link` arguments that set the name and index of an interface in a task's
- * namespace. `place` is the interface's position among the task's interfaces. The index grows with
- * `place`, because programs list interfaces by index. The lowest indexes are skipped, because some
- * kernels use them for tunnel devices in every namespace.
+ * Returns the `ip link` arguments that set the name and index of a task's interface. `place` is the
+ * N in `ethN`. Programs sort interfaces by index, so the indexes must follow the same order.
+ * Indexes start at `FIRST_INDEX`, because some kernels use the lowest ones for tunnel devices in
+ * every namespace.
  */
 export function formatTaskEnd(place: number, name: string = taskLinkName(place)): string {
   return `name ${name} index ${FIRST_INDEX + place}`

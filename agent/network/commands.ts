@@ -34,8 +34,8 @@ import { RESOLVER_ADDRESS } from './resolver.ts'
 import { formatSegmentChange } from './segment-commands.ts'
 
 /**
- * A keyword in the alias (ifalias) of a task's host-side veth interface. The keyword means that the
- * host accepts only DNS queries from the task, and forwards none of its connections.
+ * tsswarm stores flags in the alias (ifalias) of each task's host-side veth interface. This flag
+ * means that the host drops all new connections from the task except DNS queries.
  */
 const CONFINED = 'confined'
 /**
@@ -44,9 +44,9 @@ const CONFINED = 'confined'
  */
 const ON_BRIDGE = 'bridge'
 /**
- * The id of a second routing table in a task's namespace. It routes replies back through the host
- * if the request came through the host. A task on a macvlan network needs this, because its default
- * route bypasses the host.
+ * The id of a second routing table for tasks on a macvlan network, whose default route leads to the
+ * LAN. If a request arrives on the task's veth interface, this table sends the reply back through
+ * that interface.
  */
 const ROUTES = '100'
 
@@ -85,9 +85,8 @@ export function formatChange(
     case 'flush-backends': {
       const lines = change.addresses.map((address) => `-D -p udp --reply-src ${address}`)
       const conntrack = [...inNamespace(change.namespace), 'conntrack']
-      // `conntrack` before version 1.4.7 cannot read commands from stdin. So if there is only one
-      // address to flush, pass its command as arguments. This is the usual case, because most
-      // rolling updates remove one task at a time.
+      // `conntrack` before 1.4.7 cannot read commands from stdin. So use stdin only if there is
+      // more than one address to flush.
       return lines.length === 1
         ? [tryRun([...conntrack, ...lines.join().split(' ')])]
         : [tryRun([...conntrack, '--load-file', '-'], joinLines(lines))]
@@ -179,7 +178,7 @@ function formatDefaultRoute(change: LinkChange, taskLink: string): readonly stri
 }
 
 /**
- * Step 3 of link creation: sets each link's alias to mark it as complete. A missing alias means
+ * Step 3 of creating network interfaces: sets each one's alias (ifalias). A missing alias shows
  * that creation was interrupted.
  */
 export function formatMarks(changes: readonly (LinkChange | MarkChange)[]): RunCommand {

@@ -92,8 +92,8 @@ export function readVirtualIps(listed: string): VirtualIps {
       map.split(',').map((pair) => pair.replace(/^\s*\d+ : /, '').trim()),
     )
   const led = new Map<string, readonly string[]>()
-  // Read the virtual IPs from the nftables rule that jumps to the `refuse` chain. Only that rule
-  // lists all of them. The load-balancing rules leave out virtual IPs that have no backends.
+  // Read the virtual IPs from the nftables rule that refuses connections to them. The
+  // load-balancing rules are not enough, because they leave out virtual IPs that have no backends.
   for (const [, set = ''] of listed.matchAll(/ip6? daddr (\{[^}]*\}|\S+) jump refuse/g))
     for (const [address] of set.matchAll(/[0-9a-f.:]+/g)) led.set(address, [])
   for (const [, address = '', chain = ''] of listed.matchAll(

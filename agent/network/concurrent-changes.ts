@@ -7,8 +7,8 @@ import type { KnownNetwork, NetworkChange } from './diff.ts'
 import { namespaceName, segmentName } from './names.ts'
 
 /**
- * Returns the network namespaces and network links that the changes affect. An empty name stands
- * for the host's own namespace.
+ * Returns the names of the network namespaces and interfaces that `changes` affect. The host's
+ * namespace has an empty name.
  */
 export function listTouched(changes: readonly NetworkChange[]): ReadonlySet<string> {
   const touched = new Set<string>()
@@ -16,17 +16,17 @@ export function listTouched(changes: readonly NetworkChange[]): ReadonlySet<stri
     touched.add('namespace' in change ? change.namespace : '')
     if ('segment' in change) touched.add(change.segment)
     if ('link' in change) touched.add(change.link)
-    // Only macvlan and VLAN changes have a `group` field. These changes also touch the parent
-    // interface, which is in the host's namespace.
+    // Adding a macvlan interface or removing a VLAN also affects the parent interface, which is in
+    // the host's namespace.
     if ('group' in change) touched.add('')
   }
   return touched
 }
 
 /**
- * Merges two versions of the host's network state. The parameter `read` is the state that was read
- * from the kernel. The parameter `changed` is the state that the agent has configured. If the agent
- * changed an object while the kernel was being read, `changed` takes precedence for that object.
+ * Merges a scan of the kernel's network state (`read`) with the state that the agent has configured
+ * (`changed`). The scan takes precedence, except for objects that the agent modified during the
+ * scan. `touched` names those objects.
  */
 export function mergeKnown(
   read: KnownNetwork,
@@ -50,10 +50,9 @@ export function mergeKnown(
 }
 
 /**
- * Whether the cleanup action `part` affects a namespace or interface in `touched`. Such an action
- * must be skipped. `touched` lists the objects that the daemon changed while it was reading the
- * kernel's state. These objects can look half-created in that state, although they are complete by
- * now.
+ * Whether a cleanup action would delete a namespace or interface that the daemon changed while it
+ * was scanning the kernel's state. `touched` names these objects. Such an action must be skipped:
+ * the objects can look half-created in the scan, but are complete by now.
  */
 export function isTouched(part: NetworkChange, touched: ReadonlySet<string>): boolean {
   return [...listTouched([part])].some((name) => name !== '' && touched.has(name))

@@ -1,11 +1,10 @@
 /**
- * Computes the changes that bring the kernel's network state in line with a plan. A plan that is
- * already applied yields no changes. Consecutive changes of the same kind can be batched. The
- * changes must be made in this order:
- * - Firewall rules, so that no network link is ever unprotected.
+ * Computes the changes that bring the kernel's networking to the desired state, called the plan.
+ * Consecutive changes of the same kind can be batched. The changes must be made in this order:
+ * - Firewall rules, so that no interface is ever unprotected.
  * - Removals, so that an address can move from one task to another.
- * - The namespace of each network (called a segment).
- * - The links that connect tasks to those namespaces.
+ * - The segments. A segment is the Linux namespace of one network.
+ * - The interfaces that connect tasks to the segments.
  */
 import type { InterfaceSettings } from '../../proto/gen/standalone.ts'
 import { isStandaloneId } from '../../proto/standalone-id.ts'
@@ -55,8 +54,8 @@ export type KnownNetwork = {
    */
   readonly bareTaskIds: ReadonlySet<string>
   /**
-   * The tasks' gateway address, as found on the host's loopback interface. Empty if the interface
-   * has no such address, or if IP forwarding is off.
+   * The tasks' gateway address on the host's loopback interface. Empty if the gateway needs setup:
+   * the address is missing or IP forwarding is off.
    */
   readonly gateway: string
   /**
@@ -75,8 +74,8 @@ export type NetworkChange =
    */
   | { readonly kind: 'set-gateway'; readonly address: string }
   /**
-   * Removes the address of the tasks' gateway from the loopback interface. Packet forwarding is
-   * turned off too if tsswarm had turned it on.
+   * Stops the host from acting as the tasks' gateway: removes the gateway address, and turns off IP
+   * forwarding if tsswarm had turned it on.
    */
   | {
       readonly kind: 'remove-gateway'
@@ -107,8 +106,8 @@ export type NetworkChange =
       readonly isWanted: boolean
     }
   /**
-   * Flushes the conntrack entries of a published UDP port. Otherwise existing clients would keep
-   * sending to the port's old backend, even if it has never replied to them.
+   * Flushes the conntrack entries of a published UDP port. Otherwise these entries would keep
+   * directing existing clients to the port's old backend.
    */
   | { readonly kind: 'flush-udp'; readonly publishedPort: number }
   /**
@@ -186,8 +185,8 @@ export type LinkChange = {
   /** Whether the task's namespace already exists, so that only the network link must be created. */
   readonly hasNamespace: boolean
   /**
-   * The position of the task's link to the host among the task's interfaces (N in `ethN`). This
-   * link comes last, so N equals the number of the task's networks.
+   * The N in `ethN` for the interface that connects the task to the host. This interface comes
+   * last, so N equals the number of the task's networks.
    */
   readonly place: number
   readonly taskId: string
@@ -246,8 +245,8 @@ export type LanLinkChange = {
   readonly namespace: string
   readonly network: LanLink
   /**
-   * The parent of a macvlan interface can be a VLAN interface that does not exist yet. In that
-   * case, the parent is created with this group id (`ip link … group`).
+   * The interface group (`ip link … group`) that marks a VLAN interface as created by tsswarm. Used
+   * if the macvlan parent is a VLAN that does not exist yet.
    */
   readonly group: number
   readonly isWayOut: boolean
@@ -357,8 +356,7 @@ function diffHost(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChang
 }
 
 /**
- * Returns the changes for the namespaces of all networks, grouped by kind so that they can be
- * batched.
+ * Returns the changes that update each network's namespace, ordered by change type for batching.
  */
 function diffSegments(before: readonly Segment[], plan: NetworkPlan): readonly NetworkChange[] {
   const known = new Map(before.map((segment) => [segment.networkId, segment]))
@@ -430,9 +428,9 @@ function addSegmentLinks(known: KnownNetwork, plan: NetworkPlan): readonly Segme
 }
 
 /**
- * Returns changes that update the interface alias (ifalias) of each standalone container's veth
- * interface. tsswarm stores flags in the alias that determine the container's firewall rules. The
- * flags can change when the container joins or leaves a network.
+ * Returns changes that update the alias (ifalias) of each standalone container's veth interface.
+ * The alias holds flags, which determine the container's firewall rules. The flags can change when
+ * the container joins or leaves a network.
  */
 function setMarks(known: KnownNetwork, plan: NetworkPlan): readonly MarkChange[] {
   return plan.links
@@ -451,8 +449,8 @@ function setMarks(known: KnownNetwork, plan: NetworkPlan): readonly MarkChange[]
 }
 
 /**
- * Returns the kernel changes that delete the interfaces of standalone containers on networks that
- * the containers no longer use.
+ * Returns the kernel changes that disconnect standalone containers from networks that they have
+ * left.
  */
 function removeSegmentLinks(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChange[] {
   return plan.links.flatMap((link) =>
@@ -497,8 +495,8 @@ function removeVlans(known: readonly number[], plan: NetworkPlan): readonly Netw
 }
 
 /**
- * Returns an interface group id (`ip link … group`) for each VLAN that tasks use. tsswarm puts the
- * VLAN links that it creates into these groups, to tell them apart from other programs' links.
+ * Returns the interface group id (`ip link … group`) of each VLAN that tasks use. tsswarm sets this
+ * id on the VLAN interfaces that it creates, so that it can recognize them later.
  */
 function listVlanGroups({ hash, links }: NetworkPlan): readonly number[] {
   const parents = new Set(listLans(links).map(({ lan }) => lan.parent))
@@ -642,8 +640,8 @@ function includesLink(links: readonly TaskLink[], link: TaskLink): boolean {
 }
 
 /**
- * Returns the entry in `links` with the same task and address as `link`. A different MTU is
- * ignored, because an existing link keeps the MTU that it was created with.
+ * Returns the entry in `links` with the same task and address as `link`. The MTUs need not match,
+ * because an existing link keeps its original MTU.
  */
 function findLink(links: readonly TaskLink[], link: TaskLink): TaskLink | undefined {
   return links.find((each) => each.taskId === link.taskId && each.address === link.address)

@@ -104,10 +104,9 @@ export function planPaths(tables: readonly NetworkTable[], nodeId: string): Path
 }
 
 /**
- * Chooses the UDP port for a new WireGuard link. Each key rotation creates a new link. The links
- * alternate between the ports `first` and `first + 1`, as long as these are free. Otherwise the
- * result is another of the `PATH_PORTS` ports that start at `first`. Returns undefined if all of
- * them are in use.
+ * Chooses a free UDP port for a new WireGuard interface. Each key rotation creates a new interface,
+ * and these alternate between the ports `first` and `first + 1`. If both are in use, the following
+ * ports are tried, up to `PATH_PORTS` ports in total. Returns undefined if all of them are in use.
  */
 export function choosePathPort(
   first: number,
@@ -139,10 +138,10 @@ export function formatPathsRemoval(hash: string): readonly NetworkCommand[] {
 }
 
 /**
- * Returns commands that configure a new WireGuard link and move it to the WireGuard namespace. The
- * link's UDP socket stays in the host's namespace, where the link was created. The last command
- * stores the key's generation number in the link's alias (`ip link … alias`). So a missing alias
- * shows that the setup did not finish.
+ * Returns commands that configure a new WireGuard interface and move it to a dedicated namespace.
+ * Its UDP socket stays in the host's namespace, where the interface was created. The last command
+ * stores the key rotation counter in the interface's alias (ifalias). So a missing alias shows that
+ * the setup did not finish.
  */
 export function formatPathLink(
   hash: string,
@@ -152,9 +151,9 @@ export function formatPathLink(
   const namespace = pathsName(hash)
   const link = pathLinkName(hash, generation)
   return [
-    // A userspace WireGuard process can attach to the link only in the host's namespace. `wg set`
-    // succeeds only after that process has attached. So run `wg set` first, and move the link to
-    // the WireGuard namespace afterward.
+    // Run `wg set` before moving the interface out of the host's namespace. A userspace WireGuard
+    // process can attach to the interface only there, and a successful `wg set` proves that the
+    // process has attached.
     runWireGuard('', ['set', link, 'listen-port', String(port), 'private-key', STDIN], privateKey),
     run(['ip', 'link', 'set', link, 'netns', namespace]),
     run(['ip', '-n', namespace, 'link', 'set', link, 'addrgenmode', 'none']),

@@ -1,13 +1,13 @@
 /**
  * Ingress: forwards connections from a published port on any node to the service's tasks. The host
  * forwards each connection to the sandbox, a namespace that is attached to the ingress network like
- * a task. The sandbox then forwards the connection to a task. The sandbox is needed because the
- * ingress subnet may overlap one of the host's LANs. If the host itself had a route to that subnet,
- * the LAN would become unreachable.
+ * a task. The sandbox then forwards the connection to a task. The host itself has no route to the
+ * ingress subnet, because such a route could hide a LAN with overlapping addresses.
  *
- * The sandbox applies source NAT, so that replies return through it. It routes replies by packet
- * mark, because a client's address may be inside the ingress subnet. If tasks must see the client's
- * address, the host bypasses the sandbox and forwards the port only to local tasks.
+ * The sandbox applies source NAT, so that replies return through it. A client's address may lie
+ * inside the ingress subnet, where normal routing would misdirect the reply. So replies are routed
+ * by packet mark. If tasks must see the client's address, the host bypasses the sandbox and
+ * forwards the port only to local tasks.
  */
 import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
@@ -66,9 +66,8 @@ export function planIngress(tables: readonly NetworkTable[], nodeId: string): In
 
 /**
  * Returns the ingress ports (ports published on every node) that this host must open, keyed by
- * protocol and port number. The parameter `addresses` gives the IP address of each local task and
- * of the ingress sandbox. The sandbox is the network namespace that forwards connections to tasks
- * on any node.
+ * protocol and port number. Each port forwards to local tasks or to the ingress sandbox, a network
+ * namespace that reaches tasks on any node. `addresses` gives the IP addresses of these targets.
  */
 export function planIngressPorts(
   tables: readonly NetworkTable[],

@@ -29,9 +29,9 @@ export function listLinkLocal(settings: InterfaceSettings | undefined): readonly
 }
 
 /**
- * Encodes the user's MAC address and link-local addresses as one field of an interface alias
- * (ifalias). Returns a list with that field, or an empty list if `settings` is undefined. The field
- * avoids colons and commas, because the alias uses these characters as separators.
+ * Encodes user-specified MAC and link-local addresses for storage in an interface alias (ifalias).
+ * Colons become dashes, because the alias uses colons as separators. Returns a one-element list, or
+ * an empty list if `settings` is undefined.
  */
 export function formatSettingsMark(settings: InterfaceSettings | undefined): readonly string[] {
   if (settings === undefined) return []
@@ -44,8 +44,8 @@ export function isSettingsMark(part: string): boolean {
 }
 
 /**
- * Extracts the user's MAC address and link-local addresses from the fields of an interface alias
- * (ifalias). This is the inverse of `formatSettingsMark`.
+ * Decodes the user-specified MAC and link-local addresses that `formatSettingsMark` encoded for an
+ * interface alias (ifalias).
  */
 export function parseSettingsMark(parts: readonly string[]): {
   readonly settings?: InterfaceSettings
@@ -57,9 +57,9 @@ export function parseSettingsMark(parts: readonly string[]): {
 }
 
 /**
- * Extends the configuration of a network's namespace (`segment`) to support containers with custom
- * MAC or link-local addresses. The result has the additional neighbor entries and the route that
- * these addresses need. `links` describes the network interfaces of the local containers.
+ * Adds support for containers with custom MAC or link-local addresses to a network's configuration
+ * (`segment`). Each such address gets a neighbor (ARP) entry, and the link-local subnet gets a
+ * route if needed. `links` describes the local containers' interfaces.
  */
 export function withInterfaceSettings(segment: Segment, links: readonly TaskLink[]): Segment {
   const own = links.flatMap(({ networks }) =>
@@ -75,8 +75,8 @@ export function withInterfaceSettings(segment: Segment, links: readonly TaskLink
   }
   const hasLinkLocal = own.some(({ settings }) => listLinkLocal(settings).length > 0)
   const subnets = hasLinkLocal ? [...segment.subnets, LINK_LOCAL] : segment.subnets
-  // Remove the cache key, `source`, so that the result is never reused. The key does not cover the
-  // containers' custom addresses.
+  // Drop `source`, or later calls would reuse this result even after the containers' custom
+  // addresses have changed.
   const { source: _, ...planned } = segment
   return { ...planned, neighbours, subnets, setup: findSetupVersion(subnets) }
 }

@@ -43,8 +43,7 @@ export type FailedChange = {
 
 export type KernelView = FirewallView & {
   /**
-   * The network links between tasks and the host. A link is left out if its configuration was
-   * interrupted.
+   * The network links between tasks and the host. Links whose setup was interrupted are not listed.
    */
   readonly links: readonly Omit<TaskLink, 'networks'>[]
   /**
@@ -58,17 +57,14 @@ export type KernelView = FirewallView & {
    */
   readonly lostLans: ReadonlyMap<string, readonly string[]>
   /**
-   * The group ids (`ip link … group`) of certain VLAN interfaces: those that tsswarm created for
-   * this host's tasks.
+   * The interface group ids (`ip link … group`) of the VLAN interfaces that tsswarm created on this
+   * host.
    */
   readonly vlanGroups: readonly number[]
   readonly linkNames: readonly string[]
   /** The names of the host's bridges. `linkNames` contains them too. */
   readonly bridgeNames: readonly string[]
-  /**
-   * The cleanup actions that would remove all half-created namespaces and interfaces from the
-   * kernel.
-   */
+  /** The actions needed to remove namespaces and interfaces whose setup was interrupted. */
   readonly remains: readonly NetworkChange[]
   readonly segments: readonly Segment[]
   /**
@@ -76,7 +72,7 @@ export type KernelView = FirewallView & {
    * if the namespace has no nftables table.
    */
   readonly segmentTables: ReadonlyMap<string, string>
-  /** The version of the host's nftables table. Empty if there is no table. */
+  /** A digest of the rules in the host's nftables table. Empty if there is no table. */
   readonly hostTable: string
   /** The destination subnets of the host's routes. Routes to the host's tasks are left out. */
   readonly routes: readonly string[]

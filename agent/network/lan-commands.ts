@@ -1,12 +1,12 @@
 /**
  * Creates the `ip` commands for macvlan interfaces, which connect tasks directly to the host's LAN.
- * A macvlan interface is inside the task's namespace, where the host cannot see it. The macvlan
- * settings are therefore also stored on the host, in the alias (ifalias) of the task's veth
- * interface (`commands.ts`).
+ * tsswarm must read the macvlan settings back later, but the host cannot see into the task's
+ * namespace. So the settings are also stored in the alias (ifalias) of the veth interface that
+ * connects the host to the task (`commands.ts`).
  *
  * Each macvlan interface has a parent interface on the host. If tsswarm creates a VLAN interface as
- * the parent, tsswarm gives that interface a special group id. The group id shows which VLAN
- * interfaces tsswarm can safely remove.
+ * the parent, tsswarm marks it as safe to remove by assigning an interface group (`ip link …
+ * group`).
  */
 import { defined } from '../../lib/assert.ts'
 import { withoutPrefixLength } from '../../lib/cidr.ts'
@@ -34,8 +34,8 @@ export const MARK_LENGTH_MAX = 255
  */
 export function vlanGroup(hash: string, name: string): number {
   const digest = sha256(new TextEncoder().encode(`${hash} ${name}`))
-  // Derive the interface group id from 31 bits of the digest, because some programs read the id as
-  // a signed number. Add 1, because 0 is the kernel's default group.
+  // Use only 31 bits of the hash, because some programs read the interface group id as a signed
+  // number. Avoid 0, which is the kernel's default group.
   return (new DataView(digest.buffer, digest.byteOffset).getUint32(0) >>> 1) + 1
 }
 

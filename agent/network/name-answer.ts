@@ -29,8 +29,8 @@ export type NameAnswer =
   /** No task or service has this name, so the query must be forwarded to an upstream DNS server. */
   | { readonly kind: 'forward' }
   /**
-   * The query is refused. This is the result if no task or service has the name and the querying
-   * task has no access to outside networks.
+   * The DNS query is refused, because it asks for an external name and the querying task is only on
+   * internal networks.
    */
   | { readonly kind: 'refused' }
 
@@ -46,8 +46,8 @@ type NamedNetwork = {
   readonly name: string
   readonly subnets: readonly Subnet[]
   /**
-   * Maps each lowercase DNS name to its addresses. A service in a stack is listed twice: under its
-   * plain name, and under a key that includes the stack's name (see `inStack`).
+   * Maps lowercase DNS names to addresses. A service in a stack also has a second key, which only
+   * that stack's tasks look up (see `inStack`).
    */
   readonly addresses: ReadonlyMap<string, readonly AddressRecord[]>
   readonly services: ReadonlyMap<string, readonly ServiceNames[]>
@@ -123,8 +123,8 @@ function answerHost(
  * - `started.web` returns all started tasks.
  * - `tasks.web` returns only the tasks that accept connections.
  *
- * If the query comes from one of `web`'s own tasks, `tasks.web` also returns all started tasks.
- * This lets the members of a database cluster find each other before they are healthy.
+ * Exception: for queries from `web`'s own tasks, `tasks.web` behaves like `started.web`. This lets
+ * the members of a database cluster find each other before they are healthy.
  */
 function answerTasks(
   networks: readonly NamedNetwork[],
@@ -219,9 +219,9 @@ function inStack(stack: string, name: string): string {
 }
 
 /**
- * Returns the first entry of `networks` that defines the DNS name, along with the name. If there is
- * none, the name's last part is tried as a network name. For example, `web.front` can return the
- * network `front` and the name `web`.
+ * Finds the first of `networks` that defines a DNS name. If none does, the part after the last dot
+ * is taken to be a network. For example, `web.front` then resolves to the entry `web` in the
+ * network `front`.
  */
 function findIn(
   networks: readonly NamedNetwork[],
@@ -310,8 +310,8 @@ function addressKey({ bits, value }: Address): string {
 }
 
 /**
- * Returns a copy of the DNS records with randomly chosen records at the front. The end of a long
- * list is not shuffled, because many clients use only the first few records.
+ * Returns a shuffled copy of the DNS records. Only the first `SHUFFLED_MAX` positions are
+ * randomized, because many clients use only the first few records.
  */
 function shuffle<T>(list: readonly T[], random: Random): readonly T[] {
   const mixed = [...list]

@@ -151,9 +151,9 @@ function toNetworkNames(
 }
 
 /**
- * Returns each service's ports by service id, merged across all network tables. Merging is needed
- * because ingress ports are listed only in the ingress network's table, although the service
- * accepts connections to them on all of its networks.
+ * Returns each service's ports by service id, merged across all networks. The managers list ingress
+ * ports only for the ingress network, but a service accepts connections to these ports on all of
+ * its networks.
  */
 function collectPorts(tables: readonly NetworkTable[]): ReadonlyMap<string, readonly NamedPort[]> {
   const found = new Map<string, readonly NamedPort[]>()

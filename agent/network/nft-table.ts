@@ -32,7 +32,7 @@ const PRIORITIES = {
   'filter hook forward': 0,
 } as const
 
-/** Creates an nftables table. `body` contains the complete lines between the table's braces. */
+/** Creates an nftables table. `body` is the text between its braces, ending in a newline. */
 export function newNftTable(name: string, body: string): NftTable {
   const digest = Buffer.from(sha256(new TextEncoder().encode(body))).toString('hex')
   const version = digest.slice(0, VERSION_LENGTH)
@@ -48,9 +48,9 @@ ${body}}
  * Formats an nftables chain with the given rules, and two base chains that jump to it from the same
  * hook.
  *
- * One base chain is not enough. If the table is replaced while a packet is passing the hook, the
- * packet can miss both the old and the new rules. The second base chain has a later priority, so it
- * runs after the replacement and applies the new rules.
+ * The second base chain is a safeguard that runs after the first. A packet can slip past the first
+ * base chain at the moment when the table is replaced. The second one then applies the new rules to
+ * that packet.
  */
 export function formatHook(
   name: string,

@@ -15,7 +15,9 @@ type IptablesFirewall = Exclude<Firewall, 'firewalld'>
 export type FirewallView = {
   /** Firewalls that drop task traffic unless a rule accepts it. */
   readonly droppingFirewalls: readonly Firewall[]
-  /** Firewalls that already have all the accept rules for this host's task traffic. */
+  /**
+   * The host's third-party firewalls, such as ufw, that are already set up to allow task traffic.
+   */
   readonly openedFirewalls: readonly Firewall[]
 }
 

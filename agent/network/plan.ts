@@ -31,8 +31,8 @@ export type NetworkPlan = {
    */
   readonly pool: string
   /**
-   * The address that all tasks on this host use as their gateway. Each task has its own veth pair
-   * to the host, so the shared address is assigned to the host's loopback interface.
+   * The address that all tasks on this host use as their gateway. It is assigned to the host's
+   * loopback interface, because the tasks' veth pairs have no common bridge.
    */
   readonly gateway: string
   /** The network links between the tasks and this host, sorted by task id. */
@@ -49,15 +49,14 @@ export type NetworkPlan = {
    */
   readonly virtualIps: ReadonlyMap<string, readonly VirtualIp[]>
   /**
-   * The published ports that are forwarded to tasks through the ingress sandbox, a separate network
-   * namespace. Undefined until the managers have sent the ingress network's list of services and
-   * tasks.
+   * The ports that the ingress sandbox, a separate network namespace, forwards to tasks. Undefined
+   * until the managers have told this node which services publish ports on the ingress network.
    */
   readonly ingressPorts: readonly IngressPort[] | undefined
   readonly hostTable: NftTable
   /**
-   * The nftables tables in the tasks' namespaces, by task id. A task with no entry keeps its
-   * current table.
+   * The desired nftables table of each task's namespace, by task id. Unlisted tasks keep their old
+   * table.
    */
   readonly taskTables: ReadonlyMap<string, NftTable>
   /**
@@ -77,8 +76,8 @@ export type TaskLink = {
   readonly address: string
   readonly mtu: number
   /**
-   * Whether the task's link to the host is restricted to DNS queries. This is the case if all of
-   * the task's networks are internal.
+   * Whether the host drops the task's outgoing connections, except for DNS. True if all of the
+   * task's networks are internal.
    */
   readonly isConfined: boolean
   /**
@@ -92,8 +91,8 @@ export type TaskLink = {
    */
   readonly settings?: InterfaceSettings
   /**
-   * The task's interfaces on its networks, numbered from eth0. The task has one more interface,
-   * which connects it to the host and gets the next number.
+   * One interface per network of the task, numbered from eth0. The interface that connects the task
+   * to the host is not in this list.
    */
   readonly networks: readonly SegmentLink[]
 }

@@ -1,8 +1,8 @@
 /**
- * Allocates addresses for the links between a host and its tasks. Each host has a private /20
- * subnet as its address pool. It picks the first subnet that does not overlap any of its routes,
- * and saves that choice. 10.0.0.0/9 is left free for overlay networks, whose default address pool
- * starts there.
+ * Allocates addresses for the links between a host and its tasks. The addresses come from one
+ * private /20 subnet, the pool. The host searches `SEARCH_RANGES` for a subnet that overlaps none
+ * of its routes, and saves that choice. The search avoids 10.0.0.0/9, which overlay networks use by
+ * default.
  */
 import { assert } from '../../lib/assert.ts'
 import {

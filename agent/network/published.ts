@@ -1,12 +1,12 @@
 /**
- * Generates the DNAT rules for published ports in the host's nftables table. A port is forwarded
- * either to local tasks or to the ingress sandbox, a namespace that forwards to tasks on any node.
- * If a port is open on all addresses and has a single backend, it becomes an entry in one nftables
- * map. Every other port has its own rule.
+ * Generates the DNAT rules for published ports in the host's nftables table. A port is forwarded to
+ * local tasks, or to a namespace that reaches tasks on any node (the ingress sandbox). Ports that
+ * are open on all addresses and have a single backend share one nftables map. The remaining ports
+ * get one rule each.
  *
  * The kernel cannot forward connections to the host's loopback or IPv6 addresses. The keeper, a
  * helper process, proxies these connections instead. Unlike DNAT, the proxy hides the client's
- * address. So if a port must preserve that address, IPv6 connections from other machines are
+ * address. So if tasks must see the client's address, IPv6 connections from other machines are
  * rejected.
  */
 import { findAddress, isSameAddress } from '../../lib/cidr.ts'
@@ -21,9 +21,9 @@ export type PublishedPort = {
   readonly publishedPort: number
   readonly targetPort: number
   /**
-   * The addresses that the port is forwarded to. Each connection goes to a random address in this
-   * list. An ingress port normally has the address of the ingress sandbox, the namespace that
-   * forwards to tasks on any node. Other ports have the addresses of local tasks.
+   * The addresses that the port is forwarded to. Each connection goes to a random one. For an
+   * ingress port, the list normally contains only the ingress sandbox, the namespace that forwards
+   * to tasks on any node. For other ports, the list contains local tasks.
    */
   readonly backends: readonly string[]
   /**
@@ -103,10 +103,9 @@ export function formatDnatRules(ports: readonly PublishedPort[]): readonly strin
 }
 
 /**
- * Returns firewall rules that keep clients away from the userland proxy on ports that must preserve
- * the client's address. The proxy would hide that address, so the rules reject any connection that
- * DNAT has not forwarded. Connections from the host itself are exempt, as long as a task serves the
- * port.
+ * Returns firewall rules for ports whose tasks must see the client's address. The rules reject
+ * connections that DNAT does not forward, because the userland proxy would accept them and hide
+ * that address. While a task serves the port, clients on this host are exempt.
  */
 export function formatRejectRules(ports: readonly PublishedPort[]): readonly string[] {
   return ports

@@ -37,7 +37,7 @@ class Net {
     }
   }
 
-  /** Advances time until the peer's state equals `isUnreachable`, and returns the elapsed time. */
+  /** Advances time until the peer's "unreachable" flag has this value. Returns the time taken. */
   until(isUnreachable: boolean): number {
     const sinceMs = this.nowMs
     while (this.reachability.unreachable.has(FAR) !== isUnreachable) this.pass(STEP_MS)

@@ -12,14 +12,14 @@ import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 
 /**
- * The interval between two probes of the same node, in milliseconds. It matches the kernel's ICMP
- * rate limit: one reply per second on average, with bursts of up to six.
+ * The interval between two probes of the same node, in milliseconds. Probes are answered by ICMP,
+ * and Linux sends each peer only one such reply per second on average.
  */
 const PERIOD_MS = 1_000
 /**
- * Each node in a large swarm adds this many milliseconds to the probe interval. As a result, a host
- * receives at most 770 probes per second in total. The host can answer them all, because Linux
- * allows 1,000 ICMP replies per second (`icmp_msgs_per_sec`).
+ * In a large swarm, the probe interval is the node count times this many milliseconds. So a host
+ * gets at most 1,000 / 1.3 ≈ 770 probes per second. It can answer them all, because Linux allows
+ * 1,000 ICMP replies per second (`icmp_msgs_per_sec`).
  */
 const PERIOD_PER_NODE_MS = 1.3
 const RETRY_AFTER_MS = 120
@@ -30,8 +30,8 @@ export type Peers = {
   /** The addresses of the nodes to probe. */
   readonly addresses: ReadonlySet<string>
   /**
-   * The number of nodes that share a network with this node. All of them might be probing the same
-   * peers. To limit the load on those peers, the probe interval grows with this number.
+   * The number of nodes that share a network with this node. All of them might send reachability
+   * probes to the same host, so the probe interval grows with this number.
    */
   readonly nodeCount: number
 }

@@ -1,13 +1,13 @@
 /**
- * Generates the `ip` and `bridge` commands that configure segments. Each network has its own Linux
- * namespace on this host, called a segment, with a bridge `br0` and a VXLAN device `vx0`. Unicast
- * packets are routed instead of bridged, because the segment's NAT rules must see both requests and
- * replies (`segment-table.ts`). Broadcasts and multicasts reach only local tasks.
+ * Generates the `ip` and `bridge` commands that configure segments. A segment is one network's
+ * Linux namespace on this host. It contains a bridge `br0`, a VXLAN device `vx0` and NAT rules for
+ * load balancing (`segment-table.ts`). NAT must see both requests and replies, so unicast packets
+ * are routed instead of bridged. Broadcasts and multicasts never leave the host.
  *
  * The VXLAN device answers ARP and neighbor requests itself (`nolearning proxy`). It uses only
- * address data from the managers, so no task can hijack another task's traffic. VXLAN packets are
- * normally sent and received in the host's namespace. An encrypted network uses the WireGuard
- * namespace instead, so that unencrypted packets cannot enter the network.
+ * address data from the managers, so no task can hijack another task's traffic. The VXLAN socket is
+ * normally in the host's namespace. For an encrypted network, the socket is in a namespace that
+ * only WireGuard can reach, so that unencrypted packets cannot enter.
  */
 import { defined } from '../../lib/assert.ts'
 import { withoutPrefixLength } from '../../lib/cidr.ts'
@@ -35,9 +35,9 @@ import type { Tunnel } from './segment.ts'
 import { BRIDGE, SEGMENT_MAC, setUpSegment, TUNNEL } from './segment-setup.ts'
 
 /**
- * The interfaces in a network's namespace that need neighbor (ARP) entries. The entries on the
- * VXLAN device are used to answer ARP requests. The entries on the bridge give the destination MAC
- * for routed packets.
+ * The two interfaces in a network's namespace that need neighbor (ARP) entries. The VXLAN device
+ * needs them to answer ARP requests. The bridge needs them to deliver the packets that the
+ * namespace routes.
  */
 export const NEIGHBOUR_LINKS: readonly string[] = [TUNNEL, BRIDGE]
 
@@ -116,8 +116,8 @@ function setTunnel({
 }
 
 /**
- * Returns the commands that update the VXLAN forwarding entries, which map each address to a node.
- * Old entries are removed first, because an address may move from one task to another.
+ * Returns commands that update a VXLAN device's forwarding (MAC to node) and ARP (IP to MAC)
+ * entries. Removals come first, because a new entry may reuse an old entry's address.
  */
 function setEndpoints(change: EndpointsChange): readonly NetworkCommand[] {
   const { namespace } = change

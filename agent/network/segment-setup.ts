@@ -28,9 +28,9 @@ const VERSION_LENGTH = 16
  */
 const ROUTER_ON = ['ipv4/ip_forward', 'ipv6/conf/all/forwarding', 'ipv6/conf/default/forwarding']
 /**
- * Sysctls that are turned off in a network's namespace: ICMP redirects and `bridge-nf-call-*`. If
- * `bridge-nf-call-*` were on, the IP firewall rules would also apply to bridged packets. A packet
- * that is both bridged and routed would hit those rules twice.
+ * Sysctls that are turned off in each overlay network's Linux namespace: ICMP redirects and
+ * `bridge-nf-call-*`. With `bridge-nf-call-*` on, a packet would hit the IP firewall rules twice:
+ * once on the bridge, and again when it is routed.
  */
 const ROUTER_OFF = [
   ...['ipv4/conf/all/send_redirects', 'ipv4/conf/default/send_redirects'],
@@ -74,8 +74,7 @@ table bridge tsswarm {
 `
 
 /**
- * Returns a digest of the namespace configuration that this version of tsswarm generates for a
- * network with these subnets.
+ * Returns a digest of the commands that set up the Linux namespace of a network with these subnets.
  */
 export function findSetupVersion(subnets: readonly SegmentSubnet[]): string {
   const text = JSON.stringify(formatSetup('', subnets))

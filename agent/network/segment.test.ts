@@ -138,8 +138,8 @@ test('a node behind translation of IPv6 addresses still gets a tunnel for IPv6',
     tunnel: { local: 'fd00:1::9' },
     forwards: new Map([['02:42:0a:00:01:07', '2001:db8::2']]),
   })
-  // When the host gains a temporary IPv6 address, the tunnel keeps its source address, so traffic
-  // is not interrupted.
+  // The host gains a temporary IPv6 address. VXLAN must keep its source address, or traffic would
+  // be interrupted.
   const hostAddresses = [HERE, 'fd00:1::77', 'fd00:1::9']
   expect(planSegments({ ...input, known, hostAddresses })[0]).toBe(present)
   // If the host has no IPv6 address, the VXLAN tunnel uses IPv4. The plan must then leave out nodes

@@ -35,8 +35,8 @@ export type Segment = {
    * included, because the VXLAN device answers ARP requests for them too. Virtual IPs map to the
    * bridge's MAC.
    *
-   * The kernel needs each entry on both the bridge and the VXLAN device. An empty MAC means that a
-   * scan of the kernel found the two copies to differ, or one to be missing.
+   * Each entry must exist on both the bridge and the VXLAN device. In a table read from the kernel,
+   * an empty MAC means that these two devices disagree about the entry.
    */
   readonly neighbours: ReadonlyMap<string, string>
   /**
@@ -50,9 +50,8 @@ export type Segment = {
    */
   readonly subnets: readonly SegmentSubnet[]
   /**
-   * The cache key for this namespace configuration: the managers' data for the network, and this
-   * node's address. The configuration is reused until the key changes. A configuration without a
-   * key is never reused.
+   * The inputs from which this object was computed. They serve as a cache key: the object is reused
+   * until one of them changes. If this field is absent, the object is always recomputed.
    */
   readonly source?: { readonly table: NetworkTable; readonly nodeAddr: string }
 }
@@ -72,13 +71,13 @@ export type Tunnel = {
 export type SegmentsInput = {
   readonly tables: readonly NetworkTable[]
   /**
-   * The network links of this host's tasks. A network gets a namespace on this host only if one of
-   * these tasks uses it.
+   * The network interfaces of this host's tasks. They determine which networks need a Linux
+   * namespace on this host.
    */
   readonly links: readonly TaskLink[]
   /**
-   * The previous configuration of each network's namespace. If the managers remove a network that a
-   * local task still uses, the namespace keeps this configuration.
+   * The existing configuration of each network's Linux namespace. It stays in effect if the
+   * managers remove a network that a local task still uses.
    */
   readonly known: readonly Segment[]
   readonly vxlanPort: number
@@ -91,8 +90,8 @@ export type SegmentsInput = {
 }
 
 /**
- * Returns the desired state of each network's Linux namespace, sorted by network id. Only networks
- * that these tasks use are included.
+ * Each network that local tasks use gets its own Linux namespace. Returns the desired state of each
+ * one, sorted by network id.
  */
 export function planSegments(input: SegmentsInput): readonly Segment[] {
   const tables = new Map(input.tables.map((table) => [table.network.id, table]))
@@ -112,8 +111,8 @@ export function planSegments(input: SegmentsInput): readonly Segment[] {
 }
 
 /**
- * Plans one network's namespace. If nothing has changed, it reuses the previous result, because
- * recomputing is slow for networks with thousands of tasks.
+ * Computes the desired state of one network's Linux namespace. Reuses the last result if nothing
+ * has changed, because large networks are slow to compute.
  */
 function planSegment(
   table: NetworkTable,
@@ -177,9 +176,8 @@ function findTunnelAddress(
 }
 
 /**
- * Returns this node's address as seen by other nodes. The managers' data for a network lists each
- * task with the address of the task's node. So the entry of any local task, or of the node itself,
- * gives the result.
+ * Returns this node's address as seen by other nodes. The managers list each endpoint of a network
+ * with the address of the node that hosts it. The result comes from a local endpoint's entry.
  */
 function findOwnAddress(
   { endpoints }: NetworkTable,

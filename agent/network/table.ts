@@ -86,9 +86,9 @@ ${formatPublishedMap(ports)}  }
     formatHook('postrouting', 'nat hook postrouting', [
       ...masqueradeLanClients(input),
       ...skipNeighbourSnat(input),
-      // A task's connection to a published port can be forwarded to a local task, even to the
-      // caller itself. Use the gateway as the source address, so that replies return through the
-      // host, which must undo the DNAT.
+      // A task that connects to a published port may be forwarded to a task on this host, or even
+      // to itself. Replies must return through the host, which undoes the DNAT. So use the host's
+      // address as the source.
       `ip saddr ${pool} oifname ${links} snat ip to ${gateway}`,
       `ip saddr ${pool} masquerade`,
     ]),
@@ -135,8 +135,8 @@ function redirectToResolver(
 
 /**
  * Formats an nftables chain that limits how many DNS queries each task can send. Otherwise one task
- * could fill the resolver's queue and block the other tasks. The chain does not use `formatHook`,
- * whose rules run twice per packet and would count each query twice.
+ * could fill the resolver's queue and block the other tasks. `formatHook` is not used here: it
+ * attaches a chain twice, so each query would count twice.
  */
 function formatDnsLimit({ dnsPort }: HostTableInput, links: string): string {
   if (dnsPort === undefined) return ''
@@ -159,8 +159,8 @@ ${formatChain('dns-limit', [
  * Docker.
  */
 function guardTunnels({ segments, vxlanPort }: HostTableInput): readonly string[] {
-  // Only unencrypted networks need rules that filter VXLAN packets on the host. VXLAN packets of
-  // encrypted networks arrive in a separate namespace.
+  // Drop VXLAN packets from unknown nodes. Skip encrypted networks, because their VXLAN packets
+  // never pass through the host's namespace.
   const plain = segments.filter(({ tunnel }) => tunnel?.isEncrypted !== true)
   const vnis = formatSet(plain.flatMap(({ tunnel }) => tunnel?.vni ?? []).map(String))
   if (vnis === undefined) return []
@@ -226,8 +226,8 @@ function acceptNeighbours({ links }: HostTableInput): readonly string[] {
 }
 
 /**
- * Returns the rule that skips source NAT if one standalone container connects directly to another
- * on the default network.
+ * Returns the rule that exempts direct connections between standalone containers on the default
+ * network from source NAT.
  */
 function skipNeighbourSnat({ links }: HostTableInput): readonly string[] {
   const neighbours = listNeighbours(links)

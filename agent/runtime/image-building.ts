@@ -69,8 +69,8 @@ export type StepFiles =
       readonly kind: 'container'
       readonly id: string
       /**
-       * True if the container is still needed after this image build step. Its files are then
-       * copied into the image. Otherwise they are moved, which is faster.
+       * If true, the build step's container is still needed, so its files are copied into the
+       * image. If false, they are moved, which is faster.
        */
       readonly isKept: boolean
     }

@@ -39,8 +39,8 @@ export type ImagePartRequest = {
   readonly digest: string
   readonly offset: number
   /**
-   * Whether the registry rejected the requesting node's credentials. If so, that node gets only
-   * images that were pulled without credentials.
+   * Whether the registry rejected the credentials of the node that wants the image. If so, other
+   * nodes serve it only public images.
    */
   readonly isRefused: boolean
   /**

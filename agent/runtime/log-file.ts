@@ -36,8 +36,8 @@ const PIECE_FLAG = 4
 export type LogPiece = {
   readonly stream: 'stdout' | 'stderr'
   /**
-   * When the output was read, in wall-clock milliseconds. `timestampNs` holds the sub-millisecond
-   * part, in nanoseconds.
+   * The wall-clock time at which the output was read, in ms. `timestampNs` is the sub-millisecond
+   * part, in ns.
    */
   readonly timestampMs: number
   readonly timestampNs: number

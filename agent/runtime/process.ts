@@ -98,7 +98,7 @@ export type ProcessCommand = {
 export type ProcessProbe = {
   readonly taskId: string
   readonly argv: readonly string[]
-  /** The health check command's complete environment, as `K=V` strings. Nothing is inherited. */
+  /** The health check's environment, as `K=V` strings. No other variables are set. */
   readonly env: readonly string[]
   readonly directory: string
   readonly timeoutMs: number
@@ -217,9 +217,9 @@ class ProcessRuntime implements Runtime {
     const spec = containerOf(task, HOST)
     const [kind, ...words] = probe.test
     const giveUp = (): void => {
-      // The keeper (the daemon's helper process) runs the health check. The request to cancel the
-      // check fails only if the connection to the keeper is lost. That error can be ignored,
-      // because the keeper still kills the check when its timeout expires.
+      // Ask the keeper (the daemon's helper process) to cancel the running health check. This
+      // request fails only if the connection to the keeper is lost. Ignore that error, because the
+      // keeper still kills the check when its timeout expires.
       keeper.endProbe(task.id).catch(() => undefined)
     }
     if (signal.aborted) return { kind: 'late', output: '' }
@@ -407,9 +407,9 @@ function refuseUnsupported(task: Task, spec: ContainerSpec): void {
 }
 
 /**
- * Returns the task's published ports. This runtime does not forward connections, so the process
- * must bind each port itself. Throws a SwarmError if the published port differs from the target
- * port, or if it is restricted to one address or interface.
+ * Returns the task's published ports. A task that runs as a plain process must bind each port
+ * itself. So this function throws a SwarmError if a port is published under a different number, or
+ * only on one address or interface.
  */
 function listHostPorts(task: Task): readonly PortConfig[] {
   const ports = (task.endpoint?.ports ?? []).filter((port) => port.publishMode === 'host')

@@ -31,7 +31,7 @@ export interface Runtime {
   readonly name: 'containerd' | 'process'
   /** Manages this node's volumes. Undefined if the runtime has no volumes. */
   readonly volumes?: LocalVolumes
-  /** Manages this node's images. Undefined if the runtime has no images. */
+  /** Manages this node's images. Undefined if the runtime does not support images. */
   readonly images?: LocalImages
   /**
    * The store for the results of image builds. This field is absent if the runtime does not support
@@ -58,8 +58,8 @@ export interface Runtime {
    */
   readonly standalone?: StandaloneRuntime
   /**
-   * Returns the address of a task's container and the host paths of files such as its /etc/hosts.
-   * This method is absent if the runtime runs tasks as plain processes.
+   * Returns a container's IP address, and where the node keeps the container's generated files,
+   * such as /etc/hosts. Absent if tasks run as plain processes.
    */
   readonly findPlace?: (taskId: string) => ContainerHostInfo
   /**
@@ -90,8 +90,8 @@ export interface Runtime {
    */
   probe(task: Task, probe: Probe, signal: AbortSignal): Promise<ProbeOutcome>
   /**
-   * Starts an additional process in the running container. Throws SwarmError `already-exists` if
-   * the container is not running, and `not-found` if the program does not exist.
+   * Starts another process in a running container. Throws `already-exists` (HTTP 409 Conflict) if
+   * the container is not running, and `not-found` if the program is missing.
    */
   exec(taskId: string, exec: Exec): Promise<Session>
   /**
@@ -152,15 +152,15 @@ export interface StandaloneRuntime {
   /** Returns a running container's addresses on both swarm networks and node-local networks. */
   listAddresses(id: string): readonly NetworkAddress[]
   /**
-   * Connects the container to the networks of `task`, and disconnects it from all others. This also
-   * works for a running container.
+   * Updates a standalone container's networks to match `task`, its new definition. This also works
+   * for a running container.
    */
   connect(task: Task, options: StandaloneOptions): Promise<void>
   /** Applies the new resource limits. This also works for a running container. */
   update(task: Task, options: StandaloneOptions): Promise<void>
   /**
-   * Removes the matching entries (`NAME=VALUE`) from the container's environment. Running processes
-   * keep them.
+   * Removes the container's environment variables that `isRemoved` selects. Running processes keep
+   * them.
    */
   removeVariables(id: string, isRemoved: (entry: string) => boolean): Promise<void>
   /**
@@ -238,8 +238,8 @@ export interface ProbeEnd {
 
 export type DesiredNetworks = {
   /**
-   * The tables of all networks that this node needs. Each table lists the tasks and services on one
-   * network.
+   * One entry for each network that this node needs. Each entry lists that network's tasks and
+   * services.
    */
   readonly tables: readonly NetworkTable[]
   /** This node's ID. It is needed to look up this node's address on the ingress network. */
@@ -433,8 +433,8 @@ export interface Session {
   /** Kills the process and all of its descendants. */
   kill(): Promise<void>
   /**
-   * Releases the resources of this connection to a process in a container. Must be called after
-   * that process exits. Any background processes that it started keep running.
+   * Closes this session and frees its resources. Must be called after the session's process exits.
+   * Background children of that process keep running.
    */
   close(): Promise<void>
 }
@@ -445,8 +445,8 @@ export interface Session {
  */
 export interface ContainerInspection {
   /**
-   * Attaches a client to the running container's main process. Any number of clients can attach,
-   * and a slow client does not slow the process down. `Session.kill` only detaches the client.
+   * Attaches a client to the running container's main process. Many clients can attach, and a slow
+   * one does not slow the process. Killing the returned session leaves the process running.
    */
   attach(taskId: string, attach: Attach): Promise<Session>
   /** Sends a signal to the running container's main process. */
@@ -518,8 +518,8 @@ export type LogOptions = {
    */
   readonly sinceMs: number
   /**
-   * Only lines written up to this wall-clock time (in milliseconds) are returned. 0 means no limit.
-   * This option is not used with `follow`.
+   * Only lines written up to this wall-clock time (in ms) are returned. 0 means no limit. With
+   * `follow`, the stream still stays open.
    */
   readonly untilMs: number
   /**

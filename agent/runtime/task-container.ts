@@ -38,8 +38,8 @@ export function containerOf(task: Task, host: ContainerHost): ContainerSpec {
 /**
  * Adapts the source of a bind mount to this host:
  * - Docker's API socket is replaced with this daemon's API socket.
- * - For a service in a stack, a missing source folder is created. Users of Compose files expect
- *   this, even though the Docker CLI does not set the option that creates the folder.
+ * - For a service in a stack, a missing source folder is created. Users expect this from Docker
+ *   Compose, but `docker stack deploy` does not request it.
  */
 function withHostSource(mount: Mount, task: Task, { apiSocket }: ContainerHost): Mount {
   if (mount.type !== 'bind') return mount

@@ -48,8 +48,8 @@ export async function startLoopback(
   const hosts: Host[] = []
   for (let number = 1; number <= managers; number++)
     hosts.push(await newLoopbackHost(folder, number, flags))
-  // `net` normally describes a cluster's network namespaces. A loopback cluster has none, so this
-  // value is only a placeholder.
+  // `net` is a placeholder. These daemons run on the loopback interface and need no network
+  // namespaces.
   const place = { folder, net: { prefix: 'tsb', number: 0 } }
   const state: State = { kind: 'processes', place, managers, environment, hosts }
   try {

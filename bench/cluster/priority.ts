@@ -1,7 +1,7 @@
 /**
- * Raises the CPU priority of a benchmark on a busy machine. With autogroups, Linux divides CPU time
- * among sessions (see `setsid`). A process's nice value then matters only within its own session.
- * Each daemon runs in a separate session, so this file sets the nice value of the whole session.
+ * Raises the CPU priority of a benchmark's processes on a busy machine. With autogroups, Linux
+ * divides CPU time among sessions (see `setsid`), and a process's nice value matters only within
+ * its session. This file therefore sets the nice value of each process's session.
  *
  * This needs root and a kernel with autogroups. Otherwise the priority stays unchanged, and the
  * results vary more.

@@ -34,10 +34,10 @@ export function residentMb(pid: number): number {
 export type SliceSpan = { readonly fromMs: number; readonly toMs: number }
 
 /**
- * Returns the durations of the uninterrupted stretches of work on a process's main thread in the
- * given period. Each list has one value per stretch:
+ * Returns how long a process's main thread was blocked in the given period. The result has three
+ * lists, each with one value per blocked interval:
  * - `passedMs`: the elapsed time
- * - `cpuMs`: the CPU time that the kernel reports, which includes pauses of the virtual machine
+ * - `cpuMs`: the CPU time, including the time for which the hypervisor paused this machine
  * - `workMs`: the CPU time without such pauses
  */
 export function readSlices(

@@ -42,8 +42,8 @@ export type AgentsReport = {
  */
 const JOINS_MAX = 2
 /**
- * The maximum number of join attempts. It is high because managers accept only a few joins at a
- * time, so an agent may be refused for a long time.
+ * The maximum number of join attempts. Managers accept only a few joins at a time, so an agent can
+ * need many attempts.
  */
 const TRIES_MAX = 3_000
 const RETRY_MS = 200

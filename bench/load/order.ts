@@ -8,10 +8,10 @@ import { promisify } from 'node:util'
 
 export type LoadOrder = {
   /**
-   * The kind of objects to create:
-   * - `tsswarm`: configs of 1 KB
-   * - `etcd`: keys with values of 1 KB
-   * - `services`: services without tasks, in tsswarm or a Docker Engine
+   * The workload:
+   * - `tsswarm` creates 1 KB configs in tsswarm.
+   * - `etcd` writes 1 KB values to etcd.
+   * - `services` creates taskless services in tsswarm or Docker.
    */
   readonly kind: 'tsswarm' | 'etcd' | 'services'
   /** The server's socket path or loopback port. */

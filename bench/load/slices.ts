@@ -14,14 +14,14 @@ export type SliceLine = {
   /** The time at which the last measurement in `slices` ended, in wall-clock milliseconds. */
   readonly atMs: number
   /**
-   * A batch of consecutive measurements, called slices. A slice is the interval between two ticks
-   * of a 1 ms timer. A long slice means that the main thread was blocked.
+   * Consecutive intervals between the ticks of a 1 ms timer. A long interval means that the main
+   * thread was blocked.
    */
   readonly slices: readonly Slice[]
 }
 
 /**
- * One interval in which the main thread was blocked: its elapsed time and CPU time, in
+ * One interval between two timer ticks of the main thread: its elapsed time and CPU time, in
  * milliseconds. `processor` is the CPU that ran the thread at the end of the interval. It is
  * recorded only if the CPU time is at least `LONG_MS`.
  */
@@ -34,8 +34,8 @@ const LONG_MS = 10
 const folder = process.env['TSSWARM_BENCH_SLICES']
 const isDaemon = /\/node\/main\.[jt]s$/.test(process.argv[1] ?? '')
 if (isMainThread && isDaemon && folder !== undefined) {
-  // `NODE_OPTIONS` preloads this TypeScript file, so child processes must not inherit the variable.
-  // One of them, the keeper (the daemon's helper process), cannot load TypeScript.
+  // Child processes must not inherit `NODE_OPTIONS`. The variable preloads this TypeScript file,
+  // and the daemon's helper process cannot load TypeScript.
   delete process.env['NODE_OPTIONS']
   watch(join(folder, `${process.pid}.slices`))
 }

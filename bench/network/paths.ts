@@ -80,8 +80,8 @@ function newNetwork(id: string, number: number): ReturnType<typeof network> {
 }
 
 /**
- * Creates two network namespaces that are connected by a plain VXLAN network link. They are removed
- * together with the simulated hosts.
+ * Creates two network namespaces and connects them by VXLAN, without a bridge or firewall rules.
+ * The benchmark's cleanup removes them.
  */
 function makePlainTunnel(
   net: Net,

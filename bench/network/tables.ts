@@ -22,8 +22,8 @@ import {
 const NETWORKS = 10
 const TASKS = 20
 /**
- * The number of backend tasks that run on the second host, per network. On each network, they form
- * one service that the first host's tasks can call.
+ * The number of backends of each network's service. The benchmark has two hosts: the backends run
+ * on the second, and their clients on the first.
  */
 const BACKENDS = 5
 

@@ -1,6 +1,6 @@
 /**
- * Creates the objects for the store benchmarks, with realistic IDs and changes in random order.
- * Every object is decoded from bytes, so that no objects share memory.
+ * Creates nodes, tasks and a shuffled list of task updates for the store benchmarks. Every object
+ * is decoded from bytes, so that no objects share memory.
  */
 import { newId } from '../../lib/id.ts'
 import { newSeededRandom, type Random } from '../../lib/random.ts'

@@ -23,8 +23,8 @@ export type ContextFiles = {
 }
 
 /**
- * Chooses the Dockerfile's name in the build context archive. `source` holds either the path or the
- * text of the Dockerfile.
+ * Returns the name under which the build context archive holds the Dockerfile. `source` is the
+ * Dockerfile's path or text.
  */
 export function locateDockerfile(
   folder: string,

@@ -1,4 +1,4 @@
-/** Tests `tsswarm build` with a simulated daemon: the archive that it sends, and its output. */
+/** Tests the output of `tsswarm build`, and the archive that it sends to a simulated daemon. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -35,7 +35,7 @@ export const completionCommand: CommandSpec = {
   },
 }
 
-/** Returns the hidden command `__complete`. `loadTree` loads all commands, including this one. */
+/** Returns the hidden command `__complete`, which prints shell completions for all commands. */
 export function newCompleteCommand(loadTree: () => Promise<readonly Loaded[]>): CommandSpec {
   return {
     name: '__complete',

@@ -1,7 +1,7 @@
 /**
  * The commands for standalone containers, such as `tsswarm run` and `tsswarm ps`, with Docker's
- * flags. They apply to the connected node, or to any swarm node with `--node`. Commands that also
- * work for tasks, such as `exec` and `cp`, share their code with `tsswarm task`.
+ * flags. They act on the node that the CLI talks to, unless `--node` names another. Commands that
+ * also work for tasks, such as `exec` and `cp`, share code with `tsswarm task`.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json } from '../../lib/json.ts'

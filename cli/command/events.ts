@@ -54,8 +54,8 @@ async function follow({ flags, world, client }: Invocation): Promise<void> {
   let since = parseTimestamp(flags.text('since'), 'since', world.nowMs())
   const managers = new Managers(client)
   /**
-   * The time at which the command stops trying to reconnect. The initial value 0 is in the past, so
-   * the command fails immediately if its first connection attempt fails.
+   * The deadline for reconnecting. It is set each time a working connection ends. Until then it is
+   * 0, so the first connection attempt is not retried.
    */
   let untilMs = 0
   try {

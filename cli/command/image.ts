@@ -243,7 +243,7 @@ const saveCommand: CommandSpec = {
 
 /** Writes a file atomically: if the data stream fails, an existing file stays unchanged. */
 async function writeAtomically(path: string, data: AsyncIterable<Uint8Array>): Promise<void> {
-  // A device or a pipe, such as /dev/stdout, must not be replaced with a file.
+  // Write directly to a device or pipe. The rename below would replace it with a file.
   if (statSync(path, { throwIfNoEntry: false })?.isFile() === false) return writeFile(path, data)
   const partial = `${path}.partial`
   try {

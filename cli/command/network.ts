@@ -248,8 +248,8 @@ type IpamFlags = {
 }
 
 /**
- * Groups the IPAM settings by subnet. Each address range, gateway and reserved address goes with
- * the subnet of the same IP version. The server checks that the address is inside the subnet.
+ * Groups the IPAM settings by subnet. Address ranges, gateways and reserved addresses are matched
+ * to subnets by IP version only. The server checks that they lie inside the subnet.
  */
 function ipamConfigs({ subnets, ranges, gateways, auxiliary }: IpamFlags): readonly JsonObject[] {
   const others = [...ranges, ...gateways, ...auxiliary.map(([, address]) => address)]

@@ -83,8 +83,8 @@ function withCopies(images: readonly SwarmImage[]): readonly SwarmImage[] {
 }
 
 /**
- * Completes each image's list of nodes after a query by image name. A node that pulled an image by
- * digest stores it without a tag, so the query by name misses that node.
+ * Adds the nodes that hold an untagged copy of an image to that image's `nodes`. A query by name
+ * misses these nodes. A copy is untagged if it was pulled by digest.
  */
 export async function addCopyNodes(
   images: readonly SwarmImage[],

@@ -15,8 +15,8 @@ export type ExaminedNode = {
 }
 
 /**
- * Each result in the `tsswarm doctor` report names the check that produced it. This placeholder
- * name marks results that are only side effects of an unreachable node.
+ * A placeholder check name for `tsswarm doctor` findings that are only side effects of an
+ * unreachable node.
  */
 const SIDE_EFFECT_CHECK = ''
 
@@ -91,8 +91,8 @@ function isUnreachable({ findings }: ExaminedNode): boolean {
 }
 
 /**
- * Returns true if a check result concerns a single node, and false if it concerns the whole swarm.
- * The API lists swarm-wide results among the results of the manager that ran the checks.
+ * Returns true if a `tsswarm doctor` finding concerns one node, and false if it concerns the whole
+ * swarm. The API lists both kinds under a node, so the check's name decides.
  */
 function isNodeFinding(finding: Json): boolean {
   return !['quorum', 'subnets', 'services'].includes(checkOf(finding))

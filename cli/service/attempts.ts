@@ -60,8 +60,8 @@ export function slotKeyOf(task: Json): string {
 }
 
 /**
- * Updates the failure counts after each poll of the service and its tasks. `isDone` returns whether
- * a task has completed successfully.
+ * Counts the failed tasks in each slot of a service, after each poll. A task for which `isDone`
+ * returns true does not count as failed.
  */
 export function observeAttempts(
   before: Attempts,
@@ -124,8 +124,8 @@ export function describeFailures({ failures }: Attempts, place: string): string 
 }
 
 /**
- * Returns the latest task error with the node's name, for example ` on h2: task: non-zero exit
- * (1)`. A waiting task's error takes precedence over a failed task's error.
+ * Returns the latest error among the tasks that cannot start, or else among the failed tasks.
+ * Example: ` on h2: task: non-zero exit (1)`, where h2 is the node.
  */
 export function findLastError(tasks: readonly Json[], nodes: readonly Json[]): string | undefined {
   const told = tasks.filter((task) => errorOf(task) !== '')

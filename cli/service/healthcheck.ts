@@ -20,8 +20,8 @@ const SETTINGS = [
 ] as const
 
 /**
- * Applies the health check flags to the JSON object `before`. `path` locates the health check
- * within that object. The default path is the one used in a service spec.
+ * Returns a copy of a JSON object with the health check flags applied. `path` locates the health
+ * check within the object. The default path fits a service spec.
  */
 export function applyHealthcheck(before: Json, flags: Flags, path: readonly string[] = PATH): Json {
   const given = ['health-cmd', ...SETTINGS.map(([flag]) => flag)].filter((name) =>

@@ -72,8 +72,8 @@ export function applyHostOptions(spec: Json, flags: Flags, how: 'create' | 'upda
  * and optional permissions, or a CDI name.
  */
 export function parseDevice(text: string): Json {
-  // A value that is not a path is a Container Device Interface (CDI) name. CDI names can contain
-  // colons, so the value is not split.
+  // A device that is not a path is a Container Device Interface (CDI) name. Colons are part of such
+  // a name, not separators.
   if (!text.startsWith('/')) return { PathOnHost: text }
   const [path = '', ...rest] = text.split(':')
   const permissions = /^[rwm]+$/.test(rest.at(-1) ?? '') ? rest.pop() : undefined
@@ -90,7 +90,7 @@ function parseHost(text: string): string {
   return `${address} ${text.slice(0, at)}`
 }
 
-/** Whether an /etc/hosts line matches `host`, which is a name with an optional address. */
+/** True if an /etc/hosts line has the `name`, or the `name:address` pair, in `host`. */
 function matchesHost(line: string, host: string): boolean {
   const [address = '', ...names] = line.split(/\s+/)
   return names.some((name) => host === name || host === `${name}:${address}`)

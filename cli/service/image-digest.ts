@@ -14,10 +14,10 @@ import type { World } from '../command.ts'
 
 const IMAGE = ['TaskTemplate', 'ContainerSpec', 'Image']
 /**
- * If the lookup of an image's digest fails with one of these codes, the CLI prints no warning:
- * - `already-exists`: The image was loaded manually.
+ * The CLI prints no warning if an image digest lookup fails with these codes:
+ * - `already-exists`: The image exists only locally, not in a registry.
  * - `unimplemented`: The nodes run tasks as plain processes, without images.
- * - `invalid-argument`: The image name is invalid. The daemon reports that later anyway.
+ * - `invalid-argument`: The image name is invalid. The daemon reports that later.
  */
 const QUIET_CODES: readonly string[] = ['already-exists', 'unimplemented', 'invalid-argument']
 const PLATFORMS = ['TaskTemplate', 'Placement', 'Platforms']
@@ -43,9 +43,9 @@ export async function pinImage(
   if (digest === '') return spec
   const platforms = listAt(found, 'Platforms')
     .map((platform) => ({
-      // An image for ARM has the architecture `arm`, but ARM nodes report `armv6l` or `armv7l`, so
-      // no node would match. The service's placement rules therefore get an empty string instead of
-      // `arm`. An empty string matches any architecture.
+      // Tasks run only on nodes that match the image's architecture. ARM images say `arm`, but ARM
+      // nodes report `armv6l` or `armv7l`. So replace `arm` with an empty string, which matches any
+      // architecture.
       Architecture: textAt(platform, 'architecture').replace(/^arm$/, ''),
       OS: textAt(platform, 'os'),
     }))

@@ -27,8 +27,7 @@ const STATES = [...LIVE_STATES, 'complete']
 
 /**
  * Computes a job's progress from the service, tasks and nodes that the caller has just polled.
- * `watch` carries the state from earlier polls. This function uses `watch.convergedAtMs` to store
- * the time since which the job has had no active task.
+ * `watch` carries the state from earlier polls, including the time at which the job became idle.
  */
 export function jobProgressOf(
   watch: WatchState,
@@ -56,9 +55,8 @@ export function jobProgressOf(
     lines.set('verify', 'job complete')
     return { watch, lines, end: { kind: 'converged' } }
   }
-  // For a job, `convergedAtMs` is the time since which no task has been active. `stack deploy` can
-  // pass 0 as a placeholder. Treat 0 as unset, or the job would appear to have been idle for a long
-  // time.
+  // For a job, `convergedAtMs` is the time at which the job became idle. Its initial value can be
+  // 0. Treat 0 as unset, or the job would appear to have been idle for a long time.
   const idleSinceMs = active > 0 ? undefined : watch.convergedAtMs || nowMs
   const next = { ...watch, convergedAtMs: idleSinceMs }
   if (!isKnown || idleSinceMs === undefined || nowMs - idleSinceMs < STUCK_TIMEOUT_MS)

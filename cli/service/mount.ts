@@ -1,7 +1,7 @@
 /**
- * Parses `--mount type=bind,source=/a,target=/b,readonly` and edits mount lists, where each mount
- * is identified by its target. A Docker key that services do not support is refused with an error
- * that names it. The server validates the source and target.
+ * Parses `--mount type=bind,source=/a,target=/b,readonly`, and adds or removes a service's mounts
+ * by target path. Mount options that Docker has but services do not support cause an error. The
+ * server validates the source and target.
  */
 import { compact, type Json, type JsonObject, textAt } from '../../lib/json.ts'
 import { RECURSIVE_MODES } from '../../lib/stack/map-mounts.ts'

@@ -2,9 +2,10 @@
  * Applies the task placement flags: Docker's `--placement-pref` and `--generic-resource`, and
  * tsswarm's `--affinity`, `--anti-affinity`, `--placement-strategy` and `--max-unavailable`.
  *
- * An update appends new placement preferences after the existing ones, which keep their higher
- * priority. When an update replaces or removes an item, it identifies a generic resource by its
- * kind, and an affinity by its service name.
+ * In `service update`:
+ * - New placement preferences rank below the existing ones.
+ * - A generic resource is replaced or removed by its kind.
+ * - An affinity is replaced or removed by its service name.
  */
 
 import {
@@ -84,9 +85,8 @@ type ListFlag = {
 }
 
 /**
- * Returns the values that the user wants to add to and remove from a list in the service's spec.
- * For example, if `flag` is `affinity`, `service update` takes the values from `--affinity-add` and
- * `--affinity-rm`.
+ * Reads the flags that edit a list in the service's spec. For example, in `service update`, the
+ * name `affinity` yields the values of `--affinity-add` and `--affinity-rm`.
  */
 type ReadListEdits = (flag: string) => {
   readonly add: readonly string[]

@@ -45,8 +45,8 @@ export type PollResult = {
 /** The state that the command keeps between two polls of the service. */
 export type WatchState = {
   /**
-   * When the service converged, meaning that all of its tasks were running. Undefined while any
-   * task is not running.
+   * The time at which the CLI saw all of the service's tasks running. Undefined while any task is
+   * not running.
    */
   readonly convergedAtMs: number | undefined
   /**
@@ -102,8 +102,8 @@ export function progressOf(watch: WatchState, sight: PollResult, ref: string): P
   const isUpdating = status === 'updating' || status === 'rollback_started'
   const monitorMs = monitorOf(sight.service)
   const convergedAtMs = count.isConverged ? (watch.convergedAtMs ?? sight.nowMs) : undefined
-  // Once the CLI has seen the status `updating`, it assumes that any later rollback is automatic.
-  // An automatic rollback means that the update failed.
+  // Once the service is `updating`, treat any later rollback as a failed update, not as a rollback
+  // that the user requested.
   const wantsRollback = watch.wantsRollback && status !== 'updating'
   const next: WatchState = {
     ...watch,
@@ -119,10 +119,10 @@ export function progressOf(watch: WatchState, sight: PollResult, ref: string): P
     return watch.wantsRollback
       ? converged(next, lines, ref)
       : { watch: next, lines, end: { kind: 'failed', message: ROLLED_BACK } }
-  // If tasks have failed, the CLI keeps waiting even though the update status is `completed`. An
-  // update with the failure action `continue` completes even if no task runs.
+  // An update with the failure action `continue` reaches `completed` even if all tasks fail. So
+  // after a task failure, keep waiting until all tasks run.
   //
-  // `completed` cannot be left over from an earlier update, because each update resets the status.
+  // The status always belongs to the current update, because each update resets it.
   const hasFailed = attempts.failures.size + attempts.overSinceMs.size > 0
   if (status === 'completed' && (count.isConverged || !hasFailed))
     return converged(next, lines, ref)
@@ -209,9 +209,9 @@ function pickTaskPerSlot(tasks: readonly Json[], isGlobal: boolean): ReadonlyMap
 }
 
 /**
- * Compares two tasks in the same slot, and returns true if `task` should be displayed instead of
- * `holder`. The task that is earlier in its lifecycle wins, so a replacement wins over a task that
- * has ended. Desired states are compared first, and actual states break a tie.
+ * Returns true if `task` should be displayed instead of `holder`, the task chosen so far for the
+ * same slot. The task that is earlier in its lifecycle wins, such as a starting task over a failed
+ * one. Desired states are compared before actual states.
  */
 function isPreferred(task: Json, holder: Json): boolean {
   const order = STATES.indexOf(desired(task)) - STATES.indexOf(desired(holder))
@@ -256,9 +256,8 @@ function linesOf(count: {
 }
 
 /**
- * Returns a task's text for the progress output. `failures` is a summary of the failures in the
- * task's slot. If given, the summary replaces the task's state, unless the task is pending or
- * running.
+ * Describes a task for the progress output. A pending or running task is described by its state.
+ * For other tasks, `failures` (a summary of the slot's failures) is shown, if given.
  */
 function describeTask(task: Json, failures: string | undefined): string {
   const isFirst = failures === undefined || state(task) === 'running' || state(task) === 'pending'

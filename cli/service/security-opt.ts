@@ -37,8 +37,8 @@ function parseOption(text: string, name: string, value: string): readonly [strin
 }
 
 /**
- * Reads a seccomp profile and returns it in base64. The JSON is validated on the client, because
- * the daemon's error could not name the file and line.
+ * Reads a seccomp profile and returns it in base64. The client validates the JSON, so that an error
+ * can name the file and line.
  */
 function readBase64(path: string): string {
   return Buffer.from(readJsonText(path, `seccomp profile ${path}`)).toString('base64')

@@ -1,8 +1,9 @@
 /**
- * Applies the settings that `service create` and `service update` share. Each setting has a flag
- * and a path in the spec. If the user gives only some of the restart or update settings, the others
- * are filled in with the defaults of Docker's CLI. Leaving them out would not work, because the API
- * reads a missing parallelism as "all at once".
+ * Applies the flags that `service create` and `service update` share to a service's spec.
+ *
+ * If the user gives only some of the restart or update settings, the rest get the defaults of
+ * Docker's CLI. The API's own defaults differ: for example, it reads a missing parallelism as "all
+ * at once".
  */
 
 import { at, flagAt, type Json, type JsonObject, objectAt, setAt } from '../../lib/json.ts'

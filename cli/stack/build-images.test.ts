@@ -34,7 +34,7 @@ beforeEach(async () => {
   swarm.backend.build = async (request, report) => {
     requests.push(request)
     const { context } = request
-    // The response must not end until the client has sent the whole archive.
+    // Like a real builder, this fake reads the whole build context before it answers.
     if (context !== undefined && Symbol.asyncIterator in context) await buffer(context)
     await report({ kind: 'text', text: 'compiling\n' })
     if (result === '') throw new SwarmError('unknown', 'syntax error')

@@ -1,6 +1,6 @@
 /**
- * Builds a stack's images on the node whose daemon the CLI calls. Other nodes fetch each image from
- * that node. If an image's name begins with a registry host, they can pull it from that registry.
+ * Builds a stack's images on the node that the CLI talks to. Other nodes fetch the images from that
+ * node. An image whose name includes a registry host is also pushed to that registry.
  *
  * A label on each service stores a hash of the image's build inputs (files and settings). If the
  * hash is unchanged, the image is not rebuilt, and the service's tasks keep running. This holds
@@ -113,8 +113,8 @@ function withDigest(image: string, digest: string): string {
 }
 
 /**
- * Returns a placeholder for an image that `stack plan` does not actually build. The placeholder has
- * the same platform as the currently deployed image.
+ * Returns placeholder image settings for `stack plan`, which builds nothing. They copy the deployed
+ * service's list of platforms.
  */
 function planImage({ image }: ServiceBuild, deployed: readonly Json[]): Json {
   const former = deployed.find((spec) => readLabel(spec).image.startsWith(withDigest(image, '')))

@@ -1,7 +1,7 @@
 /**
- * `tsswarm stack export`: writes a Compose file for a running stack, no matter which client
- * deployed it. To verify the file, the command asks the manager what deploying it would change.
- * Each such change is a setting that the file lacks, and is printed as a note.
+ * `tsswarm stack export` writes a Compose file for a running stack, no matter which client deployed
+ * the stack. The manager then compares the file with the stack. The command prints a note about
+ * settings that the file fails to reproduce.
  */
 import { listAt } from '../../lib/json.ts'
 import { exportProject, listOmissions } from '../../lib/stack/export-project.ts'

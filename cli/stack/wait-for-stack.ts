@@ -105,9 +105,9 @@ async function findSettled(client: Client, changes: readonly Json[]): Promise<Re
 }
 
 /**
- * Returns the progress state with which the CLI starts waiting for a service. If the deployment did
- * not change the service, this state skips the usual monitoring period. The CLI then stops waiting
- * as soon as all of the service's tasks are running.
+ * Returns the initial state for tracking a service's progress. If the deployment did not change the
+ * service, the CLI skips the usual monitoring period, and stops waiting as soon as all of the
+ * service's tasks are running.
  */
 function firstWatch(change: Json): WatchState {
   if (textAt(change, 'Action') !== 'none') return newWatch

@@ -90,8 +90,8 @@ type Target = {
 }
 
 /**
- * Finds the destination folder in the container. If `path` is an existing folder, that is the
- * destination. Otherwise its parent is, and the copy is named after the last path component.
+ * Finds the destination in the container. If `path` is an existing folder, the copy goes inside it.
+ * Otherwise, `path` gives the copy's parent folder and name.
  */
 async function findTarget(client: Client, target: string, path: string): Promise<Target> {
   const folder = path.endsWith('/') ? path : `${path}/`

@@ -1,7 +1,9 @@
 /**
  * Colours text for the terminal. Colour is disabled if the output is piped, `NO_COLOR` is set, or
- * `TERM` is `dumb`. Coloured text is printed raw, because escaping would destroy the colour codes.
- * The functions here therefore escape the text's own control characters first.
+ * `TERM` is `dumb`.
+ *
+ * The functions here escape control characters before they add colour codes. Print the result
+ * without escaping it again, or the colours are lost.
  */
 import type { World } from '../command.ts'
 import { escapeLine } from './control-characters.ts'

@@ -69,12 +69,12 @@ function shorten(cell: string, width: number, cut: 'end' | 'middle' | 'id'): str
   const letters = [...cell]
   if (letters.length <= width) return cell
   if (cut === 'id') {
-    // A trailing asterisk marks the connected node, so keep it when truncating the cell.
+    // Keep a trailing asterisk. It marks the node that the CLI talks to.
     const mark = / \*$/.exec(cell)?.[0] ?? ''
     return letters.slice(0, width - mark.length).join('') + mark
   }
-  // `endLength` is the number of characters that follow the ellipsis. A name is cut in the middle
-  // (`abc…xyz`). Other text is cut at the end, but a closing quote is preserved (`"abc…"`).
+  // Shorten a name in the middle (`abc…xyz`). Shorten other text at the end, but keep a closing
+  // quote (`"abc…"`).
   const endLength = cut === 'middle' ? Math.floor((width - 1) / 2) : cell.endsWith('"') ? 1 : 0
   const start = letters.slice(0, width - 1 - endLength)
   return [...start, '…', ...letters.slice(letters.length - endLength)].join('')

@@ -36,8 +36,8 @@ export type ListColumn = TableColumn & {
 export type Listing = {
   readonly rows: readonly TemplateObject[]
   /**
-   * The same rows as `rows`, but with untruncated cells. A terminal uses these instead, truncating
-   * them only as much as its width requires.
+   * A copy of `rows` with untruncated cells. On a terminal, the CLI prints this copy and truncates
+   * only what does not fit.
    */
   readonly longRows?: readonly TemplateObject[]
   /** The heading of each field that can be shown in a table. */

@@ -72,9 +72,9 @@ export function parseChoice(text: string, flag: string, choices: readonly string
 }
 
 /**
- * Converts the value of a flag such as `--since` to the form that the API expects. A date or a
- * duration before now becomes a Unix timestamp in seconds. Any other value, such as a Unix
- * timestamp or an event ID, is returned unchanged.
+ * Converts the value of a flag such as `--since` for the API. A date becomes a Unix timestamp in
+ * seconds. So does a duration: `10m` means ten minutes ago. Other values, such as timestamps and
+ * event IDs, are returned unchanged.
  */
 export function parseTimestamp(
   text: string | undefined,

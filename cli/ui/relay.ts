@@ -36,7 +36,7 @@ export async function startRelay(
       socket.destroy()
     } catch (error) {
       const problem = messageOf(error)
-      // The dashboard keeps reconnecting, so a repeated error is printed only once.
+      // Print an error only once, although each reconnect of the dashboard repeats it.
       if (problem !== lastProblem) warn(problem)
       lastProblem = problem
     }

@@ -22,7 +22,7 @@ const OPTIONS = ['ControlPath=none', 'ExitOnForwardFailure=yes', 'ServerAliveInt
 
 export type SshTunnel = {
   readonly client: Client
-  /** Rejects when `ssh` exits. */
+  /** A promise that rejects when `ssh` exits, which means that the tunnel is gone. */
   readonly ended: Promise<never>
   readonly close: () => void
 }

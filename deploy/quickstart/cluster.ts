@@ -83,9 +83,9 @@ function locateCluster(folder: string | undefined): QuickstartLocation {
       net: { prefix: 'tsq', number: 77 },
     }
   const hash = hashOf(folder)
-  // Derive the subnet number from the folder's path, so that clusters in different folders are
-  // unlikely to collide. A cluster uses two subnets, `number - 1` and `number`, so pick only odd
-  // numbers. Start at 257, because the end-to-end tests use the subnets below 256.
+  // `number` selects a /24 subnet in 198.18.0.0/15. Derive it from the folder's path, so that
+  // clusters are unlikely to collide. It must be odd, because a cluster also uses subnet `number -
+  // 1`. The end-to-end tests use the numbers below 256.
   return {
     folder,
     net: { prefix: `tsq${hash.slice(-4)}`, number: 257 + 2 * (hashNumber(folder) % 127) },
@@ -217,7 +217,7 @@ export async function startDaemon(
 }
 
 /**
- * Returns the command prefix that runs a program in the host's network namespace, using that host's
+ * Returns the command prefix that gives a program a simulated host's network namespace and
  * hostname.
  */
 function nsenterPrefix({ name, netns }: Host): readonly string[] {

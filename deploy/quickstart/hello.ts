@@ -23,9 +23,9 @@ export async function createHello(state: State): Promise<void> {
   if (first === undefined) return
   const create = ['service', 'create', '--name', 'hello', '--replicas', String(REPLICAS), '-q']
   if (state.kind === 'containers') {
-    // Two replicas on one host cannot both publish port 8080, so that port is used only if each
-    // replica can have its own host. Otherwise each replica publishes any free port, so that no
-    // replica stays pending forever.
+    // Two replicas on one host cannot both publish port 8080: one would stay pending forever. Use
+    // port 8080 only if each replica can have its own host. Otherwise, each replica publishes any
+    // free port.
     const published = state.hosts.length >= REPLICAS ? `,published=${PORT}` : ''
     const publish = ['--publish', `mode=host,target=80${published}`]
     await mustTsswarm(first, ...create, ...publish, '--update-monitor', '1s', IMAGE)

@@ -16,8 +16,8 @@ export type Net = {
    */
   readonly prefix: string
   /**
-   * The index of the simulated hosts' /24 subnet, from 1 (198.18.1.0) to 511 (198.19.255.0). The
-   * preceding /24 subnet is also used, to connect the simulated hosts to the real machine.
+   * Selects the simulated hosts' /24 subnet, from 1 (198.18.1.0) to 511 (198.19.255.0). Subnet
+   * `number - 1` connects the simulated hosts to the real machine.
    */
   readonly number: number
 }

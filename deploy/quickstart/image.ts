@@ -141,8 +141,8 @@ export function formatOciArchive(images: readonly BuiltImage[]): Uint8Array {
 }
 
 /**
- * Returns a tar archive in the `docker save` format used before Docker 25. It contains uncompressed
- * layers and a list of names.
+ * Returns a tar archive of the image in the `docker save` format used before Docker 25. The layers
+ * are not compressed.
  */
 export function formatDockerArchive(image: BuiltImage): Uint8Array {
   const config = `${image.config.digest.slice('sha256:'.length)}.json`

@@ -84,10 +84,7 @@ export function removeCgroups(hash: string): void {
   }
 }
 
-/**
- * Removes a simulated host's task network namespaces. Their names contain `hash`, which identifies
- * the host.
- */
+/** Removes the network namespaces of all tasks on the simulated host that `hash` identifies. */
 export function removeTaskNetns(hash: string): void {
   const names = existsSync('/run/netns') ? readdirSync('/run/netns') : []
   for (const name of names) if (name.startsWith(`ts-${hash}`)) run('ip', 'netns', 'delete', name)

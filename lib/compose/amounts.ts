@@ -6,7 +6,7 @@
 import { DURATION_UNITS, findDuration } from '../amount.ts'
 
 const UNITS = { ...DURATION_UNITS, d: 86_400e9, w: 604_800e9 }
-/** The number of digits is capped, because matching a very long run of digits could be too slow. */
+/** Matches a size such as `1.5gb`. The digits are limited, so that long input cannot be slow. */
 const SIZE = /^(\d{1,20}(?:\.\d{0,20})?|\.\d{1,20}) ?([kmgtp]?)(?:(?<=[kmgtp])i?b|b)?$/i
 const SIZE_UNITS = ['', 'k', 'm', 'g', 't', 'p']
 

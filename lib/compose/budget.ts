@@ -14,10 +14,7 @@ const BUDGET = 24_000_000
 /** The maximum size of a file in bytes. A larger file is refused before it is parsed. */
 export const FILE_BYTES_MAX: number = 2 * 1024 * 1024
 
-/**
- * The cost of one YAML value, in characters. This cost counts toward the size limit of an expanded
- * Compose project.
- */
+/** The number of characters that each YAML value counts toward a Compose project's size limit. */
 const NODE_COST = 40
 
 export class Budget {

@@ -18,7 +18,7 @@ import { type Folders, toAbsolute } from './resolve-paths.ts'
 
 export type ExtendContext = {
   readonly path: string
-  /** The base folder for relative paths in this Compose file, and the user's home folder. */
+  /** Two folders: the base for this Compose file's relative paths, and the user's home. */
   readonly folders: Folders
   /** Returns the services of another Compose file, or undefined if it has none. */
   readonly loadServices: (path: string) => Node | undefined

@@ -94,8 +94,8 @@ export function itemsOf(node: Node | undefined): readonly Node[] {
 }
 
 /**
- * Returns a copy of the map with one entry added or replaced. If `node` is undefined, the entry is
- * removed.
+ * Returns a copy of the map in which the key `name` has the value `node`. Undefined removes the
+ * key.
  */
 export function withEntry(map: MapNode, name: string, node: Node | undefined): MapNode {
   const entries = new Map(map.entries)

@@ -122,7 +122,7 @@ function readList(source: YAMLSeq, place: SourceLocation, reading: ParseContext)
   for (const item of source.items) {
     const found = read(item, place, reading)
     size = addSize(size, found.size, place)
-    // The YAML tag `!reset` deletes a value, so leave a list item with this tag out of the list.
+    // Skip list items that have the YAML tag `!reset`, which deletes a value.
     if (found.node.mark !== 'reset') items.push(found.node)
   }
   return { node: { kind: 'list', items, place }, size }

@@ -55,8 +55,8 @@ export type ProjectRequest = {
 export type Project = {
   readonly name: string
   /**
-   * The project's folder. It is the base for relative paths that the loader does not resolve
-   * itself, such as those in `security_opt`.
+   * The project's folder. Callers use it to resolve paths that are still relative in `model`, such
+   * as those in `security_opt`.
    */
   readonly folder: string
   /** The canonical model, like the output of `docker compose config --format json`. */

@@ -32,9 +32,8 @@ export type LoadContext = {
 }
 
 /**
- * A project has a size limit, measured in characters. Each load of a file counts as this many
- * characters, in addition to the file's text. Without this surcharge, tiny files could include each
- * other a huge number of times.
+ * Each time a file is read, this many extra characters count toward the Compose project's size
+ * limit. Otherwise, tiny files could include each other a huge number of times.
  */
 const LOAD_COST = 5000
 

@@ -8,9 +8,9 @@ import { findNode, findText, itemsOf, type Node, newValue, withEntry } from './n
 export type Environment = ReadonlyMap<string, string>
 
 /**
- * A secret or config can take its value from an environment variable. The value is then stored in a
- * field with this name, and is never printed. For compatibility with Docker Compose, a Compose file
- * can also set this field directly.
+ * The name of the field that holds a secret's or config's value if that value comes from an
+ * environment variable. The field is never printed. As in Docker Compose, a Compose file can also
+ * set the field directly.
  */
 export const VALUE_KEY = 'x-#value'
 

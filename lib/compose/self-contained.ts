@@ -35,7 +35,7 @@ const CHECKS = newPathTable<Check>({
     isText(findNode(options, 'o'), 'bind') ? checkPath(findNode(options, 'device')) : undefined,
 })
 
-/** How deep to search the Compose file. No pattern in `CHECKS` has more path segments than this. */
+/** The deepest level of nested Compose keys that is checked. No rule in `CHECKS` goes deeper. */
 const DEPTH_MAX = 4
 
 /**

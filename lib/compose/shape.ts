@@ -67,8 +67,8 @@ type TextRules = {
 }
 
 /**
- * Returns the schema for a Compose key with a string value. Like `docker compose config`, the
- * schema's `print` omits an empty string.
+ * Returns the schema for a Compose key with a string value. The canonical Compose file omits the
+ * key if the string is empty.
  */
 export function text({ types = ['string'], oneOf, pattern }: TextRules = {}): Shape {
   return {
@@ -87,8 +87,8 @@ export function text({ types = ['string'], oneOf, pattern }: TextRules = {}): Sh
 type FlagRules = {
   readonly types?: readonly ValueType[]
   /**
-   * The boolean value that `docker compose config` leaves out of its output, because it is the
-   * default. If undefined, the value is always printed.
+   * The default of a boolean Compose key. `docker compose config` omits the key if it has this
+   * value. If no default is given, the key is kept.
    */
   readonly silent?: boolean
 }
@@ -201,8 +201,8 @@ export function duration({ keepsZero = false }: Pick<NumberRules, 'keepsZero'> =
 }
 
 /**
- * Returns the schema for a Compose key with a list value. Like `docker compose config`, the
- * schema's `print` omits an empty list.
+ * Returns the schema for a Compose key with a list value. The canonical Compose file omits the key
+ * if the list is empty.
  */
 export function list(
   item: Shape,
@@ -234,7 +234,7 @@ function checkUnique(items: readonly Node[], path: Path): void {
 
 export const texts: Shape = list(text(), { isUnique: true })
 
-/** A list of strings or a single string. A single string is printed as a list too. */
+/** The schema for a string or a list of strings. A single string is converted to a list. */
 export const textOrTexts: Shape = {
   ...either({ value: text(), list: texts }),
   print: texts.print,
@@ -263,10 +263,7 @@ export function either(shapes: Partial<Readonly<Record<Node['kind'], Shape>>>): 
   }
 }
 
-/**
- * Wraps a schema so that it also accepts an empty YAML value. Printing an empty value yields
- * undefined.
- */
+/** Wraps a schema so that it also accepts an empty YAML value, which it converts to undefined. */
 export function optional(shape: Shape): Shape {
   return {
     ...shape,
@@ -323,8 +320,8 @@ type ObjectRules = {
 }
 
 /**
- * Returns the schema of a map with a fixed set of keys. Extension keys that start with `x-` are
- * allowed, but not printed.
+ * Returns the schema of a map with a fixed set of keys. Extension keys, which start with `x-`, are
+ * accepted but dropped.
  */
 export function object(
   keys: Readonly<Record<string, Shape>>,

@@ -5,8 +5,8 @@ import { type Node, newMap, newValue, type Path, refuseNode, type ValueNode } fr
 
 const PORT_MAX = 65_535
 /**
- * One port counts as this many YAML values toward the size limit of a Compose project: one for the
- * port's map, and five for its fields.
+ * The number of YAML nodes in a long-form port: one map and its five fields. Nodes count toward a
+ * Compose project's size limit.
  */
 const NODES_PER_PORT = 6
 const PROTOCOLS = new Set(['tcp', 'udp', 'sctp'])
@@ -86,9 +86,8 @@ function parseRange(text: string): Range | undefined {
 }
 
 /**
- * Returns the host port for the container port at position `index` of a port range. If a single
- * container port is mapped to a range of host ports, the whole range is returned. One port is
- * picked from it later.
+ * Returns the host port for the container port at position `index` of a mapping. If one container
+ * port is mapped to several host ports, returns all of them as `FIRST-LAST`. One is picked later.
  */
 function formatPublished(published: Range | undefined, index: number, count: number): string {
   if (published === undefined) return ''

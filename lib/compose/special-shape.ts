@@ -24,8 +24,7 @@ export const ulimit: Shape = either({
 })
 
 /**
- * The schema for a number of devices. Like `docker compose config`, the schema's `print` turns
- * `all` into -1.
+ * The schema for a device count. As in `docker compose config`, the value `all` is converted to -1.
  */
 export const deviceCount: Shape = {
   check: text({ types: ['string', 'integer'] }).check,

@@ -7,8 +7,8 @@ import { SwarmError } from '../errors.ts'
 import { compileLinear } from '../linear-regexp.ts'
 
 /**
- * Patterns with more wildcards than this use the slower linear-time regexp engine, because
- * backtracking could block the thread.
+ * The most wildcards that a pattern can have in the default regexp engine. With more, backtracking
+ * could block the thread.
  */
 const STARS_MAX = 2
 

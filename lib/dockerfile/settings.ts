@@ -51,7 +51,7 @@ export function applySetting(
   return apply(config, instruction, expansion)
 }
 
-/** Returns the image's shell for shell-form commands, such as `/bin/sh -c`. */
+/** Returns the shell that runs the image's shell-form commands. The default is `/bin/sh -c`. */
 export function shellOf(config: JsonObject): readonly string[] {
   const shell = textsAt(config, 'Shell')
   return shell.length === 0 ? DEFAULT_SHELL : shell

@@ -78,7 +78,9 @@ class Lexer {
     return { text: this.#result, words: this.#words }
   }
 
-  /** Expands variables and leaves quotes unchanged. */
+  /**
+   * Returns the text with all variables expanded. Quote marks are treated as ordinary characters.
+   */
   replaceAll(): string {
     let text = ''
     while (this.#at < this.#text.length) {

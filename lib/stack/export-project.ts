@@ -18,8 +18,7 @@ export function exportProject(stack: string, objects: Json): string {
 
 /**
  * Returns a message for each object that the exported Compose file does not describe completely.
- * `changes` lists what a deployment of that file would modify. A complete file would match the
- * cluster exactly, so each difference reveals a missing setting.
+ * `changes` lists the differences between that file and the running stack.
  */
 export function listOmissions(changes: readonly Json[]): readonly string[] {
   return changes

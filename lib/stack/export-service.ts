@@ -122,8 +122,7 @@ function withoutStackLabels(labels: Json): JsonObject {
 }
 
 /**
- * Converts a list of `NAME=value` to a map. A name without a value unsets a variable that the image
- * defines.
+ * Converts environment variables from `NAME=value` strings to a map. A bare `NAME` maps to null.
  */
 function exportEnvironment(env: readonly string[]): JsonObject {
   return Object.fromEntries(
@@ -176,7 +175,7 @@ function exportFiles(spec: Json, kind: 'Secret' | 'Config', names: Names): reado
 
 /**
  * Returns the Compose keys for the service's networks. A service without networks gets
- * `network_mode`, because Compose would otherwise connect it to a default network.
+ * `network_mode: bridge`, which keeps it off the stack's default network.
  */
 function exportNetworks(attachments: readonly Json[], names: Names): JsonObject {
   if (attachments.length === 0) return { network_mode: 'bridge' }
@@ -207,7 +206,7 @@ function exportPort(port: Json): Json {
   })
 }
 
-/** Converts the swap limit. Compose's value is memory plus swap, so the memory limit is added. */
+/** Converts the spec's swap limit to Compose's `memswap_limit`, which is memory plus swap. */
 function exportSwap(resources: Json): Json {
   const swap = at(resources, 'SwapBytes')
   if (swap === undefined) return undefined
@@ -268,8 +267,8 @@ function exportMode(mode: Json): JsonObject {
   const job = at(mode, 'ReplicatedJob')
   if (job !== undefined)
     return { mode: 'replicated-job', replicas: numberAt(job, 'TotalCompletions') }
-  // Write `mode: replicated` explicitly. Otherwise, redeploying the exported file would turn this
-  // service into a job if another service waits for it to complete.
+  // Write `mode: replicated` explicitly. A service without a mode is deployed as a job if another
+  // service waits for it to complete.
   return { mode: 'replicated', replicas: numberAt(mode, 'Replicated', 'Replicas') }
 }
 

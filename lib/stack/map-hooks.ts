@@ -49,9 +49,9 @@ function toService(service: Json, hook: Json): JsonObject {
   const { per_replica: _perReplica, environment, ...own } = objectAt(hook)
   const placement = at(service, 'deploy', 'placement')
   const networks = Object.entries(objectAt(service, 'networks')).map(([key, details]) => {
-    // A `pre_start` hook runs as a separate Swarm job. The job must not inherit the service's
-    // aliases and fixed addresses. Otherwise the job would receive connections that are meant for
-    // the service.
+    // A service's `pre_start` hook runs as a separate job. The job must not inherit the service's
+    // aliases and fixed addresses. Otherwise, it would receive connections that are meant for the
+    // service.
     const { aliases, ipv4_address, ipv6_address, ...rest } = objectAt(details)
     return [key, rest] as const
   })

@@ -114,7 +114,7 @@ function namedVolume(volume: Json, path: readonly string[], context: ServiceCont
   }
 }
 
-/** The mount options that every tmpfs has by default, so they need no field in the spec. */
+/** Every tmpfs has these mount options by default, so they need no field in the spec. */
 const TMPFS_DEFAULTS = ['rw', 'nosuid', 'nodev', 'noexec']
 
 /** Converts a tmpfs mount in the format of `docker run --tmpfs`: `PATH[:OPTIONS]`. */

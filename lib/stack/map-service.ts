@@ -77,9 +77,8 @@ const notSupported =
   }
 
 /**
- * Returns the conversion rule for a Compose key of which tsswarm supports only the default
- * behaviour. `values` lists the ways to write that default. The rule accepts those values and
- * throws for any other.
+ * Returns a converter for a Compose key that must keep its default value. `values` lists the ways
+ * to write that default. The converter throws for any other value.
  */
 const onlyDefault =
   (key: string, values: readonly string[], reason: string): Rule =>
@@ -295,8 +294,8 @@ const DEPENDENCY_CONDITIONS: Readonly<Record<string, string>> = {
 }
 
 /**
- * Throws if a `pre_start` hook sets `per_replica`. This function returns no settings, because
- * `map-hooks.ts` turns hooks into separate jobs.
+ * Throws if a `pre_start` hook asks to run once per replica. The hooks themselves are converted in
+ * `map-hooks.ts`.
  */
 function checkHooks(value: Json, context: ServiceContext): readonly Setting[] {
   const index = listAt(value).findIndex((hook) => at(hook, 'per_replica') === true)

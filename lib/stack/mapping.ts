@@ -13,8 +13,8 @@ import { at, type Json, type JsonObject, numberAt, objectAt, setAt } from '../js
 export type Setting = readonly [path: readonly string[], value: Json]
 
 /**
- * Notes that tell the user which Compose keys have no effect. Maps each note to the places in the
- * Compose file that it applies to.
+ * A map from each warning about an ignored Compose key to the places in the Compose file where the
+ * key occurs.
  */
 export type Notes = Map<string, Set<string>>
 
@@ -49,7 +49,9 @@ export const STACK_LABEL = 'com.docker.stack.namespace'
  */
 export const BUILD_LABEL = 'tsswarm.build'
 
-/** Returns an error that gives the file and line of one of the service's keys. */
+/**
+ * Returns an error that rejects the service's Compose setting at `path`, citing its file and line.
+ */
 export function refuse(
   { project, name }: ServiceContext,
   path: readonly string[],

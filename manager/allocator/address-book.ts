@@ -1,7 +1,6 @@
 /**
  * AddressBook tracks which IP addresses are in use on each network, and by which service, node or
- * task. It is derived from the replicated state and updated after each change, so a new leader can
- * rebuild it exactly.
+ * task. It is derived from the replicated state alone, so a new leader can rebuild it exactly.
  */
 import type { Network, NetworkAddress, Node, Service, Task } from '../../proto/gen/objects.ts'
 import { hasLeftNetworks } from '../model/networks.ts'

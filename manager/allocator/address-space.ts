@@ -1,10 +1,9 @@
 /**
  * AddressSpace tracks which addresses of a network are in use. It stores each address as an offset
- * from the start of the subnet. Offsets are assigned in ascending order, so that a freed address is
- * not reused right away (see docs/overlay.md).
+ * from the start of the subnet. Each search for a free offset starts after the last assigned one,
+ * so that a freed address is not reused right away (see docs/overlay.md).
  *
- * On a dual-stack network, an object's IPv4 and IPv6 addresses have the same offset, so one number
- * represents both.
+ * On a dual-stack network, an object's IPv4 and IPv6 addresses have the same offset.
  */
 import { defined } from '../../lib/assert.ts'
 import {
@@ -63,8 +62,8 @@ export class AddressSpace {
 
   /**
    * Makes the next search for a free address start after the highest address in use. A new leader
-   * does not know which addresses were freed recently. By skipping all lower addresses, the leader
-   * avoids reusing a freed one right away.
+   * calls this method, because it does not know which addresses were freed recently. Skipping ahead
+   * makes their early reuse less likely.
    */
   skipTaken(): void {
     for (const place of this.#taken.keys()) this.#lastAssigned = Math.max(this.#lastAssigned, place)
@@ -95,9 +94,8 @@ export class AddressSpace {
   }
 
   /**
-   * Finds the first free IPv4 address in `wanted`. Returns `[ipv4]`, or `[ipv4, ipv6]` on a
-   * dual-stack network, where both addresses have the same host number. Returns undefined if all
-   * wanted addresses are taken.
+   * Returns the first free IPv4 address in the list `wanted`, or undefined if all are taken. On a
+   * dual-stack network, the result also holds the IPv6 address at the same offset in its subnet.
    */
   findFreeOf(wanted: readonly string[]): readonly string[] | undefined {
     for (const address of wanted) {

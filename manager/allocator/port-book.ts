@@ -34,10 +34,7 @@ export class PortBook {
     return this.#refused.has(id)
   }
 
-  /**
-   * Returns true if a published port was freed since the last call and some service is waiting for
-   * one.
-   */
+  /** Returns true if a service is waiting for a port and any port was freed since the last call. */
   takeFreed(): boolean {
     const isFreed = this.#hasFreed && this.#refused.size > 0
     this.#hasFreed = false
@@ -61,8 +58,8 @@ export class PortBook {
   }
 
   /**
-   * Picks numbers for the published ports that the user left unspecified, and returns those ports.
-   * Skips a port if no number is free.
+   * Assigns a number to each published port that has none in the spec. Returns these ports, except
+   * those for which none was free.
    */
   choose({ id, spec, ports }: Service): readonly PortConfig[] {
     this.#refused.delete(id)

@@ -83,9 +83,9 @@ export function allocateNetwork(network: Network, around: AllocationContext): Ne
 }
 
 /**
- * Returns the key generation (a counter of key rotations) for a new encrypted network, and when
- * that generation began. All encrypted networks rotate their keys together. If another encrypted
- * network exists, both values are therefore copied from it.
+ * Returns the key rotation count for a new encrypted network, and the time of the last rotation.
+ * All encrypted networks rotate their keys together, so both values are copied from an existing
+ * encrypted network, if there is one.
  */
 function getKeyGeneration({
   networks,
@@ -113,9 +113,8 @@ function listPools(cluster: Cluster | undefined): readonly string[] {
 }
 
 /**
- * Returns the next subnet in the address pools that overlaps no other network. It also avoids
- * subnets that the nodes have routes to. Otherwise tasks could not reach those destinations,
- * because the addresses would look local.
+ * Returns the next subnet in the address pools that overlaps neither another network nor a node's
+ * routes. Tasks could not reach an outside address that lies within their own subnet.
  *
  * A wide route such as 10.0.0.0/8 can cover all free subnets. In that case, routes are ignored,
  * widest first, until a subnet is found.

@@ -1,9 +1,10 @@
 /**
- * Backend is the interface between the HTTP API and the daemon. It is the same for managers,
- * workers and nodes outside a swarm. `node/backend.ts` implements it. Writes to the cluster state
- * are forwarded to the leader. Reads are linearizable by default: a manager first catches up with
- * all acknowledged writes. Workers and nodes outside a swarm reject these reads and writes with
- * Docker's error messages.
+ * Backend is the interface between the HTTP API and the daemon. `node/backend.ts` implements it for
+ * every kind of node.
+ *
+ * Only managers serve the cluster state. Other nodes reject such requests with Docker's error
+ * messages. Writes are forwarded to the leader. Reads are linearizable by default: a manager first
+ * catches up with all acknowledged writes.
  */
 import type { ConfigNetwork, ConfigNetworkSpec } from '../../proto/config-network.ts'
 import type { FromContainer, ToContainer } from '../../proto/gen/container-streams.ts'
@@ -27,8 +28,7 @@ import type { UsageHistory } from './usage-history.ts'
 
 export interface Backend {
   /**
-   * The volumes of this node. Volumes, networks, images and standalone containers can be used on
-   * every node, even outside a swarm.
+   * This node's own volumes. This field and the four below work even if the node is not in a swarm.
    */
   readonly volumes: LocalVolumes
   readonly networks: LocalNetworks
@@ -104,9 +104,9 @@ export interface Backend {
   /** Returns the swarm networks used by tasks on this node. Works even without a leader. */
   listNetworks(): readonly Network[]
   /**
-   * Opens a bidirectional message stream to a node for container operations. The caller's first
-   * message must be the request. Outside a swarm, `nodeId` must be empty, meaning this node. Throws
-   * SwarmError 'unavailable' if the node is unreachable.
+   * Opens a bidirectional stream to a node. The caller's first message must name the container
+   * operation. Outside a swarm, pass an empty `nodeId` to reach this node. Throws SwarmError
+   * 'unavailable' if the node is unreachable.
    */
   openContainer(nodeId: string): Promise<ContainerStream>
   /**
@@ -116,8 +116,8 @@ export interface Backend {
    */
   expectedNetworks(view: View): (nodeId: string) => readonly NetworkChange[]
   /**
-   * Predicts where the tasks of the given services would be scheduled, and returns the resulting
-   * state without storing it. `view` must contain the services' new specs.
+   * Simulates scheduling the given services with the specs that they have in `view`. Returns the
+   * resulting cluster state without storing it.
    */
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
   /**
@@ -165,11 +165,11 @@ export interface StandaloneContainers {
   ): Promise<void>
   wait(id: string, condition: StandaloneWait, signal: AbortSignal): Promise<StandaloneExit>
   /**
-   * Waits for the container's next start, on behalf of an attaching client. `runs` is the number of
-   * times that the container has started so far.
+   * Waits until the container has started more than `runs` times. A client that attaches uses this
+   * to wait for the next start.
    *
-   * Returns a handle that delays the removal of a `--rm` container, so that the client can read the
-   * output. Call `end` on the handle to release the container.
+   * Returns a handle. A `--rm` container is not removed until the handle's `end` is called, so that
+   * the client can read the output.
    */
   waitForStart(id: string, runs: number, signal: AbortSignal): Promise<StandaloneRun>
   /** Returns the networks that users have created on this node for standalone containers. */
@@ -211,8 +211,8 @@ export type WantedEndpoint = {
    */
   readonly links: readonly string[]
   /**
-   * True for a swarm-scoped network, false for a local one. For a swarm-scoped network, `networkId`
-   * can hold the network's name, because a worker cannot always resolve the name to an ID.
+   * True for a swarm-scoped network, false for a local one. If true, `networkId` can be a name,
+   * because a worker cannot always resolve the name to an ID.
    */
   readonly ofSwarm: boolean
 }
@@ -243,7 +243,7 @@ export type StandaloneExit = {
 }
 
 export type StandaloneRun = {
-  /** When the container started, in wall-clock milliseconds. */
+  /** The time at which the container started, in wall-clock milliseconds. */
   readonly startedMs: number
   readonly end: () => void
 }
@@ -256,15 +256,14 @@ export type StandaloneEvent = {
 }
 
 /**
- * LocalNetworks manages the config-only networks of this node. Such a network only contains
- * settings for other networks. Error messages are the same as Docker's.
+ * LocalNetworks manages this node's config-only networks. As in Docker, such a network is just a
+ * set of settings that other networks can use.
  */
 export interface LocalNetworks {
   list(): readonly ConfigNetwork[]
   create(wanted: ConfigNetworkSpec): ConfigNetwork
   /**
-   * Removes a config-only network. Throws if a task on this node uses a network that is configured
-   * from this one.
+   * Removes a config-only network. Throws if a local task is on a network that uses its settings.
    */
   remove(id: string): void
 }

@@ -85,9 +85,8 @@ export function restartDependents(before: View, after: View): readonly Put<'serv
 }
 
 /**
- * Increases `forceUpdate` in the service's spec, so that all tasks of the service are replaced.
- * `old` is the service before the user's request. The new spec version and the rollback target are
- * derived from `old`.
+ * Increases `forceUpdate` in the service's spec, so that all of its tasks are replaced. `old` is
+ * the same service before the current API request, and is used to choose the rollback target.
  */
 function restart(old: Service, service: Service): Service {
   const { spec } = service
@@ -103,11 +102,10 @@ function restart(old: Service, service: Service): Service {
 }
 
 /**
- * Returns the changes that stop services from waiting forever for a removed dependency. `before`
- * and `after` are the cluster states before and after a user's request.
+ * Returns the changes that stop an updated service from waiting forever for a service that the same
+ * request deleted. Only waits that this request started are cancelled.
  *
- * This is needed if one request both updates a service and removes one of its dependencies. A
- * service that was already waiting for that dependency keeps waiting.
+ * `before` and `after` are the cluster states before and after the request.
  */
 export function forgetRemoved(before: View, after: View): readonly Put<'services'>[] {
   return [...after.services.list()].filter(isWaiting).flatMap((service) => {

@@ -161,8 +161,8 @@ test('a config that is created again with another name frees its old name', () =
   const follower = new Follower()
   const named = (id: string, name: string) => config({ id, spec: { annotations: { name } } })
   follower.change({ kind: 'create', table: 'configs', object: named('a', 'app') })
-  // Simulates a config that appears to be renamed. This happens when one Raft log entry removes a
-  // config and creates another with the same ID.
+  // If one Raft log entry removes a config and reuses its ID, the store reports a single update
+  // with a new name.
   follower.change({ kind: 'update', table: 'configs', object: named('a', 'page') })
   follower.change({ kind: 'create', table: 'configs', object: named('b', 'app') })
 

@@ -22,9 +22,8 @@ const EVENT_BYTES_MAX: number = 8 * 2 ** 20
 /** The measured memory overhead of one event, excluding its strings, in bytes. */
 const EVENT_BASE_BYTES = 450
 /**
- * One change in a Raft log entry can cause several events, so each change reserves this many event
- * IDs. The first ID is for the event about the changed object. A task uses the remaining IDs for
- * events about its container.
+ * The number of event IDs reserved for each change to an object. The first ID is for the event
+ * about the object. If the object is a task, the other IDs are for events about its container.
  */
 const IDS_PER_CHANGE = 8
 
@@ -61,9 +60,9 @@ export class EventLog {
   readonly #events: Deque<StoredEvent>
   #bytes = 0
   /**
-   * The sequence number of the oldest event in memory. Events are numbered from 0. The numbering
-   * also skips one number whenever this manager catches up from a Raft snapshot. That number stands
-   * for all the events that the manager missed.
+   * The sequence number of the oldest event in memory. Events are numbered from 0. When this
+   * manager catches up from a Raft snapshot, it misses events. It then skips one number to mark the
+   * gap.
    */
   #first = 0
   #missing: EventId = { epoch: 0, index: 0, position: 0 }
@@ -97,10 +96,9 @@ export class EventLog {
   }
 
   /**
-   * Returns the sequence number from which to replay events to a reconnecting client. `after` is
-   * the last event that the client saw. The replay always starts at the oldest event in memory, so
-   * the caller must skip the events up to `after`. Returns -1 if an event that the client missed is
-   * no longer in memory.
+   * Checks that all events after the event `after` are still in memory, for a client that
+   * reconnects. If so, returns the sequence number of the oldest event in memory, and the caller
+   * must skip the events up to `after`. Otherwise returns -1.
    */
   find(after: EventId): number {
     const isKnown = after.epoch >= this.#epoch && compareEventIds(after, this.#missing) >= 0

@@ -116,8 +116,8 @@ export class EventTranslator {
   ): SwarmEvent | undefined {
     const key = keyOf(telling.type, step.is ?? step.was)
     const before = keyOf(telling.type, step.was)
-    // One Raft log entry can remove an object and reuse its ID under a different name. In that
-    // case, forget the old name.
+    // `#newest` maps each name to an ID. If this ID now has a different name, drop the old name's
+    // entry.
     if (before !== key && this.#newest.get(before) === step.id) this.#newest.delete(before)
     const newest = this.#newest.get(key)
     if (step.is !== undefined) this.#newest.set(key, step.id)

@@ -32,8 +32,8 @@ export type Attributes = Readonly<Record<string, string>>
 export type ContainerActions = {
   readonly id: string
   /**
-   * The names of the container's events, always in this order: `create`, `start`, `health_status:
-   * healthy`, `die`, `destroy`.
+   * The events that one task change caused for its container, in order, such as `create` and
+   * `start`.
    */
   readonly actions: readonly string[]
 }

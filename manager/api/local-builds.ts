@@ -30,7 +30,7 @@ export interface LocalBuilds {
 export type ClientFolder = (wanted: WantedFiles) => Promise<void>
 
 export type WantedFiles = {
-  /** The destination folder on this node. Files that are already in it are not copied again. */
+  /** The destination folder on this node. Files already in it are not copied again. */
   readonly root: string
   /** The files to copy, as relative paths or patterns. An empty path means the whole folder. */
   readonly paths: readonly string[]
@@ -45,7 +45,7 @@ export type NamedContext =
 /** Additional build inputs. Only BuildKit clients such as buildx can provide them. */
 export type BuildxInputs = {
   /**
-   * The folder containing the Dockerfile. Undefined if the Dockerfile is part of the build context.
+   * The client folder that supplies the Dockerfile. If undefined, the build context supplies it.
    */
   readonly dockerfileFolder: ClientFolder | undefined
   /** The contexts given with `--build-context`, keyed by name. */

@@ -180,9 +180,8 @@ function checkOptions({ options, ipv6 }: NetworkSpec): void {
 }
 
 /**
- * Validates the subnets of a network. It may have at most one IPv4 and one IPv6 subnet. A task gets
- * the address at the same offset in both, so the IPv6 subnet must be at least as large as the IPv4
- * one.
+ * Validates the subnets of a network: at most one IPv4 and one IPv6 subnet. A task with the nth
+ * IPv4 address also gets the nth IPv6 address, so the IPv6 subnet must not be the smaller one.
  */
 function checkIpam(view: View, { ipam, ipv6 }: NetworkSpec): void {
   const subnets = ipam.map((config) => ({ config, subnet: checkIpamConfig(config) }))

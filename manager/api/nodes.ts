@@ -48,8 +48,8 @@ export const handleNodeUpdate: Handle<NodeUpdate> = (view, request, context) => 
 }
 
 /**
- * Returns the cluster time at which a node's drain must end, or 0 if the node is not being drained.
- * A drain in progress keeps its end time, unless the request changes the drain's time limit.
+ * Returns the deadline for moving all tasks off a draining node, on the cluster's clock, or 0 if
+ * the node is not draining. An ongoing drain keeps its deadline unless `spec` sets a new limit.
  */
 function getDrainUntilMs(node: Node, spec: NodeSpec, now: number): number {
   if (spec.availability !== 'drain') return 0
@@ -92,8 +92,8 @@ function getNode(view: View, id: string): Node {
 }
 
 /**
- * Throws if the cluster would lack a quorum of reachable managers without this node. Managers that
- * are already being demoted do not count.
+ * Throws unless a majority of the remaining managers is reachable. The remaining managers exclude
+ * this node and any being demoted.
  */
 function requireQuorum(view: View, node: Node, context: HandlerContext): void {
   const others = [...view.nodes.by('manager', 'manager')].filter(

@@ -1,5 +1,5 @@
 /**
- * Explains to users why a pending task cannot be scheduled. The scheduler stores only the kind of
+ * Explains to users why a pending task cannot be scheduled. The scheduler stores only a general
  * reason, such as insufficient memory. This file adds the details:
  * - the requested and free resources
  * - the service with the largest reservation
@@ -27,8 +27,8 @@ export class PendingTasks {
   readonly #view: View
   readonly #reservations = new Map<string, readonly Reservation[]>()
   /**
-   * A cache of explanations for pending tasks. Tasks with the same service spec version share an
-   * entry, because they are pending for the same reasons.
+   * Caches the texts that explain why tasks are pending. Tasks from the same version of a service
+   * share an entry, because their reasons are the same.
    */
   readonly #known = new Map<string, string>()
 

@@ -14,11 +14,11 @@ import type { View } from '../store/view.ts'
 export type Copy = RegistryAuthCopy & { readonly image: string }
 
 /**
- * Replaces outdated registry credentials in services. The request lists the outdated credentials.
- * If a service's credentials have changed since that list was made, they are left alone.
+ * Replaces outdated registry credentials in services. The caller passes the new credentials and a
+ * list of the outdated ones. A service whose credentials are not on that list is left alone.
  *
- * The replacement does not count as a service update. It does not disturb running tasks, updates or
- * jobs, and the service can still be rolled back to its previous spec.
+ * The replacement is not a service update. It does not disturb running tasks, updates or jobs, and
+ * the service can still be rolled back to its previous spec.
  */
 export const handleRegistryAuthRenew: Handle<RegistryAuthRenew> = (
   view,

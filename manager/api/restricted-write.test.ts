@@ -149,9 +149,8 @@ describe('a deploy token', () => {
       await shop('POST /tsswarm/v1/stacks/blog/rollback'),
       await shop('DELETE /tsswarm/v1/stacks/blog'),
       await shop('POST /tsswarm/v1/stacks/shop', foreignKey('other data')),
-      // This deployment contains a correct guess of another stack's secret data. It must be refused
-      // in the same way as a wrong guess. Otherwise, a caller could use the replies to test
-      // guesses.
+      // This request correctly guesses the data of another stack's secret. It must get the same
+      // refusal as a wrong guess, or a caller could use the replies to test guesses.
       await shop('POST /tsswarm/v1/stacks/shop', foreignKey('data of blog')),
       await shop('POST /networks/create', { ...inStack('shop', 'x'), Driver: 'bridge' }),
     ]

@@ -189,9 +189,9 @@ function checkService(write: Write, was: Service | undefined, is: Service | unde
 }
 
 /**
- * Returns whether the change only restarts a service that has dependencies. Such a change is exempt
- * from the access check on the service. Otherwise, a user could not update a service if that
- * triggers the restart of another user's dependent service.
+ * Returns whether the change only restarts a dependent service. Updating service A can
+ * automatically restart a service B that depends on A. The restart skips the access check, so that
+ * the user who updates A needs no access to B.
  */
 function isDependentRestart(was: ServiceSpec, is: ServiceSpec): boolean {
   const task = is.task && { ...is.task, forceUpdate: was.task?.forceUpdate ?? 0 }
@@ -273,9 +273,9 @@ function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated 
 }
 
 function checkRevision(caller: ApiCaller, stack: Stack | undefined): void {
-  // A revision without services is a tombstone that stores the last revision number of a removed
-  // stack. Removing any stack can delete the oldest tombstones, even those of stacks outside the
-  // caller's scope. Tombstones are therefore exempt from the scope check.
+  // A stack revision without services is a tombstone for a removed stack. Removing a stack can
+  // evict the oldest tombstones, even those of other users. Skip the access check for tombstones,
+  // or it would refuse that removal.
   if (stack === undefined || stack.services.length === 0 || isStackInScope(caller, stack)) return
   throw newDenial(caller, `may not change stack ${stack.name}`)
 }
@@ -296,9 +296,9 @@ function checkCluster(caller: ApiCaller, was: Cluster | undefined, is: Cluster |
 }
 
 /**
- * Refuses a deployment that includes a secret or config outside the caller's scope, even if the
- * deployment leaves the data unchanged. Otherwise, a caller could discover a secret's data by
- * deploying guesses until one is accepted as unchanged.
+ * Refuses a deployment that includes another user's secret or config, even with unchanged contents.
+ * Otherwise, a caller could discover a secret by deploying guesses until one is accepted as
+ * unchanged.
  */
 function checkUnchanged(write: Write, { kind, id, action }: ObjectChange): void {
   if (action !== 'none' || (kind !== 'secret' && kind !== 'config')) return

@@ -67,8 +67,8 @@ export type RpcHost = {
   readonly command: (nodeId: string, command: AgentCommand, hops: number) => Promise<boolean>
   readonly digest: (index: number) => Promise<Uint8Array>
   /**
-   * Records a probe from the manager `raftId`. Managers probe each other periodically, so that each
-   * one knows that it is reachable.
+   * Records a periodic probe from the manager `raftId`. The probe proves that the sender can reach
+   * this manager.
    */
   readonly probed: (raftId: number) => void
   readonly session: (
@@ -240,12 +240,11 @@ export async function renewCertificateOf(
 }
 
 /**
- * Rejects another manager's periodic probe if that manager's certificate has expired by the local
- * clock. Managers renew their certificates before they expire, so the local clock is probably
- * wrong.
+ * Rejects another manager's periodic probe if the local clock says that the sender's certificate
+ * has expired. Managers renew their certificates early, so the local clock is probably wrong.
  *
- * With a wrong clock, the local manager refuses new connections and should not lead. If it rejects
- * enough probes, it considers itself unreachable and gives up leadership.
+ * With a wrong clock, the local manager should not lead. By rejecting probes it disqualifies
+ * itself, because a leader must accept probes from a quorum.
  */
 function refuseExpired(host: RpcHost, { certificate }: CallContext): void {
   if (certificate === undefined) return
@@ -265,8 +264,8 @@ type Issue = {
 }
 
 /**
- * Signs a certificate on this manager. The leader must then approve the request and record the
- * certificate. This function returns the certificate only after that.
+ * Signs a certificate on this manager, and asks the leader to approve and record it. The
+ * certificate is handed out only if the leader approves.
  */
 async function issue(host: RpcHost, csrPem: string, wanted: Issue): Promise<CertificateReply> {
   const view = host.view()

@@ -16,8 +16,8 @@ type Readers = { readonly [K in TableName]: (caller: ApiCaller, object: Tables[K
 const NO_LABELS: ReadonlyMap<string, string> = new Map()
 
 const MAY_READ: Readers = {
-  // Every caller is allowed to read the cluster object, because the API needs the cluster's version
-  // and settings to serve any caller's requests.
+  // Let every caller read the cluster object, because the API needs the cluster's version and
+  // settings to serve that caller's requests.
   clusters: () => true,
   nodes: (caller) => may(caller, 'node:read'),
   services: (caller, { spec }) => may(caller, 'service:read', labelsOf(spec)),

@@ -128,9 +128,9 @@ export function putVersion(
 }
 
 /**
- * Stores the data as a new version of a secret or config, and switches all services that use it to
- * the new version. This is done even if the data is unchanged, because a rollback may have left
- * some services on an older version.
+ * Stores the data as the newest version of a secret or config, and switches all services that use
+ * the object to that version. Services are switched even if the data is unchanged, because a
+ * rollback can leave some on older data.
  */
 function replace(
   view: View,
@@ -150,9 +150,9 @@ function replace(
 }
 
 /**
- * Makes `spec` the newest version of a secret or config. Returns the change to store, and the
- * version. If an older version has the same data, that version is reused and keeps its ID. Services
- * that already use that version, for example after a rollback, then do not have to restart.
+ * Makes `spec` the newest version of a secret or config. Returns the state change and the resulting
+ * object. If an older version has the same data, that version is reused and keeps its ID. Services
+ * that already use it, for example after a rollback, then do not have to restart.
  */
 function newVersion(
   kind: Kind,

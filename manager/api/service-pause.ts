@@ -1,6 +1,6 @@
 /**
  * Pauses or resumes a service update or rollback at the user's request. Only the update status
- * changes, so the service can still be rolled back to its previous spec.
+ * changes. The previous spec, which a rollback needs, is kept.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { ServicePause } from '../../proto/gen/control.ts'
@@ -33,9 +33,8 @@ function pause(status: UpdateStatus): UpdateStatus {
 }
 
 /**
- * Returns the status that marks a paused update or rollback as running again. The list of failed
- * tasks is kept and still counts toward `maxFailureRatio`. The next failure might therefore cause
- * another pause.
+ * Returns the new status for resuming an update or rollback. The list of failed tasks is kept and
+ * still counts toward `maxFailureRatio`. The next failure might therefore cause another pause.
  */
 function resume(status: UpdateStatus): UpdateStatus {
   return isRollback(status)

@@ -94,8 +94,8 @@ export const createService: Handle<ServiceCreate> = (view, request, { random, wa
 }
 
 /**
- * Stores a new spec for the service, and keeps the old one for rollback. A rollback swaps the two
- * specs, and is marked as user-requested in the service's update status.
+ * Stores a new spec for the service, and keeps the old one for rollback. If the user requests a
+ * rollback instead, swaps the current and the previous spec.
  */
 export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, context) => {
   const service = getService(view, request.id)
@@ -107,8 +107,8 @@ export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, contex
 }
 
 /**
- * Takes changes to the cluster state, and adds the updates that restart services whose dependencies
- * changed. Returns the combined list. Throws if the services' dependencies form a cycle.
+ * Returns `changes` plus the restarts that they trigger: a service can be set to restart when a
+ * service that it depends on is updated. Throws if the dependencies form a cycle.
  */
 export function withDependents(view: View, changes: readonly Change[]): readonly Change[] {
   const draft = new Draft(view)
@@ -129,10 +129,7 @@ export function changeSpec(
     readonly service: Service
     readonly spec: ServiceSpec
     readonly registryAuthFrom?: number
-    /**
-     * By default, every update reruns a job. If this is true, the job reruns only if its spec
-     * changes.
-     */
+    /** If true, an update reruns a job only if the spec changes. By default, every update does. */
     readonly keepsJob?: boolean
   },
   context: HandlerContext,
@@ -149,9 +146,9 @@ export function changeSpec(
   const isOfStack = findStackName(service) !== undefined
   const spec = isOfStack ? keepEquivalent(before, complete) : complete
   if (isEqual(spec, before) && isSettled(service, keepsJob)) return []
-  // With `keepsJob`, a job does not rerun if only its registry credentials or its build label
-  // changed. That label identifies the image's source files, which can change without changing the
-  // image. The new values are still stored.
+  // If `keepsJob` is set, do not rerun a job just for new registry credentials or a new
+  // `tsswarm.build` label. That label only records which source files the image was built from. The
+  // new values are still stored.
   const isSameJob = keepsJob && isSameSpec(withoutBuild(spec), withoutBuild(before))
   const jobStatus = isSameJob
     ? service.jobStatus
@@ -165,9 +162,9 @@ export function changeSpec(
  * Returns whether a request that leaves the spec unchanged can be ignored. Such a request is
  * ignored unless it resumes a paused rolling update or reruns a job.
  *
- * These requests are common, because `docker stack deploy` resends all services of a stack. Storing
- * the unchanged spec would overwrite the previous spec, which is needed for a rollback. It would
- * also disrupt a rolling update in progress.
+ * Unchanged specs are common, because `docker stack deploy` resends all services of a stack.
+ * Storing one would overwrite the previous spec, which is needed for a rollback. It would also
+ * disrupt a rolling update in progress.
  */
 function isSettled({ updateStatus, jobStatus }: Service, keepsJob: boolean): boolean {
   const isPaused = updateStatus?.state === 'paused' || updateStatus?.state === 'rollback-paused'
@@ -291,8 +288,8 @@ function nextJobStatus(
 /**
  * Removes a service. Its tasks are removed later, once their containers have stopped.
  *
- * If it is the last service of a stack, the stack's revisions are deleted too. This is necessary
- * because Docker clients remove a stack only by removing its services one by one.
+ * Removing a stack's last service also deletes the stack's deployment history. Docker clients never
+ * send a request to remove the stack itself.
  */
 export const handleServiceRemove: Handle<ServiceRemove> = (view, { id }) => {
   const stack = findStackName(getService(view, id))

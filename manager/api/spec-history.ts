@@ -15,8 +15,8 @@ type PastSpec = {
   readonly id: string
   readonly spec: ServiceSpec
   /**
-   * The service's version number (`meta.version`) just before this spec was replaced. Earlier
-   * versions might have had the same spec.
+   * The last service version (`meta.version`) that had this spec. It is not necessarily the first
+   * version that had it.
    */
   readonly from: number
   /** The service version (`meta.version`) at which this spec was replaced. */
@@ -31,8 +31,8 @@ export class SpecHistory {
   readonly #pastSpecs: PastSpec[] = []
   #bytes = 0
   /**
-   * The history is complete from this version of the cluster state onward. Earlier spec changes
-   * might be missing.
+   * The cluster state version from which on all spec changes are recorded. Earlier changes might be
+   * missing.
    */
   #begin = Number.POSITIVE_INFINITY
 

@@ -64,9 +64,9 @@ export function addRevision(draft: Draft, name: string, random: Random): void {
  * current registry credentials, which may have been renewed. Services that must be recreated get
  * the credentials stored in the revision.
  *
- * A rollback must not start jobs. The result therefore omits the jobs that deploying would start:
- * - jobs that no longer exist
- * - jobs that have changed since the revision and are still waiting for their dependencies
+ * A rollback must not start jobs, so the result omits:
+ * - removed jobs, which would run when recreated
+ * - changed jobs that are still waiting for their dependencies, because a rollback ends the wait
  */
 export function listFormerSpecs(view: View, { services }: Stack): readonly ServiceSpec[] {
   return services.flatMap((spec) => {
@@ -78,11 +78,11 @@ export function listFormerSpecs(view: View, { services }: Stack): readonly Servi
 }
 
 /**
- * Completes a stack rollback. `before` is the state before the rollback.
+ * Completes a stack rollback. `before` is the state prior to the rollback.
  *
- * Services start without waiting for their dependencies, because this combination of service
- * versions has run before. Jobs get their old settings back but do not rerun. A job might be a
- * database migration, and rerunning an older version of it would be unsafe.
+ * Services start without waiting for their dependencies, because the restored versions have already
+ * run together. Jobs get their old settings back but do not rerun. A job might be a database
+ * migration, and rerunning an older version of it would be unsafe.
  */
 export function finishRollback(before: View, draft: Draft, name: string): void {
   for (const service of listStackServices(draft.view, name)) {

@@ -237,8 +237,8 @@ describe('handleStackDeploy()', () => {
     deploy(store, [web('v2')])
     expect(find(store, 'web').waitsFor).toEqual(['db'])
 
-    // `v2` never started, because it was waiting for `db`. After the next deployment, the rollback
-    // target must therefore still be `v1`.
+    // A spec that never started is no rollback target. Image `v2` is still waiting for `db`, so the
+    // target must remain image `v1`.
     deploy(store, [web('v3')])
     expect(find(store, 'web').previousSpec?.task?.container?.image).toBe('v1')
   })

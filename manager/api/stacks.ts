@@ -80,8 +80,8 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
  * Runs at the end of a deployment. Throws if the dependencies between services form a cycle.
  * Restarts each service that is configured to restart when one of its dependencies changes.
  *
- * `view` is the state before the deployment. `outcomes` tells the user what happened to each
- * object. Returns that list with the restarted services added.
+ * Returns `outcomes`, the list of results shown to the user, with the restarted services added.
+ * `view` is the state before the deployment.
  */
 function applyDependencies(
   view: View,
@@ -280,10 +280,7 @@ type FileObject = { readonly id: string; readonly spec: SecretSpec }
 type DeployedFile = {
   readonly kind: FileKind
   readonly object: FileObject
-  /**
-   * True if the deployment switched an existing secret or config to a different version of its
-   * data.
-   */
+  /** True if the deployment replaced an existing secret or config with one that has other data. */
   readonly isReplaced: boolean
   readonly outcome: ObjectChange
 }
@@ -296,8 +293,7 @@ function deployFile(
   const [known] = listVersions(draft.view, kind, nameOf(spec)).slice(-1)
   const labels = known?.spec?.annotations?.labels
   // True if a secret or config with this name already exists outside this stack. That object gets
-  // the new data but keeps its labels. It must not get this stack's label, because removing the
-  // stack would then delete it.
+  // the new data but keeps its labels, so that removing this stack does not delete it.
   const isForeign =
     labels !== undefined && labels.get(STACK_LABEL) !== spec.annotations?.labels.get(STACK_LABEL)
   const owned = isForeign ? { ...spec, annotations: { name: nameOf(spec), labels } } : spec
@@ -376,9 +372,9 @@ function deployServices(
 }
 
 /**
- * Returns a copy of the service without the published ports that the user chose. The port conflict
- * check uses this copy, so that a deployment can move such a port to another service. Automatically
- * assigned ports are kept, because they never move between services.
+ * Returns a copy of an existing service without the published ports that the user chose. In the
+ * port conflict check, these ports then look free, so a deployment can give them to another
+ * service. Automatically assigned ports are kept, because they never move.
  */
 function withoutPorts(service: Service): Service {
   const { spec } = service

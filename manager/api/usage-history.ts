@@ -29,10 +29,7 @@ export type Load = {
 export type Subject = { readonly kind: 'node' | 'service'; readonly id: string }
 
 export type Point = {
-  /**
-   * Each data point covers one time interval. This is how long ago that interval began, in
-   * milliseconds.
-   */
+  /** The time since the start of the interval that this data point covers, in milliseconds. */
   readonly ageMs: number
   /** The mean usage in the interval. Undefined if nothing was reported. */
   readonly load: Load | undefined
@@ -48,7 +45,7 @@ export class UsageHistory {
   readonly #reports = new Map<string, Report>()
   readonly #series = { node: new Map<string, Series>(), service: new Map<string, Series>() }
 
-  /** Replaces the current usage of a node. The next call of `sample` adds it to the history. */
+  /** Stores a node's latest CPU and memory reading. `sample` later adds it to the history. */
   report(nodeId: string, usage: NodeUsage, nowMs: number): void {
     this.#reports.set(nodeId, { usage, atMs: nowMs })
   }
@@ -123,8 +120,8 @@ class RingBuffer {
   readonly #cpu = new Float32Array(POINTS).fill(Number.NaN)
   readonly #memory = new Float32Array(POINTS).fill(Number.NaN)
   /**
-   * Time intervals are numbered by dividing the time by `#stepMs`. `#latest` is the number of the
-   * most recent interval with a usage sample. `#samples` counts the samples in that interval.
+   * The index of the most recent interval that has a usage sample. An interval's index is its start
+   * time divided by its length. The next field counts that interval's samples.
    */
   #latest = -1
   #samples = 0

@@ -1,7 +1,6 @@
 /**
- * Checks container options that depend on the host: additional host names, DNS servers, groups,
- * sysctls, ulimits, OOM scores and seccomp profiles. The error messages are those of Docker and
- * runc.
+ * Validates these container options: extra /etc/hosts entries, DNS servers, groups, sysctls,
+ * ulimits, OOM scores and seccomp profiles. The error messages are those of Docker and runc.
  */
 import { findAddress } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'

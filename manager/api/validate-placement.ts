@@ -13,7 +13,7 @@ import { nameKey } from '../store/schema.ts'
 
 /**
  * The maximum number of placement preferences. Each preference splits the nodes into smaller
- * groups. In practice, eight preferences leave groups that are too small to split further.
+ * groups, so more would rarely have any effect.
  */
 const PREFERENCES_MAX = 8
 const AFFINITIES_MAX = 32

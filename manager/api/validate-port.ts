@@ -1,8 +1,10 @@
 /**
- * Validates the published ports of services (docs/networking.md): port numbers, addresses, and
- * whether tasks can see the client's address. For IPv4, the node's kernel forwards packets to
- * tasks, which preserves the client's address. For IPv6 and loopback addresses, the daemon proxies
- * each connection. The proxy supports only TCP and UDP, and hides the client's address from tasks.
+ * Validates the published ports of services (docs/networking.md).
+ *
+ * For IPv4, the node's kernel forwards packets to tasks, which preserves the client's address. For
+ * IPv6 and loopback addresses, the daemon proxies each connection. The proxy supports only TCP and
+ * UDP, and hides the client's address. A proxied port that needs more than the proxy offers is
+ * refused.
  */
 
 import { defined } from '../../lib/assert.ts'

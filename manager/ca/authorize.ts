@@ -20,12 +20,12 @@ export function isRemovalRefusal(error: unknown): boolean {
 }
 
 /**
- * Returns the ID and role of the calling node. `claims` holds the contents of its certificate,
- * which TLS has already verified. Throws SwarmError 'permission-denied' if the node may not call
+ * Returns the ID and role of the calling node. `claims` holds its certificate's contents, which TLS
+ * has already verified. Throws SwarmError 'permission-denied' if the node is not allowed to call
  * the method.
  *
- * The certificate's validity period is deliberately not checked here, so connected nodes can keep
- * using a manager whose clock has jumped. Expiry is enforced by closing the connection instead
+ * Expiry is deliberately not checked here, so that a jump of the manager's clock does not lock out
+ * connected nodes. Instead, a timer set at connect time closes the connection at expiry
  * (`node/manager/listener.ts`).
  */
 export function authorize(
@@ -66,12 +66,12 @@ export function findRole(
 }
 
 /**
- * Returns a wall-clock cutoff time, in milliseconds. The node's manager certificates are refused if
- * they expire at or before the cutoff. The cutoff depends on the node:
+ * Returns a wall-clock cutoff, in milliseconds. A certificate that gives this node the manager role
+ * is refused if it expires at or before the cutoff. The cutoff depends on the node:
  * - Still a manager, or unknown: 0, which refuses none.
  * - Removed: the maximum value, which refuses all.
- * - Demoted: the latest expiry on record for the node. This lets newer certificates through, in
- *   case `view` is stale and the node was promoted again.
+ * - Demoted: the furthest expiry of its known certificates. A certificate issued later passes, in
+ *   case the node was promoted again.
  */
 export function barredUntilMs(view: View, nodeId: string): number {
   const [cluster] = view.clusters.list()

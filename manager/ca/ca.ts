@@ -206,9 +206,9 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
     ...node,
     certificateRole: role,
     certificatePem,
-    // Record the latest expiry among all of the node's certificates, because the managers do not
-    // know which one the node uses. If the node is removed, it must stay on the revocation list at
-    // least until that time.
+    // Keep the furthest expiry time of all the node's certificates, because the managers do not
+    // know which one the node uses. If the node is removed, it must stay on the revocation list
+    // until that time.
     certificateExpiresMs: Math.max(node.certificateExpiresMs, expiresMs),
   }
   return { changes: [{ kind: 'update', table: 'nodes', object: renewed }], reply: { id: nodeId } }
@@ -218,9 +218,9 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
  * Returns whether the root CA with this digest is allowed to sign a new certificate. During a root
  * rotation, a lagging manager might still sign with the old root.
  *
- * A rotation asks each node only once to renew its certificate. A renewal must therefore use the
- * new root, or the rotation would never finish. A joining node can use the old root, because it has
- * not been asked yet.
+ * The old root is refused for renewals. A rotation asks each node only once to renew, so such a
+ * renewal would stall the rotation. The old root is allowed for a joining node, which will be asked
+ * to renew later.
  */
 function maySign(root: RootCa, digest: string, isJoin: boolean): boolean {
   return digest === signingRoot(root).digest || (isJoin && digest === root.digest)

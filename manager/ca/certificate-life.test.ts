@@ -77,10 +77,11 @@ test.each([
 
 describe('Offers', () => {
   /**
-   * Offers a node a series of certificates, as if they came from different managers. Returns a
-   * pair. The first item says, for each certificate, whether the node can stop asking further
-   * managers. The second item is the valid offer that expires last, or undefined if no offer
-   * improves on the node's current certificate.
+   * Simulates a renewal in which several managers each return a certificate. The result has two
+   * items:
+   * - for each certificate, whether it is good enough to end the renewal
+   * - the valid certificate that expires last, or undefined if none is better than the node's
+   *   current one
    */
   function offered(
     held: CertificateClaims,

@@ -15,8 +15,8 @@ import type { CertificateClaims } from './signer.ts'
 export const NODE_CERT_EXPIRY_MS: number = 90 * DAY_MS
 /**
  * Certificates are backdated by ten years, so that they are valid immediately even if the signing
- * manager's clock is ahead. This matters most for a joining node. Without a valid first
- * certificate, the node could not even connect to request another one.
+ * manager's clock is ahead. This matters most for a node's first certificate. Once the node has
+ * joined, it needs a valid certificate to request another one.
  */
 export const BACKDATE_MS: number = 3_650 * DAY_MS
 
@@ -41,9 +41,9 @@ export function renewalMs(life: Validity, fraction: number): number {
 /** Returns the time from a certificate's signing to its expiry. */
 export function getLifetimeMs({ notBeforeMs, notAfterMs }: Validity): number {
   const datedBackMs = notBeforeMs + BACKDATE_MS
-  // A certificate's `notBefore` date is normally ten years before the signing, so add ten years to
-  // get the signing time. An external CA might not backdate its certificates, though. If the
-  // certificate is valid for ten years or less in total, take `notBefore` as the signing time.
+  // Estimate the signing time. Managers backdate `notBefore` by ten years to tolerate clock skew,
+  // so add ten years. If the result is not before the expiry, the certificate was not backdated, as
+  // with some external CAs. Then use `notBefore` itself.
   return notAfterMs - (datedBackMs < notAfterMs ? datedBackMs : notBeforeMs)
 }
 
@@ -60,17 +60,17 @@ export class Offers<T> {
   #best: { readonly offer: T; readonly notAfterMs: number } | undefined
 
   /**
-   * `held` describes the node's current certificate. A new certificate from a manager replaces the
-   * current one only if the new one expires later or has a different role.
+   * Starts a renewal of the node's current certificate, `held`. Only a certificate that expires
+   * later or has a different role can replace it.
    */
   constructor(held: CertificateClaims) {
     this.#held = held
   }
 
   /**
-   * Records a certificate that a manager has issued for the node's renewal. Returns true if the
-   * certificate is valid and not yet due for renewal, so the node can stop asking managers.
-   * `wallMs` is the current time on the node.
+   * Records a certificate that a manager issued during a renewal. Returns true if the node need not
+   * try another manager: at the node's time `wallMs`, the certificate is valid and not close to
+   * expiry.
    */
   add(offer: T, claims: CertificateClaims, wallMs: number): boolean {
     if (!isValidAt(claims, wallMs)) return false
@@ -81,8 +81,8 @@ export class Offers<T> {
   }
 
   /**
-   * The certificate that the node should switch to: the valid offer that expires last. Undefined if
-   * no offer changes the node's role or outlasts its current certificate.
+   * The best certificate that the managers have offered for this renewal. Undefined if the node
+   * should keep its current certificate.
    */
   get best(): T | undefined {
     return this.#best?.offer

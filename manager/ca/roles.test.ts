@@ -1,6 +1,6 @@
 /**
- * Tests that demoted and removed managers must leave the Raft group. Also tests that `Node.member`
- * in the cluster state follows the group's membership.
+ * A demoted or removed manager must leave the Raft group, and `Node.member` must match the Raft
+ * membership. This file tests both rules.
  */
 import { expect, test } from 'vitest'
 import type { Node } from '../../proto/gen/objects.ts'

@@ -1,8 +1,8 @@
 /**
  * Reconciles the Raft group's membership with the roles that users set for the nodes
- * (`Node.spec.role`). It finds the members that must leave the group. It also keeps `Node.member`
- * up to date, which records a node's Raft membership in the cluster state. Promotions are not
- * handled here: a new manager first gets its certificate and then asks to join the group itself.
+ * (`Node.spec.role`). This file finds the members that must leave the group. It also copies each
+ * node's Raft membership into `Node.member` in the cluster state. Promotions are not handled here:
+ * a new manager gets its certificate and then sends its own join request.
  */
 import type { Node } from '../../proto/gen/objects.ts'
 import type { Member } from '../../proto/gen/types.ts'
@@ -26,8 +26,8 @@ export function planRoles(view: View, members: readonly Member[]): RolePlan {
   const memberOf = new Map(members.map((member) => [member.nodeId, member]))
   for (const member of members)
     if (view.nodes.get(member.nodeId)?.spec?.role !== 'manager') leaving.push(member.raftId)
-  // Loop over nodes, not over Raft members. While a manager's Raft membership is being replaced,
-  // two members belong to the same node. They would keep overwriting each other in `Node.member`.
+  // Copy each node's Raft membership to `Node.member`. A node that rejoins under a new Raft ID
+  // briefly has two memberships, and only one of them is copied.
   const nodes = new Map([...view.nodes.by('manager', 'manager')].map((node) => [node.id, node]))
   for (const { nodeId } of members) {
     const node = view.nodes.get(nodeId)

@@ -11,7 +11,7 @@ import type { MainEvent } from './consensus-interface.ts'
 
 /**
  * The minimum interval between deliveries of committed entries to a follower's main thread, in
- * milliseconds. Any other event is delivered immediately and flushes the pending entries.
+ * milliseconds. Entries go out earlier if another kind of Raft event follows them.
  */
 const HOLD_MS = 10
 
@@ -21,8 +21,8 @@ export class CommitNotifier {
   #notifiedMs = Number.NEGATIVE_INFINITY
 
   /**
-   * Queues events for the main thread. If delivery is due, returns all queued events in order.
-   * Otherwise returns an empty list.
+   * Queues events for the main thread. Returns all queued events in order if delivery is due, or
+   * else an empty list.
    */
   add(
     events: readonly MainEvent[],

@@ -55,7 +55,7 @@ export class Compaction {
   }
 
   /**
-   * Records that the main thread answered the snapshot request. Call this even if the snapshot is
+   * Ends the pending request to the main thread for a snapshot. Call this even if the snapshot is
    * discarded.
    */
   answered(): void {

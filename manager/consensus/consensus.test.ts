@@ -296,9 +296,9 @@ test('a leader that the others cannot call hands over to one that they can call'
   const soon = group.peers.filter((peer) => !peer.isCut).map(roleOf)
   group.tick(200)
 
-  // The leader is cut off, and both other managers have unreachable control ports. Such managers
-  // delay their elections, to give a reachable manager the chance to win. Eventually one of the two
-  // must become the leader anyway.
+  // The leader is cut off. The other two managers can exchange Raft messages, but their control
+  // (RPC) ports are unreachable. Such managers delay their elections, so that a healthy one can
+  // win. One must still win eventually.
   expect(soon).toEqual(['follower', 'follower'])
   expect([leader, next]).toContain(group.leader())
 })
@@ -477,9 +477,9 @@ test('a node that is added twice at the same time ends up as one member', () => 
 })
 
 test('a learner that was replaced by another member of its node forgets its leader', () => {
-  // Node 4 joins again under a new Raft ID, which removes its old learner from the group. The old
-  // learner must forget its leader. A learner starts no elections, so it would otherwise wait for
-  // that leader forever.
+  // Node 4 rejoins under a new Raft ID, so its old ID, a learner, is removed. The process with the
+  // old ID still runs and must forget its leader. A learner starts no elections, so it would
+  // otherwise wait forever.
   const group = new Group([1, 2, 3])
   const leader = group.leader()
   const replaced = group.add(4)
@@ -679,8 +679,7 @@ test('a single manager answers no read before it has committed an entry in its t
     for (const event of ready.events) if (event.kind === 'read-ready') indexes.push(event.index)
     const sequence = ready.persist.at(-1)?.sequence
     if (sequence !== undefined) consensus.step({ kind: 'persisted', sequence })
-    // Keep requesting reads until Raft confirms one, so that a read arrives at every stage of the
-    // startup.
+    // Request a new read at each step of Raft's startup, until Raft confirms one.
     if (indexes.length === 0) consensus.step({ kind: 'read-index', id: 2 })
   }
 

@@ -57,20 +57,20 @@ import { StorageQueue } from './storage-queue.ts'
 import { findPromotable, findSuccessor, type LeaderState } from './succession.ts'
 
 /**
- * The maximum election timeout, in ticks, once the leader's connection has closed. The leader has
- * probably failed, so each follower waits only a short random time before starting an election.
+ * If a follower's connection to the leader closes, the leader has probably failed. The follower
+ * then starts an election after a random delay of at most this many ticks.
  */
 const ELECTION_TICKS_AFTER_CLOSE = 3
 /** A learner forgets its leader after this many ticks without a message from the leader. */
 const LEARNER_TIMEOUT_TICKS = 5 * ELECTION_TICKS
 /**
- * A manager normally starts no election while the other managers cannot connect to its control port
- * (2377 by default). This rule is waived after this many ticks without a leader (5 s).
+ * The number of ticks (5 s) without a leader after which a manager starts elections even if the
+ * other managers cannot reach its control port (2377 by default).
  */
 const LEADERLESS_TICKS = 100
 /**
- * If the other managers cannot reach the leader's control port, the leader asks each of them once
- * to take over. If none has done so after this many ticks (30 s), it asks again.
+ * The number of ticks between rounds of leadership transfer attempts, 30 s in total. A leader makes
+ * these attempts while other managers cannot reach its RPC port.
  */
 const TRANSFER_RETRY_TICKS = 600
 
@@ -131,9 +131,9 @@ export class Consensus {
   #leaderlessTicks = 0
   #fatal: string | undefined
   /**
-   * The Raft IDs of non-members whose messages are accepted anyway. The local member list can be
-   * out of date. So while no leader is known, a message from a non-member might come from the
-   * leader (see `admits`).
+   * The Raft IDs of unknown senders that this member accepted while it knew no leader. Such a
+   * sender might be a new leader that is missing from the outdated local member list (see
+   * `admits`).
    */
   #admitted: readonly number[] = []
 
@@ -169,9 +169,9 @@ export class Consensus {
   }
 
   /**
-   * Whether all membership changes are complete. They are complete when no change is pending and a
-   * quorum has the last change on disk, marked as committed. Only then can the other members
-   * reliably elect a new leader without this member.
+   * Whether all membership changes are complete: no change is pending, and a quorum has recorded on
+   * disk that the last change is committed. From then on, the other members can reliably elect a
+   * new leader if the current one fails.
    */
   get isMembershipSettled(): boolean {
     if (this.#role !== 'leader' || !this.#changes.isEmpty || this.#isNewLeader()) return false
@@ -204,11 +204,10 @@ export class Consensus {
    * Returns whether this manager is fit to lead. It is unfit in these cases:
    * - Its main thread is stalled.
    * - Its disk is full.
-   * - The other managers cannot connect to its control port, where they forward writes and
-   *   heartbeats.
+   * - The other managers cannot reach its control port, where they forward writes and heartbeats.
    *
-   * The last rule is waived once the group has had no leader for a while, because all managers
-   * probably have the same problem. Raft uses a separate port, so an election can still succeed.
+   * The last case is ignored after a long time without a leader. By then, probably no manager has a
+   * reachable control port. Raft has its own port, so it can still elect a leader.
    */
   #canLead(): boolean {
     const isNeeded = this.#leaderlessTicks >= LEADERLESS_TICKS
@@ -451,15 +450,15 @@ export class Consensus {
       this.#changes.applied(request)
       this.#out.events.push({ kind: 'members-changed', id: request })
     }
-    // The members must record on disk that this change is committed. They write the commit index
-    // only together with a new entry, so schedule an empty entry.
+    // Schedule an empty entry, so that the members save the commit index of this membership change.
+    // `#announceChange` explains why they must.
     if (this.#role === 'leader' && confState.votersOutgoing.length === 0) this.#announcement = 'due'
     this.#publishMembers()
   }
 
   /**
-   * Proposes an empty entry after a membership change. This makes all members record on disk that
-   * the change is committed, because a new commit index is written only with the next entry.
+   * Proposes an empty entry after a membership change. Members save the commit index only with a
+   * new entry. The empty entry thus makes them record on disk that the change is committed.
    *
    * Without that record, a crash of all managers could leave some with the old membership and
    * others with the new one. They might then be unable to elect a leader.
@@ -498,12 +497,13 @@ export class Consensus {
   }
 
   /**
-   * Proposes the queued entries in order. Entries stay queued during a membership change or a
-   * leadership transfer.
+   * Proposes the queued entries in order, except during a membership change or a leadership
+   * transfer.
    *
-   * An entry must never follow a pending membership change. Such an entry might reach only a member
-   * that is being removed, which would then have the longest log. After a crash, the remaining
-   * members might need that member's vote. It would refuse, because their logs are shorter.
+   * An entry proposed during a membership change could block elections. Suppose that only a
+   * departing member receives the entry, and then the managers crash. An election might still need
+   * that member's vote, because its removal is unfinished. It would refuse, because its log is the
+   * longest.
    */
   #proposeQueued(): void {
     if (this.#isChanging || this.#group.confState.votersOutgoing.length > 0) return
@@ -648,8 +648,8 @@ export class Consensus {
 
   #compact(index: number, store: Uint8Array): void {
     this.#compaction.answered()
-    // A snapshot from the main thread is discarded if a newer one already exists, or if a snapshot
-    // from the leader is about to replace the whole log.
+    // Discard this locally built snapshot if a newer one already exists, or if a snapshot from the
+    // leader is about to replace the whole log.
     if (index <= this.#compaction.snapshotIndex || this.#queue.isReplacing) return
     const term = this.#storage.term(index)
     assert(typeof term === 'number', 'a snapshot at an index that is not in the log', { index })

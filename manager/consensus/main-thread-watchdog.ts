@@ -1,9 +1,8 @@
 /**
- * MainThreadWatchdog detects a stalled main thread. The main thread increments a counter whenever
- * it finishes its current work. If the counter does not change for 3 s, this manager must not lead
- * or confirm reads, because it cannot serve requests. After 30 s, the process exits so that systemd
- * or another supervisor can restart it. This file only keeps time. `consensus.ts` acts on the
- * result.
+ * MainThreadWatchdog detects a stalled main thread, which cannot serve requests. A healthy main
+ * thread keeps incrementing a counter. If the counter stops for 3 s, this manager gives up
+ * leadership and refuses reads. After 30 s, the process exits so that systemd or another supervisor
+ * can restart it. This file only measures the stall. `consensus.ts` takes the actions.
  */
 
 /**

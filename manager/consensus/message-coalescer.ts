@@ -66,11 +66,11 @@ function isOnlyCommit(message: Message): boolean {
 }
 
 /**
- * Returns whether the later message makes the earlier one redundant, so that the earlier one can be
- * dropped.
+ * Returns whether the later message makes the earlier one redundant.
  *
- * This is also safe for a probe, which the leader sends to find where a follower's log matches its
- * own. Until the follower answers, any later append message is a repeat of that probe.
+ * The earlier message can be dropped even if it is a probe, with which the leader finds where a
+ * follower's log matches its own. Until the follower answers, every later append message repeats
+ * that probe.
  */
 function isCovered(earlier: Message, later: Message): boolean {
   return (

@@ -12,8 +12,8 @@ import type { Persist } from './consensus-interface.ts'
 const CHUNK_BYTES = 256 * 1024
 
 /**
- * Writes `Persist` requests to the log. The disk may be temporarily full, so each request is kept
- * until its data is durable (see docs/log.md).
+ * Writes `Persist` requests to the log. If the disk is full, the requests stay queued in memory and
+ * are retried (see docs/log.md).
  */
 export class Persister {
   readonly #wal: Wal
@@ -61,9 +61,9 @@ export class Persister {
 }
 
 /**
- * Performs the disk writes in `effects` in order. Each one has an increasing sequence number, and
- * the last number is returned. Whenever writes become durable, `onDurable` is called with the
- * highest of their numbers.
+ * Performs the disk writes in `effects` in order. The writes arrive numbered in ascending order.
+ * Whenever writes become durable, calls `onDurable` with the highest durable number. Returns the
+ * last write's number.
  *
  * Throws if a write fails. If the disk is full but the log is still usable (`Wal.isStopped` is
  * false), the caller can retry the remaining writes. After any other failure, the process must
@@ -104,9 +104,8 @@ export function persistAll(
       }
     }
     sequence = effect.sequence
-    // The snapshot is on disk, so tell the caller now. The next write might find the disk full, and
-    // the caller then retries every write that was not reported. That retry must not write the
-    // snapshot again.
+    // Report the snapshot as durable right away. Otherwise, if the next write failed on a full
+    // disk, the caller's retry would write the snapshot again.
     const isAlone = effect.snapshot !== undefined || effect.compaction !== undefined
     if (isAlone) onDurable(sequence)
   }
@@ -149,8 +148,8 @@ function* chunksOf(bytes: Uint8Array): Generator<Uint8Array, void, undefined> {
 }
 
 /**
- * Appends the log entries in `later` to those in `earlier`, replacing any earlier entries at or
- * after the first index in `later`.
+ * Joins two lists of log entries. The second list overwrites the first, starting at the second
+ * list's first index.
  */
 function joinEntries(earlier: readonly Entry[], later: readonly Entry[]): readonly Entry[] {
   const first = later[0]

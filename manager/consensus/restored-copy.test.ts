@@ -1,6 +1,6 @@
 /**
- * A member can lose log entries after acknowledging them, for example if its disk is restored from
- * a backup. Tests that the member stops if, and only if, a heartbeat reveals such a loss.
+ * A member can lose acknowledged log entries, for example if restored from a backup. It must stop
+ * if a heartbeat's commit index is past the end of its log. This file tests that rule.
  */
 import { expect, test } from 'vitest'
 import { emptyMessage, type Message } from '../raft/message.ts'

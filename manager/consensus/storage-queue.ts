@@ -1,8 +1,8 @@
 /**
- * StorageQueue tracks the work that the Raft core has requested: disk writes, and batches of
- * entries for the main thread to apply. Each kind of work completes in order. Each request comes
- * with responses, which are Raft messages for other members or for the core itself. `consensus.ts`
- * delivers the responses only when the work is done. This guarantees two things:
+ * StorageQueue tracks the jobs that the Raft core has started: disk writes, and batches of entries
+ * for the main thread to apply. Jobs of each kind complete in order. Each job carries Raft
+ * messages, addressed to other members or to the core itself. `consensus.ts` delivers these
+ * messages only when the job is done. This guarantees two things:
  * - A member acknowledges entries only when they are on its disk.
  * - The Raft core considers an entry applied only when the main thread has applied it.
  */
@@ -72,9 +72,9 @@ export class StorageQueue {
   }
 
   /**
-   * Dequeues the oldest batch of log entries if the main thread has applied the whole batch.
-   * Returns the batch's acknowledgments for the Raft core, or undefined if nothing was dequeued.
-   * `index` is the last applied log index.
+   * Takes `index`, the last log index that the main thread has applied. If that completes the
+   * oldest pending batch of entries, removes the batch and returns the messages that tell Raft so.
+   * Otherwise returns undefined.
    */
   takeApplied(index: number): readonly Message[] | undefined {
     const first = this.#applying[0]

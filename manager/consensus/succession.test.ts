@@ -16,7 +16,7 @@ function memberOf(raftId: number): Member {
 }
 
 /**
- * Returns leader 1's view of the other members. By default, all members are healthy and have all
+ * Returns the state of a leader with Raft ID 1. By default, all members are healthy and have all
  * entries up to the commit index, 1000.
  */
 function sightOf(

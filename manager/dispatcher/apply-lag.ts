@@ -12,12 +12,14 @@
 export class ApplyLag {
   #own: number
   /**
-   * Set only while the local store lags behind the leader. `index` is a log index that the leader
-   * has applied. `sinceMs` is the monotonic time at which the leader reported that index.
+   * The log index that the local store must catch up to, and the monotonic time at which the leader
+   * reported having applied it. Undefined if the local store is not behind.
    */
   #awaited: { readonly index: number; readonly sinceMs: number } | undefined
 
-  /** `own` is the index of the last log entry that the local store has applied. */
+  /**
+   * Starts tracking the lag behind the leader. `own` is the local store's last applied log index.
+   */
   constructor(own: number) {
     this.#own = own
   }
@@ -36,8 +38,8 @@ export class ApplyLag {
   }
 
   /**
-   * Returns a log index that the leader reported at least `limitMs` ago and that the local store
-   * has still not reached. Returns undefined if there is no such index.
+   * If the local store has been behind the leader's applied index for `limitMs` or longer, returns
+   * the index that it has yet to reach. Otherwise returns undefined.
    */
   findMissing(limitMs: number, nowMs: number): number | undefined {
     const awaited = this.#awaited

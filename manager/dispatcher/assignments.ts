@@ -1,14 +1,14 @@
 /**
  * AssignmentSet computes the messages that tell one agent its tasks (docs/sessions.md). A session's
  * first message contains all of the node's tasks, and later ones only the differences. The agent
- * recognizes outdated messages by their log index and their epoch, a number that
- * `--force-new-cluster` increases.
+ * recognizes outdated messages by their log index and epoch. `--force-new-cluster` increases the
+ * epoch.
  *
- * A task is first sent when it reaches the `assigned` state, and stays in the set until it is
- * deleted. It is not resent if only its status changes, because the status comes from the agent.
- * Nor is it resent for changes to fields that only managers use. A task is sent with its registry
- * credentials, because it goes only to its own node. `dependencies.ts` selects secrets and configs,
- * and `session-networks.ts` selects network data.
+ * The agent gets a task once the task is `assigned`, and keeps it until the task is deleted. A task
+ * is not resent for a status change, because the status comes from the agent. Nor is it resent for
+ * changes to fields that only managers use. A task includes its registry credentials, which is safe
+ * because only its own node gets it. `dependencies.ts` selects secrets and configs, and
+ * `session-networks.ts` selects network data.
  */
 import { assert } from '../../lib/assert.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -31,9 +31,8 @@ export class AssignmentSet {
   /** Each task as it was last sent to the agent, by task id. */
   #sent = new Map<string, Task>()
   /**
-   * Identifies the cluster state behind the last message to the agent. It consists of a log index
-   * and an epoch, a number that `--force-new-cluster` increases. Undefined before the first
-   * message.
+   * The log index and the epoch of the cluster state that was last sent to the agent.
+   * `--force-new-cluster` increases the epoch. Undefined before the first message.
    */
   #mark: AssignmentMark | undefined
   /** The ids of tasks that may have changed since they were last sent to the agent. */
@@ -42,8 +41,8 @@ export class AssignmentSet {
   readonly #networks: SessionNetworks
 
   /**
-   * `book` holds the endpoints and virtual IPs of all networks, and is shared by all sessions. The
-   * caller must update `book` before passing a newer state of the store to `next`.
+   * Starts tracking what one node was sent. `book` is the table of all networks' addresses, shared
+   * by all nodes. The caller must update `book` before each call of `next()`.
    */
   constructor(nodeId: string, book: NetworkBook) {
     this.#nodeId = nodeId
@@ -67,7 +66,7 @@ export class AssignmentSet {
     this.#touched.add(taskId)
   }
 
-  /** Marks a network's data as changed. Returns false if the node does not need that network. */
+  /** Queues a network change for this agent. Returns false if the agent does not need it. */
   touchNetwork(networkId: string, ids: Touched): boolean {
     return this.#networks.touch(networkId, ids)
   }
@@ -93,8 +92,8 @@ export class AssignmentSet {
   }
 
   /**
-   * Returns whether `view` is older than the view from which the last message to the agent was
-   * built. An older view must not be used for the next message.
+   * Returns whether `view` is an older cluster state than the agent has already received. Such a
+   * state must not be sent to the agent.
    */
   isBehind(view: View): boolean {
     return this.#mark !== undefined && compareMarks(markOf(view), this.#mark) < 0

@@ -10,9 +10,9 @@
  */
 
 /**
- * The number of heartbeat periods after which a node's new agent process replaces the old one, if
- * the old one stays silent. The silence shows that the agent restarted, and that the new process is
- * not running on a copy of the host.
+ * When a second agent process appears for a node, either the agent restarted or the host was
+ * cloned. If the first process then stays silent for this many heartbeat periods, the leader
+ * assumes a restart and accepts the second.
  */
 const SETTLED_PERIODS = 10
 /**
@@ -29,7 +29,7 @@ const ALIVE_PERIODS = 5
 const REFUSAL_MS = 60_000
 
 export type CloneDetection = {
-  /** When the node's last accepted heartbeat arrived, in monotonic milliseconds. */
+  /** The time at which the node's last accepted heartbeat arrived, in monotonic milliseconds. */
   heardMs: number
   /**
    * The Raft id of the manager that relayed the node's last heartbeat, or 0 before the first
@@ -41,7 +41,7 @@ export type CloneDetection = {
    * can claim the same node, for example on a cloned host. Empty before the first heartbeat.
    */
   instance: string
-  /** Whether the node was `ready` when this manager last checked its heartbeats. */
+  /** Whether the node was `ready` at the last check for missed heartbeats. */
   wasReady: boolean
   /**
    * A second agent process that claims to be this node. It is not yet known if the agent restarted
@@ -49,8 +49,8 @@ export type CloneDetection = {
    */
   rival: { readonly instance: string; readonly sinceMs: number; alternations: number } | undefined
   /**
-   * The agent process that is refused as a clone (a second host with the same identity). `untilMs`
-   * is when the refusal expires, in monotonic time.
+   * The agent process that the leader refuses because another host already uses this node ID. The
+   * refusal ends at the monotonic time `untilMs`.
    */
   refused: { readonly instance: string; untilMs: number } | undefined
 }
@@ -64,16 +64,16 @@ type Sender = { readonly instance: string; readonly periodMs: number; readonly n
 export type Heartbeat = Sender & {
   readonly holder: number
   /**
-   * Whether the agent's session has ended since it sent this heartbeat. If so, the heartbeat only
-   * shows that the node was alive. It is not used to detect clones or to learn which manager the
-   * node is connected to.
+   * True if the agent's session ended after this heartbeat was sent. Such a heartbeat only shows
+   * that the node was alive. The leader does not use it to detect cloned hosts or to learn the
+   * node's current manager.
    */
   readonly sessionEnded: boolean
 }
 
 /**
- * Returns an empty heartbeat record for a node. The node's heartbeat timeout counts from the time
- * `heardMs` until the first heartbeat arrives.
+ * Returns an empty heartbeat record for a node. Until the first heartbeat arrives, the node's
+ * timeout counts from the time `heardMs`.
  */
 export function newCloneDetection(heardMs: number): CloneDetection {
   return {
@@ -109,8 +109,8 @@ export function noteHeartbeat(heard: CloneDetection, heartbeat: Heartbeat): stri
  * Returns why this agent process is refused as a clone, or undefined if it is accepted. If two
  * hosts share a node identity, only one of their agents is accepted.
  *
- * If the accepted agent goes silent, the refused agent is accepted as soon as it registers or sends
- * a heartbeat.
+ * Once the accepted agent has gone silent, the other agent's next attempt to contact the leader
+ * succeeds.
  */
 export function refusalOf(heard: CloneDetection, speaker: Sender): string | undefined {
   dropRefusal(heard, speaker)
@@ -140,9 +140,8 @@ function receiveFromCurrent(heard: CloneDetection, { instance, nowMs, periodMs }
 function receiveFromNewer(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbeat): void {
   const { rival } = heard
   if (rival === undefined || rival.instance !== instance) {
-    // If `rival` is set, this is the third agent process with the same node identity. Assume that
-    // the agent restarted twice, and accept the second process as the node's agent. The third
-    // process could still be a clone.
+    // Yet another agent process has appeared before `rival` was classified as a restart or a clone.
+    // Assume that `rival` was a restart, and accept it as the node's agent.
     if (rival !== undefined) heard.instance = rival.instance
     heard.rival = { instance, sinceMs: nowMs, alternations: 0 }
   } else if (rival.alternations === 0 && nowMs - rival.sinceMs > SETTLED_PERIODS * periodMs) {

@@ -1,9 +1,8 @@
 /**
  * The `Dependencies` class tracks the secrets and configs that an agent has received for its tasks
- * (docs/secrets.md). A secret or config is sent with the first task that needs it. The agent needs
- * the data only to start a container, and a container is never started twice. So once all tasks
- * that use the data have started, the agent is told to drop its own copy. The containers keep their
- * files.
+ * (docs/secrets.md). A secret or config is sent with the first task that needs it. The agent writes
+ * the data into the container's files at the start, and a container never starts twice. Once all
+ * tasks that use the data have started, the agent is told to forget the data. The files remain.
  */
 import type { Dependency } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'

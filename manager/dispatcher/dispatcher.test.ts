@@ -611,8 +611,8 @@ test('no session starts if no leader was known for an election timeout', () => {
   desk.wait(1_000)
   const refused = desk.step({ kind: 'opened', session: 2, nodeId: 'n2', peerAddr: '' })
 
-  // The refused agent first receives the addresses of other managers, so that it can connect to one
-  // of them.
+  // Before this manager closes the session, it tells the agent the addresses of other managers to
+  // try.
   expect(told(refused)).toEqual(['managers', 'close 2: unavailable'])
   expect(messages(refused, 'managers')[0]?.managers.managers).toEqual([
     { nodeId: 'm1', addr: 'm1:2377' },

@@ -52,8 +52,8 @@ const PHASE_TIMEOUT_MS = 10_000
  */
 const SILENT_PERIODS = 5
 /**
- * This manager refuses new sessions once it has had no leader for this long. The value equals the
- * maximum election timeout.
+ * This manager refuses new agent sessions once no leader has been known for this long: the maximum
+ * election timeout.
  */
 const LEADERLESS_MS = 1_000
 /**
@@ -108,8 +108,8 @@ export type DispatcherInput =
   /** The leader's answer to a batch of heartbeats. `reply` is undefined if no leader answered. */
   | { readonly kind: 'relay-done'; readonly id: number; readonly reply: RelayReply | undefined }
   /**
-   * The answer to a request for the newest committed log index. `index` is undefined if the request
-   * was refused.
+   * Raft's answer to the dispatcher's ReadIndex request: the commit index, or undefined if the
+   * request failed.
    */
   | { readonly kind: 'read-index-done'; readonly id: number; readonly index: number | undefined }
   /**
@@ -140,8 +140,8 @@ export type DispatcherOutput =
    */
   | { readonly kind: 'write'; readonly id: number; readonly request: WriteRequest }
   /**
-   * Asks the caller to relay heartbeats to the leader. The caller must always report back with
-   * `relay-done`, even if no leader responds.
+   * An instruction to send the agents' heartbeats to the leader. A `relay-done` input must report
+   * the result, even if no leader answers.
    */
   | { readonly kind: 'relay'; readonly id: number; readonly request: RelayRequest }
   /**
@@ -484,11 +484,11 @@ export class Dispatcher {
   }
 
   /**
-   * Disconnects the active agents if this manager lags behind the leader, because they would
-   * receive no new tasks here.
+   * Disconnects the agents from this manager if it lags behind the leader, because they would get
+   * no new tasks here.
    *
-   * An agent that can reach only lagging managers might connect again. It then gets no tasks until
-   * the store has caught up. Its heartbeats are still relayed to the leader, so its node is not
+   * An agent that can reach only lagging managers might return here. It then gets no tasks until
+   * this manager catches up. Its heartbeats are still relayed to the leader, so its node is not
    * marked as down.
    */
   #shedIfLagging(limitMs: number): void {
@@ -525,15 +525,15 @@ export class Dispatcher {
   // ── Heartbeats ─────────────────────────────────────────────────────────────────────────────
 
   #heartbeat(session: Session, sequence: number): void {
-    // Forward the heartbeat even if the node is not registered yet. Otherwise the leader would mark
-    // nodes as down while they wait to be registered.
+    // Forward the heartbeat even while this session is still being set up. Otherwise a slow setup
+    // would make the leader mark the node as down.
     this.#relay.note(session, sequence, this.#nowMs)
     if (this.#needsRegistration(session)) this.#writes.register(session)
   }
 
   /**
-   * Returns whether the node must re-register because the leader marked it as down or disconnected
-   * while it was actually alive. This is checked only when a heartbeat arrives, because a heartbeat
+   * Returns whether the node must register again. That is the case if the leader has wrongly set
+   * its state to `down` or `disconnected`. This check runs only when a heartbeat arrives, which
    * proves that the agent is alive.
    */
   #needsRegistration(session: Session): boolean {

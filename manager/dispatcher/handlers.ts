@@ -91,9 +91,9 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
 }
 
 /**
- * Removes stale entries for standalone containers from other node records, and returns the changed
- * copies. An entry is stale if the given node now reports the same container. This happens when a
- * host rejoins under a new node ID.
+ * When a host rejoins under a new node ID, its old node record still lists its standalone
+ * containers. Returns updated copies of such old records, without the containers that the given
+ * node now reports.
  */
 function listPreviousOwners(view: View, { id, description }: Node): readonly Node[] {
   const ids = new Set(description?.attachments.map(({ containerId }) => containerId))
@@ -188,8 +188,8 @@ function toSupportedStatus(view: View, status: TaskStatus): TaskStatus {
 }
 
 /**
- * Returns whether all managers support cluster version 3, a feature level. Until they do, the
- * fields that version 3 introduced must not be stored.
+ * Returns whether all managers support version 3 of the cluster's features. Until they do, that
+ * version's new fields must not be stored.
  */
 function supportsVersion3(view: View): boolean {
   const [cluster] = view.clusters.list()
@@ -234,8 +234,8 @@ function isNewStatus(task: Task, reported: TaskStatus): boolean {
   if (compareTaskState(state, 'assigned') < 0) return false
   if (!canAdvance(task, reported.state)) return false
   if (reported.state !== state) return true
-  // If two statuses have the same state, the one with container details (such as ports) is newer.
-  // Do not overwrite it with a status that lacks them.
+  // A task can report the same state twice. The report with container details (such as ports) is
+  // the newer one, so it must not be overwritten.
   const isOlder = task.status?.container !== undefined && reported.container === undefined
   return !isOlder && !isEqual(task.status, shorten(reported))
 }

@@ -57,8 +57,8 @@ export class HeartbeatRelay {
    */
   #ended: Session[] = []
   /**
-   * The monotonic time, in milliseconds, since which this manager has been waiting for the leader
-   * to answer the agents' heartbeats.
+   * The monotonic time at which this manager began to wait for the leader's answer to the agents'
+   * heartbeats, in milliseconds.
    */
   #silentSinceMs = 0
   #inFlight: { readonly id: number; readonly heartbeats: Heartbeats } | undefined
@@ -128,9 +128,9 @@ export class HeartbeatRelay {
   /**
    * Returns the next batch of heartbeats for the leader, or undefined if no batch is due.
    *
-   * Each batch also carries a progress report: all nodes connected to this manager have applied the
-   * network changes up to log index `settledIndex`. If `isUrgent` is true, a batch is returned even
-   * if it contains only that report.
+   * A batch also passes on the argument `settledIndex`: the log index up to which this manager's
+   * agents have updated their network tables. If `isUrgent` is set, a batch is sent even without
+   * heartbeats.
    */
   take(
     nowMs: number,
@@ -142,8 +142,8 @@ export class HeartbeatRelay {
     }
     if (this.#waiting.size === 0 && this.#ended.length === 0 && !isUrgent) return undefined
     if (nowMs - this.#sentMs < RELAY_INTERVAL_MS) return undefined
-    // A batch without pending heartbeats restarts the timer that measures how long the leader has
-    // been unresponsive.
+    // No heartbeat is waiting for an answer, so start measuring the leader's silence from this
+    // request.
     if (this.#waiting.size === 0) this.#silentSinceMs = nowMs
     const id = this.#lastId + 1
     this.#lastId = id

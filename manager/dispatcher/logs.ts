@@ -407,8 +407,8 @@ export class Logs {
     for (const task of tasks) {
       const { id, nodeId } = task
       if (seen.has(id)) continue
-      // In follow mode, wait until the task has a container. An agent that finds no container would
-      // assume that the task had already ended.
+      // In follow mode, ask the agent for logs only once the task has a container. If asked
+      // earlier, it would assume that the task ended.
       if (request.follow && !hasLog(task)) continue
       if (compareTaskState(task.status?.state ?? 'new', 'assigned') < 0 || nodeId === '') {
         reasons.add(`task ${id} has not been scheduled`)
@@ -472,9 +472,8 @@ export class Logs {
 }
 
 /**
- * Returns whether the task's logs can be requested now. That is the case once the task has a
- * container. It is also the case once the task has ended, because there is then no container to
- * wait for.
+ * Returns false while it is too early to request the task's logs, because the task's container has
+ * yet to be created. Returns true for a task that ended without ever getting a container.
  */
 function hasLog({ status }: Task): boolean {
   return status?.container !== undefined || compareTaskState(status?.state ?? 'new', 'running') >= 0

@@ -46,8 +46,8 @@ export type NetworkTable = {
 }
 
 /**
- * The ids of one network's added, changed or removed services and endpoints. An endpoint is a task,
- * a standalone container or a node on the network.
+ * The ids of the services and endpoints that an update changed in one network. An endpoint is a
+ * task, standalone container or node on the network.
  */
 export type Touched = ReadonlySet<string>
 
@@ -61,14 +61,11 @@ const NO_IDS: ReadonlySet<string> = new Set()
 export class NetworkBook {
   #tables: Map<string, NetworkTable> = new Map()
   /**
-   * Maps each endpoint or service id to the ids of the networks it is attached to. Those with no
-   * networks are omitted.
+   * The networks of each service, task, container and node, by id. An object without networks has
+   * no entry.
    */
   #networkIds: Map<string, readonly string[]> = new Map()
-  /**
-   * Maps each node to the ids of its standalone containers and of the networks they are attached
-   * to.
-   */
+  /** For each node, two sets of ids: its standalone containers, and those containers' networks. */
   #attached: Map<string, Attached> = new Map()
   /**
    * For each network, the ids of the endpoints and services that have changed since the last call
@@ -155,8 +152,8 @@ export class NetworkBook {
       if (known !== undefined) known.network = network
       else {
         this.#tables.set(id, { network, endpoints: new Map(), services: new Map() })
-        // Add the services that already use this network to its data. A service can refer to a
-        // network before the network has been given a subnet.
+        // A network is tracked only once it has a subnet. Services can refer to the network before
+        // then, so add those services now.
         for (const service of view.services.list())
           if (listAttachments(service.spec?.task).some(({ target }) => target === id))
             this.#noteService(view, service.id)
@@ -166,8 +163,8 @@ export class NetworkBook {
   }
 
   /**
-   * Updates the task's record (its endpoint) in the data of each of its networks. `task` is
-   * undefined if the task was removed.
+   * Updates the task's entry in the address table of each of its networks. `task` is undefined if
+   * the task was removed.
    */
   #noteTask(view: View, id: string, task: Task | undefined): void {
     const networks = task !== undefined && mayHaveInterfaces(task) ? listTaskAddresses(task) : []
@@ -233,8 +230,8 @@ export class NetworkBook {
   }
 
   /**
-   * Records a service or an endpoint (such as a task) as a member of the given networks, and
-   * removes it from all other networks.
+   * Records a service, task, container or node as a member of the given networks, and removes it
+   * from all other networks.
    */
   #put<K extends 'endpoints' | 'services'>(
     id: string,
@@ -305,16 +302,16 @@ function endpointOf(
     serviceId: task.serviceId,
     name: formatTaskName(task),
     serving: isMeantToRun && getState(task) === 'running',
-    // Only tasks with a health check are marked as starting. Other tasks start too quickly to be
-    // worth an extra message to every node on the network.
+    // Only tasks with a health check are announced as starting. Others start too quickly to justify
+    // a message to every node on the network.
     starting: isMeantToRun && getState(task) === 'starting' && hasHealthCheck(task),
     path: pathOf(node, network),
   }
 }
 
 /**
- * Returns whether the task has a health check. A health check that is defined only in the image is
- * detected when its first result arrives.
+ * Returns whether the task has a health check. For a check that only the image defines, returns
+ * false until the first result arrives.
  */
 function hasHealthCheck({ spec, status }: Task): boolean {
   const [first] = spec?.container?.healthcheck?.test ?? []
@@ -344,8 +341,8 @@ function nodeEndpointOf(
 }
 
 /**
- * Returns a standalone container's endpoint on the network. Returns undefined if the overlay
- * traffic address of the container's host is not known yet.
+ * Returns a standalone container's endpoint on the network. Returns undefined until its host's
+ * address for overlay traffic is known.
  */
 function standaloneEndpointOf(
   node: Node,

@@ -9,7 +9,7 @@
  */
 import type { Session } from './session.ts'
 
-/** The range of log indexes with network changes that a node has not yet reported as applied. */
+/** The first and last log index of the network changes that one node has yet to confirm. */
 type Behind = { first: number; last: number }
 
 export class NetworkConvergence {
@@ -19,8 +19,8 @@ export class NetworkConvergence {
    */
   readonly #behind: Map<Session, Behind> = new Map()
   /**
-   * The sessions of nodes that are waiting to stop a task. Each value is the log index that all
-   * nodes must reach first, so that none of them opens new connections to the task.
+   * The sessions whose agents are waiting to stop a task. Each value is the log index that all
+   * nodes must apply first, so that no node still routes traffic to the task.
    */
   readonly #waiting: Map<Session, number> = new Map()
   /** The index of the last log entry that changed a network. */
@@ -33,13 +33,12 @@ export class NetworkConvergence {
   #reportedIndex = 0
 
   /**
-   * Returns whether this manager must contact the leader immediately. It must do so in two cases:
-   * - The nodes connected to this manager have applied network changes, and this manager has not
-   *   told the leader yet.
-   * - One of these nodes is waiting to stop a task, and needs to learn from the leader that all
-   *   nodes have applied a network change.
+   * Returns whether this manager must contact the leader immediately. There are two cases:
+   * - This manager's agents have applied network changes, and the leader does not know yet.
+   * - One of these agents cannot stop a task until the leader confirms that no node routes traffic
+   *   to the task any more.
    *
-   * `index` is the local store's last applied log index.
+   * `index` is this manager's last applied log index.
    */
   isUrgent(index: number): boolean {
     const news = Math.min(this.findSettled(index), this.#changedIndex)
@@ -51,9 +50,8 @@ export class NetworkConvergence {
   }
 
   /**
-   * Sets the log index that the leader is assumed to know as this manager's progress. Call this
-   * after each progress report. Pass 0 to force a new report, if the last one was lost or the
-   * leader changed.
+   * Records that the leader has been told that this manager's agents have applied all network
+   * changes up to log index `index`. Pass 0 to force a new report, as after a leader change.
    */
   reported(index: number): void {
     this.#reportedIndex = index
@@ -104,9 +102,9 @@ export class NetworkConvergence {
   }
 
   /**
-   * Takes the log index up to which all nodes have applied network changes. Returns the sessions
-   * that were waiting for this index or a lower one (see `wait`), and forgets them. Their agents
-   * can now stop the tasks that were told to shut down.
+   * Agents wait to stop a task until no node routes traffic to the task. Returns the sessions of
+   * the agents whose wait is over, and forgets them. `index` is the log index up to which all nodes
+   * have applied network changes.
    */
   takeSettled(index: number): readonly Session[] {
     const done = [...this.#waiting]

@@ -139,8 +139,8 @@ function checkKeys(nodeId: string, { pathKeys }: NodeDescription, others: Iterab
 
 /**
  * Refuses a node's description if it lists a standalone container whose ID another node already
- * reports. Accepting the description would disconnect the other node's container from the network.
- * Nodes that are down are ignored, because one of them might be this same host under its previous
+ * reports. Network entries are keyed by container ID, so the duplicate would displace the other
+ * container. Nodes that are down are ignored, because one might be this host under its previous
  * node ID.
  *
  * Containers are allowed to share a name. As in Docker, traffic to that name is distributed among

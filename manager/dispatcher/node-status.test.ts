@@ -75,8 +75,8 @@ class Leader {
   }
 
   /**
-   * Reports to the leader that one manager's nodes have applied the network changes up to log index
-   * `settledIndex`. `holder` is that manager's Raft id. Returns the leader's answer, which is the
+   * Sends the leader a report from the manager with Raft id `holder`. The report says that the
+   * agents connected to that manager have applied network changes up to `settledIndex`. Returns the
    * lowest index that any manager has reported.
    */
   settle(nowMs: number, holder: number, settledIndex: number): number {
@@ -255,8 +255,8 @@ test('a restart is not a clone, also when late heartbeats of the old process fol
     leader.beat(21_000, 'new'),
     leader.beat(21_500, 'old'),
     leader.beat(22_900, 'old'),
-    // The old agent process sends this heartbeat more than one heartbeat period after the new
-    // process appeared. It takes two such heartbeats to prove that both processes are alive.
+    // The old agent process sends this heartbeat more than one period after the new process
+    // appeared. One late heartbeat does not prove that both processes are alive.
     leader.beat(23_500, 'old'),
     ...[24_000, 30_000, 45_000].map((nowMs) => leader.beat(nowMs, 'new')),
   ]
@@ -323,9 +323,9 @@ test('a refused instance can register when the other one has died, and is heard 
     leader.beat(nowMs + 100, 'first')
   }
 
-  // Two agent processes claim this node, and the leader has refused the one named `first`. A
-  // refused process cannot send heartbeats and can only try to register. That attempt must succeed
-  // once the process named `clone` has gone silent.
+  // The agent processes `clone` and `first` use the same node ID, and the leader has refused
+  // `first`. A refused process sends no heartbeats and only retries its registration. A retry must
+  // succeed once `clone` has gone silent.
   leader.wait(35_900)
   const early = leader.findRefusal('n1', 'first')
   leader.round(36_300)
@@ -364,8 +364,8 @@ test('the network progress of all nodes is that of the slowest manager', () => {
   const behind = leader.settle(ELECTED_MS + 1_100, 1, 8)
   leader.settle(ELECTED_MS + 1_200, 2, 8)
   const all = leader.settle(ELECTED_MS + 1_300, 1, 9)
-  // Manager 2 has been silent for a long time, so the leader no longer counts it when computing the
-  // network progress.
+  // Manager 2 has been silent for a long time, so the leader ignores the log index that it last
+  // reported.
   const alone = leader.settle(ELECTED_MS + 30_000, 1, 12)
 
   expect([early, behind, all, alone]).toEqual([0, 5, 8, 12])

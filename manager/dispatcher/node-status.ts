@@ -34,14 +34,13 @@ const MISSED_PERIODS_MAX = 5
 const GRACE_PER_NODE_MS = 5
 
 /**
- * Each manager reports to the leader which network changes its nodes have applied. The leader
- * ignores a report once it is older than this many heartbeat periods.
+ * Each manager reports how far the agents connected to it have updated their network tables. The
+ * leader ignores reports older than this many heartbeat periods.
  */
 const SETTLED_PERIODS = 2
 /**
- * Each manager reports to the leader which network changes its agents have applied. After an
- * election, the new leader waits this long before it combines the reports, so that every manager
- * has time to send one.
+ * Managers report how far their agents have updated their network tables, and the leader takes the
+ * minimum. A new leader first waits this long, so that every manager has time to report.
  */
 const SETTLED_MS = 1_000
 
@@ -80,9 +79,9 @@ export class NodeStatus {
    */
   #toCheck = new Set<string>()
   /**
-   * The latest report from each manager, keyed by Raft id. A report says that all nodes connected
-   * to that manager have applied the network changes up to the log index `index`. `atMs` is the
-   * time at which the report arrived.
+   * The latest report from each manager, keyed by Raft id. The agents connected to that manager
+   * have updated their network tables up to the log index `index`. `atMs` is the time at which the
+   * report arrived.
    */
   readonly #settled: Map<number, { readonly index: number; readonly atMs: number }> = new Map()
   /**
@@ -179,8 +178,8 @@ export class NodeStatus {
   /**
    * Updates the status of nodes in two ways:
    * - It marks a node as down if the node has sent no heartbeat for too long.
-   * - It adds a warning if two agent processes on different hosts claim the same node. The warning
-   *   names both processes.
+   * - If agents on two hosts use the same node ID, it sets the node's status message to a warning
+   *   that names both agents.
    */
   reconcile(round: Round): Outcome {
     const periodMs = heartbeatPeriodOf(round.view)
@@ -209,9 +208,9 @@ export class NodeStatus {
       this.#toCheck.add(nodeId)
       const refused = heard.refused.instance
       this.#log.warn({ node: nodeId, inUse: instance, refused }, 'cloned identity found')
-      // Two hosts share this node identity, and the duplicate has overwritten the node's stored
-      // address and description. This heartbeat is from the original host. Refuse it once, so that
-      // the original host registers again and restores the data.
+      // A second host with the same node ID has overwritten the node's stored address and
+      // description. Refuse this one heartbeat from the original host. A refusal makes an agent
+      // register again, which restores the data.
       return `another host, ${refused}, registered as this node: register anew`
     }
     return reason
@@ -227,8 +226,8 @@ export class NodeStatus {
   }
 
   /**
-   * Returns the nodes whose status must be checked now. If a heartbeat timeout might have expired,
-   * these are all nodes. Otherwise they are only the nodes that changed since the last run.
+   * Returns the nodes whose status must be checked now. Returns every node if a heartbeat timeout
+   * might have expired. Otherwise returns only the nodes that changed since the last check.
    */
   #nodesToCheck({ view, changed }: Round, periodMs: number): Iterable<Node> {
     if (changed.all || this.#nowMs >= this.#nextScanMs) {
@@ -278,9 +277,8 @@ export class NodeStatus {
     const overdueMs = heard.heardMs + MISSED_PERIODS_MAX * time.periodMs
     const downMs = overdueMs + Math.max(0, this.#overdueMax - 1) * GRACE_PER_NODE_MS
     if (this.#nowMs >= downMs) return down('heartbeat failure')
-    // Check once when the node's heartbeat becomes overdue, and again when the node is due to be
-    // marked as down. The first check counts all silent nodes, because the timeout grows with their
-    // number.
+    // Check the node twice: when its heartbeat becomes overdue, and when its grace period ends. The
+    // first check finds the number of silent nodes, which sets the length of the grace period.
     this.#scanBy(this.#nowMs < overdueMs ? overdueMs : downMs)
     return this.#reportClones(node, heard)
   }
@@ -297,9 +295,9 @@ export class NodeStatus {
   }
 
   /**
-   * Returns a node's heartbeat record, creating it if necessary. A node that has just become ready
-   * is treated as if it had just sent a heartbeat. After a leader election, nodes get one extra
-   * heartbeat period to reconnect.
+   * Returns a node's heartbeat record, creating it if necessary. Also restarts the heartbeat
+   * timeout if the node has just become ready. After an election, the timeout starts one period
+   * late, so that nodes can reconnect.
    */
   #heartbeatOf(node: Node, periodMs: number): CloneDetection {
     const known = this.#heartbeats.get(node.id)

@@ -12,8 +12,8 @@ export class PacedQueue<K extends object> {
   readonly #inFlightMax: number
   #waiting = new Set<K>()
   /**
-   * The keys (usually agent sessions) that have a write in flight. The value is true if the key was
-   * added again after the write started.
+   * Maps each key (usually an agent session) with a write in flight to a flag. The flag is true if
+   * the key needs another write.
    */
   #inFlight = new Map<K, boolean>()
   /** The queue is paused until this time, in monotonic milliseconds. */

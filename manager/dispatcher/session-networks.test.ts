@@ -312,8 +312,8 @@ function changeFor(view: View, what: string, number: number, variant: number): C
 }
 
 /**
- * Returns the ids of the endpoints (tasks, containers and nodes) that node n1 should have received
- * for each network, computed directly from the store.
+ * Returns, for each network, the ids of the tasks, containers and nodes that node n1 should know
+ * about. Computes them directly from the store.
  */
 function expected(view: View): ReadonlyMap<string, readonly string[]> {
   const there = [...view.tasks.list()].filter(

@@ -3,9 +3,9 @@
  * (docs/overlay.md). A node receives data for the ingress network and for every network that its
  * tasks and standalone containers use.
  *
- * One part of the ingress data is not sent to every node: the other nodes' own addresses on that
- * network. A node receives these addresses only if it runs a task on the ingress network. A client
- * can connect through any node, and the task must send its replies back to that node.
+ * Each node has its own address on the ingress network. These addresses are sent only to nodes that
+ * run a task on that network. Such a task needs them to send replies back to whichever node
+ * accepted the client's connection.
  */
 import {
   type Endpoint,
@@ -17,8 +17,8 @@ import { hasLeftNetworks } from '../model/networks.ts'
 import type { NetworkBook, NetworkTable, Touched } from './network-book.ts'
 
 /**
- * The part of a network's data that is sent to a node. `without-ends` is used only for the ingress
- * network. It leaves out the addresses that the other nodes have on that network.
+ * The addresses that a node receives for a network. Both tasks and nodes have addresses on the
+ * ingress network. `without-ends` omits those of the other nodes.
  */
 type Part = 'all' | 'without-ends'
 
@@ -33,8 +33,8 @@ export class SessionNetworks {
   readonly #nodeId: string
   readonly #book: NetworkBook
   /**
-   * For each network id, the extent of the data that was sent to the node (full or partial). A
-   * value of undefined means that the data must be resent.
+   * Maps each network id to the part of its address table that the node has received. Undefined
+   * means that the table must be resent.
    */
   #sent: Map<string, Part | undefined> = new Map()
   /**
@@ -48,9 +48,8 @@ export class SessionNetworks {
   }
 
   /**
-   * Notes that these endpoints and services of the network `networkId` must be checked for changes
-   * before the next message to the node. Returns false if the node does not need that network's
-   * data.
+   * Marks endpoints and services of a network as possibly changed, so that the next message to this
+   * session's agent covers them. Returns false if the agent does not need that network.
    */
   touch(networkId: string, ids: Touched): boolean {
     if (!this.#sent.has(networkId))

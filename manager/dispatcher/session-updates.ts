@@ -171,9 +171,9 @@ export class SessionUpdates {
 
   #noteNetworks(session: Session, message: Assignments): void {
     const { index } = this.#view
-    // The session's first message contains the node's complete network tables. Count the node as
-    // behind until it confirms that it has applied them, because its old tables might still route
-    // connections to a task that is about to stop.
+    // Until the node confirms the session's first message, its old address tables might route
+    // traffic to a task that is about to stop. Count the node as behind, which makes agents on all
+    // nodes wait before they stop such tasks.
     if (message.full && message.networks.length > 0) this.convergence.noteChange(session, index)
     const isEnding = message.updates.some(
       (task) => task.networks.length > 0 && !isWanted(task.desiredState),
@@ -182,9 +182,8 @@ export class SessionUpdates {
   }
 
   /**
-   * The total size of the secrets and configs in flight to all agents is limited. Returns whether
-   * those in this agent's next message fit within the limit. If they do, their size is added to the
-   * total.
+   * Reserves capacity for the secrets and configs in this agent's next message. Returns false if
+   * they would exceed the limit on such data in flight to all agents.
    */
   #tryReserve(session: Session): boolean {
     const bytes = session.assignments.measureDependencies(this.#view)

@@ -22,14 +22,14 @@ import type { Session } from './session.ts'
 const REGISTRATIONS_MAX = 64
 const REPORTS_MAX = 256
 /**
- * The backoff after a temporary write failure, such as a missing leader, in milliseconds. No write
- * of the same kind starts during this time.
+ * How long a write queue pauses after a temporary failure, in milliseconds. A write can fail this
+ * way while there is no leader, for example.
  */
 const RETRY_MS = 250
 /**
- * The timeout for storing a node's announcement that it is leaving or restarting. After the
- * timeout, the announcement is dropped. The node is still marked as down later, because its
- * heartbeats stop.
+ * How long to keep trying to commit a node's announcement that it is leaving or restarting. The
+ * announcement is then dropped. The node is still marked as down later, because its heartbeats
+ * stop.
  */
 const LEAVE_TIMEOUT_MS = 10_000
 
@@ -94,9 +94,9 @@ export class SessionWrites {
   }
 
   /**
-   * Queues a write that records that the session's node is going offline. The node is marked as
-   * disconnected if it plans to return, and as down otherwise. Any pending registration or status
-   * report of the session is cancelled.
+   * Queues a write to mark the session's node as offline. The node becomes `disconnected` if it
+   * plans to return, and `down` otherwise. Any pending registration or status report of the session
+   * is cancelled.
    */
   leave(session: Session, returnMs: number, nowMs: number): void {
     this.forget(session)
@@ -151,8 +151,8 @@ export class SessionWrites {
   }
 
   /**
-   * A departing node sends a goodbye, which the leader must store. This method stops retrying the
-   * goodbyes that have timed out. It returns their sessions, so that the caller can close them.
+   * Abandons the writes that mark departing nodes as offline, if those writes have timed out.
+   * Returns the sessions of these nodes, so that the caller can close them.
    */
   giveUp(nowMs: number): readonly Session[] {
     const late = [...this.#leaves].filter((leave) => leave.untilMs <= nowMs)
@@ -247,7 +247,7 @@ function isOpen(session: Session): boolean {
   return session.phase !== 'leaving' && session.phase !== 'closed'
 }
 
-/** Requeues the write and returns true if the error is temporary. Otherwise returns false. */
+/** Returns whether the error is temporary. If it is, also requeues the write. */
 function retry<K extends object>(
   queue: PacedQueue<K>,
   key: K,

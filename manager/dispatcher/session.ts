@@ -17,9 +17,9 @@ import { AssignmentSet } from './assignments.ts'
 import type { NetworkBook } from './network-book.ts'
 
 /**
- * During a root rotation, the managers cannot sign all certificates at once. The renewals are
- * therefore spread over a window of this many milliseconds times the number of nodes. For 1,000
- * nodes, the window is 20 s.
+ * The time allotted to each node's certificate renewal during a root CA rotation, in milliseconds.
+ * Renewals are spread out because the managers cannot sign all certificates at once. For 1,000
+ * nodes, they take 20 s.
  */
 const RENEWAL_PER_NODE_MS = 20
 
@@ -27,8 +27,8 @@ export type Phase =
   /** The agent has connected and must now send the message `hello`. */
   | 'opened'
   /**
-   * The session waits for the result of a Raft ReadIndex request, which gives the latest commit
-   * index.
+   * In this phase, the agent's session waits for Raft to confirm the latest commit index
+   * (ReadIndex).
    */
   | 'confirming'
   /**
@@ -85,8 +85,8 @@ export type Session = {
   /** The batch of task statuses that is being written or will be written next. */
   reporting: StatusBatch | undefined
   /**
-   * A batch of task statuses that is waiting for the write of an earlier batch to finish. Only the
-   * newest such batch is kept.
+   * The next batch of task statuses to write. A newer batch can replace it, because the agent
+   * repeats unacknowledged ones.
    */
   held: StatusBatch | undefined
   /** The sequence number of the last acknowledged batch of task statuses. */
@@ -167,8 +167,8 @@ function nodeChangeOf(
   const [cluster] = view.clusters.list()
   const root = cluster?.rootCa
   const isRoleOther = node.certificateRole !== role
-  // After a rotation of the root CA, a node must renew its certificate. A node that has just joined
-  // is exempt, because its certificate is new. Only such a node has an empty `trustRootPem`.
+  // After a root CA rotation, a node must renew its certificate. Skip a node that has not reported
+  // its trusted roots yet: it has just joined, so its certificate is new.
   const hasSaid = (node.description?.trustRootPem ?? '') !== ''
   const isRootOther = root !== undefined && hasSaid && !isCertifiedBy(node, signingRoot(root))
   return {

@@ -38,9 +38,9 @@ export function findClosedPorts(
 }
 
 /**
- * Returns the service's host-mode ports that a node failed to open, if the failure still keeps a
- * task from running. Nodes do not report such ports directly, so this function finds them in the
- * error messages of failed tasks.
+ * Returns the service's host-mode ports that a node failed to open. The ports are taken from the
+ * error messages of failed tasks. A failure is ignored once the failed task has a running
+ * replacement.
  */
 export function findFailedHostPorts(view: View, service: Service): readonly PortClosedOn[] {
   const ports = listPorts(service).filter(({ publishMode }) => publishMode === 'host')

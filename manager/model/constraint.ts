@@ -15,10 +15,7 @@ export type Constraint = {
   readonly value: string
 }
 
-/**
- * The constraint operators, in the order they are searched for. A constraint that contains both is
- * split at `==`.
- */
+/** The order matters: a constraint that contains both `==` and `!=` is split at `==`. */
 const OPERATORS = ['==', '!='] as const
 const KEY = /^[a-z_][a-z0-9\-_.]+$/i
 const VALUE = /^[a-z0-9:\-_ \t\n\f\r.*()?+[\]\\^$|/]+$/i

@@ -21,8 +21,8 @@ export type NetworkDemand = {
 export type Demands = {
   readonly constraints: readonly Constraint[]
   /**
-   * The features that a node needs for the task's networks: driver, encryption and MTU. The
-   * networks' ids are left out, so that tasks on different networks can have equal demands.
+   * The driver, encryption and MTU that a node must support for the task's networks. Network ids
+   * are left out, so that more tasks can share one list of suitable nodes.
    */
   readonly networks: readonly NetworkDemand[]
   readonly platforms: readonly Platform[]

@@ -93,9 +93,9 @@ export function isSameProgram(task: Task, service: Service): boolean {
 }
 
 /**
- * Returns whether the node no longer satisfies the task's constraints because the node changed, for
- * example by getting new labels. Returns false if only the service's constraints changed, because
- * an update replaces the task in that case. Also returns false for paused or drained nodes.
+ * Returns whether a change to the node, such as a new label, has made the node unsuitable for the
+ * task. The node must violate the constraints in both the task's spec and the service's current
+ * spec. Always false for paused or drained nodes.
  */
 export function isMisplaced(task: Task, service: Service, node: Node): boolean {
   return (

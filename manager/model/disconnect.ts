@@ -13,23 +13,21 @@ import type { TaskSpec } from '../../proto/gen/specs.ts'
 import { isJobTask } from './task.ts'
 
 /**
- * If a node that is marked as down returns within this time, it gets its tasks back. Services can
- * override this default. The value covers a 30 s network outage, plus up to 10 s for the agent to
- * find a manager.
+ * By default, a node gets its tasks back if it returns within this time after being marked as down.
+ * The value covers a 30 s network outage, plus up to 10 s for the agent to find a manager.
  */
 export const SHORT_OUTAGE_MS: number = 45 * SECOND_MS
 /**
- * The maximum downtime after which a node still gets its tasks back, for services with
- * `--disconnect-keep original`. If a service waits even longer before it replaces tasks
- * (`lostAfterMs`), that time applies instead.
+ * With `--disconnect-keep original`, a node gets its tasks back if it returns within this time
+ * after being marked as down. If the service's `lostAfterMs` is longer, that time applies instead.
  */
 const KEEP_MAX_MS = DAY_MS
 
 /** The default time between SIGTERM and SIGKILL when a container is stopped. */
 export const STOP_GRACE_MS: number = 10 * SECOND_MS
 /**
- * The safety margin added to the stop grace period (SIGTERM to SIGKILL). A busy agent may be late
- * in stopping a container, and the container may be slow to exit.
+ * The leader assumes that a container can take this much longer than its grace period to stop. The
+ * agent may be busy, and the container may be slow to exit.
  */
 const STOP_MARGIN_MS = 10 * SECOND_MS
 /**
@@ -39,10 +37,9 @@ const STOP_MARGIN_MS = 10 * SECOND_MS
 const RATE = { of: 11, in: 9 } as const
 
 /**
- * A spec can tell the agent to stop the task's container when the agent loses contact with the
- * managers. Returns the time until the container is guaranteed to have stopped, in milliseconds.
- * The time counts from the moment at which the node is marked as down. Returns 0 if the spec has no
- * such setting.
+ * Returns how long a container can still be running after its node is marked as down, in
+ * milliseconds. This applies to specs that tell the agent to stop the container after losing
+ * contact with the managers (fencing). Returns 0 for other specs.
  */
 export function getFenceMs(spec: TaskSpec | undefined): number {
   const stopAfterMs = spec?.disconnect?.stopAfterMs ?? 0
@@ -60,8 +57,8 @@ export function getLostAfterMs(spec: TaskSpec | undefined): number {
 }
 
 /**
- * Returns whether the task is fenced: its agent stops the container after losing contact with the
- * managers for some time, so that the task never runs alongside its successor.
+ * Returns whether fencing is enabled for the task. An agent that loses contact with the managers
+ * stops such a task, so that the task never runs alongside its successor.
  */
 export function isFenced(task: Task): boolean {
   return (task.spec?.disconnect?.stopAfterMs ?? 0) > 0
@@ -76,8 +73,8 @@ export function isKept(task: Task): boolean {
 }
 
 /**
- * Returns how long the task's node can be down and still get the task back on reconnecting, in
- * milliseconds. Returns 0 if the task is never reinstated after it has been replaced.
+ * A task on a down node gets a replacement, but is reinstated if the node returns in time. Returns
+ * that time limit in milliseconds, or 0 if the task is never reinstated.
  */
 export function getKeepMs(task: Task): number {
   const disconnect = task.spec?.disconnect

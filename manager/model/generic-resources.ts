@@ -130,8 +130,8 @@ export function claimGeneric(
 }
 
 /**
- * Returns a node's generic resource usage, updated for one task's resources (`given`). They are
- * added if `sign` is 1, and removed if it is -1.
+ * `claims` lists a node's generic resources in use. Returns a copy with the resources in `given`
+ * added (`sign` 1) or removed (`sign` -1).
  */
 export function withClaims(
   claims: Claims,

@@ -17,14 +17,14 @@ const PLAIN_GRANTS = [
   ...['remote-volumes', 'log-server'],
 ]
 /**
- * Grants that can be limited to a value, as in `host-path=/data`. Without a value, they allow every
- * value.
+ * These permissions take an optional argument, as in `host-path=/data`. Without one, they are
+ * unlimited.
  */
 const VALUE_GRANTS = ['host-path', 'device', 'capability', 'secret', 'config', 'network', 'volume']
 /**
- * Matches the grants (extra permissions) that name an object, such as `secret=db`. Only these
- * grants can end with the wildcard `*`. A `host-path=` grant cannot, because a matching path could
- * contain symlinks.
+ * Matches the permissions for secrets, configs, networks and volumes, such as `secret=db`. Only
+ * these can end with `*`. In a host path, `*` could match a symlink that leads anywhere on the
+ * host.
  */
 const NAME_GRANTS = /^(?:secret|config|network|volume)=/
 
@@ -77,8 +77,8 @@ export function checkGrants(caller: ApiCaller, needed: readonly string[], action
 }
 
 /**
- * Returns the grants (extra permissions) that a caller needs for a container with this spec. They
- * are required for any action that runs code of the caller's choice in the container.
+ * Returns the grants (extra permissions) that an API user needs in order to run code in a container
+ * with this spec.
  */
 export function listNeededGrants(
   view: View,
@@ -102,9 +102,8 @@ function listHostGrants({ container, logDriver }: TaskSpec): readonly string[] {
     ...(container.privileged ? ['privileged'] : []),
     ...(isUnconfined ? ['unconfined'] : []),
     ...(container.pidHost || container.ipcHost ? ['host-namespaces'] : []),
-    // A log driver that sends logs to a server requires an extra permission, because the driver
-    // runs as root on the node. It connects to any server and reads any files that its options
-    // name.
+    // A log driver that sends logs to a server requires an extra permission. The driver runs as
+    // root on the node, and its options can point it at any server and any file.
     ...(isServerDriver(logDriver?.name ?? '') ? ['log-server'] : []),
     ...container.capabilityAdd.map((name) => `capability=${name}`),
     ...container.devices.map(({ pathOnHost }) => `device=${pathOnHost}`),
@@ -116,10 +115,10 @@ function listMountGrants(mount: Mount): readonly string[] {
   if (mount.type !== 'bind') return listVolumeGrants(mount.volumeOptions)
   if (API_SOCKETS.includes(mount.source)) return ['api-socket']
   const isReadOnly = mount.readOnly && !mount.readOnlyNonRecursive
-  // Permission to mount one path is written `host-path=/data`, or `host-path=/data:ro` for
-  // read-only access. Plain `host-path` allows every path. It is required in two cases:
-  // - The path contains a template, so its real value is not known yet.
-  // - The directory's own name ends in `:ro`, which could be mistaken for the read-only suffix.
+  // The permission `host-path=/data` allows one path, and `host-path=/data:ro` allows it read-only.
+  // Two kinds of path need plain `host-path`, which allows every path:
+  // - A path that contains a template, because its real value is not known yet.
+  // - A path that ends in `:ro`, which could be mistaken for the read-only suffix.
   if (mount.source.includes(TEMPLATE) || mount.source.endsWith(READ_ONLY)) return ['host-path']
   return [`host-path=${mount.source}${isReadOnly ? READ_ONLY : ''}`]
 }
@@ -160,8 +159,8 @@ function listAttachmentGrants(view: View, caller: ApiCaller, target: string): re
 }
 
 /**
- * Returns the grants (extra permissions) that the caller needs to deploy this task spec. There is
- * one grant for each secret, config or volume that the spec uses and the caller has no access to.
+ * Finds the spec's secrets, configs and volumes that are outside the API user's own stacks. Returns
+ * the grant (extra permission) that the user needs for each of them.
  */
 function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): readonly string[] {
   const files = (['secret', 'config'] as const).flatMap((kind) =>
@@ -190,11 +189,11 @@ export function isOwnName(view: View, caller: ApiCaller, name: string): boolean 
 }
 
 /**
- * Returns the stack that `name` appears to belong to, but only if the caller has no access to that
- * stack. Objects in a stack are named `<stack>_<name>`.
+ * Checks if an object's name starts with `<stack>_` for a stack that the API user cannot access.
+ * Returns that stack, or undefined if there is none.
  *
- * Returns undefined if one of the caller's own stacks is a longer match. For example, the owner of
- * `shop_eu` can use `shop_eu_data` even if the stack `shop` exists.
+ * The user's own stack wins if its name is the longer prefix. For example, the owner of `shop_eu`
+ * can use `shop_eu_data` even if the stack `shop` exists.
  */
 export function findForeignStack(view: View, caller: ApiCaller, name: string): string | undefined {
   const own = caller.stacks.filter((stack) => name.startsWith(`${stack}_`))

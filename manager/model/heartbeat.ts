@@ -12,15 +12,15 @@ const HEARTBEAT_PERIOD_MS = 2_000
  */
 const BEATS_PER_SECOND = 1_000
 /**
- * The heartbeat period grows automatically with the number of nodes, up to this limit. The limit
- * equals Docker Swarm's period. At this limit, a dead node is detected within 25 s.
+ * The heartbeat period grows with the number of nodes, up to 5 s, which is Docker Swarm's default.
+ * With a period of 5 s, a dead node is detected within 25 s.
  */
 const SHARED_PERIOD_MAX_MS = 5_000
 
 /**
- * Returns the cluster's heartbeat period in milliseconds. This is the configured period, or a
- * longer one if there are many nodes. The longer period limits the load on the leader. It also
- * gives nodes time to reconnect when many of them lose their manager at once.
+ * Returns the heartbeat period in milliseconds. Large clusters use a longer period than configured,
+ * to limit the load on the leader. The heartbeat timeout grows with the period, which gives many
+ * nodes time to reconnect at once.
  */
 export function heartbeatPeriodOf(view: View): number {
   const sharedMs = Math.ceil(view.nodes.size / BEATS_PER_SECOND) * 1_000

@@ -58,9 +58,9 @@ export function listImagePeers(view: View, nodeId: string, image: string): reado
 }
 
 /**
- * Returns two facts that determine a node's access to an image on other nodes:
- * - `allowed`: one of the node's tasks uses the image. Otherwise the node must not fetch the image.
- * - `credentials`: one of those tasks has credentials for the image's registry.
+ * Returns a node's right to fetch an image from other nodes:
+ * - `allowed`: true if one of the node's tasks uses the image.
+ * - `credentials`: true if such a task has registry credentials. Private images require them.
  */
 export function findImageReader(view: View, nodeId: string, image: string): ImageReader {
   const key = imageKey(image)
@@ -107,17 +107,17 @@ export function findLoadedImage(
 }
 
 /**
- * Nodes pass an image on to each other in a tree pattern. Returns a node's chain of sources: its
- * parent, its grandparent, and so on.
+ * Returns the nodes from which node number `own` can fetch an image: its parent in the distribution
+ * tree, its grandparent, and so on.
  *
- * Nodes are numbered from 0, and `own` is the number of the node in question. `holders` is the
- * count of nodes that already have the image. They get the lowest numbers.
+ * The first `holders` nodes already have the image and are the roots. The remaining nodes fill the
+ * tree level by level, with two children per parent.
  */
 function listAncestors(own: number, holders: number): readonly number[] {
   const above: number[] = []
   for (let at = own; at >= Math.max(holders, 1); ) {
-    // Compute the parent of node `at`. If no node has the image yet, node 0 acts as the only source
-    // and pulls the image from the registry.
+    // Compute the parent of node `at`, which supplies the image. If no node has the image yet, node
+    // 0 pulls it from the registry.
     at = Math.floor((at - Math.max(holders, 1)) / READERS_PER_NODE)
     above.push(at)
   }
@@ -130,8 +130,8 @@ function listTasks(view: View, image: string): Iterable<Task> {
 }
 
 /**
- * Returns whether the task's node has pulled the image. The node may have removed the image since
- * then.
+ * Returns whether the task's node pulled the image at some point, even if it removed the image
+ * later.
  */
 function hasImage(task: Task): boolean {
   const state = getState(task)
@@ -160,8 +160,8 @@ function toPeer({ id, status, description }: Node, holder: boolean): ImagePeer {
 }
 
 /**
- * Returns the node's sort key for this image. Nodes with low keys get the image first and pass it
- * on. The key depends on the image, so that this work does not always fall on the same nodes.
+ * Returns a key that sets the node's position in the image's distribution tree. Nodes with low keys
+ * serve the others. The key depends on the image, to spread this work over all nodes.
  */
 function rankOf(image: string, nodeId: string): number {
   return crc32c(new TextEncoder().encode(`${nodeId} ${imageKey(image)}`))

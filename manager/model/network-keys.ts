@@ -18,9 +18,8 @@ export function findKeysDueMs(networks: Iterable<Network>): number | undefined {
 }
 
 /**
- * Returns copies of the encrypted networks in which `keyGeneration` has been increased. The
- * increase makes the nodes replace their keys. `now` is the cluster time (the leader's replicated
- * clock).
+ * Returns a copy of each encrypted network with a higher `keyGeneration`, which makes the nodes
+ * replace their keys. `now` is the cluster time (the timestamp in the Raft log).
  */
 export function rotateKeys(networks: Iterable<Network>, now: number): readonly Network[] {
   const encrypted = [...networks].filter((network) => network.keyGeneration > 0)

@@ -1,8 +1,7 @@
 /**
- * Determines the networks of a service or a task (see docs/overlay.md). They are the networks in
- * the service's spec, plus the ingress network if the service publishes a port on all nodes. The
- * special network "host", which means that a task uses its node's network directly, is never
- * included.
+ * Determines which networks a service or a task uses (see docs/overlay.md). A service uses the
+ * networks in its spec. If it publishes a port in ingress mode, it also uses the ingress network.
+ * The special network "host", which is the node's own network, is never included.
  */
 import type { Network, NetworkAddress, Service, Task } from '../../proto/gen/objects.ts'
 import type {
@@ -56,7 +55,7 @@ export function isAllocated(network: Network): boolean {
 
 /**
  * Returns the overlay network with this id or name. Returns undefined if it does not exist, is not
- * attachable by standalone containers, or has no addresses yet.
+ * attachable by standalone containers, or has no subnet yet.
  */
 export function findAttachable(view: View, reference: string): Network | undefined {
   const [named] = view.networks.by('name', nameKey(reference))
@@ -126,8 +125,8 @@ export function findTakenPort(
 }
 
 /**
- * Returns whether two published ports conflict. Two host-mode ports never conflict, because the
- * scheduler does not put two tasks with the same host port on one node.
+ * Returns whether two services' published ports conflict. Services can share a host-mode port,
+ * because the scheduler then puts their tasks on different nodes.
  */
 function isConflicting(left: PortConfig, right: PortConfig): boolean {
   return (
@@ -168,10 +167,9 @@ export function hasVirtualIps({ spec }: Service): boolean {
 }
 
 /**
- * Returns whether the task's addresses can be reused. The agent removes them from the kernel before
- * it reports that the task has ended, so they are free after that report. If a manager marked the
- * task as ended instead, the container may still be running. The task then keeps its addresses
- * until it is deleted.
+ * Returns whether the task's addresses can be reused. They are free once the agent has reported the
+ * task's end, because the agent first removes them from the kernel. A task that only a manager
+ * marked as ended might still be running. Such a task keeps its addresses until it is deleted.
  */
 export function hasLeftNetworks(task: Task): boolean {
   const state = getState(task)

@@ -32,9 +32,7 @@ export function trustedRoots({ certificatePem, next }: RootCa): string {
     : `${next.certificatePem.trimEnd()}\n${certificatePem.trimEnd()}\n`
 }
 
-/**
- * Returns whether the node has reported that its certificate is signed by this root certificate.
- */
+/** Returns whether the node has told the managers that the given root CA signed its certificate. */
 export function isCertifiedBy(node: Node, { certificatePem }: { certificatePem: string }): boolean {
   return node.description?.trustRootPem.startsWith(certificatePem.trimEnd()) === true
 }

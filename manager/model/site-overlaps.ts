@@ -14,9 +14,7 @@ const NAMED_MAX = 3
 export type SiteOverlap = {
   readonly name: string
   readonly subnet: string
-  /**
-   * Maps each route that overlaps with the subnet to the names of the nodes that have this route.
-   */
+  /** Maps each host route that overlaps with `subnet` to the names of the nodes with that route. */
   readonly routes: ReadonlyMap<string, readonly string[]>
 }
 

@@ -1,7 +1,6 @@
 /**
- * The cluster version is the feature level that all managers support. Tests that every new spec
- * field declares the level that it requires, and that a spec is refused if the cluster has not
- * reached that level.
+ * Tests that every new spec field declares the cluster version that it requires, and that an older
+ * cluster refuses the field. The cluster version is the feature level that all managers support.
  */
 import { join } from 'node:path'
 import { expect, test } from 'vitest'

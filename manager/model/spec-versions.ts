@@ -36,10 +36,8 @@ export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
 }
 
 /**
- * The cluster version required for these logging features:
- * - drivers that send logs to a server
- * - the `none` driver
- * - all driver options except the log size limits
+ * All managers must support this feature level before a spec can use remote log drivers, the `none`
+ * driver, or log options other than the size limits.
  */
 const LOG_DRIVERS_SINCE = 3
 
@@ -50,8 +48,8 @@ export type Spec =
   | { readonly kind: 'ClusterSpec'; readonly spec: ClusterSpec }
 
 /**
- * Returns a 'failed-precondition' error if the spec contains a field or value that is newer than
- * the cluster version. Otherwise returns undefined.
+ * Returns a 'failed-precondition' error if the spec uses a feature that is not yet enabled on all
+ * managers. Otherwise returns undefined.
  */
 export function findUnsupported(view: View, spec: Spec): SwarmError | undefined {
   const [cluster] = view.clusters.list()

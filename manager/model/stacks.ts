@@ -47,9 +47,7 @@ export function listTombstones(view: View, name: string): readonly Stack[] {
   return listStored(view, name).filter(isTombstone)
 }
 
-/**
- * The store remembers the last revision number of each removed stack, for at most this many stacks.
- */
+/** The maximum number of removed stacks whose last revision number stays in the store. */
 const TOMBSTONES_MAX = 500
 
 /**

@@ -21,17 +21,16 @@ export function isWaiting({ waitsFor }: Pick<Service, 'waitsFor'>): boolean {
 }
 
 /**
- * Returns whether the task must wait before it starts. This is the case if the service is waiting
- * for its dependencies, and the task's spec has not been allowed to start yet. Tasks with an older
- * spec are not held back.
+ * Returns whether the task must wait for the service's dependencies before it starts. A task does
+ * not wait if its spec version has already been allowed to start.
  */
 export function isHeldBack(service: Service, { specVersion }: Pick<Task, 'specVersion'>): boolean {
   return isWaiting(service) && specVersion > service.startedSpecVersion
 }
 
 /**
- * Returns whether the service's outdated tasks might still have been waiting for other services
- * when a rollback or a new spec ended the wait. Such tasks must never start.
+ * Returns whether the service might have abandoned tasks. A task is abandoned if its spec was
+ * replaced while it waited for dependencies. Such a task must not start.
  */
 export function mayHaveAbandonedTasks(service: Service): boolean {
   const { spec, previousSpec, startedSpecVersion } = service
@@ -40,11 +39,11 @@ export function mayHaveAbandonedTasks(service: Service): boolean {
 }
 
 /**
- * Returns the service object from which to create this task's replacement. Usually that is
- * `service` itself.
+ * Returns the service to use as the template for this task's replacement. Usually that is `service`
+ * itself.
  *
- * While an update waits for the service's dependencies, only tasks with an old spec can start. So
- * for an old task, the result is a copy of the service with that task's spec.
+ * Tasks with a new spec cannot start until the service's dependencies are met. Until then, an old
+ * task is replaced from a copy of the service that has the task's old spec.
  */
 export function versionFor(service: Service, task: Task): Service {
   if (!isWaiting(service) || isHeldBack(service, task) || service.spec === undefined) return service
@@ -61,11 +60,10 @@ type Start = Pick<Service, 'waitsFor' | 'startedSpecVersion'>
 /**
  * Returns the fields that make a new or updated service wait for its dependencies:
  * - `waitsFor` lists the dependencies.
- * - `startedSpecVersion` is the last spec version from before the wait. Only tasks with a newer
- *   version are held back.
+ * - `startedSpecVersion` is the newest spec version whose tasks can start without waiting.
  *
  * `before` and `after` are the service before and after the change. `before` is undefined for a new
- * service. A change that replaces no tasks, such as scaling, causes no new wait.
+ * service. A change that replaces no tasks, such as scaling, does not make a running service wait.
  */
 export function startOf(before: Service | undefined, after: Service): Start {
   const names = (after.spec?.dependencies ?? []).map(({ service }) => service)
@@ -90,12 +88,11 @@ export function replacesTasks(before: Service, after: Service): boolean {
 }
 
 /**
- * Returns the rollback target (a spec and its version) for a service that changes from `before` to
- * `after`. Normally the outgoing spec becomes the target. The existing target is kept instead in
- * two cases:
- * - The outgoing spec has never run, because the service is still waiting for dependencies.
- * - The outgoing spec is still being rolled out, and the change replaces no tasks (as with
- *   scaling).
+ * Returns the spec that a rollback will restore after the service changes from `before` to `after`.
+ * Normally this is the spec of `before`. The earlier rollback target stays in two cases:
+ * - The spec of `before` never ran, because it was waiting for dependencies.
+ * - An update is unfinished, and the change (such as scaling) replaces no tasks. A rollback must
+ *   still be able to undo that update.
  */
 export function previousSpecOf(
   before: Service,
@@ -127,7 +124,7 @@ export function statusOf(before: Service, after: Service): UpdateStatus | undefi
   return { ...status, targetSpecVersion: after.specVersion, failedTaskIds: [] }
 }
 
-/** Returns true if the service has a running or paused update that started from `previousSpec`. */
+/** Returns whether an update from `previousSpec` to the current spec is running or paused. */
 function isUnfinished(service: Service): boolean {
   const status = findCurrentStatus(service)
   return (status?.state === 'updating' || status?.state === 'paused') && !status.followsRollback

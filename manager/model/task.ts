@@ -1,9 +1,11 @@
 /**
- * Creates tasks and changes their states (see docs/task-model.md). Each task has a desired state
- * and an observed state. The managers set the desired state. The observed state is part of the
- * task's status, which the agent usually reports. Both states can only advance. These functions
- * also record the time of each change, because delays and timeouts count from it. The
- * orchestrators, the scheduler and the request handlers decide which state a task gets and when.
+ * Functions that create tasks and change their states (see docs/task-model.md). Each task has a
+ * desired state and an observed state. The managers set the desired state, and the agent usually
+ * reports the observed state. Both states can only advance. The task records the time of each state
+ * change, which is the starting point for delays and timeouts.
+ *
+ * The orchestrators, the scheduler and the request handlers decide which state a task gets and
+ * when.
  */
 import { assert } from '../../lib/assert.ts'
 import { newId } from '../../lib/id.ts'
@@ -21,9 +23,8 @@ import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.t
 import type { View } from '../store/view.ts'
 
 /**
- * The time at which a task changes, on two clocks, in milliseconds. `now` is the cluster time (the
- * leader's replicated clock), which all delays and deadlines use. `wallMs` is only displayed to
- * users.
+ * Two timestamps for a task change, in milliseconds. `now` is the cluster time, which the leader
+ * writes into the Raft log. All delays and deadlines use it. `wallMs` is only displayed to users.
  */
 export type Stamp = { readonly now: number; readonly wallMs: number }
 
@@ -99,8 +100,8 @@ export function newTaskId(serviceId: string, random: Random): string {
 }
 
 /**
- * The length of the id prefix that all of a service's tasks share. Clients display only the first
- * 12 characters of an id. A prefix of 5 leaves 7 characters to tell the tasks apart.
+ * The number of characters that `newTaskId` copies from the service id. Clients display only the
+ * first 12 characters of an id, which leaves 7 to tell a service's tasks apart.
  */
 const SHARED_LENGTH = 5
 
@@ -143,9 +144,8 @@ export function canAdvance(task: Task, state: TaskState): boolean {
 }
 
 /**
- * Returns the task with a new status. Task states only advance, so the new state must not be
- * earlier than the current one. `now` is the cluster time, which the leader stores in the log
- * entries.
+ * Returns a copy of the task that has the given status. The new state must not be earlier than the
+ * current one. `now` is the cluster time, which the leader stores in the log entries.
  */
 export function withStatus(task: Task, status: TaskStatus, now: number): Task {
   assert(canAdvance(task, status.state), 'an observed state never goes down', {

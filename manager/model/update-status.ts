@@ -68,8 +68,7 @@ export function rollBack(
     previousSpec: undefined,
     specVersion,
     previousSpecVersion: 0,
-    // A rollback does not wait for the service's dependencies, unless the service has never
-    // started.
+    // A rollback waits for the service's dependencies only if the service has never started.
     waitsFor: service.startedSpecVersion === 0 ? service.waitsFor : [],
     updateStatus: {
       ...emptyUpdateStatus,

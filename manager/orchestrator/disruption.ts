@@ -18,15 +18,12 @@ import { mayStart } from './global.ts'
 import { findFinished, isMissing, listSlots, listWanted } from './slots.ts'
 
 /**
- * Returns how many more of the service's slots (replicas) can be stopped. The service's disruption
- * budget limits how many slots are unavailable at once. Returns Infinity if the service has no
+ * Returns how many more of the service's replicas can be stopped now. The service's disruption
+ * budget limits how many replicas are unavailable at once. Returns Infinity if the service has no
  * budget.
  *
- * A slot without a running task is unavailable, unless the slot is finished. A slot is finished if
- * all of these hold:
- * - Its task has ended and will not be restarted.
- * - No update will start a new task in it.
- * - None of its earlier tasks can resume when a down node returns.
+ * A replica without a running task counts as unavailable, unless the replica has ended for good.
+ * That means that no restart, no update and no returning node will give it a running task again.
  */
 export function countDisruptionsLeft(
   { view, now }: Pick<Round, 'view' | 'now'>,
@@ -50,26 +47,26 @@ export function countDisruptionsLeft(
 }
 
 /**
- * Returns whether this is a global service's task that is being kept for a down node. Such a task
- * does not count towards the service's limit on unavailable tasks (the disruption budget). It
- * cannot run anywhere else, and the node might never return.
+ * Returns whether a global service's task is on a down node and can resume if the node returns.
+ * Such a task does not count towards the service's limit on unavailable tasks. It cannot run
+ * anywhere else, and the node might never return.
  */
 function isWaitingForNode(view: View, task: Task): boolean {
   return task.slot === 0 && isKept(task) && view.nodes.get(task.nodeId)?.status?.state === 'down'
 }
 
 /**
- * Returns whether the task is about to be stopped because the time limit for draining its node is
- * over. Such a replica already counts as unavailable. Always false for global services, because
- * they need no task on a drained node.
+ * Returns whether a replicated service's task is about to be stopped because its node's drain has
+ * timed out. Such a task already counts as unavailable. Global services are left out, because they
+ * need no task on a drained node.
  */
 function endsNow(view: View, task: Task, now: number): boolean {
   return task.slot > 0 && isDrainOver(view, task, now)
 }
 
 /**
- * Takes a task that has ended and will not be restarted. Returns whether an update will replace the
- * task anyway. An update does so if the task's spec is outdated and the update is not paused.
+ * Returns whether a rolling update will replace `last`, an ended task that the restart policy does
+ * not restart. The task's spec must be outdated, and the update must not be paused.
  */
 function isDue(view: View, service: Service, last: Task): boolean {
   if (isPaused(findCurrentStatus(service))) return false
@@ -91,8 +88,8 @@ export function isLastAvailable(view: View, task: Task, tasks: Iterable<Task>): 
 }
 
 /**
- * Returns whether this task counts as an available replica. A task on a down node does not, because
- * it might have stopped. Nor does a task that was replaced while its node was down.
+ * Returns whether the task is an available replica. It must be running on a node that is not down.
+ * A task that was replaced during an outage counts only once it is reinstated.
  */
 function isAvailable(view: View, task: Task): boolean {
   return isServing(view, task) && task.desiredState === 'running' && !isMissing(task)

@@ -125,9 +125,9 @@ describe.each([
     const story = begin({ ...ONE_AWAY, task }, 3)
     for (const id of ['n1', 'n2', 'n3']) story.set(id, 'drain')
 
-    // The drain must leave two of the three replicas running. For that, a stopped task must be
-    // replaced even with the restart condition `none`. Otherwise its replica would not count as
-    // unavailable, and the drain would go on stopping tasks.
+    // The drain must leave two of the three replicas running. It must also replace the stopped
+    // task, despite the restart condition `none`. Otherwise that replica would not count as
+    // unavailable, and the drain would stop another task.
     expect(story.states().filter((state) => state === 'running').length).toBe(2)
     expect(new Set(story.wanted().map(({ slot }) => slot)).size).toBe(3)
   })
@@ -153,8 +153,8 @@ describe.each([
     story.set(first?.nodeId, 'drain')
     story.update()
 
-    // The drain replaces one task, and creates the replacement with the updated spec. The rolling
-    // update therefore only has to replace the other task.
+    // The service has two tasks. The drain replaces the first one, using the updated spec. The
+    // rolling update therefore replaces only the second one.
     for (let round = 0; round < 6; round++) {
       story.comeUp()
       story.stopOld()

@@ -111,10 +111,7 @@ function reconcileKey(round: Round, serviceId: string): KeyOutcome {
 type Parts = {
   /** Tasks that should run but must leave their node. */
   readonly leaving: readonly Task[]
-  /**
-   * The slot's other tasks that should run: those that are not being moved off a node. A task that
-   * has not been scheduled yet belongs here too.
-   */
+  /** The active tasks that are not being moved off a node. Unscheduled tasks are included. */
   readonly staying: readonly Task[]
 }
 
@@ -133,9 +130,9 @@ function getDeadlineMs(view: View, task: Task): number {
 }
 
 /**
- * Stops a slot's surplus tasks, for example after a drain was cancelled. `staying` contains the
- * tasks that are not being moved off a node. Of those that match the service's current spec, only
- * the best is kept (see `listBestFirst`). Tasks with an older spec are left to the rolling update.
+ * A cancelled drain can leave two tasks for one replica. Keeps one of the up-to-date tasks in
+ * `staying`, preferably a running one, and stops the other up-to-date tasks. Outdated tasks are
+ * left to the rolling update.
  */
 function endSurplus({ round, service }: Drain, staying: readonly Task[]): readonly Change[] {
   const current = staying.filter(
@@ -145,10 +142,11 @@ function endSurplus({ round, service }: Drain, staying: readonly Task[]): readon
 }
 
 /**
- * Replaces a task that must leave its node. A task that is not running yet is replaced at once. A
- * running task is stopped in any of these cases:
- * - Its replacement is running.
- * - The drain deadline has passed.
+ * Moves a replica off its node. The replacement is created at once. The old task is stopped in any
+ * of these cases:
+ * - It is not running yet.
+ * - The replacement is running.
+ * - The node's drain has timed out.
  * - The replacement cannot start until the old task stops, and the service can afford one more
  *   unavailable replica (see `disruption.ts`).
  */
@@ -178,13 +176,11 @@ function migrateSlot(
 }
 
 /**
- * Returns whether the running task must stop before its replacement can start. There are two such
+ * Returns whether the running task must stop before its replacement starts. There are two such
  * cases:
  * - The replacement is ready to start, but the two tasks must not run at the same time.
- * - The scheduler has failed to find a node for the replacement within the time limit.
- *
- * The second case does not apply if the running task is being rebalanced, or is allowed to stay
- * until the drain deadline.
+ * - The replacement has found no node for `PLACE_WAIT_MS`, so the drain gives up waiting. This case
+ *   does not apply to rebalancing, or if `mayStayUntilDeadline` is true.
  */
 function mustStopFirst({ round, service }: Drain, task: Task, successor: Task): boolean {
   const { view, now } = round
@@ -204,8 +200,8 @@ function mustStopFirst({ round, service }: Drain, task: Task, successor: Task): 
 }
 
 /**
- * Returns when the slot must be rechecked even if nothing changes, in cluster time. Returns
- * undefined if no recheck is needed.
+ * Returns the next time at which a task's start delay or scheduling timeout expires, or undefined
+ * if there is none.
  */
 function getRecheckMs({ now }: Round, staying: readonly Task[]): number | undefined {
   return staying

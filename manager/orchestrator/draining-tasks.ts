@@ -1,14 +1,13 @@
 /**
- * Determines which tasks are moved to another node rather than just stopped. A task is moved if its
- * node is drained or violates the task's constraints, or if `rebalance.ts` selected it. Only tasks
- * of replicated services are moved, because other tasks are tied to their node.
+ * Determines which tasks are moved to another node rather than just stopped. Only tasks of
+ * replicated services are moved. A task is moved if its node is drained, if its node violates its
+ * placement constraints, or if `rebalance.ts` selected it.
  *
- * The replacement's container is created before the old task stops. If the two tasks can safely run
- * at the same time, the replacement is also started before the old task stops.
+ * The old task runs at least until the new container is created. If the two tasks can safely
+ * overlap, the old task keeps running until the new one has started.
  *
- * If no node has room for the replacement, a drain stops the old task after a short wait. But if
- * the service has start-first updates or a disruption budget, the old task runs until the drain
- * deadline.
+ * If no node has room for the new task, a drain usually stops the old task after a short wait (see
+ * `mayStayUntilDeadline`).
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
@@ -28,8 +27,8 @@ export function isMovable(service: Service): boolean {
 }
 
 /**
- * Returns whether this task is allowed to stay on its drained node until the drain deadline.
- * Callers ask this after finding that no other node has room for the task's replacement.
+ * Returns whether the task keeps running until the drain deadline if no other node has room.
+ * Services that ask to stay available get this extra time.
  */
 export function mayStayUntilDeadline(view: View, service: Service, task: Task): boolean {
   const isDrained = view.nodes.get(task.nodeId)?.spec?.availability === 'drain'
@@ -39,10 +38,10 @@ export function mayStayUntilDeadline(view: View, service: Service, task: Task): 
 /**
  * Returns whether a new task can run at the same time as the old task that it replaces. The first
  * matching rule applies:
- * - No, if either task has fencing enabled, which guarantees that only one of them runs at a time.
+ * - No, if either task must never overlap with another (fencing).
  * - No, if both use the same node's host network.
  * - Yes, if the service uses start-first updates.
- * - Yes, if the task is only moving to another node and two copies cannot corrupt shared data.
+ * - Yes, if only the node changes, unless the service has a single replica with writable storage.
  * - Otherwise no.
  */
 export function mayRunBeside(

@@ -175,9 +175,9 @@ test('a changed constraint rejects nothing: the update replaces tasks slot by sl
 test.each(['any', 'none'] as const)(
   'a service with a budget loses no more at once than that, restarted %s',
   (condition) => {
-    // The node becomes too small for either task, but `maxUnavailable` is 1. The second task must
-    // therefore run until the first one's replacement is running. That replacement must be created
-    // even with the restart condition `none`.
+    // Tasks t1 and t2 must both leave the shrunken node, but `maxUnavailable` is 1. One task is
+    // evicted now, and the other once the replacement runs. Even the restart condition `none` must
+    // not prevent that replacement.
     const world = running(3 * GIB, { disruptionBudget: { maxUnavailable: 1 } }, condition)
 
     world.setNode(SHRUNK)
@@ -194,9 +194,9 @@ test.each(['any', 'none'] as const)(
 test.each(['any', 'none'] as const)(
   'of fenced tasks it loses no more either, restarted %s, and each has a successor that waits for it',
   (condition) => {
-    // The node becomes too small for either task, but `maxUnavailable` is 1. So t2 stops first, and
-    // t1 must run until t2's replacement is running. That replacement must be created even with the
-    // restart condition `none`.
+    // Both tasks must leave the shrunken node, but `maxUnavailable` is 1. One task, t2, stops now.
+    // Task t1 runs until t2's replacement is running. Even the restart condition `none` must not
+    // prevent that replacement.
     const world = running(3 * GIB, { disruptionBudget: { maxUnavailable: 1 } }, condition, 12_000)
 
     world.setNode(SHRUNK)

@@ -1,13 +1,12 @@
 /**
- * The enforcer evicts tasks that no longer fit their node. If an active node has too few resources
- * left, the most recently started tasks are evicted. The enforcer also checks the placement
- * constraints of jobs and global services. `drain.ts` does that for other services.
+ * The enforcer evicts tasks that no longer fit their node. If an active node has too few resources,
+ * the most recently started tasks are evicted. Tasks of jobs and global services are also evicted
+ * if their placement constraints no longer match. Evictions respect the service's limit on
+ * unavailable tasks.
  *
- * The enforcer acts only when the service's disruption budget allows. It sets the task's observed
- * state to `rejected`, and the restart reconciler then stops and replaces the task.
- *
- * Some tasks must never run alongside their replacement (fencing). For those, the enforcer only
- * requests a stop, and the agent reports when the task has ended.
+ * Usually the enforcer marks the task as `rejected`, and `restart.ts` replaces it. The replacement
+ * can start before the old container has exited. If the two must never overlap (fencing), the
+ * enforcer stops and replaces the task itself.
  */
 import { defined } from '../../lib/assert.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -135,10 +134,9 @@ function reconcileKey(round: Round, nodeId: string, { budgets, waiting }: Memory
 }
 
 /**
- * Evicts a fenced task, which is a task that must never run alongside its replacement. Tells the
- * task to stop, and creates a replacement unless the service is global. Marking the task as
- * rejected would be unsafe, because the replacement could then start while the old container is
- * still running.
+ * Evicts a task that must never run alongside its replacement (fencing). Tells the task to stop,
+ * and creates a replacement unless the service is global. Other evictions mark the task as
+ * `rejected`, but that would let the replacement start before the old container exits.
  */
 function end(round: Round, task: Task): readonly Change[] {
   const service = round.view.services.get(task.serviceId)

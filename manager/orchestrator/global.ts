@@ -42,8 +42,8 @@ export function newGlobalReconciler(): Reconcile {
 }
 
 /**
- * Returns the keys of the services and slots to check. A service is checked if it changed. A slot
- * is checked if its node changed, or if its task ended or was told to stop.
+ * Returns what to reconcile. A modified service is checked on all nodes. A single node is checked
+ * if it changed, or if its task ended or must stop.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   const keys = new Set(changed.all ? listGlobalIds(view) : changed.ids.services)
@@ -105,9 +105,9 @@ function reconcileSlot(round: Round, key: string): KeyOutcome {
 }
 
 /**
- * Gives up on a global service's tasks on a down node, by setting their desired state to
- * `shutdown`. This happens at once for a task that was not running. A running task is kept for as
- * long as the service's disconnect settings allow, in case the node comes back.
+ * Sets the desired state of a down node's global tasks to `shutdown`. A task that was last reported
+ * as running is spared for as long as the service's disconnect settings allow, in case the node
+ * comes back.
  */
 function reconcileDownNode({ view, now }: Round, wanted: readonly Task[]): KeyOutcome {
   const untilMs = (task: Task): number =>

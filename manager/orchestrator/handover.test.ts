@@ -1,7 +1,6 @@
 /**
- * Tests updates where no node has room for both the old and the new task of a slot. The tests run
- * the real leader's control loops, including the scheduler. A new leader takes over after every
- * event.
+ * Tests updates in which no node has room for both an old task and its replacement. The tests use
+ * the real control loops and scheduler. The leader changes after each update and task report.
  */
 import { describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'

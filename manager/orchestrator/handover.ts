@@ -1,12 +1,12 @@
 /**
- * Hands an old task's ports and resources over to its successor when no node has room for the
- * successor (`overlap.ts`). The successor is assigned to the old task's node and prepared there
+ * Handles a new task that fits on no node until the old task releases its ports or resources
+ * (`overlap.ts`). The new task is assigned to the old task's node anyway. That node pulls the image
  * while the old task is still running.
  *
- * The successor's `takesRoomOf` field names the old task. The successor starts only after that task
+ * The new task's `takesRoomOf` field names the old task. The new task starts only after the old one
  * ends, so the two never use a port or resource at the same time.
  *
- * During the handover, the scheduler counts the reservations of both tasks, even if they exceed the
+ * In the meantime, the scheduler counts the reservations of both tasks, even if they exceed the
  * node's capacity. This keeps a third task from taking the resources.
  */
 
@@ -33,8 +33,7 @@ const HANDOVER_SINCE = 3
 const MESSAGE = 'assigned to the node of the old task, which has to end first'
 
 /**
- * Returns whether the slot's new task has no node yet and can only be placed by taking over the old
- * task's ports or resources.
+ * Returns whether the new task fits on no node until the old task releases its ports or resources.
  */
 export function needsHandover({ kind, keep }: SlotWork): boolean {
   return kind === 'prepared' && keep !== undefined && isUnplaced(keep)
@@ -58,11 +57,11 @@ export class Handovers {
 
   /**
    * Lets a new task take over the ports and reserved resources of the old task that it replaces.
-   * Returns one of these:
-   * - Normally, the changes that assign the new task to the old task's node.
-   * - Changes that just stop the old task, if some managers are too old to support such a handover.
-   * - Undefined, if the node has just received another task. The caller must try again in its next
-   *   run.
+   * Returns the store changes that assign the new task to the old task's node. If some managers are
+   * too old for this feature, the changes just stop the old task.
+   *
+   * Returns undefined if the node's free resources are unknown because it has just received another
+   * task. The caller must retry later.
    */
   handOver({ view, now, wallMs }: Round, { keep, old }: SlotWork): readonly Change[] | undefined {
     const after = { ...defined(keep, 'the slot has a new task'), madeByUpdate: true }

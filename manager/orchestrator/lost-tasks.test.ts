@@ -11,9 +11,9 @@ import { node, type Part, service } from '../../test/build.ts'
 import { Orchestration } from '../../test/orchestration.ts'
 
 /**
- * A task is guaranteed to have stopped this many milliseconds after its node is marked as down. The
- * value is the sum of `stopAfterMs` (30 s), the stop grace period (10 s) and a margin (10 s). The
- * sum is multiplied by 11/9, because each of two clocks can be off by 10%.
+ * A task has certainly stopped this many milliseconds after its node is marked as down. The agent's
+ * timeout (30 s), the stop grace period (10 s) and a margin (10 s) are added up. The sum is scaled
+ * by 1.1/0.9, as the leader's and agent's clocks can each drift by 10%.
  */
 const FENCE_MS = 61_112
 const FENCED: Part<Disconnect> = { stopAfterMs: 30_000 }

@@ -10,9 +10,9 @@ import { getState, isDead } from '../model/task.ts'
 import type { View } from '../store/view.ts'
 
 /**
- * Returns the time at which a task on a down node starts to count as lost, in cluster time (the
- * leader's replicated clock). Returns undefined if the node is not down. A task that was not
- * running, or whose node is drained, is lost at once.
+ * Returns the cluster time (the timestamp in the Raft log) at which a task on a down node counts as
+ * lost. Returns undefined if the node is not down. A task that was not running, or whose node is
+ * drained, is lost at once.
  */
 export function findLostMs(view: View, task: Task): number | undefined {
   if (task.nodeId === '') return undefined
@@ -39,13 +39,12 @@ export function getGiveUpMs(view: View, task: Task): number {
 }
 
 /**
- * With fencing enabled, an agent that loses contact with the managers stops the task after a
- * timeout. Returns the cluster time by which the task's container is guaranteed to have stopped.
- * Returns 0 if the task has no fencing or is known to have ended. Returns undefined if the time is
- * not known yet.
+ * With fencing, an agent that loses contact with the managers stops its tasks after a timeout.
+ * Returns the cluster time by which the given task has certainly stopped. Returns 0 if the task has
+ * no fencing or has ended, and undefined if the time is not known yet.
  *
- * If the node was removed, the timeout starts at the moment when the task was marked as orphaned.
- * The node had certainly lost contact by then.
+ * The timeout counts from the moment at which the node was marked as down. For a removed node, it
+ * counts from the moment at which the task was orphaned.
  */
 export function getFencedUntilMs(view: View, task: Task): number | undefined {
   if (!isFenced(task) || task.nodeId === '') return 0

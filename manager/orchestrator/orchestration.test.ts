@@ -203,8 +203,8 @@ class Play {
           expect(wanted.length).toBeLessThanOrEqual(1)
       }
       expect(['paused', 'completed', undefined]).toContain(service.updateStatus?.state)
-      // No outdated task should remain, so check for them. Skip any replica whose new task failed,
-      // because its outdated task might have been left running on purpose.
+      // Check that the update has replaced all outdated tasks. Skip replicas whose new task failed,
+      // because the update can leave their old task running.
       const failedIds = service.updateStatus?.failedTaskIds ?? []
       const isLeft = ({ tasks }: Slot): boolean => tasks.some(({ id }) => failedIds.includes(id))
       const updated = filled.filter((slot) => !isLeft(slot))
@@ -290,8 +290,7 @@ class Play {
       (slot) => this.#isBeingReplaced(service, slot) && !isServing(slot),
     ).length
     const doubled = slots.filter((slot) => this.#isDoubled(service, slot)).length
-    // Two events can make an update exceed its parallelism through no fault of its own, so the
-    // check allows for them:
+    // Allow for two situations in which a correct update exceeds its parallelism:
     // - Several new tasks that were waiting for free resources are scheduled at once.
     // - An old task exits on its own while its replacement is being prepared.
     const unplaced = slots.filter(({ tasks }) => tasks.some(isUnplaced)).length
@@ -303,7 +302,7 @@ class Play {
     this.#checkWithin(this.#doubled, service.id, { count: doubled, parallelism, waiting })
   }
 
-  /** Checks that no step stops more slots than the services' disruption budgets allow. */
+  /** Checks that the changes stop no more replicas than `maxUnavailable` allows. */
   #checkBudgets(before: View, after: View): void {
     for (const service of after.services.list()) {
       const max = service.spec?.disruptionBudget?.maxUnavailable
@@ -323,9 +322,9 @@ class Play {
   }
 
   /**
-   * Checks that an update is not replacing too many slots at once. `count` must not exceed the
-   * larger of two limits: the update's parallelism, and the sum of `count` and `waiting` from the
-   * previous simulation step. `before` stores that sum for each service.
+   * Checks that `count`, the number of replicas being replaced, is within the update's parallelism.
+   * The count can legitimately jump by `waiting` between two checks. So the previous check's `count
+   * + waiting`, stored in `before`, is also an accepted limit.
    */
   #checkWithin(
     before: Map<string, number>,
@@ -388,9 +387,9 @@ class Play {
     const node = this.#world.view.nodes.get(task.nodeId)
     const state = node?.status?.state
     if (this.#setup.disconnect?.stopAfterMs === 10_000) {
-      // A task is guaranteed to have stopped 36,667 ms after its node is marked as down. That is
-      // (10 s `stopAfterMs` + 10 s stop grace period + 10 s margin) * 11/9. The factor allows for
-      // clock drift between the agent and the leader.
+      // A task has certainly stopped 36,667 ms after its node is marked as down. The agent's
+      // timeout, the stop grace period and a margin take 10 s each. The sum is multiplied by
+      // 1.1/0.9 to allow for 10% drift in two clocks.
       const sinceMs = node?.stateSinceMs ?? task.endedClusterMs
       const isSilent = node === undefined ? getState(task) === 'orphaned' : state === 'down'
       const isOver = isSilent && sinceMs + 36_667 <= this.#world.now
@@ -409,9 +408,9 @@ function isServing(slot: Slot): boolean {
 }
 
 /**
- * Returns whether the orchestrator stopped this slot's running task by choice, rather than because
- * the task had to leave its node. `slot` is the state before the orchestrator's changes, and
- * `after` is the store with those changes.
+ * Returns whether the orchestrator stopped the slot's running task voluntarily, as in an update. A
+ * forced stop, as on a down node, does not count. `slot` holds the tasks before the changes, and
+ * `after` is the store afterwards.
  */
 function isTakenDown(slot: Slot, after: View, service: Service): boolean {
   const now = slot.tasks.map((task) => after.tasks.get(task.id) ?? task)
@@ -421,7 +420,7 @@ function isTakenDown(slot: Slot, after: View, service: Service): boolean {
     const node = after.nodes.get(task.nodeId)
     const isDrainOver =
       node?.spec?.availability === 'drain' && (isGlobal || node.drainUntilMs <= after.timeMs)
-    // A global service's task stops at once if the service's new spec excludes the task's node.
+    // A global task is forced to stop if its node violates the service's new constraints.
     const isNamed = !isGlobal || isInZone(service, node)
     const isUp = node !== undefined && node.status?.state !== 'down' && !isDrainOver && isNamed
     const was = slot.tasks.find(({ id }) => id === task.id)

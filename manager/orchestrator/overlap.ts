@@ -1,11 +1,10 @@
 /**
- * Determines whether a slot's old task must stop before its successor can start. The old task can
- * be in the way because of a published port, reserved resources, or the limit on replicas per node.
+ * Determines whether an old task must stop before its successor can start. The old task can be in
+ * the way because of a published port, reserved resources, or the limit on replicas per node. The
+ * result depends only on the store, so every leader decides in the same way.
  *
- * Usually the scheduler finds some node with room for the successor. If it finds none,
- * `handover.ts` assigns the successor to the old task's node, provided that the successor fits
- * there once the old task is gone. These checks use only stored tasks, so every leader decides in
- * the same way.
+ * If the successor fits only on the old task's node, and only once the old task is gone,
+ * `handover.ts` assigns the successor to that node.
  */
 import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
 import { emptyResources, type Resources } from '../../proto/gen/types.ts'
@@ -42,22 +41,22 @@ export function needsRoomOf(view: View, before: Task, after: Task): boolean {
   if (after.nodeId !== '' && after.nodeId !== node.id) return false
   if (!isEligible(view, node, after) || waitsForRoom(view, before)) return false
   const others = listOthers(view, before)
-  // Only one new task at a time may take over an old task's ports and resources.
+  // Each old task can pass its ports and resources to only one new task.
   if (others.some(({ takesRoomOf }) => takesRoomOf === before.id)) return false
   const all = [...others, before]
   return hasRoom(view, { node, others }, after) && !hasRoom(view, { node, others: all }, after)
 }
 
 /**
- * A new task can take over the ports and resources of an old task. Returns whether this task is
- * still waiting for that old task to end.
+ * Returns whether the given task is still waiting for an old task to end and release its ports and
+ * resources.
  */
 export function waitsForRoom(view: View, { takesRoomOf }: Task): boolean {
   const before = takesRoomOf === '' ? undefined : view.tasks.get(takesRoomOf)
   return before !== undefined && isHolding(before)
 }
 
-/** Returns the other tasks that hold resources on this task's node. */
+/** Returns all other tasks, of any service, that hold resources on the task's node. */
 export function listOthers(view: View, { id, nodeId }: Task): readonly Task[] {
   return [...view.tasks.by('node', nodeId)].filter((task) => task.id !== id && isHolding(task))
 }
@@ -153,8 +152,8 @@ function meetsAffinities(view: View, others: readonly Task[], task: Task): boole
 }
 
 /**
- * Returns whether the old task that is being replaced is the service's only active task. A task is
- * active if it is placed on a node and should run.
+ * Returns whether the old task is the service's only active task. A task is active if it holds
+ * resources on a node and has not been told to stop.
  */
 function isAlone(view: View, task: Task): boolean {
   const placed = [...view.tasks.by('service', task.serviceId)].filter(

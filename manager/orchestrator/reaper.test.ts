@@ -15,8 +15,8 @@ import { newReaper } from './reaper.ts'
 const HOUR_MS = 3_600_000
 
 /**
- * Returns slot 1 of the service `web` with one running task and `count` ended tasks. The oldest
- * ended task is d1.
+ * Returns a cluster whose one replica has one running task and `count` ended ones: d1 (the oldest),
+ * d2 and so on.
  */
 function withDead(count: number, limit: number, part: Part<Task> = {}): Orchestration {
   const dead = Array.from({ length: count }, (_, at) =>

@@ -1,10 +1,10 @@
 /**
- * The reaper deletes old tasks. In each slot, it keeps ended tasks up to the cluster's history
- * limit. It keeps more if they are needed to count restart attempts. The tasks of a removed service
+ * The reaper deletes old tasks. The cluster's history limit sets how many ended tasks each replica
+ * keeps. More are kept if the restart policy needs to count them. The tasks of a removed service
  * get the desired state `remove`, and are deleted once no node can still be running them.
  *
- * The reaper also marks a task as orphaned if no node will report that it ended. This happens if
- * its node was removed, or is still down a day after the task was told to stop.
+ * The reaper also marks a task as orphaned if the task's node was removed, or is still down a day
+ * after the task was told to stop. No node will report such a task's end.
  */
 import { DAY_MS } from '../../lib/clock.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -29,11 +29,11 @@ export const ORPHAN_MS: number = DAY_MS
 const HISTORY_LIMIT = 5
 
 /**
- * Creates the reaper, the control loop that cleans up tasks. It does the following:
+ * Creates the reaper, the control loop that cleans up tasks:
  * - It marks a task as orphaned if the task's node is removed or stays down too long.
- * - It sets the desired state `remove` for the tasks of removed services.
- * - It deletes a task with that desired state once the task has stopped.
- * - It deletes each slot's oldest ended tasks.
+ * - It marks the tasks of removed services for removal.
+ * - It deletes a task that is marked for removal once the task has stopped.
+ * - It deletes ended tasks beyond the history limit.
  */
 export function newReaper(): Reconcile {
   return newReconciler({
@@ -46,10 +46,9 @@ export function newReaper(): Reconcile {
 }
 
 /**
- * Returns the ids of the tasks that might now have to be deleted or marked as orphaned. A task is
- * included if the task, its node or its service changed. If the cluster settings changed, all tasks
- * are included. Services matter because the tasks that an update created can be deleted only after
- * the update ends.
+ * Returns the ids of the tasks that the reaper must check. A task is included if the task, its node
+ * or its service changed. If the cluster settings changed, all tasks are included. Services matter
+ * because tasks created by a rolling update can be deleted only after the update ends.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all || changed.ids.clusters.size > 0) return listIds(view.tasks.list())
@@ -122,9 +121,8 @@ function getBlockingUntilMs(view: View, task: Task): number {
 }
 
 /**
- * A task that was told to stop is marked as orphaned if its node stays down for too long. Returns
- * the cluster time at which that happens. Returns undefined if the node is not down, or if the task
- * is not waiting to stop.
+ * Returns the time at which to mark a task as orphaned because its node has been down for too long.
+ * Returns undefined unless the node is down and the task has been told to stop but has not ended.
  */
 function getOrphanMs(view: View, task: Task): number | undefined {
   if (isWanted(task.desiredState) || isDead(task)) return undefined
@@ -150,8 +148,8 @@ function trimSlot({ view, now }: Round, key: string): KeyOutcome {
   if (limit < 0 || dead.length <= limit) return NOTHING
   const service = view.services.get(tasks[0]?.serviceId ?? '')
   const isFree = listWanted(tasks).length === 0
-  // Tasks that count as restart attempts are deleted last, because the restart policy enforces its
-  // limit by counting them.
+  // Prefer to keep the tasks that count as restart attempts. The restart policy counts them to
+  // enforce its limit.
   const isKeptLonger = (task: Task): boolean => getMaxAttempts(task) > 0 && isAttempt(task, tasks)
   const candidates = dead.filter(
     (task) =>
@@ -173,17 +171,17 @@ function trimSlot({ view, now }: Round, key: string): KeyOutcome {
 }
 
 /**
- * Returns whether the task was created by an update that is still in progress. The update needs
- * these tasks to track its progress.
+ * Returns whether an update in progress created the task. Such a task is not deleted, because it
+ * records the update's progress.
  */
 function isMadeByUpdateUnderWay(task: Task, service: Service | undefined): boolean {
   return task.madeByUpdate && isUnderWay(service?.updateStatus)
 }
 
 /**
- * Returns whether this task is an update's failed attempt to replace an old task that is still
- * running. The failed task is the update's record of that attempt. If it were deleted, the update
- * would try to replace the old task again.
+ * Returns whether the task is an update's new task that failed while the old task kept running. The
+ * failed task must not be deleted. Without it, the update would forget the failure and repeat the
+ * attempt.
  */
 function isFailureEvidence(
   task: Task,

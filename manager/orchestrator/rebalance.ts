@@ -33,7 +33,7 @@ const PAUSE_MS = 5_000
  * new task there.
  */
 const MOVE_MS = 300_000
-/** The time between a failed move and the next attempt. */
+/** The time to wait after a failed attempt to move a task to another node. */
 const RETRY_MS = 600_000
 
 export function newRebalanceReconciler(): Reconcile {

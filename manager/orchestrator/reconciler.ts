@@ -20,8 +20,7 @@ export type KeyOutcome = {
    */
   readonly nextMs?: number | undefined
   /**
-   * The keys of other objects that are affected by `changes`. The reconciler checks those objects
-   * next.
+   * The keys of further objects for the reconciler to check next, such as the slots of a service.
    */
   readonly more?: Iterable<string>
 }

@@ -102,8 +102,8 @@ test('an update that fails with the new data goes back to the former', () => {
   for (let step = 0; step < 6; step++) comeUp()
   expect(idsInUse()).toEqual(['k0', 'k0', 'k0'])
   expect(versions()).toEqual(['k0', newer])
-  // The update failed, so the service was rolled back to the old secret data. Storing the new data
-  // a second time must retry the update.
+  // The service was rolled back to the old secret data. If the user sets the secret to 'new' again,
+  // a new update must begin.
   expect(replace('new')).toBe(newer)
   expect(world.getService('web').spec?.task?.container?.secrets).toMatchObject([{ id: newer }])
 })

@@ -58,9 +58,8 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   const ids = new Set(changed.ids.services)
   for (const taskId of changed.ids.tasks) {
     const task = view.tasks.get(taskId)
-    // Check the task's service only if the task's slot may now need a new task. That is not the
-    // case if the task is still meant to run. Nor is it the case for the desired state `remove`,
-    // which means that the slot was removed deliberately.
+    // Look for replicas that need a new task. Skip tasks that are still meant to run. Also skip the
+    // desired state `remove`, which means that the replica was removed deliberately.
     if (task === undefined || isWanted(task.desiredState) || task.desiredState === 'remove')
       continue
     const key = slotKey(task)

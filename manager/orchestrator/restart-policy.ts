@@ -77,22 +77,22 @@ function endedByItself(task: Task): boolean {
 }
 
 /**
- * Returns whether the task ended because of its node. This is true in two cases:
+ * Returns whether the task ended because of its node. Such an end uses up no restart attempt. There
+ * are two cases:
  * - The host or the container runtime failed.
- * - The managers rejected the task because the node no longer suits it, for example after a label
- *   change. This case excludes job tasks, whose rejection counts as one of the job's attempts.
+ * - The managers evicted the task, for example after a node label changed. Job tasks are an
+ *   exception: their eviction does use up an attempt.
  */
 export function endedDueToNode(task: Task): boolean {
   return isInfraFailure(task) || (wasEnforced(task) && !isJobTask(task))
 }
 
 /**
- * Counts the restart attempts in the task's slot. Only attempts with the same spec as `task` and
- * within the restart policy's time window are counted. The window ends at the time at which `task`
- * ended.
+ * Counts the recent restart attempts in the task's slot that have the same spec as `task`. The
+ * count looks back from the end of `task`, for the length of the restart policy's window.
  *
- * Time spent in restart delays does not use up the window. Otherwise a window shorter than the
- * delay would never contain an attempt.
+ * Each restart delay extends the window further back. Otherwise a window shorter than the delay
+ * would never contain an attempt.
  */
 function countAttempts(task: Task, slot: readonly Task[], now: number): number {
   const windowMs = task.spec?.restart?.windowMs ?? 0
@@ -117,9 +117,9 @@ function countAttempts(task: Task, slot: readonly Task[], now: number): number {
 }
 
 /**
- * Returns whether two tasks count toward the same restart limit. A service's tasks do if they have
- * the same spec version. A job's tasks do if they belong to the same execution of the job.
- * Replacing a secret can change a job's spec version in mid-execution (docs/secrets.md).
+ * Returns whether two tasks count toward the same restart limit. Normally they must have the same
+ * spec version. Job tasks must belong to the same execution of the job instead, because replacing a
+ * secret can change the spec version in mid-execution (docs/secrets.md).
  */
 function isOfSameSpec(task: Task, other: Task): boolean {
   return isJobTask(task)
@@ -128,12 +128,12 @@ function isOfSameSpec(task: Task, other: Task): boolean {
 }
 
 /**
- * Returns whether the task counts as a restart attempt, meaning that it replaces a task whose
- * program exited on its own. Attempts are recognized by a nonzero `startAfterMs`, which is set even
- * if there is no restart delay.
+ * Returns whether the task is a restart attempt: it replaces a task whose program exited on its
+ * own. Every attempt has its own timestamp in `startAfterMs`, which marks the end of its restart
+ * delay.
  *
- * If a node goes down during a task's restart delay, the task's replacement inherits
- * `startAfterMs`. That replacement does not count as another attempt.
+ * If a node goes down during that delay, the replacement task inherits the timestamp and does not
+ * count as a new attempt.
  */
 export function isAttempt(task: Task, slot: readonly Task[]): boolean {
   if (task.replaces === '' || task.madeByUpdate || task.startAfterMs === 0) return false
@@ -142,8 +142,8 @@ export function isAttempt(task: Task, slot: readonly Task[]): boolean {
 }
 
 /**
- * Returns when the task ended or was told to stop, whichever came first. Returns `now` if neither
- * has happened.
+ * Returns the time at which the task ended or was told to stop, whichever is earlier, or else
+ * `now`.
  */
 function getEndMs(task: Task, now: number): number {
   const endedMs = task.endedClusterMs === 0 ? now : task.endedClusterMs

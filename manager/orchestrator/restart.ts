@@ -90,9 +90,9 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
   for (const id of changed.ids.nodes) for (const task of view.tasks.by('node', id)) touch(task)
-  // A task that is waiting to start can be unblocked by a change to its service or to a node. For
-  // example, the node of the task's predecessor may have gone down, which ends the wait for the
-  // predecessor. So check the slots of waiting tasks again.
+  // A change to a service or a node can allow a waiting task to start, so check the waiting tasks
+  // again. For example, a new task no longer waits for its predecessor to stop once the
+  // predecessor's node is down.
   const { nodes, services } = changed.ids
   if (nodes.size > 0 || services.size > 0)
     for (const task of [...view.tasks.by('desired', 'ready'), ...view.tasks.by('lost', 'lost')])
@@ -110,8 +110,8 @@ function reconcileService({ view }: Round, serviceId: string): KeyOutcome {
 }
 
 /**
- * Returns whether a change to this task requires checking its slot. No check is needed if the task
- * is running as intended.
+ * Returns false if the task is running as intended, so that the restart logic has nothing to do for
+ * it.
  */
 function needsCheck(view: View, task: Task): boolean {
   if (task.desiredState !== 'running' || isMissing(task)) return true
@@ -134,14 +134,14 @@ function reconcileSlot(round: Round, key: string): KeyOutcome {
       nextMs = earlier(nextMs, getReplaceMs(round, slot, task))
     else {
       const replaced = replaceTask(round, slot, { task, loss })
-      // No changes means that the task is being kept in case its node comes back up. Check the slot
-      // again when that wait expires.
+      // A task on a down node can be kept in case the node returns. Check again at the deadline for
+      // the node's return.
       if (replaced.length === 0) nextMs = earlier(nextMs, getGiveUpMs(round.view, task))
       changes.push(...replaced)
     }
   }
-  // If a task was stopped or replaced, `tasks` is out of date, and the checks below must not use
-  // it. The slot is checked again after the changes have been applied.
+  // The changes so far make the `tasks` list stale, so skip the checks below. This function runs
+  // again after the changes have been applied.
   if (changes.length > 0) return { changes, nextMs }
   const missing = reconcileMissing(round, service, tasks)
   nextMs = earlier(nextMs, missing.nextMs)
@@ -151,14 +151,12 @@ function reconcileSlot(round: Round, key: string): KeyOutcome {
 }
 
 /**
- * Returns the cluster time at which to create the replacement for an ended task. Usually the
- * replacement is created at once, and then waits out the restart delay. Creation is postponed in
- * two cases:
- * - The task failed during preparation, before its own restart delay was over. The rest of that
- *   delay must pass first, or the failure would repeat in a tight loop.
- * - The node was at fault: it no longer suits the task, or it caused two failures in a row.
- *   Creation then waits for the restart delay. The replacement cannot do the waiting itself,
- *   because a nonzero `startAfterMs` would mark it as a restart attempt.
+ * Returns the time at which to create the replacement for an ended task. Usually the replacement is
+ * created at once and then waits for the restart delay. Creation is postponed in two cases:
+ * - The task failed during its own restart delay. That delay must pass first, or the failure would
+ *   repeat in a tight loop.
+ * - The node was at fault, which must not cost a restart attempt. Any task created with a delay
+ *   counts as an attempt, so the delay passes before creation.
  */
 function getReplaceMs({ view, now }: Round, { tasks }: SlotView, task: Task): number {
   if (isHeld(task)) return task.startAfterMs
@@ -195,10 +193,7 @@ function findOwnLoss(
   return isGlobal(service) && loss !== 'fenced' ? undefined : loss
 }
 
-/**
- * Stops the task and creates a successor, unless one already exists or the restart policy forbids
- * it.
- */
+/** Stops the task. Also creates a successor if none exists and the restart policy allows one. */
 export function replaceTask(
   round: Round,
   { service, tasks }: SlotView,
@@ -232,8 +227,8 @@ export function replaceTask(
       // so, its replacement waits for the rest of that delay.
       startAfterMs: isHeld(task) ? Math.max(delayedMs, task.startAfterMs) : delayedMs,
       restartsInRow: countInRowAfter(version, task, loss),
-      // If an update's new task is replaced because of its node before it has ever run, the update
-      // must wait for the successor instead.
+      // If a node outage or drain hits an update's new task before it has run, the update waits for
+      // this replacement instead.
       madeByUpdate: isOfUpdate && loss !== 'ended' && task.runningClusterMs === 0,
     },
     round,
@@ -242,9 +237,9 @@ export function replaceTask(
 }
 
 /**
- * Returns whether an update created this task, and the task failed before starting while the old
- * task was still running. In that case the old task keeps running, and the failed task is not
- * restarted. `update-failures.ts` decides how the update proceeds.
+ * Returns whether the task is an update's new task that failed before it could take over from the
+ * running old task. In that case the old task keeps running, and the failed task is not restarted.
+ * `update-failures.ts` decides how the update proceeds.
  */
 function failedBeforeStart(view: View, { service, tasks }: SlotView, task: Task): boolean {
   return (
@@ -274,12 +269,11 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
 }
 
 /**
- * Returns whether the task is being moved to another node. Such a task is replaced regardless of
- * the restart policy. A task counts as being moved in any of these cases:
+ * Returns whether the task's replica is moving to another node. The task is then replaced
+ * regardless of the restart policy. A replica is moving in three cases:
  * - The task's node is drained.
- * - `enforcer.ts` rejected the task because the node no longer suits it, and the service has a
- *   disruption budget.
- * - Another task in the same slot is being moved to a different node.
+ * - `enforcer.ts` evicted the task from its node, and the service limits its unavailable replicas.
+ * - The replica has a second task, and that task is being moved off its node.
  */
 function isBeingMoved(
   { view }: Round,
@@ -292,8 +286,8 @@ function isBeingMoved(
 }
 
 /**
- * Returns the number of restarts in a row to record in a task's successor. The number grows only if
- * the program exited on its own. It is reset to 0 when the spec changes.
+ * Returns the consecutive restart count for the task that replaces `task`. The count grows only if
+ * the container exited on its own. A spec change resets it to 0.
  */
 function countInRowAfter(service: Service, task: Task, loss: Loss): number {
   if (task.specVersion !== service.specVersion) return 0
@@ -316,9 +310,9 @@ function reconcileHeld(round: Round, { service, tasks }: SlotView): KeyOutcome {
   if (running.some((task) => !isDirty(task) && !isLeaving(round.view, service, task)))
     return { changes: endTasks([held], 'shutdown', round.now) }
   if (waitsForRoom(round.view, held)) return NOTHING
-  // A prepared new task can start next to a running old task if the two are allowed to overlap.
-  // Normally the new task must have the current spec. The exception is a move to another node while
-  // the service waits for its dependencies, because such a move keeps the old spec.
+  // The new task can start beside a running old task if the two can safely overlap and the new task
+  // has the current spec. An outdated spec is accepted only for a move to another node while the
+  // service waits for its dependencies.
   const isLetBe = (task: Task): boolean =>
     running.includes(task) &&
     isPrepared(held) &&

@@ -1,5 +1,5 @@
 /**
- * Tests which task keeps the slot when a node returns after its task was replaced
+ * Tests the choice between a task and its replacement when a down node returns
  * (docs/disconnect.md).
  */
 import { expect, test } from 'vitest'

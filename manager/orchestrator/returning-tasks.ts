@@ -29,9 +29,9 @@ import { endTasks, isMissing, updateTask } from './slots.ts'
 const RETURN_SETTLE_MS = 5 * SECOND_MS
 
 /**
- * Handles the tasks of one slot that were replaced while their nodes were down. If a task's node
- * has returned, the task is reinstated or stopped for good. Otherwise the task keeps waiting until
- * a deadline. If several tasks could be reinstated, the oldest wins.
+ * Handles one slot's tasks that were replaced while their nodes were down. A task is reinstated if
+ * its node returns in time and the task is still usable. If not, the task is stopped for good. If
+ * several tasks could be reinstated, the oldest wins.
  */
 export function reconcileMissing(
   round: Round,
@@ -80,9 +80,8 @@ function decideFate(
 }
 
 /**
- * Returns whether the task is outdated and an update is about to replace it. An update is not
- * expected to replace the task if the update is paused, is waiting for other services, or has
- * completed despite failures.
+ * Returns whether an update is about to replace this outdated task. The result is false if the
+ * update is paused, is waiting for the service's dependencies, or has completed despite failures.
  */
 export function willBeUpdated(task: Task, service: Service, node: Node): boolean {
   const status = findCurrentStatus(service)

@@ -20,9 +20,8 @@ describe.each([
     if (web.spec?.task === undefined) throw new Error('web has a spec')
     const specVersion = web.specVersion + 1
 
-    // In a real swarm, a task can need another update after a rollback, for example if the restored
-    // constraints exclude its node. This test gets the same effect more simply, by changing the
-    // spec.
+    // Tasks can still be outdated after a rollback, for example if the restored constraints exclude
+    // their node. Simulate this by raising `forceUpdate` in the service's spec.
     const spec = { ...web.spec, task: { ...web.spec.task, forceUpdate: 1 } }
     const updateStatus: UpdateStatus = {
       ...emptyUpdateStatus,
@@ -295,8 +294,7 @@ describe.each([
       rollback: { parallelism: 1, delayMs: 10_000, order: 'start-first' },
     })
     story.update()
-    // The first update's tasks have not started yet. The second update discards them and creates
-    // its own.
+    // Update the service again, before the new tasks of the first update have started.
     story.update()
     story.comeUp()
 
@@ -423,8 +421,8 @@ describe.each([
     for (const task of story.tasks('old')) story.report(task, 'starting')
     expect([story.tasks('old').length, story.running()]).toEqual([2, 0])
     story.update()
-    // Add a constraint that all nodes satisfy. The rollback will then undo only this harmless
-    // change, and will not need to replace the new tasks.
+    // Add a constraint that all nodes satisfy. The rollback below then undoes only this change, and
+    // need not replace the new tasks.
     story.constrain(['node.id!=none'])
     story.advance(100)
 

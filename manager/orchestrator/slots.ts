@@ -74,8 +74,8 @@ export function listWanted(tasks: readonly Task[]): readonly Task[] {
 }
 
 /**
- * Returns whether the task was replaced because its node was down, but may still get its slot back
- * (`returning-tasks.ts`).
+ * Returns whether the task was replaced while its node was down, but can be reinstated if the node
+ * returns.
  */
 export function isMissing(task: Task): boolean {
   return task.lostClusterMs > 0 && isWanted(task.desiredState)
@@ -83,10 +83,10 @@ export function isMissing(task: Task): boolean {
 
 /**
  * Returns whether the slot needs no new task, which is true in two cases:
- * - One of its tasks should run now or later.
- * - Its newest task has ended, and the restart policy allows no restart.
+ * - A task has the desired state `running` or `ready`.
+ * - The newest task has ended, and the restart policy allows no restart.
  *
- * Tasks with the desired state `remove` are ignored.
+ * Tasks marked for removal are ignored.
  */
 export function isFilled(tasks: readonly Task[], now: number): boolean {
   return listWanted(tasks).length > 0 || findFinished(tasks, now) !== undefined
@@ -104,19 +104,18 @@ export function findFinished(tasks: readonly Task[], now: number): Task | undefi
 }
 
 /**
- * Returns the cluster time from which a new task is allowed to start in a slot. `tasks` are the
- * slot's old tasks. Returns 0 if the new task can start now, and undefined if the time is not known
- * yet.
+ * Returns the earliest time at which a new task can start in a slot, given the slot's old `tasks`.
+ * The longest wait wins. Returns 0 if there is no wait, and undefined if the time is not known yet.
  *
- * For each old task, the first matching rule decides the wait:
- * 1. It was already replaced because its node was down: no wait.
- * 2. It is fenced, meaning that its agent stops it on losing contact with the managers: wait until
- *    it is certain to have stopped (`lost-tasks.ts`).
- * 3. It has ended: no wait.
- * 4. It has not been told to stop: wait without a deadline.
- * 5. Its node is down or was removed: no wait.
- * 6. Its node has announced that it will return: wait until the node is back or down.
- * 7. Otherwise, wait for it to stop, with a timeout.
+ * For each old task, the first matching rule applies:
+ * 1. The task was already replaced because its node was down: no wait.
+ * 2. The task must never overlap with its successor (fencing): wait until it has certainly stopped
+ *    (`lost-tasks.ts`).
+ * 3. The task has ended: no wait.
+ * 4. The task has not been told to stop: time not known.
+ * 5. The node is down or was removed: no wait.
+ * 6. The node is away but has announced its return: time not known.
+ * 7. Otherwise, wait for the task to stop, with a timeout.
  */
 export function getFreeMs(view: View, tasks: readonly Task[]): number | undefined {
   let freeMs = 0
@@ -139,8 +138,8 @@ export function getFreeMs(view: View, tasks: readonly Task[]): number | undefine
 }
 
 /**
- * Returns whether the task is meant to run and has not ended. A new task in the same slot has to
- * wait for such a task, without a timeout.
+ * Returns whether the task has neither ended nor been told to stop. A new task in the same slot
+ * cannot start while this is true.
  */
 function blocksSlot(task: Task): boolean {
   return isWanted(task.desiredState) && !isDead(task)
@@ -193,8 +192,8 @@ export function desiredInSlot(
 }
 
 /**
- * Returns the changes that set these tasks' desired state to `desired`. Tasks that already have
- * that state or `remove` are skipped.
+ * Returns the changes that give the tasks the desired state `desired`. Skips tasks that already
+ * have it or are marked for removal.
  */
 export function endTasks(
   tasks: readonly Task[],

@@ -1,9 +1,9 @@
 /**
- * The start-order reconciler checks the dependencies of services that are waiting for other
- * services. When a dependency is met, it is removed from the waiting service's list. Once the list
- * is empty, the service is allowed to start its tasks or begin its update. If one of this service's
- * tasks fails later, the task is restarted without another wait. The list is stored in the service,
- * so a new leader picks up where the old one left off.
+ * The start-order reconciler handles services that are waiting for other services. A service lists
+ * its unmet dependencies in `waitsFor`, and this reconciler keeps the list current. Once the list
+ * is empty, the service can start its tasks or begin its update. Later restarts of those tasks do
+ * not wait for the dependencies. The list is in the store, so a new leader picks up where the old
+ * one left off.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { ServiceDependency } from '../../proto/gen/specs.ts'
@@ -45,8 +45,8 @@ export function newStartOrderReconciler(): Reconcile {
 }
 
 /**
- * Returns the ids of the services whose dependencies must be checked now. A service is included if
- * it has changed. A waiting service is also included if one of its dependencies might have changed.
+ * Returns the ids of the services to check for unmet dependencies. These are all changed services,
+ * plus the services in `waiting` whose dependencies might have changed.
  */
 function listTouched({ view, changed }: Round, waiting: ReadonlySet<string>): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
@@ -62,17 +62,17 @@ export function listAffected(
   waiting: ReadonlySet<string>,
 ): Iterable<string> {
   if (waiting.size === 0) return []
-  // After a change to any service or node, check all waiting services, because the affected ones
-  // are hard to identify. Dependencies refer to services by name, but a removed service's name is
-  // no longer known. And a node change can affect the readiness of any global service.
+  // After any service or node change, recheck every service that has unmet dependencies. A narrower
+  // choice is hard. The name of a removed service is no longer known, so its dependents cannot be
+  // looked up. A node change can affect any global service.
   const isVague = changed.ids.services.size + changed.ids.nodes.size > 0
   const changedIds = new Set([...changed.ids.tasks].map((id) => view.tasks.get(id)?.serviceId))
   const isAwaited = (id: string): boolean =>
     (view.services.get(id)?.waitsFor ?? []).some((name) =>
       changedIds.has(findByName(view, name)?.id),
     )
-  // If a task of any awaited service has changed, check all waiting services, because they can
-  // depend on each other.
+  // If a task of any dependency has changed, recheck all of `waiting`, because dependencies can
+  // form chains.
   return isVague || [...waiting].some(isAwaited) ? waiting : []
 }
 
@@ -98,8 +98,8 @@ export function findByName(view: View, name: string): Service | undefined {
  * target must reach. The dependency also counts as met in these cases:
  * - The dependency is optional, and the target was removed or is stuck, for example because a task
  *   has failed.
- * - The target was removed after it had met the condition. `waitsFor` lists the targets that have
- *   not met theirs yet.
+ * - The target reached the condition and was removed later. Such a target is no longer in
+ *   `waitsFor`.
  */
 function isMet(
   round: Round,
@@ -144,9 +144,9 @@ function isAwaitingHealth(task: Task): boolean {
 }
 
 /**
- * Returns a predicate that tests whether a task is up to date with the service. For a job, every
- * task of the latest run counts as up to date. That is because a job's spec can change without a
- * rerun, for example when a secret is replaced.
+ * Returns a predicate that tests whether a task is up to date. For a job, all tasks of the latest
+ * run are up to date. Comparing specs would be wrong, because replacing a secret changes a job's
+ * spec without rerunning the job.
  */
 export function newCurrentTest({ view }: Round, service: Service): (task: Task) => boolean {
   if (isJob(service)) return (task) => !isOfOldIteration(task, service)

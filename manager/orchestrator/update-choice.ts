@@ -1,8 +1,8 @@
 /**
- * Chooses the slots in which a rolling update replaces the task next. At most `parallelism` tasks
- * are replaced at once. The disruption budget and earlier failures also limit how many running
- * tasks the update is allowed to stop (`disruption.ts`, `update-failures.ts`). This file also finds
- * new tasks that must be discarded because their slot cannot proceed.
+ * Chooses which slots (replicas) a rolling update replaces next. At most `parallelism` tasks are
+ * replaced at once. The service's limit on unavailable replicas and earlier failures can lower that
+ * number (`disruption.ts`, `update-failures.ts`). This file also finds new tasks that the update
+ * must discard because they cannot start for now.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -40,8 +40,8 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
   const due = works.filter((work) => work.kind === 'due' && !isInterrupted(work))
   const occupied = works.filter((work) => work.busyUntilMs > now && !due.includes(work))
   const beside = occupied.filter(isOldServing).length
-  // Update the slots without a running or starting task first. When choosing these slots, count
-  // only the replacements that have no old task up against the parallelism limit.
+  // Update the replicas that are down first. For this choice, only replacements with no live old
+  // task count against the parallelism limit.
   const down = occupied.filter(({ isOldUp }) => !isOldUp).length
   const idle = take(
     due.filter(({ isServing, isOldUp }) => !isServing && !isOldUp),
@@ -75,9 +75,8 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
 }
 
 /**
- * Returns whether both of these are true:
- * - The slot has no running task.
- * - Another spec change interrupted the replacement of the slot's task.
+ * Returns whether the spec changed again while the update was replacing this slot's task, and
+ * nothing is running in the slot now.
  *
  * Such a slot gets a task with the latest spec at once, regardless of the update's parallelism.
  */
@@ -86,8 +85,8 @@ function isInterrupted({ kind, busyUntilMs, isServing }: SlotWork): boolean {
 }
 
 /**
- * Chooses the slots in which to stop the old task now. The candidates are the slots whose new task
- * is ready to start. Old tasks that are still starting are stopped before running ones.
+ * Chooses the replicas in which to stop the old task now. All candidates have a replacement ready.
+ * Old tasks that are still starting are stopped first.
  */
 function chooseOldToStop(
   prepared: Works,
@@ -102,11 +101,11 @@ function chooseOldToStop(
 }
 
 /**
- * Returns the slots whose new task is prepared and whose old task can be stopped now.
+ * Returns the slots in which the old task can be stopped now to let the new task start.
  *
- * A start-first update must stop an old task early if no node has room for both tasks. It does so
- * in one slot at a time. It first waits for all other replacements in progress, because they might
- * free enough resources.
+ * A start-first update does this only if the two tasks cannot run side by side. If resources are
+ * the obstacle, it handles one slot at a time and first lets other replacements finish, which might
+ * free enough.
  */
 function listPrepared(works: Works, { config, now }: Pick<Limits, 'config' | 'now'>): Works {
   const prepared = works.filter(({ kind }) => kind === 'prepared')
@@ -118,9 +117,9 @@ function listPrepared(works: Works, { config, now }: Pick<Limits, 'config' | 'no
 }
 
 /**
- * Returns the earliest cluster time at which the update can stop another old task to free
- * resources. The update waits for one second after any old task ends or is told to stop. That gives
- * the scheduler time to reuse the resources that are already free.
+ * Returns the earliest time at which the update can stop another old task to make room. This is one
+ * second after an old task last ended or was told to stop. The pause lets the scheduler use that
+ * task's resources first.
  */
 export function getSettledMs(works: Works): number {
   const leftMs = works
@@ -132,11 +131,11 @@ export function getSettledMs(works: Works): number {
 }
 
 /**
- * Returns whether the update should take over a waiting task that another control loop created, and
- * use it as the slot's new task. This applies only while the slot's old task is still running.
+ * Returns whether the update should replace a running old task with a task that already exists.
+ * That task must be up to date, not yet started, and created outside the update, for example by a
+ * restart.
  *
- * Returns false if the update's new tasks have failed too often in this slot. The update then keeps
- * the old task.
+ * Returns false if the update's tasks have failed too often for this replica.
  */
 function shouldAdopt({ kind, keep, made, isOldUp, busyUntilMs }: SlotWork, now: number): boolean {
   const isHeld = keep?.desiredState === 'ready' && !keep.madeByUpdate
@@ -146,10 +145,10 @@ function shouldAdopt({ kind, keep, made, isOldUp, busyUntilMs }: SlotWork, now: 
 }
 
 /**
- * Returns the slot's new task if the update should discard it before it starts, and keep the old
- * task. The update does so in any of these cases:
- * - The parallelism limit does not let the slot proceed now.
- * - Too many other slots have no running task.
+ * Returns a replica's unstarted new task if the update must discard it and keep the old task. There
+ * are three cases:
+ * - The parallelism limit does not let the replica proceed now.
+ * - Too many other replicas are down.
  * - No node has room for the new task.
  */
 export function listUnused(

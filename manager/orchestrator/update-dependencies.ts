@@ -19,8 +19,8 @@ const CAUSE = 'due to its dependencies'
 
 export type Wait =
   /**
-   * The update is waiting for other services. The update will be paused if it is still waiting at
-   * the cluster time `untilMs`.
+   * The result while the service's dependencies are unmet. At the cluster time `untilMs`, the
+   * update becomes `paused`.
    */
   | { readonly kind: 'waiting'; readonly status: UpdateStatus; readonly untilMs: number }
   | { readonly kind: 'overdue'; readonly status: UpdateStatus }

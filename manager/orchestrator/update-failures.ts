@@ -3,11 +3,11 @@
  * determines:
  * - which tasks count as failed
  * - whether their share exceeds `maxFailureRatio`
- * - how many more running tasks the update is allowed to stop after a failure
+ * - how many more old tasks the update is allowed to stop
  *
- * Docker Swarm checks the ratio only after a failure, when the old task is already gone. tsswarm
- * looks ahead once the first task has failed. If one more failure would exceed the ratio, the
- * update stops no further old tasks.
+ * Docker Swarm keeps stopping old tasks until the ratio is exceeded. tsswarm is more careful once a
+ * task has failed: it stops an old task only if the ratio would still hold should the replacement
+ * fail too.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import type { Service, Task, UpdateStatus } from '../../proto/gen/objects.ts'
@@ -20,8 +20,8 @@ import { earlier } from './timers.ts'
 import type { SlotWork } from './update-slot.ts'
 
 /**
- * An update normally watches each new task for failures for the `monitor` period. If the update's
- * `delay` is at least as long as `monitor`, the period is extended to `delay` plus this margin.
+ * An update monitors each new task for the `monitor` period. If the update's `delay` is at least
+ * that long, the period becomes `delay` plus this margin.
  */
 const MONITOR_MARGIN_MS = SECOND_MS
 
@@ -39,9 +39,8 @@ export type Update = {
 export type EarlyEnd = { readonly status: UpdateStatus; readonly taskId: string }
 
 /**
- * Returns the update status with any new failures added to `failedTaskIds`. If there are enough
- * failures to abort the update, the result also has `end`, which describes the abort and names the
- * last failed task.
+ * Adds any new task failures to `failedTaskIds`, and returns the resulting status. The result's
+ * `end` field is set if there are enough failures to abort the update.
  */
 export function countFailures(
   status: UpdateStatus,
@@ -67,20 +66,16 @@ export function countFailures(
   return { status: counted, end: { status: counted, taskId: last.id } }
 }
 
-/**
- * Describes how many more running tasks a stop-first update can stop, given the task failures so
- * far.
- */
+/** After a task has failed, a stop-first update can take down only this many more replicas. */
 export type FailureBudget = {
   /**
-   * How many more running tasks the update can stop without exceeding `maxFailureRatio`. Infinity
-   * if no task has failed, if the update is start-first, or if the failure action is `continue`.
+   * How many more tasks the update can stop and still meet `maxFailureRatio` if all replacements
+   * fail. Infinity before the first failure, with start-first, or with the action `continue`.
    */
   readonly left: number
   /**
-   * The earliest cluster time at which a failed slot could count as healthy again. The slot's
-   * restarted task must first run for the update's `monitor` period. Undefined if the time is not
-   * known.
+   * The next cluster time at which a failed replica recovers, which means that its restarted task
+   * has run for the `monitor` period. Undefined if the time is not known.
    */
   readonly nextMs: number | undefined
   /** The failed task that blocks the update permanently, or undefined if there is none. */
@@ -94,15 +89,13 @@ const UNLIMITED_BUDGET: FailureBudget = {
 }
 
 /**
- * Computes how many more running tasks an update is allowed to stop. The limit applies only after
- * the update's first failure. From then on, the update stops no task if the share of slots that are
- * down would exceed `maxFailureRatio`. Two kinds of slot count as down:
- * - a slot whose task is being replaced
- * - a slot whose new task has failed, until a restarted task has run for the `monitor` period
+ * Computes how many more running tasks an update is allowed to stop. After the update's first
+ * failure, at most `maxFailureRatio` of the replicas can be down. A replica is down in two cases:
+ * - Its task is being replaced.
+ * - Its new task has failed, and no restarted task has run for the `monitor` period yet.
  *
- * If slots of the second kind use up the whole limit, the update waits for them to recover. The
- * update is aborted if a task fails again in one of these slots, or if none of their tasks will be
- * restarted.
+ * If failed replicas alone reach the limit, the update waits for them to recover. The update is
+ * aborted if one of them fails again, or if none of them will be restarted.
  */
 export function assessFailureBudget(
   now: number,
@@ -155,8 +148,8 @@ export function isOldServing({ isOldUp, isServing }: SlotWork): boolean {
  */
 function countTolerated(slots: number, ratio: number): number {
   let count = Math.floor(slots * ratio) + 1
-  // `slots * ratio` may have a floating-point rounding error, so `count` deliberately starts too
-  // high. Lower it until `count / slots` no longer exceeds `ratio`.
+  // Find the largest `count` with `count / slots <= ratio`. The search starts one too high, because
+  // `slots * ratio` can have a rounding error.
   while (count > 0 && count / slots > ratio) count--
   return count
 }
@@ -192,11 +185,11 @@ export function findRepeatedFailure(
 }
 
 /**
- * Returns whether one of the update's tasks counts as failed. A task has failed if it ended without
- * being told to stop, either before it ran or within the update's `monitor` period.
+ * Returns whether an update's new task counts as failed. The task must have ended on its own, and
+ * it must have run for no longer than the `monitor` period, or not at all.
  *
- * The restart reconciler sets the desired state of every failed task to `shutdown`, which would
- * hide the failure from this check. The update reconciler therefore runs first.
+ * This check must run before `restart.ts` handles the task. That file sets the desired state to
+ * `shutdown`, which makes the end look intentional.
  */
 function isFailure(task: Task, config: UpdateConfig): boolean {
   const state = getState(task)

@@ -1,6 +1,6 @@
 /**
- * Tests updates that coincide with other ordinary events, such as scaling, a crash, a drain or a
- * short outage. Such an event must never stop a healthy task or make an update run forever.
+ * Tests updates that coincide with scaling, a crash, a drain or a short outage. The combination
+ * must never stop a healthy task needlessly or make an update run forever.
  */
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'

@@ -51,12 +51,11 @@ import { findRetryEndMs } from './update-stall.ts'
 
 /**
  * The state of a slot in an update:
- * - `current`: the slot is up to date. Any remaining old tasks are stopped.
+ * - `current`: the slot is up to date. The update must stop any remaining old tasks.
  * - `due`: the slot's task must be replaced, as soon as the update's parallelism allows it.
- * - `waiting`: the old task keeps running until the new one is prepared (or running, with
+ * - `waiting`: the old task keeps running until the new one is ready to start (or running, with
  *   start-first).
- * - `prepared`: the new task is ready to start, or lacks only the resources that the old task
- *   holds.
+ * - `prepared`: the new task is waiting only for the old task to stop.
  * - `postponed`: the old task's node is temporarily unreachable, so the old task cannot be stopped.
  * - `left`: the new task cannot run, so the old task is left running.
  */
@@ -72,27 +71,22 @@ type SlotTasks = {
   readonly keep: Task | undefined
   /** Outdated tasks that have not been told to stop yet. */
   readonly old: readonly Task[]
-  /**
-   * Tasks that match the current spec and were created by an update. This includes tasks from an
-   * earlier update that still match, for example after a rollback.
-   */
+  /** The tasks that match the current spec and were created by this update or an earlier one. */
   readonly made: readonly Task[]
-  /** Whether an old task is running or starting, and the new one is not running yet. */
+  /** True while an old task is up (starting or running) and no new task runs yet. */
   readonly isOldUp: boolean
   /**
    * Whether the old task must stop first to free resources for the new one, because no node has
    * room for both.
    */
   readonly isMakingRoom: boolean
-  /** Whether the new task is allowed to run alongside the old one, if there is room for both. */
+  /** Whether the new task is allowed to run alongside the old one. Resources are ignored. */
   readonly mayOverlap: boolean
 }
 
 export type SlotWork = SlotTasks & {
   readonly kind: Kind
-  /**
-   * Tasks that are no longer needed and are stopped now, regardless of the update's parallelism.
-   */
+  /** Redundant tasks that the update must stop at once, regardless of its parallelism. */
   readonly surplus: readonly Task[]
   /**
    * Until this cluster time, in milliseconds, the slot counts as being replaced and uses up part of
@@ -102,8 +96,8 @@ export type SlotWork = SlotTasks & {
   /** Whether the slot has a running task. */
   readonly isServing: boolean
   /**
-   * A new task that counts as failed because scheduling or preparing it has timed out. Always
-   * undefined if the slot has no running old task.
+   * The new task, if its scheduling or preparation timed out while the old task kept running. The
+   * update counts it as failed.
    */
   readonly hopeless: Task | undefined
 }
@@ -115,7 +109,7 @@ export type SlotContext = {
   readonly isDirty: (task: Task) => boolean
 }
 
-/** Determines the slot's state in the update, and which of its tasks are no longer needed. */
+/** Determines how far the update has got in this slot, and which tasks are redundant. */
 export function assessSlot(slot: Slot, context: SlotContext): SlotWork {
   const { service, round, isDirty } = context
   const { view, now } = round
@@ -158,10 +152,10 @@ function describeTasks(
     ...{ slot, keep, old, isOldUp, isMakingRoom },
     made: slot.tasks.filter((task) => task.madeByUpdate && !isDirty(task)),
     // Whether the old and the new task are allowed to run at the same time. A new task that does
-    // not exist yet is assumed to run on the old task's node.
+    // not exist yet is assumed to get the old task's node.
     //
-    // The result must be the same before and after the new task is created. Otherwise the update
-    // would discard and recreate that task forever.
+    // If creating the new task changed the answer, the update would discard and recreate that task
+    // forever.
     mayOverlap: old.every((before) =>
       mayRunBeside(view, service, {
         before,
@@ -172,8 +166,8 @@ function describeTasks(
 }
 
 /**
- * Returns true if the slot's new task is running, so that the old tasks can be stopped. Returns
- * false if the new task's node is lost and an old task is still running.
+ * Returns whether the new task has taken over. It must be running. If its node is lost and an old
+ * task still runs, the result is false.
  */
 function isReplaced({ keep, old }: SlotTasks, { view, now }: Round): boolean {
   if (keep === undefined || getState(keep) !== 'running') return false
@@ -181,9 +175,9 @@ function isReplaced({ keep, old }: SlotTasks, { view, now }: Round): boolean {
 }
 
 /**
- * Returns a slot's redundant old tasks, which can be stopped at once. An earlier start-first update
- * might have left two old tasks in the slot. Only one of them is needed until the new task takes
- * over. The second could hold resources that another slot needs.
+ * Returns a slot's redundant old tasks. An earlier start-first update might have left two old tasks
+ * in the slot, but one is enough to keep the replica available. The other is stopped at once, to
+ * free its resources for other slots.
  */
 function listSpare(tasks: SlotTasks, { view }: Round): readonly Task[] {
   const { keep, old } = tasks
@@ -206,17 +200,14 @@ function kindWithNext(tasks: SlotTasks, keep: Task, view: View): Kind {
   }
   // Keep the old task running in two cases:
   // - The update is start-first, and the new task is not running yet.
-  // - The new task has died. The managers still have to decide between retrying and giving up.
+  // - The new task has died, so the managers must first decide on a retry.
   if (isStartFirst(tasks) || isDead(keep)) return 'waiting'
   if (isAway) return 'postponed'
   if (!tasks.isOldUp) return 'due'
   return isPrepared(keep) ? 'prepared' : 'waiting'
 }
 
-/**
- * Returns the state (`Kind`) of a slot without a new task. Either all of the slot's live tasks are
- * outdated, or it has no live tasks.
- */
+/** Returns the update state (`Kind`) for a slot in which no live task has the current spec. */
 function kindWithoutNext({ slot, old }: SlotTasks, { round, service, isDirty }: SlotContext): Kind {
   if (old.length === 0) {
     const finished = findFinished(slot.tasks, round.now)
@@ -242,8 +233,8 @@ function isAnyUp(view: View, tasks: readonly Task[]): boolean {
 }
 
 /**
- * Returns true if the task exited, even successfully, or was rejected. A rejection by the
- * constraint enforcer does not count, because the cause is a change to the node.
+ * Returns whether an update's new task has failed: it exited, even successfully, or was rejected.
+ * An eviction due to a node change is not the task's failure.
  */
 export function hasFailed(task: Task): boolean {
   const state = getState(task)
@@ -260,14 +251,14 @@ function isAnyDisconnected(tasks: readonly Task[], view: View): boolean {
 }
 
 /**
- * Returns the cluster time until which the slot counts against the update's parallelism. Normally,
+ * Returns the time until which a replica counts against the update's parallelism limit. Normally,
  * this is the new task's start time plus the update's `delay`.
  *
- * If the new task ended without ever running, its end time is used instead. But if a host failure
- * or lost contact was the cause, the update waits for the retry to start.
+ * If the new task ended without running, `delay` counts from its end. But after a host failure or
+ * lost contact, the update waits for a retry to start.
  *
- * With start-first, the slot also counts until the old task has ended. This limits how many slots
- * have two tasks at once.
+ * With start-first, the replica also counts until the old task has ended. This limits how many
+ * replicas have two tasks at once.
  */
 function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
   const { slot, made, old, keep } = tasks
@@ -291,11 +282,11 @@ function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
 }
 
 /**
- * Returns the deadline for scheduling a new task, in cluster time. After the deadline, the update
- * moves on to another slot, which may free resources for the task.
+ * Returns the deadline for scheduling a new task. The update then moves on to other replicas, which
+ * might free resources for this task.
  *
- * There is no deadline (Infinity) while an old task in the same slot is stopping, or is about to be
- * stopped to free resources.
+ * Returns Infinity if the task's predecessor is stopping or about to stop, because its resources
+ * will soon be free.
  */
 function getUnplacedMs({ slot, isOldUp, isMakingRoom }: SlotTasks, task: Task, view: View): number {
   if (isMakingRoom) return Number.POSITIVE_INFINITY
@@ -310,8 +301,8 @@ function getUnplacedMs({ slot, isOldUp, isMakingRoom }: SlotTasks, task: Task, v
 
 /**
  * Begins or continues replacing a slot's tasks. Creates a new task unless one with the current spec
- * exists. Sets the desired state of the old tasks to `shutdown` once the new task is prepared. If
- * no old task is running or starting, nothing is interrupted, so this happens at once.
+ * exists. Tells the old tasks to stop once the new task is ready to start. If no old task is
+ * running or starting, the old tasks are told to stop at once.
  */
 export function replaceInSlot(
   work: SlotWork,

@@ -1,7 +1,7 @@
 /**
- * Tests stalled updates. In most tests, some slots have no running task, so the update is not
- * allowed to stop any more tasks. The update must resume if those slots recover, and fail with a
- * reason if they do not.
+ * Tests stalled updates. In most tests, the update has reached its limit on unavailable replicas
+ * and cannot stop more tasks. It must resume if those replicas recover, and fail with a reason if
+ * they do not.
  */
 import { describe, expect, test } from 'vitest'
 import { MINUTE_MS } from '../../lib/clock.ts'

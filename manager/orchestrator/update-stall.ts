@@ -1,11 +1,11 @@
 /**
- * Decides when an update has stalled. The disruption budget and `maxFailureRatio` limit how many
- * slots can be without a running task. At that limit, the update cannot stop more tasks and waits
- * for those slots to recover. If they do not recover in time, the update fails and names a task
- * that did not start.
+ * Decides when a stalled update times out and fails. An update stalls in two cases:
+ * - Too many replicas have no running task, so the update must not stop another one.
+ *   `maxUnavailable` and `maxFailureRatio` set this limit. The failure message names a task that
+ *   did not start.
+ * - An old task does not stop, and holds resources that the new task needs.
  *
- * The update also times out if an old task does not stop and holds resources that the new task
- * needs. All times are computed from the store, so a new leader gets the same result.
+ * All times are computed from the store, so a new leader gets the same result.
  */
 import { MINUTE_MS } from '../../lib/clock.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -20,9 +20,9 @@ import type { Update } from './update-failures.ts'
 import type { SlotWork } from './update-slot.ts'
 
 /**
- * The timeout for a blocked update, in milliseconds. It limits the wait for other tasks to run
- * again, and the wait for the service's dependencies to be met. The value matches the default
- * progress deadline of a Kubernetes deployment.
+ * How long an update waits for unavailable replicas to recover, or for the service's dependencies
+ * to be met, in milliseconds. The value matches the default progress deadline of a Kubernetes
+ * deployment.
  */
 export const STALL_MS: number = 10 * MINUTE_MS
 
@@ -46,12 +46,9 @@ export type Stall = {
 }
 
 /**
- * Returns the deadline of a blocked update, and the reason to report if the deadline passes. An
- * update is blocked if outdated tasks remain, but it is not allowed to stop any of them. Returns
+ * An update is blocked if too many replicas are down for it to stop another outdated task. Returns
+ * the deadline for those replicas to recover, and the reason to report if they do not. Returns
  * undefined if a replacement is in progress or no task is waiting to be replaced.
- *
- * The timeout is `PLACE_WAIT_MS` if the update is waiting only for unschedulable tasks, and
- * `STALL_MS` otherwise.
  */
 export function findStall(round: Round, { status, works }: Update): Stall | undefined {
   const isBusy = works.some(
@@ -67,8 +64,8 @@ export function findStall(round: Round, { status, works }: Update): Stall | unde
     (lastMs, work) => Math.max(lastMs, getChangedMs(round, work)),
     status.startedClusterMs,
   )
-  // Give up early only if all the blocking tasks are unschedulable. If even one is schedulable, it
-  // might still start and unblock the update.
+  // Give up early only if all the tasks that block the update are unschedulable. A task that has a
+  // node might still start.
   const isHopeless = unplaced !== undefined && waited.every(isUnplaced)
   return {
     atMs: sinceMs + (isHopeless ? PLACE_WAIT_MS : STALL_MS),
@@ -99,9 +96,9 @@ export function findStuckStop({ view }: Round, { status, works }: Update): Stall
 }
 
 /**
- * Returns the deadline, in cluster time, for a task whose preparation keeps failing on an old
- * agent. Old agents retry forever, so a rolling update needs its own deadline for giving up.
- * Returns undefined for any other task.
+ * Returns the cluster time at which an update gives up on a task whose preparation keeps failing.
+ * Only tasks on older agent versions need this, because those retry forever. Returns undefined for
+ * other tasks.
  */
 export function findRetryEndMs(view: View, task: Task): number | undefined {
   if (getState(task) !== 'preparing' || task.status?.error === '') return undefined
@@ -110,9 +107,9 @@ export function findRetryEndMs(view: View, task: Task): number | undefined {
 }
 
 /**
- * Returns the cluster time of the most recent progress in the slot: the slot was created, a task
- * started, or a running task stopped. Tasks that never ran are ignored, because a failing slot may
- * keep creating such tasks forever.
+ * Returns the time of the slot's most recent progress. Progress means the slot's creation, or the
+ * start or end of a task. Tasks that never ran are ignored, because a failing slot can keep
+ * creating such tasks forever.
  */
 function getChangedMs({ view }: Round, { slot }: SlotWork): number {
   const times = slot.tasks

@@ -352,8 +352,8 @@ describe.each([
       expect(story.status()).toMatchObject({ state: 'updating' })
       expect(story.status()?.failedTaskIds.length).toBe(expected)
     }
-    // Two of the four slots have failed, which is the most that a `maxFailureRatio` of 0.5 allows.
-    // So the update must not stop another old task.
+    // Two of four replicas have failed. A third failure would exceed the `maxFailureRatio` of 0.5,
+    // so the update must not stop another old task.
     expect(story.tasks('old').length).toBe(2)
     const [again] = story.tasks('new')
     story.report(again, 'failed')
@@ -389,8 +389,8 @@ describe.each([
     story.update()
     story.stopOld()
 
-    // The failure ratio has no effect before the first failure, so the update starts as many tasks
-    // as `parallelism` allows.
+    // Before the first failure, only `parallelism` limits the update, so it replaces six tasks at
+    // once.
     const [first, second, ...others] = story.tasks('new')
     expect(others.length).toBe(4)
     story.report(first, 'failed')
@@ -424,8 +424,7 @@ describe.each([
     })
     story.update()
     const [, second] = story.tasks('new')
-    // Reconfigure the update so that it does not retry the second slot right after the failure
-    // below.
+    // Reconfigure the update so that it does not retry right after the failure below.
     story.configure({ parallelism: 1, order: 'stop-first' })
     story.report(second, 'failed')
     expect([story.status()?.failedTaskIds.length, story.running()]).toEqual([1, 2])
@@ -595,8 +594,8 @@ describe.each([
     story.update({ order: 'stop-first', parallelism: 1 })
 
     // The paused update left two tasks in each of these slots, and the new spec makes both
-    // outdated. One of the two must be stopped, because it could tie up resources that a new task
-    // needs.
+    // outdated. The newer task keeps the replica available. The older one is stopped to free
+    // resources.
     expect(first.map((task) => story.get(task).desiredState)).toEqual(['shutdown', 'shutdown'])
     expect(second.map((task) => story.get(task).desiredState)).toEqual(['running', 'running'])
   })

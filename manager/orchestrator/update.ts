@@ -1,11 +1,11 @@
 /**
- * The update reconciler replaces outdated tasks, in at most `parallelism` slots at a time. A slot
- * counts against this limit until its new task has started and `delay` has passed. The update
- * status and the tasks hold all state (`update-slot.ts`), so a new leader can resume.
+ * The update reconciler replaces outdated tasks, in at most `parallelism` slots (replicas) at a
+ * time. A slot counts against this limit until its new task has started and `delay` has passed. The
+ * progress is kept in the store, so a new leader can resume.
  *
  * This file only creates the new tasks. `restart.ts` starts them and replaces failed ones.
  * `update-failures.ts` decides whether there are too many failures. An update can be blocked by
- * slots that are down (`update-stall.ts`) or by other services (`update-dependencies.ts`).
+ * unavailable replicas (`update-stall.ts`) or by other services (`update-dependencies.ts`).
  *
  * A rollback is an update to the previous spec, using that spec's rollback config. A failed
  * rollback is not rolled back again. A paused update changes no tasks.
@@ -152,8 +152,8 @@ function reconcileUpToDate(round: Round, update: Update, isGoing: boolean): KeyO
 }
 
 /**
- * Handles an update that must wait for other services. Running tasks are left alone. If an outdated
- * task is itself still waiting to start, it is replaced now with one that has the current spec.
+ * Handles an update while the service's dependencies are unmet. Running tasks are left alone.
+ * Outdated tasks that are waiting for the dependencies are swapped for new tasks, which wait too.
  */
 function reconcileWaiting(round: Round, update: Update): KeyOutcome {
   const { service, status, works } = update
@@ -175,8 +175,8 @@ function reconcileWaiting(round: Round, update: Update): KeyOutcome {
 }
 
 /**
- * Returns whether the update has nothing left to do in this slot. The slot's task is then either up
- * to date or cannot be replaced.
+ * Returns whether the update is done with this slot, because the task is up to date or cannot be
+ * replaced.
  */
 function isUpToDate({ kind, old }: SlotWork): boolean {
   return kind === 'left' || (kind === 'current' && old.length === 0)
@@ -232,8 +232,8 @@ function assessSlots(round: Round, service: Service, config: UpdateConfig): read
 /**
  * Replaces as many outdated tasks as these limits allow:
  * - the update's parallelism
- * - the service's disruption budget, which limits how many tasks are down at once
- * - the update's `maxFailureRatio`, which applies only after a task has failed
+ * - the service's limit on unavailable replicas
+ * - `maxFailureRatio`, which limits the share of unavailable replicas once a task has failed
  */
 function reconcileOutdated(round: Round, update: Update, handovers: Handovers): KeyOutcome {
   const { service, config, works } = update
@@ -294,7 +294,7 @@ function getNextMs(
 
 /**
  * Returns the update's status message. If an old task must stop first to free resources for its
- * replacement, a note about this is appended, unless the message already ends with that note.
+ * replacement, the result says so.
  */
 function describeProgress({ message }: UpdateStatus, works: readonly SlotWork[]): string {
   const isNew =
@@ -400,8 +400,8 @@ function findRollbackBlocker(
   { id, spec, previousSpec }: Service,
 ): string | undefined {
   if (previousSpec === undefined) return undefined
-  // If the previous spec has the same task spec and endpoint, a rollback would repair nothing. It
-  // would only undo an unrelated change, such as scaling.
+  // Refuse a rollback that would change neither the tasks nor the published ports. It would only
+  // undo an unrelated change, such as scaling.
   if (isEqual(previousSpec.task, spec?.task) && isEqual(previousSpec.endpoint, spec?.endpoint))
     return 'has the same tasks'
   const missing = (['secret', 'config'] as const).flatMap((kind) =>

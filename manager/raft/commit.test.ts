@@ -75,8 +75,8 @@ describe('figure 8', () => {
     // other server.
     cluster.lose(({ type, from, to }) => type === 'append' || [from, to].some((id) => id < 3))
     cluster.elect(5)
-    // S5 fails and S1 restarts. S3 and S4 already voted in term 3, so S1 needs a second election,
-    // and wins in term 4.
+    // S5 fails and S1 restarts. S1 loses term 3, in which S3 and S4 have already voted for S5. S1
+    // then wins term 4.
     cluster.restart(1, options)
     cluster.lose(({ type, from, to }) => {
       const isNew = cluster.nodes.get(to)?.storage.lastIndex() !== 1

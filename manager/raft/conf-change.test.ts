@@ -174,9 +174,8 @@ describe('several changes', () => {
     expect(cluster.node(1).applied).toEqual([])
     cluster.isolate(2, 3)
     cluster.propose(1, 'y')
-    // A commit needs a majority of both {1, 2, 3} and {1, 4, 5}. Entry x has both, now that nodes 4
-    // and 5 have acknowledged it. Entry y lacks the first majority, because nodes 2 and 3 are cut
-    // off.
+    // A commit needs a majority of both {1, 2, 3} and {1, 4, 5}. The first proposal, x, has now
+    // reached all nodes. The second, y, has not reached nodes 2 and 3, so it is not committed.
     expect(cluster.node(1).applied).toEqual(['x'])
     cluster.isolate(3, 5)
     cluster.tick(2, 1)

@@ -1,7 +1,7 @@
 /**
- * Tests the computation of membership changes with random inputs. A series of single changes must
- * give the same result as one joint change, and a stored configuration must be restored exactly.
- * etcd's own fixed test cases run in `test/conformance/raft`.
+ * Tests membership changes with random inputs. A series of single changes must give the same result
+ * as one joint change. A joint configuration must be restorable from its `ConfState`. etcd's own
+ * fixed test cases run in `test/conformance/raft`.
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
@@ -50,8 +50,8 @@ function withFirst(changes: readonly ConfChangeSingle[]): readonly ConfChangeSin
 }
 
 /**
- * Random membership changes. They involve only five nodes, so that a test can try every subset of
- * the nodes. These changes can remove all voters.
+ * Random membership changes, even invalid ones that remove all voters. They use only five nodes, so
+ * that a test can try every subset of them.
  */
 const narrowChange: fc.Arbitrary<ConfChangeSingle> = fc.record({
   type: fc.constantFrom('add-voter', 'add-learner', 'remove-node', 'update-node'),

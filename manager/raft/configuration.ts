@@ -24,8 +24,8 @@ export type Membership = {
 /** The values that the leader uses to initialise a new member's replication progress. */
 export type Tracking = {
   /**
-   * The index of the leader's last log entry. The leader starts at this index when it searches for
-   * the point where the new member's log matches its own.
+   * The index of the leader's last log entry. When a member is added, the leader probes that
+   * member's log backwards from this index to find a match.
    */
   readonly lastIndex: number
   readonly window: Window
@@ -127,8 +127,8 @@ type Draft = {
 }
 
 /**
- * Returns a mutable copy of the membership. Each member's replication progress is copied too, but
- * its list of in-flight append messages is shared with the original.
+ * Returns a mutable copy of the membership, including each member's replication progress. Only the
+ * lists of in-flight messages are not copied.
  */
 function newDraft(membership: Membership): Draft {
   const { confState } = membership
@@ -205,8 +205,8 @@ function remove(draft: Draft, id: number): void {
 }
 
 /**
- * Starts tracking a member's replication progress, unless the member is already tracked.
- * Replication to a new member begins with the leader's newest log entry.
+ * Starts tracking a member's replication progress, unless the member is already tracked. The leader
+ * probes the member's log backwards from the newest entry.
  */
 function track(draft: Draft, id: number, isLearner: boolean, tracking: Tracking): void {
   if (draft.progress.has(id)) return

@@ -160,8 +160,8 @@ describe('pre-vote', () => {
 
     cluster.heal()
     cluster.restart(3, { preVote: true })
-    // Node 1 is isolated, so nodes 2 and 3 need each other's vote. Node 2 has the longer log, and
-    // node 3 has the higher term.
+    // Without node 1, only node 2 can win, because its log is longer. But it must first learn of
+    // node 3's higher term.
     cluster.isolate(1)
     for (let i = 0; i < 3; i++) {
       cluster.elect(3)
@@ -231,8 +231,8 @@ describe('votes', () => {
 
 describe('answers that come late', () => {
   /**
-   * Returns the node's own vote or its own acknowledgement of new entries. The node receives this
-   * as a message from itself once the disk write has finished.
+   * Returns the message that the node sends to itself after its next disk write. A candidate sends
+   * itself a vote, and a leader an acknowledgement.
    */
   function ownResponse(node: TestNode): Message {
     const ready = node.raw.ready()

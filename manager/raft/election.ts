@@ -1,8 +1,8 @@
 /**
- * Elections (thesis section 3.4), with pre-votes (9.6) and the CheckQuorum leader lease. This file
- * decides when the node starts an election, how it votes and who wins. It also handles leadership
- * transfers (3.10), where the leader asks another node to start an election. `role.ts` changes the
- * node's role.
+ * Raft elections, including pre-votes. This file decides when the node starts an election, how it
+ * votes and who wins. With `checkQuorum`, a node ignores vote requests while its leader is active.
+ * This file also handles leadership transfers, where the leader asks another node to start an
+ * election.
  */
 import { assert } from '../../lib/assert.ts'
 import { listVoters } from './configuration.ts'

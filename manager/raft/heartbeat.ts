@@ -1,7 +1,7 @@
 /**
  * Sends and answers heartbeats, which tell followers that the leader is alive. A heartbeat carries
- * the commit index and the number of the latest pending linearizable read. By echoing that number,
- * a follower confirms that it still accepted this leader after the read arrived. `replication.ts`
+ * the commit index and the sequence number of the latest pending linearizable read. A follower
+ * echoes the number, which proves that its answer is more recent than that read. `replication.ts`
  * and `read-index.ts` handle the responses.
  */
 import type { Message } from './message.ts'

@@ -229,10 +229,10 @@ export class Log {
   }
 
   /**
-   * Returns the next committed entries for the application to apply. The total size of the entries
-   * that were handed out but are not applied yet is limited. Returns nothing while a snapshot is
-   * waiting to be applied. If `allowUnstable` is true, the result can include entries that are not
-   * on this node's disk yet.
+   * Returns the next committed entries for the application to apply. Returns fewer entries, or
+   * none, if the application has a large backlog. Returns nothing while a snapshot is waiting to be
+   * applied. If `allowUnstable` is true, the result can include entries that are not on this node's
+   * disk yet.
    */
   nextCommittedEntries(allowUnstable: boolean): readonly Entry[] {
     if (!this.hasNextCommittedEntries(allowUnstable)) return []
@@ -263,8 +263,8 @@ export class Log {
     })
     this.#applying = index
     this.#applyingBytes += bytes
-    // Stop handing committed entries to the application if its backlog has reached the size limit.
-    // Also stop if an entry was left out of this batch because it would have exceeded the limit.
+    // Pause the delivery of committed entries if the unapplied entries have reached the size limit.
+    // Also pause if the next entry did not fit within that limit.
     this.#applyingPaused =
       this.#applyingBytes >= this.#applyingBytesMax || index < this.#appliableIndex(allowUnstable)
   }
@@ -281,9 +281,8 @@ export class Log {
     })
     this.#applied = index
     this.#applying = Math.max(this.#applying, index)
-    // Once the application has caught up, reset the size of its backlog to 0. Subtraction alone
-    // might never reach 0, because entries that a snapshot superseded are never reported as
-    // applied.
+    // Reset the byte count to 0 once all delivered entries are applied. Subtracting `bytes` is not
+    // enough, because entries that a snapshot superseded are never reported as applied.
     const isDone = this.#applied === this.#applying
     this.#applyingBytes = isDone ? 0 : Math.max(0, this.#applyingBytes - bytes)
     this.#applyingPaused = this.#applyingBytes >= this.#applyingBytesMax

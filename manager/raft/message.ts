@@ -40,8 +40,8 @@ export type Entry = {
    */
   readonly data: Uint8Array
   /**
-   * The membership change in this entry. Undefined in entries of type `normal`, and in the entry
-   * that leaves a joint configuration automatically.
+   * The membership change in this entry. Undefined in `normal` entries, and in the entry that Raft
+   * itself appends to end a joint configuration.
    */
   readonly confChange: ConfChangeV2 | undefined
 }
@@ -115,8 +115,8 @@ export type ConfChangeV2 = {
 }
 
 /**
- * The message types. The first ones in the list are local to a node. Those that begin with
- * `storage-` pass between the Raft core and the local threads that store and apply log entries.
+ * The message types. The types before `propose` never leave the node. Among them, the `storage-`
+ * types pass between the Raft core and the threads that store and apply log entries.
  */
 export type MessageType =
   | 'campaign'
@@ -162,7 +162,7 @@ export type Message = {
    */
   readonly logTerm: number
   /**
-   * The index of a log entry. The entry depends on the message:
+   * A log index, whose meaning varies by message type:
    * - append: the entry before the new ones
    * - vote request: the candidate's last entry
    * - response: the entry that is acknowledged or rejected
@@ -194,8 +194,8 @@ export type Message = {
    */
   readonly context: Uint8Array
   /**
-   * A request to write or apply log entries carries its own responses in this field. The
-   * application must deliver the responses after it has carried out the request.
+   * In a request to write or apply log entries: messages that must wait until the work is done. The
+   * application then sends each message to its `to` node.
    */
   readonly responses: readonly Message[]
 }

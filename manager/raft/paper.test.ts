@@ -254,8 +254,8 @@ describe('log replication (section 5.3)', () => {
     // The follower's entry at `index` does not have the term `logTerm`, so the follower rejects the
     // append. The response names the last entry where the two logs may still agree.
     { logTerm: 1, index: 2, expected: { index: 2, reject: true, rejectHint: 1, logTerm: 1 } },
-    // The follower has no entry at this index, because its log is too short. The rejection names
-    // the last entry where the two logs may still agree.
+    // The follower's log ends before `index`, so it rejects the append. `rejectHint` is its last
+    // entry that could still match the leader's log.
     { logTerm: 3, index: 3, expected: { index: 3, reject: true, rejectHint: 2, logTerm: 2 } },
   ])('a follower checks that it has term $logTerm at $index', ({ logTerm, index, expected }) => {
     const node = nodeAs('follower', { terms: [1, 2], hardState: { term: 2, commit: 1 } })

@@ -59,14 +59,13 @@ describe('progress', () => {
   })
 
   test.each([
-    // In state `replicate`, the leader ignores a rejected append if the member has already
-    // acknowledged that index. After any other rejection, the leader resends the entries after the
-    // last acknowledged one (`match`).
+    // In state `replicate`, the leader ignores a rejection at or below `match`, the last
+    // acknowledged index. Any other rejection makes the leader resend the entries that follow
+    // `match`.
     { state: 'replicate', match: 5, next: 10, rejected: 5, hint: 5, isTaken: false, to: 10 },
     { state: 'replicate', match: 5, next: 10, rejected: 9, hint: 9, isTaken: true, to: 6 },
-    // In state `probe`, only a rejection of the append in flight counts. After such a rejection,
-    // the leader resumes after `hint`, the last entry that may match. Acknowledged entries (up to
-    // `match`) are never sent again.
+    // In state `probe`, the leader ignores all rejections except that of its latest append. It then
+    // continues at `hint + 1`. Acknowledged entries (up to `match`) are never sent again.
     { state: 'probe', match: 0, next: 10, rejected: 5, hint: 0, isTaken: false, to: 10 },
     { state: 'probe', match: 0, next: 10, rejected: 9, hint: 9, isTaken: true, to: 9 },
     { state: 'probe', match: 0, next: 10, rejected: 9, hint: 2, isTaken: true, to: 3 },
@@ -185,8 +184,7 @@ function happen(peer: Progress, happened: typeof event extends fc.Arbitrary<infe
     case 'replicate':
       return becomeReplicate(peer)
     case 'snapshot':
-      // The leader never sends a snapshot that is older than the last entry that the member has
-      // acknowledged.
+      // A real leader's snapshot always covers the peer's last acknowledged entry (`match`).
       return becomeSnapshot(peer, Math.max(peer.match, happened.index))
     case 'send':
       // Like the real leader, the test sends no entries to a peer that flow control has paused.

@@ -54,8 +54,8 @@ export type Progress = {
 export type Window = { readonly messagesMax: number; readonly bytesMax: number }
 
 /**
- * Creates the leader's progress record for a peer whose log is unknown. `next` is the index of the
- * first entry to try sending, although the peer's log may end earlier.
+ * Creates the leader's progress record for a peer whose log is unknown. `next` is a first guess at
+ * the index of the next entry that the peer needs.
  */
 export function newProgress(next: number, isLearner: boolean, window: Window): Progress {
   return {
@@ -72,8 +72,8 @@ export function newProgress(next: number, isLearner: boolean, window: Window): P
 }
 
 /**
- * Switches the peer to the `probe` state. The next append message starts after the last entry known
- * to match the peer's log. If a snapshot was sent, it starts after the snapshot instead.
+ * Switches the peer to the `probe` state. Replication continues after the last entry known to match
+ * the peer's log, or after the snapshot if one was sent.
  */
 export function becomeProbe(progress: Progress): void {
   const next = Math.max(progress.match, progress.pendingSnapshot) + 1
@@ -178,8 +178,8 @@ function resetState(progress: Progress, state: Progress['state']): void {
 export class Inflights {
   readonly #window: Window
   /**
-   * The append messages in flight, starting at position `#head`. Earlier elements have been
-   * acknowledged. They stay in the array for a while, because removing them in batches is faster.
+   * A queue of sent messages. Those from position `#head` on are still in flight. Earlier ones have
+   * been acknowledged, and are removed in batches because that is faster.
    */
   #appends: { readonly index: number; readonly bytes: number }[] = []
   #head = 0

@@ -2,10 +2,10 @@
  * Handles proposals, which are requests to add entries to the log. A leader appends them, a
  * follower forwards them to the leader, and a candidate drops them.
  *
- * The leader checks whether a proposed membership change can be made now (thesis section 4.1). For
- * example, no other change may be in progress. If the check fails, the leader appends an empty
- * entry instead, which has no effect. The check is only approximate: it uses the currently applied
- * configuration, which can change before the proposal is applied.
+ * The leader checks whether a proposed membership change can be made now. For example, no other
+ * change can be in progress. If the check fails, the leader appends an empty entry instead, which
+ * has no effect. Passing the check does not guarantee that the change will be valid when its entry
+ * is applied.
  */
 import { assert } from '../../lib/assert.ts'
 import { isJoint } from './configuration.ts'
@@ -78,8 +78,8 @@ function admitEntry(raft: Raft, entry: Entry, index: number): Entry {
 }
 
 /**
- * Returns whether this node is the leader and can accept a membership change now. A change that is
- * proposed to the leader at any other time is replaced with an empty entry.
+ * Returns whether this node is the leader and can accept a membership change now. Check this before
+ * proposing one, or the leader might discard the change.
  */
 export function canChangeMembers(raft: Raft): boolean {
   return raft.role === 'leader' && findRefusal(raft, false) === undefined

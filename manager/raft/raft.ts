@@ -153,10 +153,9 @@ function answerLowerTerm(raft: Raft, message: Message): void {
   const { type, from } = message
   const { checkQuorum, preVote } = raft.settings
   if ((checkQuorum || preVote) && (type === 'heartbeat' || type === 'append')) {
-    // A leader with a lower term sent this message, so this node cannot follow that leader. This
-    // node cannot win an election either, because followers of an active leader ignore vote
-    // requests. To break the stalemate, answer the message with the higher term, which makes the
-    // leader step down.
+    // The sender is a leader with a lower term, so this node cannot follow it. This node cannot win
+    // an election either, because followers of an active leader ignore vote requests. To break the
+    // stalemate, send this node's higher term to the leader, which then steps down.
     send(raft, { type: 'append-response', to: from })
   } else if (type === 'pre-vote') {
     // Reject the pre-vote instead of ignoring it, so that the sender learns the higher term.
@@ -164,10 +163,10 @@ function answerLowerTerm(raft: Raft, message: Message): void {
     // longer log. This can happen after pre-votes are enabled on a running cluster.
     refuseVote(raft, message)
   } else if (type === 'storage-append-response') {
-    // This message confirms a disk write that was requested in an earlier term. Do not mark the
-    // entries as written, because pending writes from the new term may still overwrite them (see
-    // `newStorageAppendResponse` in `ready.ts`). If the write included a snapshot, that snapshot
-    // remains valid in any term.
+    // This message confirms a disk write from an earlier term. Do not mark that write's entries as
+    // stored, because a pending write might overwrite them (see `newStorageAppendResponse` in
+    // `ready.ts`). A snapshot in the message is still accepted, because snapshots are valid in any
+    // term.
     if (message.index !== 0) {
       raft.trace?.({ kind: 'stale-append-ignored', term: raft.term, messageTerm: message.term })
     }

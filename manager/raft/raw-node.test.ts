@@ -175,8 +175,8 @@ describe('asynchronous storage writes', () => {
   }
 
   /**
-   * Plays the role of the node's storage threads: carries out the node's pending requests to write
-   * and apply entries. Returns those requests, without telling the node that they are done.
+   * Acts as the node's storage threads: writes and applies the pending entries. Returns the node's
+   * requests, so that the test can confirm them later with `answer`.
    */
   function write(node: TestNode): readonly Message[] {
     const messages = node.raw.ready()?.messages ?? []
@@ -252,8 +252,8 @@ describe('asynchronous storage writes', () => {
     node.raw.step(message({ type: 'append', from: 2, term: 3, entries: fromA }))
     const third = node.raw.ready()?.messages ?? []
 
-    // The node has requested three disk writes for log index 1, and only the first has finished.
-    // The second write will overwrite that entry on disk.
+    // Three disk writes to index 1 are pending. Finish only the first. Its entry must not count as
+    // stored: the second write will overwrite it.
     node.storage.append(fromA)
     answer(node, first)
     expect(node.traced('stale-append-ignored')).toHaveLength(1)

@@ -86,8 +86,8 @@ export class RawNode {
    */
   knows(id: number): boolean {
     const { progress, confState } = this.#raft
-    // A leader that was removed from the cluster keeps leading until it steps down, so its messages
-    // are still accepted.
+    // Accept the current leader even if it is not a member. A removed leader can go on leading for
+    // a while.
     const isLeader = this.#raft.leader === id
     return confState.voters.length === 0 || progress.has(id) || isLeader || this.#admitted.has(id)
   }
@@ -129,7 +129,7 @@ export class RawNode {
 
   /**
    * Proposes a membership change. If the change cannot be made now, an empty entry takes its place.
-   * With `v1`, the entry has etcd's older format, which contains exactly one change and does not
+   * The `v1` option selects etcd's older format, which holds exactly one change and does not
    * support joint configurations.
    */
   proposeConfChange(
@@ -153,11 +153,11 @@ export class RawNode {
   }
 
   /**
-   * Applies a membership change and returns the new configuration. The application must call this
-   * for every membership change in the log, unless it cancels the change.
+   * Applies a membership change and returns the new configuration. A committed change takes effect
+   * only when it is passed to this method.
    *
-   * An undefined `change` ends a joint configuration. `index` is the log index of the change. If a
-   * snapshot already covers that index, the change is skipped.
+   * Pass undefined as `change` to end a joint configuration. `index` is the log index of the
+   * change. If a snapshot already covers that index, the change is skipped.
    */
   applyConfChange(change: ConfChangeV2 | undefined, index?: number): ConfState {
     if (index !== undefined && index < this.#raft.log.firstIndex()) return this.#raft.confState

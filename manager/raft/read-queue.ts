@@ -33,8 +33,8 @@ export class ReadQueue {
   }
 
   /**
-   * Returns the context to put in the next heartbeats. Followers echo it in their responses, which
-   * confirms all reads that are waiting now. The context is empty if no read is waiting.
+   * Returns a token to put in the next heartbeats. Once a quorum has echoed the token, all reads
+   * that are waiting now are confirmed. The token is empty if no read is waiting.
    */
   context(): Uint8Array {
     if (this.#waiting.length === 0) return NO_BYTES

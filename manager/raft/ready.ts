@@ -5,9 +5,9 @@
  * - Synchronously: the application writes, sends and applies everything in the Ready, and then
  *   calls `advance`.
  * - With `asyncStorageWrites`: the Ready contains requests for two local threads. One thread writes
- *   the log to disk, and the other applies committed entries. Each request includes prepared
- *   messages for this node and its peers. The thread sends them once it has carried out the
- *   request. Many requests can be in progress at once.
+ *   the log to disk, and the other applies committed entries. Each request lists the responses,
+ *   such as acknowledgements, to send once the request is done. Many requests can be in progress at
+ *   once.
  */
 import {
   type Entry,
@@ -53,9 +53,9 @@ export type Ready = {
    */
   readonly committedEntries: readonly Entry[]
   /**
-   * Messages to send. Without `asyncStorageWrites`, the application must first write this Ready's
-   * hard state, entries and snapshot to disk. With `asyncStorageWrites`, it can send the messages
-   * immediately. The list then also contains the disk write requests for the local threads.
+   * Messages to send. Without `asyncStorageWrites`, the application must first write `hardState`,
+   * `entries` and `snapshot` to disk. With `asyncStorageWrites`, it can send the messages
+   * immediately, and the list also contains the requests to write and apply entries.
    */
   readonly messages: readonly Message[]
   /**
@@ -66,9 +66,8 @@ export type Ready = {
 }
 
 /**
- * Tracks what the Raft core has already handed to the application, so that each Ready contains only
- * new values. Without `asyncStorageWrites`, a Handover also keeps the last Ready until the
- * application calls `advance`.
+ * Tracks what the Raft core has already handed to the application, so that each batch of work (a
+ * Ready) contains only new values.
  */
 export type Handover = {
   readonly asyncStorageWrites: boolean
@@ -175,9 +174,8 @@ function listStorageMessages(raft: Raft, ready: Ready): readonly Message[] {
 
 function newStorageAppend(raft: Raft, ready: Ready): Message {
   const responses = [...raft.messagesAfterAppend]
-  // Queue the confirmation of the disk write last, because it makes Raft drop the written entries
-  // from memory. The leader's acknowledgement to itself, which is queued earlier, is faster to
-  // process while the entries are still in memory.
+  // Put the write confirmation last in `responses`, because it makes Raft drop the written entries
+  // from memory. The rest of the list is faster to process with them in memory.
   if (needsAppendResponse(raft, ready)) responses.push(newStorageAppendResponse(raft, ready))
   return {
     ...emptyMessage,
@@ -203,12 +201,12 @@ function needsAppendResponse(raft: Raft, ready: Ready): boolean {
  * Creates the response that confirms a disk write. The response lets Raft drop the written snapshot
  * and entries from memory.
  *
- * Raft ignores a response from an earlier term, to avoid an ABA problem. Suppose that entries A are
- * replaced by B and then by A again, each in a new term. The first write puts A on disk, but the
- * second write will overwrite A. So A must stay in memory after the first write.
+ * Raft ignores a response from an earlier term. Suppose that three writes from three terms are
+ * pending for one index: A, B, and A again. The first response must not release A from memory,
+ * because B will overwrite A on disk.
  *
- * Each response confirms the log up to its current end, not just one write. A later response
- * therefore makes up for an ignored one.
+ * Each response also covers all earlier writes. A later response therefore makes up for an ignored
+ * one.
  */
 function newStorageAppendResponse(raft: Raft, ready: Ready): Message {
   const last = raft.log.unstable.count > 0 ? raft.log.last() : { term: 0, index: 0 }

@@ -201,9 +201,8 @@ describe('refusals (one round for each term)', () => {
 
 describe('an answer to the first probe of a new leader', () => {
   /**
-   * Returns a new leader in term 2. Its log already has two entries from term 1, so its own first
-   * entry has index 3. It knows nothing about the logs of nodes 2 and 3 yet, so it first sends them
-   * only entry 3.
+   * Returns a new leader in term 2. Its log has two old entries, followed by its own empty entry.
+   * The leader starts by probing each follower with only that last entry.
    */
   function newLeader(): TestNode {
     const node = new TestNode({ terms: [1, 1], hardState: { term: 1 } })

@@ -1,7 +1,7 @@
 /**
- * Replicates the log (thesis sections 3.5 and 3.6, flow control 10.2). On the leader, this file
- * decides what to send to each member, handles the responses and commits entries. On a follower, it
- * accepts or rejects entries. `progress.ts` limits the number of append messages in flight.
+ * Replicates the Raft log. On the leader, this file decides what to send to each member, handles
+ * the responses and commits entries. On a follower, it accepts or rejects entries. `progress.ts`
+ * limits the number of append messages in flight.
  *
  * A follower's rejection includes the last index where the two logs may match. This lets the leader
  * skip a whole term of divergent entries per round trip, rather than a single entry.
@@ -88,9 +88,9 @@ function trySend(
   const index = progress.next - 1
   const logTerm = log.term(index)
   if (typeof logTerm !== 'number') return sendSnapshot(raft, to, progress)
-  // If the limit on in-flight messages is reached, send an append message without entries. All
-  // messages in flight may have been lost, which would stall replication. The response to the empty
-  // message shows which entries arrived.
+  // At the limit on in-flight messages, send no entries, but still send an empty append. Its
+  // response shows which entries arrived. Without it, replication would stall if all messages in
+  // flight were lost.
   const isFull = progress.state === 'replicate' && progress.inflights.isFull()
   const entries = isFull ? [] : log.entries(progress.next, raft.settings.messageBytesMax)
   if (entries === 'compacted') return sendSnapshot(raft, to, progress)
@@ -126,9 +126,9 @@ function handleRejection(raft: Raft, message: Message, progress: Progress): void
   const { from, index } = message
   const hint = { term: message.logTerm, index: message.rejectHint }
   raft.trace?.({ kind: 'rejection-received', from, index, hint })
-  // A rejection carries a hint: the term and index of the follower's last entry that may match. The
-  // next probe skips the leader's entries whose term is higher than the hint's, because they cannot
-  // match.
+  // A follower that rejects an append sends a hint: the term and index up to which the two logs
+  // could agree. The leader's entries with a higher term cannot match, so the next probe skips
+  // them.
   const nextProbe = hint.term > 0 ? raft.log.findMatchHint(hint).index : hint.index
   if (!decrease(progress, index, nextProbe)) return
   raft.trace?.({ kind: 'progress-decreased', to: from, progress: viewProgress(progress) })

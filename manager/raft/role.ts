@@ -17,7 +17,7 @@ import { ReadQueue } from './read-queue.ts'
 import { appendEntries } from './replication.ts'
 import { drawElectionTimeout, type Raft } from './state.ts'
 
-/** The first entry of a new leader, which contains no data. The log sets its term and index. */
+/** The empty entry that each new leader appends. The term and index are filled in later. */
 const EMPTY_ENTRY: Entry = {
   term: 0,
   index: 0,
@@ -67,8 +67,8 @@ export function becomeLeader(raft: Raft): void {
   assert(own !== undefined, 'a leader is a member', { id: raft.id })
   becomeReplicate(own)
   own.recentActive = true
-  // The log may contain an unapplied membership change. Rather than search for one, block new
-  // membership changes until all current entries have been applied.
+  // A new leader's log might contain an unapplied membership change. Rather than search for one,
+  // block new changes until the existing entries are applied.
   raft.pendingConfIndex = raft.log.lastIndex()
   assert(appendEntries(raft, [EMPTY_ENTRY]), 'an empty entry is always taken')
   raft.trace?.({ kind: 'became', role: 'leader', term: raft.term })

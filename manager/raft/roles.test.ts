@@ -123,8 +123,8 @@ describe.each(['follower', 'candidate'] as const)('the election timeout of a %s'
   }
 
   /**
-   * Restarts the node's election timer by moving the node to a later term. The node ends up in the
-   * role that is being tested.
+   * Restarts the node's election timer by making it a follower in a later term. In candidate tests,
+   * the node then campaigns.
    */
   function beginAs(node: TestNode): void {
     const { term } = node.raw.basicStatus()

@@ -18,8 +18,8 @@ export function entriesSize(entries: readonly Entry[]): number {
 }
 
 /**
- * Returns the size of an entry's data, excluding its term and index. It is 0 for a leader's first
- * entry.
+ * Returns the size of an entry's payload in bytes. The empty entry that a new leader appends has
+ * size 0.
  */
 export function payloadSize(entry: Entry): number {
   return entry.confChange === undefined ? entry.data.length : confChangeSize(entry.confChange)

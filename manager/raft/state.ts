@@ -40,8 +40,8 @@ export type Config = {
    */
   readonly appliedIndex?: number
   /**
-   * If true, the node delegates log writes and applying entries to two local threads, by sending
-   * them messages. If false, the application does this work itself and then calls `advance`.
+   * If true, the node sends requests to two local threads: one writes the log, and one applies
+   * entries. If false, the application does this work itself and then calls `advance`.
    */
   readonly asyncStorageWrites?: boolean
   /**
@@ -176,9 +176,9 @@ export type Raft = {
    */
   randomizedElectionTicks: number
   /**
-   * The maximum election timeout while the leader is suspected to have failed, in ticks. 0 means
-   * that the normal, longer timeout applies. The value is reset to 0 once there is an active leader
-   * or a new term.
+   * A shortened maximum election timeout, in ticks, or 0 for the normal timeout. `forgetLeader`
+   * sets the value when the leader is suspected to have failed. An active leader or a new term
+   * resets it to 0.
    */
   hastyElectionTicks: number
 
@@ -219,8 +219,8 @@ export function newState(config: Config): Raft {
   const tracking = { lastIndex: log.lastIndex(), window: settings.window }
   const membership = restoreMembership(confState, tracking)
   const applied = Math.max(config.appliedIndex ?? 0, log.applied)
-  // Applied entries and the entries that a snapshot covers are known to be committed, even if the
-  // commit index on disk is older.
+  // The commit index on disk can lag behind. Raise it to cover the applied entries and the
+  // snapshot, which must be committed.
   log.commitTo(Math.max(hardState.commit, applied))
   log.appliedTo(applied, 0)
   return {

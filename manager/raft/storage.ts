@@ -1,10 +1,10 @@
 /**
- * Storage is the interface that the Raft core uses to read the on-disk part of the log. It behaves
- * like `Storage` in etcd.
+ * Storage is the interface through which the Raft core reads the log entries that have been
+ * persisted. It behaves like `Storage` in etcd.
  *
- * MemoryStorage implements it with an in-memory copy of the log, and never writes to disk itself.
- * The consensus state machine (`manager/consensus`) fills that copy from disk at startup. After
- * each completed disk write, it first updates the copy and then reports the write to the core.
+ * MemoryStorage implements the interface with an in-memory copy of those entries.
+ * `manager/consensus` does the disk I/O and fills the copy at startup. That module updates the copy
+ * after each disk write, before it reports the write to the core.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import {

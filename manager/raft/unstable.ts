@@ -18,7 +18,7 @@ export class Unstable {
    * The index of the first entry in `#entries`. If there are none, the index of the next new entry.
    */
   #offset: number
-  /** Entries below this index are being written to disk. Invariant: offset <= offsetInProgress. */
+  /** The index of the first entry whose disk write has not started. Never below `#offset`. */
   #offsetInProgress: number
   /** A snapshot that must be written to disk. It replaces all log entries that it covers. */
   #snapshot: Snapshot | undefined = undefined
@@ -88,7 +88,7 @@ export class Unstable {
     return this.#entries.slice(low - this.#offset, high - this.#offset)
   }
 
-  /** Returns the entries that are not being written to disk yet. */
+  /** Returns the entries whose disk write has not started. */
   nextEntries(): readonly Entry[] {
     return this.#entries.slice(this.#offsetInProgress - this.#offset)
   }

@@ -1,12 +1,12 @@
 /**
- * BranchRanking chooses nodes for tasks with spread preferences or affinities. A preference names a
- * node label, such as the zone. The nodes form a tree with one level per preference and one branch
- * per label value. Nodes without the label share a separate branch.
+ * BranchRanking chooses nodes for tasks with spread preferences. A preference names a node label,
+ * such as the zone. The nodes form a tree with one level per preference and one branch per label
+ * value. Nodes without the label share a separate branch. A task with only affinities gets a flat
+ * tree.
  *
- * To place a task, it walks down the tree and skips branches that have no usable node. At each
- * level, it takes the branch with the fewest of the service's tasks, breaking ties alphabetically.
- * At the bottom, it takes the best node. This spreads tasks evenly at each level, as in Docker
- * Swarm.
+ * The search for a node walks down the tree. At each level, it takes the usable branch with the
+ * fewest of the service's tasks, breaking ties alphabetically. At the bottom, it takes the best
+ * node. This spreads tasks evenly at each level, as in Docker Swarm.
  */
 import { defined } from '../../lib/assert.ts'
 import { findLabel } from '../model/constraint.ts'
@@ -28,8 +28,8 @@ type Branch = {
    */
   nodes: Heap<NodeInfo>
   /**
-   * The sub-branches that have a usable node, for example the racks of a zone. Undefined on the
-   * lowest level of the tree, where a branch contains nodes.
+   * The subgroups that have a usable cluster node, such as the racks of a zone. Undefined if this
+   * group of nodes is not divided further.
    */
   branches: Heap<Branch> | undefined
 }
@@ -49,9 +49,7 @@ export class BranchRanking implements Ranking {
   readonly #candidates: Candidates
   readonly #root: Branch
   readonly #touched: NodeInfo[] = []
-  /**
-   * The location of the most recently chosen cluster node, for example its zone and then its rack.
-   */
+  /** The location of the last cluster node that `next` chose, such as its zone and rack. */
   #path: readonly Branch[] = []
 
   /**
@@ -60,9 +58,8 @@ export class BranchRanking implements Ranking {
    */
   constructor(candidates: Candidates, labels: readonly string[], all: readonly NodeInfo[]) {
     this.#candidates = candidates
-    // Spread preferences balance tasks across groups of nodes, such as zones. A group's task count
-    // covers all of its nodes, even unsuitable ones. So filter the nodes by the task's affinities
-    // only if there are no spread preferences.
+    // To save time, drop the nodes that fail the task's affinities early. With spread preferences,
+    // keep all nodes, because a zone's task count must include the tasks on every node in the zone.
     const nodes = labels.length === 0 ? (candidates.affine ?? all) : all
     this.#root = this.#finalize(buildTree(candidates, labels, nodes), labels.length)
   }

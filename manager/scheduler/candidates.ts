@@ -28,10 +28,7 @@ export type PlacementContext = {
   readonly now: number
   /** Returns the nodes where the named service's tasks run or will run. */
   readonly findTasks: (name: string) => readonly NodeInfo[]
-  /**
-   * Returns whether any task has an anti-affinity, that is, must not share a node with some
-   * service.
-   */
+  /** Returns true if at least one active task in the cluster has an anti-affinity rule. */
   readonly isAnyShunning: () => boolean
   /**
    * Returns the nodes that the service `name` must avoid. Each of them runs a task with an
@@ -58,8 +55,8 @@ export class Candidates {
   readonly #avoided: ReadonlySet<NodeInfo>
   /**
    * Whether the service has an anti-affinity to itself, which allows at most one of its tasks per
-   * node. Unlike the precomputed set `#avoided`, this rule also covers nodes that get a task during
-   * the current scheduler run.
+   * node. The set `#avoided` cannot enforce this rule, because that set is computed before the new
+   * tasks are placed.
    */
   readonly #isAlone: boolean
   readonly #maxReplicas: number
@@ -117,7 +114,7 @@ export class Candidates {
     return isAvoided ? 'anti-affinity' : undefined
   }
 
-  /** Returns whether the node can take another of the tasks being placed. */
+  /** Returns whether the node can take one more task of this service. */
   isUsable(info: NodeInfo): boolean {
     return !info.isGone && this.pool.isFit(info) && this.reasonOf(info) === undefined
   }
@@ -135,8 +132,8 @@ export class Candidates {
   }
 
   /**
-   * Services with the same requirements share one cached ranking of nodes. This method returns the
-   * nodes that this service must rank differently, for example because they already run its tasks.
+   * Services with equal requirements share one cached ranking of nodes. Returns the nodes whose
+   * shared rank is wrong for this service, for example because they already run its tasks.
    */
   listRankedApart(): NodeInfo[] {
     const { counts } = this.service
@@ -152,8 +149,8 @@ export class Candidates {
   }
 
   /**
-   * Returns whether this service must rank the node separately, instead of using the cached ranking
-   * that similar services share. This is true in any of these cases:
+   * Services with equal requirements share one cached ranking of nodes. Returns true if that
+   * ranking is wrong for this node and service, because:
    * - The node already runs tasks of the service, and the strategy is `spread`.
    * - The service's tasks have failed on the node too often.
    * - The replica limit, an affinity or an anti-affinity excludes the node.
@@ -196,9 +193,9 @@ export class Candidates {
 }
 
 /**
- * Returns the nodes that run a task of every service in `near`, the list of affinities. Returns
- * undefined if no affinity restricts the choice. A service's affinity to itself is ignored until
- * the service has its first task.
+ * Returns the nodes that satisfy all affinities in `near`, or undefined if none applies. An
+ * affinity requires a node that runs a task of a named service. A service's first task ignores an
+ * affinity to its own service.
  */
 function listAffine(
   near: readonly ServiceAffinity[],

@@ -53,8 +53,8 @@ export class ClusterIndex {
    */
   readonly #antiAffinities: Map<string, NodeCounts> = new Map()
   /**
-   * Groups with new pending tasks that are not in the scheduler's queue yet. A group contains the
-   * pending tasks of one service that have the same spec.
+   * The task groups that got new tasks and that the scheduler must still queue. A group holds one
+   * service's pending tasks with the same spec.
    */
   #fresh: Group[] = []
   #loading: Loading | undefined
@@ -271,9 +271,8 @@ const NO_NODES: readonly NodeInfo[] = []
 const NO_GROUPS: readonly Group[] = []
 
 /**
- * Returns whether the scheduler's record of a task is still correct after the task changed. The
- * task's spec and assigned node never change, so only changes to its observed or desired state
- * matter.
+ * Returns true if a change to a task does not affect scheduling. A task's spec never changes, and
+ * neither does its node once assigned. So only its observed and desired states matter.
  */
 function isSame({ isWaiting, info, service }: TrackedTask, task: Task): boolean {
   if (isWaiting) return task.status?.state === 'pending' && isWanted(task.desiredState)

@@ -59,8 +59,8 @@ export type Requirement = Demands & {
 }
 
 /**
- * Returns the requirements of a task. `networks` contains the requirements of the networks that the
- * task uses. Throws SwarmError 'invalid-argument' if a constraint is invalid.
+ * Returns what a task requires of a node. `networks` lists what the node must support for the
+ * task's networks. Throws SwarmError 'invalid-argument' for an invalid constraint.
  */
 export function newRequirement(
   task: Task,
@@ -83,9 +83,8 @@ export function newRequirement(
 }
 
 /**
- * Returns a cache key for a task's requirements, such as resources and constraints. Tasks with
- * equal requirements get equal keys. Computing the key is cheaper than building a `Requirement`
- * object.
+ * Returns the key under which a task's `Requirement` object is cached. Tasks that require the same
+ * of a node get the same key. The key is cheaper to build than the object.
  */
 export function requirementKey(task: Task, demands: readonly NetworkDemand[]): string {
   const reserved = task.spec?.resources?.reservations
@@ -105,8 +104,7 @@ export function requirementKey(task: Task, demands: readonly NetworkDemand[]): s
 
 /**
  * Returns why the node does not meet a task's requirements, or undefined if it meets them. The
- * caller runs the static checks, such as constraints, and passes their cached result as the
- * parameter `fixed`.
+ * caller checks constraints, networks and platforms, and passes any failure in `fixed`.
  */
 export function findReason(
   wanted: Requirement,

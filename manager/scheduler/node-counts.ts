@@ -9,8 +9,8 @@ import { adjust, type NodeInfo } from './node-info.ts'
 
 export class NodeCounts {
   /**
-   * The only node in this collection, as long as there is just one. `#count` holds its number of
-   * tasks. When a second node is added, both move to the map `#all`.
+   * To save memory, the first node is stored here, and its task count in `#count`. The map `#all`
+   * replaces these two fields when a second node is added.
    */
   #node: NodeInfo | undefined
   #count = 0

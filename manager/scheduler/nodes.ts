@@ -1,8 +1,7 @@
 /**
- * The class `Nodes` holds the scheduler's list of all nodes, sorted by id. It also logs each change
- * to a node or to its resource usage. The log serves the pools (`pool.ts`), which are cached lists
- * of suitable nodes. Each pool remembers how far it has read the log, and catches up when it is
- * next used.
+ * The class `Nodes` holds the scheduler's list of all nodes, sorted by id. It also keeps a history
+ * of which nodes have changed, including changes in resource usage. The caches in `pool.ts` list
+ * the nodes that can run a task. They use this history to recheck only the changed nodes.
  */
 import type { Node } from '../../proto/gen/objects.ts'
 import { type NodeInfo, newNodeInfo } from './node-info.ts'
@@ -21,9 +20,8 @@ export class Nodes {
    */
   #generation = 0
   /**
-   * The log of changes to nodes, oldest first. Each item is the position of the changed node in
-   * `#ordered`. The log starts at change number `#logStart`, and earlier changes have been
-   * discarded.
+   * The history of changes to nodes, oldest first. Each item identifies a changed node by its index
+   * in the sorted node list. `#logStart` counts the discarded older items.
    */
   #log: number[] = []
   #logStart = 0
@@ -69,7 +67,7 @@ export class Nodes {
     return this.#ordered
   }
 
-  /** Records a change to the node's object or resource usage. */
+  /** Marks a node as changed, so that the scheduler's caches recheck it. */
   touch(info: NodeInfo): void {
     if (info.isGone || !this.#isOrdered) return
     // Discard the change log once it is much longer than the list of nodes, because rechecking
@@ -79,17 +77,17 @@ export class Nodes {
   }
 
   /**
-   * Returns the positions in `list()` of the nodes that have changed, possibly with duplicates.
-   * `version` is an earlier value of `this.version`, and only later changes are included. Call
-   * `hasLogSince` first, because old changes are discarded.
+   * Yields the nodes that have changed since the change counter had the value `version`. Each node
+   * is given as its index in `list()`, and can appear more than once. Call this only if
+   * `hasLogSince(version)` returns true.
    */
   *touchedSince(version: number): Generator<number, undefined> {
     for (let at = version - this.#logStart; at < this.#log.length; at++) yield this.#log[at] ?? 0
   }
 
   /**
-   * Returns whether all changes to nodes since `version` are still on record. `version` is an
-   * earlier value of the change counter `this.version`.
+   * Returns whether the log of node changes still reaches back to `version`, an earlier value of
+   * the change counter.
    */
   hasLogSince(version: number): boolean {
     return version >= this.#logStart

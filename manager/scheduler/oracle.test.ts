@@ -296,8 +296,8 @@ class Play {
   readonly #scheduler: Scheduler
   readonly #specs: readonly Spec[]
   /**
-   * Whether the scheduler's own changes are included in the input of its next run. The scheduler
-   * must work either way.
+   * If true, the test also notifies the scheduler of the scheduler's own changes. That must make no
+   * difference.
    */
   readonly #isToldOwn: boolean
   #now = 10 * MINUTE_MS
@@ -418,9 +418,8 @@ class Play {
       }
       if (outcome.changes.length === 0 && outcome.nextMs === undefined) break
       all = false
-      // Each scheduler run is told which objects have changed. Some test runs include the tasks
-      // that the scheduler itself updated, and others do not. The scheduler must work correctly
-      // either way.
+      // The test notifies the scheduler of changed objects. Some test cases include the scheduler's
+      // own changes, and others omit them. Both must work.
       changes = this.#isToldOwn ? outcome.changes : []
     }
     const anew = new Scheduler()

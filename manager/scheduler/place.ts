@@ -1,9 +1,9 @@
 /**
- * Assigns nodes to one group of pending tasks with the same spec. Tasks of global services already
- * have a node, so they are either admitted there or given a reason why they must wait. Other tasks
- * are handled in order of slot number. Each gets the best node, until no suitable node is left.
- * Generic resources are also assigned here. `scheduler.ts` chooses the next group and limits the
- * work per run.
+ * Places a group of pending tasks that have the same spec. In order of slot number, each task gets
+ * the best node and any generic resources (such as GPUs) that it reserves.
+ *
+ * A task of a global service already has a node, and stays pending until it fits there.
+ * `scheduler.ts` chooses the next group and limits the work per run.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
@@ -31,10 +31,10 @@ const PENDING = 'pending task scheduling'
 const NODES_PER_WORK = 64
 
 /**
- * The state of a group of tasks after a placement attempt:
+ * The work that remains for a group of tasks:
  * - `untried`: some tasks have not been tried yet.
- * - `waiting`: some tasks fit on no node right now.
- * - `none`: no task is left to place.
+ * - `waiting`: all were tried, but some fit on no node.
+ * - `none`: no task needs a node.
  */
 export type GroupStatus = 'untried' | 'waiting' | 'none'
 
@@ -158,10 +158,7 @@ function placeFree(group: Group, first: Task, work: Work): GroupStatus {
   }
 }
 
-/**
- * Counts, for each node, the active tasks that are about to be replaced by the given group of
- * pending tasks.
- */
+/** Returns, for each node, the number of active tasks that this group of new tasks will replace. */
 function countLeaving({ free }: Group, { round, index }: Work): ReadonlyMap<NodeInfo, number> {
   const counts = new Map<NodeInfo, number>()
   if (free.find(({ isWaiting }) => isWaiting)?.task.replaces === '') return counts

@@ -28,10 +28,7 @@ export class Pool {
   askedMs = 0
   readonly #nodes: Nodes
   readonly #infos: readonly NodeInfo[]
-  /**
-   * A priority queue of the suitable nodes, ordered by `keyOf`. `ranking.ts` can temporarily take
-   * nodes out of it.
-   */
+  /** A priority queue of the nodes that meet the task requirements, with the best node first. */
   readonly #queue: Tournament
   /**
    * Why each node is unsuitable, indexed by the node's position in the list of all nodes. 0 means
@@ -46,8 +43,8 @@ export class Pool {
   readonly #fixed: Uint8Array
   readonly #checkedNodes: (Node | undefined)[]
   /**
-   * The number of nodes with each check result. Element 0 counts the suitable nodes. Element n
-   * counts the nodes that are unsuitable because of `REASONS[n - 1]`.
+   * How many nodes fail the task requirements for each reason. Element n counts the reason
+   * `REASONS[n - 1]`. Element 0 counts the nodes that pass.
    */
   readonly #counts: Int32Array
   /**
@@ -85,8 +82,8 @@ export class Pool {
   }
 
   /**
-   * Marks this cache of suitable nodes as up to date without rechecking any node. The caller must
-   * already have applied every node change to the cache.
+   * Marks this cache as up to date without any checks. The caller must already have rechecked each
+   * node that changed since the last `refresh`.
    */
   skipChanges(): void {
     this.#version = this.#nodes.version
@@ -196,8 +193,8 @@ export class Pool {
 }
 
 /**
- * If at least 1/CLIMB of the nodes have changed, the priority queue is rebuilt. A rebuild is then
- * cheaper than repositioning each changed node.
+ * The cost of moving one item in the priority queue, where a full rebuild costs 1 per item. Used to
+ * choose the cheaper method.
  */
 const REPOSITION_COST = 8
 /**
@@ -231,18 +228,16 @@ function shareOf(used: number, total: number): number {
  */
 export class Pools {
   readonly #nodes: Nodes
-  /** The cached lists of suitable nodes, by requirements key, least recently used first. */
+  /** The nodes that meet each set of task requirements, least recently used set first. */
   readonly #pools: Map<string, Pool> = new Map()
   /** The cluster time of the current scheduler run, in milliseconds. */
   #nowMs = 0
-  /**
-   * The pool (list of suitable nodes) that was used last. The next task often needs the same pool.
-   */
+  /** The most recently used entry of this cache. The next task often needs the same entry. */
   #last: Pool | undefined
   /**
-   * The most recently seen task spec, and the key of its pool in `#pools`. The key is kept because
-   * it is expensive to build, and the next task often has the same spec. Used only for tasks
-   * without networks and published ports.
+   * The most recently seen task spec and its cache key. The key is expensive to build, and the next
+   * task often has the same spec. Not used if a task has networks or published ports, because these
+   * also affect the key.
    */
   #bareKey: { readonly spec: Task['spec']; readonly key: string } | undefined
 
@@ -277,8 +272,9 @@ export class Pools {
           )
     const key = this.#keyOf(task, demands)
     const known = this.#last?.requirement.key === key ? this.#last : this.#pools.get(key)
-    // Cached pools refer to nodes by position, and become invalid when the nodes are sorted again.
-    // `list()` performs any outstanding sort, so call it before checking that the pool is valid.
+    // A cached entry refers to nodes by their index in the sorted node list, so a new sort
+    // invalidates the entry. The list is sorted lazily. Force the sort now, before checking the
+    // entry.
     this.#nodes.list()
     if (known !== undefined && known.generation === this.#nodes.generation) {
       known.refresh()
@@ -293,9 +289,8 @@ export class Pools {
   }
 
   /**
-   * Returns a cache key that identifies what the task requires of a node. The last key is reused
-   * when possible, because keys are expensive to build and successive tasks often share a spec
-   * object.
+   * Returns a cache key that identifies what the task requires of a node. Keys are expensive to
+   * build, so a task with the same spec as the previous task reuses that task's key if possible.
    */
   #keyOf(task: Task, demands: readonly NetworkDemand[]): string {
     const isBare = task.networks.length === 0 && (task.endpoint?.ports.length ?? 0) === 0

@@ -2,10 +2,10 @@
  * A Ranking chooses the node for each task in a group of identical tasks. This file handles tasks
  * without spread preferences or affinities, and `branches.ts` handles the others.
  *
- * Nodes are taken from the pool, a cached priority queue of all suitable nodes. Some nodes must
+ * Each task gets the first node in a priority queue that several services share. Some nodes must
  * rank lower for this group, for example because they already run tasks of the same service. These
- * nodes are taken out of the pool until the group is done. They are used only when no other node is
- * left.
+ * nodes move to a separate list until the group is done. That list is used only when the queue is
+ * empty.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Candidates } from './candidates.ts'
@@ -20,8 +20,8 @@ export interface Ranking {
    */
   placed(info: NodeInfo): void
   /**
-   * Must be called after the last task has been placed. Restores the scheduler's shared priority
-   * queue of nodes, which this object modifies while it places tasks.
+   * A Ranking temporarily removes nodes from a priority queue that several services share. This
+   * method puts them back. Call it when you stop placing tasks.
    */
   close(): void
 }
@@ -29,18 +29,18 @@ export interface Ranking {
 export class PoolRanking implements Ranking {
   readonly #candidates: Candidates
   /**
-   * The nodes that are a last resort for this service, for example because they already run its
-   * tasks. These nodes are temporarily removed from the scheduler's shared priority queue.
+   * The nodes that get a task only as a last resort, such as nodes that already run this service.
+   * They are temporarily removed from the main priority queue.
    */
   readonly #apart: NodeInfo[]
   /**
-   * The usable nodes among those that were set aside as a last resort, best first. This heap is
-   * built only when all preferred nodes are used up.
+   * The last-resort nodes (`#apart`) that can still take a task, best first. This heap is built
+   * only when no other node can take a task.
    */
   #heap: Heap<NodeInfo> | undefined
   /**
-   * The node that most recently received a task. The node is re-ranked only when another task needs
-   * a node. This saves work, because there is often no further task.
+   * The node that got the previous task. Updating its position in the priority queue is deferred
+   * until the next task, because often there is none.
    */
   #last: NodeInfo | undefined
 

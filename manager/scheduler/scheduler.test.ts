@@ -432,8 +432,8 @@ test('scheduler spreads over labels, level by level, then over nodes', () => {
   const counts = new Map<string, number>()
   for (const { nodeId } of store.view().tasks.list())
     counts.set(nodeId, (counts.get(nodeId) ?? 0) + 1)
-  // Expect three tasks per zone, where the unlabeled node counts as a zone of its own. Within zone
-  // a, two of the three tasks share a rack.
+  // Expect three tasks each in zone a (n1 to n3), in zone b (n4), and on the node without a zone
+  // (n5). Each node of zone a gets one task.
   expect(counts).toEqual(
     new Map([
       ['n5', 3],

@@ -1,13 +1,13 @@
 /**
- * The scheduler assigns nodes to pending tasks (docs/scheduler.md). Tasks with the same spec are
- * handled as a group, and each run handles a limited number of tasks. Tasks of global services
+ * The scheduler is the control loop that assigns nodes to pending tasks (docs/scheduler.md). Each
+ * run of the loop handles a limited number of tasks, grouped by spec. Tasks of global services
  * already have a node, so the scheduler only checks that they can run there. If no node fits, the
  * task stays pending and its status gives the reason. The scheduler retries when nodes or their
  * resource usage change.
  *
  * Between runs, the scheduler keeps an index of all nodes and tasks. A new leader builds this index
- * in several steps. Control loops are normally notified of every change. The scheduler is not
- * notified of its own changes (`Loop.knowsOwn`), because it records them in the index at once.
+ * in several steps. The scheduler records its own changes in the index at once, so it is not
+ * notified of them (`Loop.knowsOwn`).
  */
 import { messageOf } from '../../lib/errors.ts'
 import type { Outcome, Problem, Round } from '../store/round.ts'
@@ -104,9 +104,8 @@ export class Scheduler {
   }
 
   /**
-   * Returns the next group of tasks to place. When the queue is empty, it is refilled with the
-   * groups that did not fit on any node. This happens only if a node has changed since those groups
-   * were last tried.
+   * Returns the next group of identical tasks to place. If the queue is empty and a node has
+   * changed, first queues the groups that did not fit on any node, to try them again.
    */
   #nextGroup({ nodes }: ClusterIndex): Group | undefined {
     if (this.#queueNext === this.#queue.length) {
@@ -127,8 +126,8 @@ export class Scheduler {
   }
 
   /**
-   * Prefetches the first task of each upcoming group in the queue into the CPU cache. Most groups
-   * contain a single task, so this usually covers the whole group.
+   * Reads a few fields of the tasks that will be placed next. This loads those tasks into the CPU
+   * cache, which makes placing them faster.
    */
   #readAhead(): void {
     const end = Math.min(this.#queueNext + AHEAD, this.#queue.length)

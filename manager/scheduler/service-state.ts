@@ -47,8 +47,8 @@ export type TrackedTask = {
   /** The node where the task holds resources, or undefined if it holds none. */
   info: NodeInfo | undefined
   /**
-   * The scheduler's statistics for the task's service. Undefined if the task counts neither as
-   * active on a node nor as failed.
+   * The service whose statistics include this task. Set only if the task is active on a node or has
+   * failed.
    */
   service: ServiceState | undefined
 }
@@ -72,8 +72,8 @@ export type Group = {
    */
   fixed: TrackedTask[]
   /**
-   * The position in `fixed` at which the next scheduler run resumes. The tasks before it have
-   * already been checked against their predetermined nodes.
+   * The index of the next task to check in the array `fixed`. Earlier scheduler runs have checked
+   * whether the tasks before it fit on their nodes.
    */
   fixedNext: number
   isQueued: boolean
@@ -82,13 +82,12 @@ export type Group = {
 type Failure = {
   readonly specVersion: number
   readonly nodeId: string
-  /** When the task failed, as cluster time in milliseconds. */
+  /** The time of the task's failure, in milliseconds on the cluster's clock. */
   readonly atMs: number
   /**
-   * How much this failure counts, normally 1. The scheduler avoids a node once the weights of a
-   * service's recent failures there add up to a limit. When the restart backoff is at its maximum,
-   * failures are too far apart to ever reach that limit. In that case, a single failure gets a
-   * weight equal to the limit.
+   * The weight of this failure, normally 1. The scheduler avoids a node if a service's failures
+   * there reach a total weight of 5 within five minutes. At the maximum restart backoff, tasks fail
+   * too rarely to reach that total. So such a failure has the weight 5.
    */
   readonly weight: number
 }
@@ -130,8 +129,8 @@ export function groupOf(service: ServiceState, { specVersion }: Task): Group {
 }
 
 export function addToGroup(group: Group, known: TrackedTask): void {
-  // Create a new array for the first task instead of calling push(), which would reserve memory for
-  // many elements. Most groups have only one task.
+  // Most of these arrays only ever hold one task. So start with an array literal: push() on an
+  // empty array would reserve memory for many elements.
   if (known.task.nodeId !== '')
     group.fixed = group.fixed.length === 0 ? [known] : pushed(group.fixed, known)
   else group.free = group.free.length === 0 ? [known] : pushed(group.free, known)

@@ -28,7 +28,7 @@ export class Tournament {
     this.#keys = new Float64Array(2 * this.#first).fill(Number.POSITIVE_INFINITY)
   }
 
-  /** Returns the number of the item with the lowest key, or -1 if no item has a key. */
+  /** Returns the index of the item with the lowest key, or -1 if all keys are Infinity. */
   first(): number {
     const keys = this.#keys
     if (this.#at(1) === Number.POSITIVE_INFINITY) return -1
@@ -53,9 +53,8 @@ export class Tournament {
   }
 
   /**
-   * Sets the sort key of an item, like `set`, but leaves the rest of the tournament tree out of
-   * date. `place` is the item's number. After a batch of these calls, call `restore` before
-   * querying the tree.
+   * Sets the sort key of the item at index `place`. Unlike `set`, this does not recompute which
+   * item has the lowest key. After a batch of these calls, call `restore` before any query.
    */
   put(place: number, key: number): void {
     this.#keys[this.#first + place] = key

@@ -5,9 +5,9 @@
  * subtracted and its new hash is added.
  *
  * Hashing is expensive, and objects often change several times in a row. So a change only marks its
- * object as *stale*, and hashing waits until a digest is requested. The request, called a *cut*,
- * comes with a frozen copy of the store. The stale objects are read from that copy and hashed a few
- * at a time. Meanwhile, the store can keep changing.
+ * object as *stale*, and hashing waits until a digest is requested. The requester supplies a frozen
+ * copy of the store. The stale objects are read from that copy and hashed a few at a time.
+ * Meanwhile, the store can keep changing.
  */
 import { defined } from '../../lib/assert.ts'
 import { sha256 } from '../../lib/crypto.ts'
@@ -27,15 +27,15 @@ const SLOTS_MIN = 256
 export type Body = StoreChange['object']
 
 /**
- * Looks up an object in order to hash it. The store's digest is computed some time after it is
- * requested, so this function must return the contents from the time of the request.
+ * Looks up an object to hash for the store's digest. Must return the object as it was when the
+ * digest was requested, even if the object has changed since.
  */
 export type FindBody = (table: TableName, id: string) => Body
 
 /** The ids of changed objects that need rehashing, grouped by table. */
 type Stale = ReadonlyMap<TableName, Set<string>>
 
-/** A request for the digest of the store at a certain moment. */
+/** A request to hash the store's current state. The result is computed later. */
 export interface DigestRequest {
   /**
    * The hash of the store's state at the moment when this `DigestRequest` was created. It is computed in
@@ -46,7 +46,7 @@ export interface DigestRequest {
 
 class Pending implements DigestRequest {
   digest: Uint8Array | undefined
-  /** The objects that must be rehashed before this digest is complete. */
+  /** The objects that changed since the previous digest and still need a new hash. */
   readonly stale: Stale
   /**
    * Looks up an object in the state that this digest describes. The store itself may have changed
@@ -62,8 +62,8 @@ class Pending implements DigestRequest {
 
 export class Digest {
   /**
-   * The sum of the hashes of all objects in the store. For a changed object, the sum contains the
-   * old hash until the next requested digest is computed.
+   * The sum of the most recently computed hashes of all objects. Once all changed objects are
+   * hashed again, this sum is the store's digest.
    */
   readonly #words = new Uint32Array(WORDS)
   /**

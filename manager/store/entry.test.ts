@@ -45,10 +45,9 @@ test('an entry carries changes of every table there and back, without meta', () 
 })
 
 test('a newer kind of change or object is refused with what to do', () => {
-  // Hand-written protobuf bytes for two log entries from a future version of tsswarm. Each entry
-  // contains one change, in the entry's field 3. In the first change, the kind (field 1) has an
-  // unknown value. The second change has an unknown field, number 15, which stands for a new object
-  // type.
+  // Hand-written protobuf bytes for two log entries from a future version of tsswarm. `newerKind`
+  // contains a change whose kind has the unknown value 9. `newerObject` contains a change with the
+  // unknown field 15, which stands for a new object type.
   const newerKind = new Uint8Array([0x1a, 2, 0x08, 9])
   const newerObject = new Uint8Array([0x1a, 2, 0x7a, 0])
 

@@ -19,8 +19,7 @@ export const ENTRY_BYTES_MAX = 1_048_576
 export const ENTRY_CHANGES_MAX = 2_000
 
 /**
- * The maximum total size of the changes in an entry. The remaining bytes are reserved for the
- * entry's other fields.
+ * The maximum size of all changes in a log entry. It leaves 64 bytes for the entry's other fields.
  */
 const CHANGES_BYTES_MAX = ENTRY_BYTES_MAX - 64
 /** The maximum framing overhead per change in an entry, in bytes. */
@@ -58,9 +57,9 @@ export function decodeEntry(bytes: Uint8Array): StoreEntry {
 }
 
 /**
- * Groups the changes that must go into the same log entry. Task changes are grouped by slot, and
- * all other changes by object. Groups are ordered by their first change. `before` is the state
- * before the changes, and is used to look up removed tasks.
+ * Splits changes into groups that must each be applied atomically. A group covers one object, or
+ * all tasks in one replica slot of a service. The groups are ordered by their first change. Removed
+ * tasks are looked up in `before`, the previous state.
  */
 export function groupChanges(
   changes: readonly Change[],

@@ -19,7 +19,7 @@ const KEYS = ['a', 'b', 'c']
 
 /**
  * Two implementations of the same index: `late` is updated lazily, and `prompt` eagerly. `edit` is
- * the copy-on-write token that the test passes with each change.
+ * the copy-on-write token for changing them (see `tree.ts`).
  */
 type Fork = { late: LazyIndex; prompt: IndexTree; edit: ReturnType<typeof newEdit> }
 
@@ -76,8 +76,8 @@ function add(fork: Fork, link: Link): void {
 }
 
 /**
- * Returns the index changes that toggle the entry `key` → `text`. If the index has that entry, the
- * changes remove it. Otherwise they add it, and remove `text` from any other key.
+ * Returns the changes that toggle an index entry. If the id `text` is listed under `key`, they
+ * remove it. Otherwise they list it under `key` only.
  */
 function toggle(tree: IndexTree, text: string, key: string): readonly Link[] {
   const content = contentOf(tree)

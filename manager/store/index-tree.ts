@@ -5,8 +5,8 @@
  * rarely read, such as tasks by node (see docs/store.md).
  *
  * The store keeps old versions of an index for its readers, so a change must never affect an old
- * version (see `tree.ts`). Several versions of a lazy index can share one list of buffered changes.
- * A shared list is never modified.
+ * version (see `tree.ts`). So each new version of a lazy index starts its own list of changes, and
+ * links to the previous version.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import {
@@ -35,7 +35,7 @@ export type IndexTree = Node<Ids>
 /** One index change, which adds an id to a key or removes the id from that key. */
 export type Link = { readonly key: string; readonly id: Key; readonly isLinked: boolean }
 
-/** Applies several changes to an index. They must all have the same key. */
+/** Adds and removes object ids in an index. All `links` must be for the same index key. */
 export function withLinks(tree: IndexTree, links: readonly Link[], edit: Edit): IndexTree {
   const [first] = links
   if (first === undefined) return tree
@@ -52,21 +52,21 @@ export function withLinks(tree: IndexTree, links: readonly Link[], edit: Edit): 
 /** A lazy index, which buffers changes and applies them to its tree only when it is read. */
 export type LazyIndex = {
   /**
-   * The index is copy-on-write, and this is the token of the write that created this version.
-   * Further writes with the same token modify this version in place, until the version is read.
+   * Identifies the writer that created this version of the index (see `Edit`). Only that writer can
+   * modify the version in place, and only until the version is first read.
    */
   readonly edit: Edit
   readonly links: Link[]
   /** The total number of buffered changes that the next read of the index must apply. */
   count: number
   /**
-   * The version of the index to which the buffered changes must be applied. Undefined once a read
-   * has applied them.
+   * The index as it was before the changes in `links`. Undefined once a read has applied those
+   * changes.
    */
   before: LazyIndex | undefined
   /**
-   * The contents of the index, with all buffered changes applied. This tree is built on the first
-   * read after a change, and is undefined until then.
+   * The tree that holds the up-to-date index. To make changes cheap, the tree is not built until
+   * the index is read. Undefined until then.
    */
   tree: IndexTree | undefined
 }
@@ -82,8 +82,8 @@ export function newLazyIndex(): LazyIndex {
 }
 
 /**
- * Adds a change to the buffer of a lazy index, and returns the updated index. The change is
- * normally applied on the next read (`treeOf`).
+ * Returns the index with one more change queued. The queued changes are applied on the next read
+ * (`treeOf`), or when the queue is full.
  */
 export function withLazyLink(index: LazyIndex, link: Link, edit: Edit): LazyIndex {
   if (index.count >= LINKS_MAX) treeOf(index)
@@ -97,8 +97,8 @@ export function withLazyLink(index: LazyIndex, link: Link, edit: Edit): LazyInde
 }
 
 /**
- * Returns the current contents of a lazy index as a tree. Any buffered changes are applied first,
- * and the result is cached for later calls.
+ * Applies the changes that a `LazyIndex` has queued since its last read, and returns the resulting
+ * tree. The tree is cached.
  */
 export function treeOf(index: LazyIndex): IndexTree {
   if (index.tree !== undefined) return index.tree

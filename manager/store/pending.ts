@@ -1,11 +1,9 @@
 /**
- * PendingTable is one table of the working view, where the leader prepares changes. It shows the
- * store's objects with the leader's pending changes applied on top. A pending change is *open*
- * until it is proposed to Raft. It is then *proposed* until the store applies it. The table keeps
- * each object's intermediate states so that open changes can be reverted.
+ * PendingTable shows the objects of one type as they will be once the leader's pending changes are
+ * applied. The leader prepares further changes on top of this state (`working.ts`).
  *
- * Invariant: `table` holds each object as of its last pending change. For an object without pending
- * changes, it holds the store's object.
+ * A pending change is *open* until the leader proposes it to Raft. It is then *proposed* until the
+ * store applies it. An open change can be reverted, because each object's previous states are kept.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import { emptyMeta, type Meta } from '../../proto/gen/objects.ts'
@@ -23,9 +21,9 @@ type Version<K extends TableName> = {
 }
 
 export class PendingTable<K extends TableName> {
-  /** All objects of the table, including all pending changes, whether proposed or not. */
+  /** The objects as they will be once the leader's uncommitted changes are applied. */
   readonly table: Table<K>
-  /** The store's own table, which reflects only the applied log entries. */
+  /** The objects as of the last applied log entry, without uncommitted changes. */
   readonly #base: Table<K>
   /**
    * The changes that have been proposed to Raft but not applied yet, by object id. Each value is
@@ -87,13 +85,13 @@ export class PendingTable<K extends TableName> {
   }
 
   /**
-   * Must be called once the store has applied a proposed change to each given object. An object can
-   * have several proposed changes pending, and this call removes the oldest from that queue.
+   * Removes the oldest proposed change of each given object from the pending changes. Call this
+   * method after the store has applied those changes.
    */
   commit(ids: readonly string[]): void {
     for (const id of ids) this.#shift(id)
-    // With no changes pending, this table can simply copy the store's table. That is faster than
-    // updating each committed object separately.
+    // With no changes pending, `this.table` must equal the store's committed state. Copying that
+    // state is faster than updating each object.
     if (this.#proposed.size === 0 && this.#open.size === 0) this.table.adopt(this.#base, ids)
     else for (const id of ids) this.#settle(id)
   }
@@ -110,8 +108,8 @@ export class PendingTable<K extends TableName> {
   }
 
   /**
-   * Refreshes one object in `table`. Uses the object's newest pending version, or the store's
-   * version if no change is pending.
+   * Sets an object in `this.table` to its newest uncommitted state, or to its committed state if
+   * there is none.
    */
   #settle(id: string): void {
     const open = this.#open.get(id)

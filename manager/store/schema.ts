@@ -106,8 +106,8 @@ export const SCHEMA: Schema = {
       { ...index('node', (task: Task) => textOf(task.nodeId)), isLate: true },
       { name: 'slot', unique: false, key: slotKey, isSame: isSameSlot },
       index('desired', (task) => task.desiredState),
-      // Only tasks in state `new` are indexed. Indexing every state would be expensive, because
-      // task states change often.
+      // Index only tasks in state `new`, for the allocator. Other states change too often to index
+      // cheaply.
       index('unallocated', (task) => ((task.status?.state ?? 'new') === 'new' ? 'new' : undefined)),
       index('replaces', (task) => textOf(task.replaces)),
       {
@@ -184,7 +184,7 @@ function isManager({ spec, member }: Node): boolean {
   return spec?.role === 'manager' || member !== undefined
 }
 
-/** All table names, in snapshot order. */
+/** All table names, in the order in which a snapshot stores the tables. */
 export const TABLE_NAMES: readonly TableName[] = [
   'clusters',
   'nodes',
@@ -241,7 +241,7 @@ function versionIndexes<T extends Secret | Config>(): readonly Index<T>[] {
       const name = nameOf(spec)
       return name === undefined ? undefined : `${name}/${generation}`
     }),
-    // This index contains a secret or config only if it replaced an older version.
+    // This index holds every version of a rotated secret or config except the first.
     index('newer', ({ generation }) => (generation > 0 ? 'newer' : undefined)),
   ]
 }

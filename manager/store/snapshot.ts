@@ -45,9 +45,9 @@ const HASHES_PER_STEP = 200
 const RECORD_BYTES_MAX = 2_097_152
 
 /**
- * Returns a snapshot of the store's current state, in chunks of at most CHUNK_BYTES_MAX. Chunks are
- * computed on demand, and some are empty. The store may apply more entries while the snapshot is
- * being read, but `replaceBy` must not be called.
+ * Returns a snapshot of the store's current state, in lazily computed chunks of at most
+ * CHUNK_BYTES_MAX. Empty chunks let the caller pause. The store can apply more entries while the
+ * snapshot is read, but `replaceBy` must not be called.
  */
 export function saveSnapshot(store: Store): Generator<Uint8Array, undefined> {
   return stepsOf(store, store.view(), store.requestDigest())

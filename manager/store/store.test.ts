@@ -1,6 +1,6 @@
 /**
- * Compares the store with a simple model that copies all objects into maps. Views must never
- * change, and the indexes must be correct.
+ * Tests the store against a simple model made of maps. Also checks the indexes, and that writes
+ * never affect a view taken earlier.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

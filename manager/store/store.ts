@@ -52,8 +52,8 @@ export type StoreState = {
 export type CheckResult = 'none' | 'equal' | 'different' | 'unknown'
 
 /**
- * The result of applying a log entry. `events` lists the changed objects. An entry can carry a hash
- * of the leader's store, and `check` says if this manager computed the same hash.
+ * The result of applying a log entry. `events` lists the changed objects. `check` is the result of
+ * comparing the local state hash with the leader's, if the entry has one.
  */
 export type Applied = { readonly events: readonly StoreEvent[]; readonly check: CheckResult }
 
@@ -153,8 +153,8 @@ export class Store {
   }
 
   /**
-   * Performs one step of computing the digests of the store that were requested with `requestDigest`. A
-   * step hashes at most `count` objects.
+   * Continues the work that `requestDigest` started, by hashing up to `count` more objects of the
+   * store.
    */
   hashSome(count: number): void {
     this.#digest.settle(count)
@@ -162,8 +162,8 @@ export class Store {
   }
 
   /**
-   * Returns the newest digest of this manager's state. The leader writes it into a log entry, so
-   * that all managers can compare it with their own digest.
+   * Returns the newest digest (hash) of this manager's state. If this manager leads, it sends the
+   * digest in a log entry for the others to compare.
    */
   lastDigest(): DigestCheck | undefined {
     return this.#digests.at(-1)
@@ -174,8 +174,8 @@ export class Store {
    * has been discarded.
    */
   findDigest(index: number): Uint8Array | undefined {
-    // If the digest for this index is still being computed, finish it now. Returning undefined
-    // would lose the digest, because the caller does not ask again.
+    // If the state's hash at this log index is still being computed, finish it now. The check
+    // against another manager's hash is not retried later.
     if (this.#pendingDigest?.index === index) this.hashSome(Number.POSITIVE_INFINITY)
     return this.#digests.find((check) => check.index === index)?.digest
   }
@@ -239,8 +239,8 @@ export class Store {
   }
 
   /**
-   * Returns the `meta` (version and timestamps) for an object changed by the current log entry.
-   * Objects in the same entry share one `meta` if they have the same creation time.
+   * Returns the `meta` (version, creation time and update time) for an object changed by the
+   * current log entry. To save memory, reuses the previous `meta` if it is equal.
    */
   #newMeta(createdMs: number, updatedMs: number): Meta {
     const last = this.#meta
@@ -275,8 +275,8 @@ export class Store {
 }
 
 /**
- * Sets an object's `meta` in place. This is safe because the object is new and not yet shared.
- * Copying each object would account for a quarter of the time spent applying log entries.
+ * Sets an object's `meta` in place, which is safe because the object is new and not yet shared.
+ * Copying the object instead would make applying log entries about a third slower.
  */
 function withMeta<T extends { readonly meta: Meta | undefined }>(object: T, meta: Meta): T {
   const own: { meta: Meta | undefined } = object

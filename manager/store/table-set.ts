@@ -1,7 +1,7 @@
 /**
- * A TableSet holds one table per kind of object, such as services and tasks. The store has a
- * TableSet, and so does each read-only copy of its state (a view) and the leader's working view
- * (`working.ts`). Only this file has to list all tables when it creates or copies a set.
+ * A TableSet holds one table per kind of object, such as services and tasks. The store keeps its
+ * state in a TableSet. Read-only copies of that state and the leader's uncommitted state
+ * (`working.ts`) also use one. This file creates and copies such sets.
  */
 import { SCHEMA } from './schema.ts'
 import { Table } from './table.ts'
@@ -70,8 +70,8 @@ export function tablesOf(view: View): TableSet {
 function tableOf<K extends TableName>(view: TableViews, name: K): Table<K> {
   const table: unknown = view[name]
   if (table instanceof Table) return table
-  // For an API client with restricted access, `view[name]` is a wrapper that hides some objects.
-  // The caller needs a real Table, so build one from the visible objects.
+  // Here the view belongs to a restricted API client and hides some objects. The caller needs a
+  // real Table, so copy the visible ones.
   const copy = new Table<K>(SCHEMA[name])
   for (const object of view[name].list()) copy.create(object)
   return copy

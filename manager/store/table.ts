@@ -43,13 +43,13 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
    */
   #recent: Map<string, Tables[K]> | undefined
   /**
-   * One tree for each of the schema's indexes, in the same order. Each tree maps keys to object
-   * ids. A lazy index has only an empty placeholder here, and keeps its data in `#lazy`.
+   * One tree per index of the schema, in the same order. Each tree maps keys to object ids. If an
+   * index is updated lazily, its tree stays empty and `#lazy` has its data.
    */
   readonly #trees: IndexTree[]
   /**
-   * The table's lazy indexes, which apply changes only when they are read. The array is parallel to
-   * `schema.indexes`, with undefined in place of each non-lazy index.
+   * The table's lazy indexes. A lazy index defers its updates until the next lookup. The array is
+   * parallel to `schema.indexes`, with undefined for each other index.
    */
   readonly #lazy: (LazyIndex | undefined)[]
   /**
@@ -58,9 +58,9 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
    */
   readonly #uniques: readonly number[]
   /**
-   * The table's copy-on-write token (see `tree.ts`). Tree nodes that were created with this token
-   * can be modified in place. The table gets a new token whenever it starts to share its tree nodes
-   * with a clone or an iterator.
+   * Marks the tree nodes that this table owns and can modify in place (see `tree.ts`). The table
+   * takes a new marker whenever it shares its data with a clone or an iterator. Later writes then
+   * copy the shared nodes.
    */
   #edit: Edit = newEdit()
 
@@ -156,8 +156,8 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   }
 
   /**
-   * Replaces an existing object with the result of `make`. This is faster than reading and updating
-   * the object, because the tree is searched only once.
+   * Replaces an existing object with what the callback `make` returns for it. This needs one
+   * lookup, while `get` followed by `update` needs two.
    */
   replace(
     id: string,
@@ -236,8 +236,8 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   }
 
   /**
-   * Yields the objects with the given ids. The objects are read from the tree `rows`. That tree can
-   * be older than the table's current contents, if the table changes during the iteration.
+   * Yields the objects with the given ids. The parameter `rows` is a frozen copy of the table's
+   * contents, so later changes to the table do not affect the iteration.
    */
   *#walk(rows: Node<Tables[K]>, ids: Ids): Generator<Tables[K], undefined> {
     for (const id of typeof ids === 'string' ? [ids] : walkTexts(ids)) {

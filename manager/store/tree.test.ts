@@ -43,9 +43,8 @@ test('orderedKey() tells ids apart that differ in one of their first ten charact
 })
 
 /**
- * Generates keys from a small set, so that operations often hit the same key. Many keys share a
- * long prefix. This tests the full string comparison, which the tree uses only when prefixes are
- * equal.
+ * Generates keys from a small set, so that operations often hit the same key. The tree compares a
+ * key's first characters before the whole string. Many keys start alike, to test both steps.
  */
 const text = fc.oneof(
   fc.integer({ min: 0, max: 400 }).map((i) => `prefixed${i}`),

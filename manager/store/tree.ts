@@ -2,47 +2,47 @@
  * A persistent B+tree, used as a sorted map or a sorted set. Each change produces a new root and
  * leaves the old version intact, so old versions can be kept without copying (see docs/store.md).
  *
- * Functions that modify the tree take a root and an `Edit` (a copy-on-write token) and return the
- * new root. Nodes created with the same token are modified in place, and all others are copied
- * first. To preserve the current version, use a new token for the next change. The tree does not
- * count its keys, because the caller knows whether a key already existed.
+ * Functions that modify the tree take a root and a token (`Edit`), and return the new root. Each
+ * tree node remembers the token that it was created with. A change with that token modifies the
+ * node in place, and any other change copies the node first. To preserve the current version, use a
+ * new token for the next change. The tree does not track its size.
  */
 import { assert, defined } from '../../lib/assert.ts'
 
 /**
- * A tree key. Keys sort by `rank`, a number derived from the text, and then by `text`. The rank
- * speeds up comparisons, because a tree node stores its ranks contiguously, while its strings are
- * scattered in memory.
+ * A tree key: the string `text`, and the number `rank`, which encodes its prefix or hash. Keys sort
+ * by `rank` first. That is fast, because ranks are stored contiguously, while strings are scattered
+ * in memory.
  */
 export type Key = { readonly rank: number; readonly text: string }
 
 /**
- * A copy-on-write token for a series of changes to a tree. Nodes that were created with the same
- * token may be changed in place.
+ * Identifies a writer. A writer can modify its own tree nodes in place, but must copy any other
+ * node first.
  */
 export type Edit = { readonly name: 'edit' }
 
 /**
- * A tree node. Key i consists of the number `ranks[i]` and the string `texts[i]`.
+ * A B+tree node: a leaf or an inner node. Key i (see `Key`) is stored in `ranks[i]` and `texts[i]`.
  *
  * Invariants:
  * - The keys are in ascending order.
  * - A leaf has one value per key if the tree is a map, and no values if it is a set.
- * - A branch has one child per key. Child i holds the keys from key i (inclusive) to key i + 1
+ * - An inner node has one child per key. Child i holds the keys from key i (inclusive) to key i + 1
  *   (exclusive).
- * - A branch's first key equals the key under which its parent lists the branch. The leftmost
- *   branches are exempt, because their first key is never read.
- * - Only a root can be empty, and no branch has just one child.
+ * - An inner node's first key equals its key in its parent. On the tree's left edge, first keys are
+ *   unused.
+ * - Only a root can be empty, and no node has just one child.
  */
 export type Node<V> = {
   /**
-   * Identifies the writer that owns this tree node's arrays `values` and `children` (see `Edit`).
-   * The owner modifies them in place. Any other writer must copy them first.
+   * The copy-on-write token that created this tree node (see `Edit`). Only a change that passes
+   * this token can modify `values` and `children` in place.
    */
   readonly edit: Edit
   /**
-   * The copy-on-write token for this tree node's keys (`ranks` and `texts`). A change with any
-   * other token must first copy those two arrays, because other tree nodes might share them.
+   * Identifies the writer that owns the key arrays `ranks` and `texts`. Any other writer must copy
+   * the arrays before changing them, because tree nodes can share them.
    */
   keysEdit: Edit
   ranks: number[]
@@ -71,8 +71,8 @@ const CLASSES = 39
  * into a number, the rank. The texts are compared only if the ranks are equal, which is rare for
  * ids.
  *
- * Packing stops after the first character that is not a digit or a lowercase letter. Such
- * characters share codes, so packing further could put keys in the wrong order.
+ * Only digits and lowercase letters are packed without loss. Packing stops after any other
+ * character, because going on could put keys in the wrong order.
  */
 export function orderedKey(text: string): Key {
   let rank = 0
@@ -86,17 +86,16 @@ export function orderedKey(text: string): Key {
 }
 
 /**
- * For fast comparisons, each leading character of a key is mapped to a small code. Digits and
- * lowercase letters have unique codes. The ASCII characters between `9` and `a` share the code
- * BETWEEN, and those after `z` share the code ABOVE.
+ * For fast comparisons, a key's first characters are packed into one number. To save bits, the
+ * ASCII characters `:` through backtick share the code `BETWEEN`, and those after `z` share
+ * `ABOVE`.
  */
 const BETWEEN = 11
 const ABOVE = 38
 
 /**
- * Maps a character to a small number, so that several characters can be packed into one number for
- * fast key comparisons. Characters that sort before the digits map to zero, which is also the
- * padding value for short keys.
+ * Returns a small code for a character, so that a key's first ten characters fit into one number.
+ * The codes preserve the sort order, but only `0-9` and `a-z` have unique codes.
  */
 function classOf(code: number): number {
   if (code < 0x30) return 0
@@ -106,7 +105,7 @@ function classOf(code: number): number {
 }
 
 /**
- * Returns a key that sorts by a hash of `text`. Use it if the order of the keys does not matter.
+ * Returns a tree key that is ordered by the hash of `text`. Use it if the order does not matter.
  * Comparisons stay fast even if many texts share a prefix.
  */
 export function hashedKey(text: string): Key {
@@ -296,15 +295,15 @@ function childAt<V>(children: readonly Node<V>[], position: number): Node<V> {
 }
 
 /**
- * Returns a tree node that is safe to modify: the given node if it was created with the
- * copy-on-write token `edit`, or else a copy. A copy still shares its keys with the original, so
- * call `ownKeys` before changing the keys.
+ * Returns a tree node that can be modified without affecting older versions of the tree. Copies
+ * `node` unless the current series of changes (`edit`) created it. The keys stay shared, so call
+ * `ownKeys` before changing them.
  */
 function owned<V>(node: Node<V>, edit: Edit): Node<V> {
   if (node.edit === edit) return node
   const { keysEdit, ranks, texts, children } = node
-  // The `values` array is used only in the leaves of a map. Everywhere else it stays empty, so the
-  // new tree node can share it with the original.
+  // If this tree node stores values, copy them. Otherwise `values` always stays empty, so the
+  // copied node can share that array.
   const values = node.values.length === texts.length ? node.values.slice() : node.values
   return { edit, keysEdit, ranks, texts, values, children: children?.slice() }
 }
@@ -319,8 +318,8 @@ function insertOwnKey<V>(node: Node<V>, position: number, { rank, text }: Key): 
     insertAt(node.texts, position, text)
     return
   }
-  // An older version of the tree shares the key arrays, so insert the key into copies. `toSpliced`
-  // copies and inserts in one step. Two steps would allocate twice and leave unused capacity.
+  // An older version of the tree still uses the arrays `ranks` and `texts`, so copy them.
+  // `toSpliced` copies and inserts with one allocation, and leaves no unused capacity.
   node.keysEdit = node.edit
   node.ranks = node.ranks.toSpliced(position, 0, rank)
   node.texts = node.texts.toSpliced(position, 0, text)

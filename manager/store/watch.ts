@@ -76,8 +76,8 @@ export class WatchFeed {
   }
 
   /**
-   * Tells all subscribers to read everything again. The store calls this method after a snapshot
-   * has replaced its state. `index` is the log index of the new state.
+   * Tells all subscribers to reread the whole store. Called after the store is restored from a
+   * snapshot. `index` is the log index of that snapshot.
    */
   reset(index: number): void {
     for (const queue of this.#queues) queue.push({ kind: 'reset', index })

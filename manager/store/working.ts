@@ -1,8 +1,8 @@
 /**
  * The class `Working` is the view of the store in which the leader prepares changes. It shows the
- * store's objects as they will be once the leader's pending changes have been applied. The leader
- * runs request handlers and reconcilers on this view and proposes their changes without waiting for
- * the commit. Other code decides when to propose and how to reply to clients.
+ * store's objects as they will be once the leader's pending changes have been applied. Request
+ * handlers and reconcilers read and write this view, so they need not wait for earlier changes to
+ * commit. `writer.ts` proposes the changes to Raft and replies to clients.
  *
  * An object with a pending change has `meta.version` 0. It gets its real version when the store
  * applies the change (docs/store.md). If the manager loses leadership, the view is closed and the
@@ -40,8 +40,8 @@ export class Working {
   #isDropped = false
 
   /**
-   * Creates a working view on top of `base`, the tables with the store's applied state. The store
-   * keeps updating `base` with each log entry. Only the store calls this constructor.
+   * Creates the view in which the leader prepares changes. `base` holds the applied state, and the
+   * store updates it with each log entry. Only the store calls this constructor.
    */
   constructor(base: TableSet, head: Head, onDrop: () => void) {
     const pending = newPendingSet(base)

@@ -36,7 +36,7 @@ class Member {
     this.#wal = openWal(this.disk, DIRECTORY, this.#options).wal
   }
 
-  /** Appends two batches. The record of the second batch is longer than a sector. */
+  /** Writes two records to the log. The second is longer than a disk sector. */
   append(): void {
     for (const size of [20, 700]) {
       this.#index += 1

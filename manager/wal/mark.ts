@@ -85,8 +85,8 @@ export class MarkWriter {
   }
 
   /**
-   * Notes in the mark file that all records up to `sequence` are durable. The update is not safe
-   * from power failure until `sync` is called.
+   * Stores `sequence` as the number of the last durable log record. The stored number survives a
+   * power failure only after `sync`.
    */
   move(sequence: number): void {
     const bytes = new Uint8Array(SECTOR_BYTES)

@@ -294,9 +294,9 @@ class OracleRun {
   }
 
   /**
-   * Runs `act`, which writes `state` to the log. The test keeps a list of the log contents that are
-   * acceptable after a crash, and `state` is added to this list. If the disk is full, nothing is
-   * written and the list stays unchanged.
+   * Runs `act`, which changes the log to `state`. Adds `state` to the list of states in which a
+   * crash can legally leave the log. If the disk is full, nothing is written and the list stays
+   * unchanged.
    */
   #attempt(state: State, isDeferred: boolean, act: () => void): void {
     const before = this.#model.candidates
@@ -307,16 +307,15 @@ class OracleRun {
       if (isDiskError(error, 'enospc')) this.#model.candidates = before
       throw error
     }
-    // Each write first syncs all earlier data. A crash can therefore leave the log only in the
-    // state before or after this write. A deferred write syncs nothing, so a crash could still
-    // revert the log to an older state.
+    // A normal write first syncs all earlier data, so a crash leaves the log as it was before or
+    // after this write. A deferred write syncs nothing, so older contents remain possible.
     if (!isDeferred) this.#model.candidates = this.#model.candidates.slice(-2)
   }
 }
 
 /**
- * Returns whether the log was recovered in the expected state. The recovered commit index may be
- * lower, because the log may defer writing it.
+ * Returns whether the recovered log `found` matches `state`. A lower commit index also matches,
+ * because the log can defer that write.
  */
 function isSame(state: State, found: State): boolean {
   const { commit } = found.hardState

@@ -36,8 +36,8 @@ class World {
   }
 
   /**
-   * Returns `old` if the directory holds the old log, and `new` if it holds the replacement. Uses
-   * the same check as a node at startup.
+   * Returns `new` if `replaceLog` has taken effect on the Raft log on disk, and `old` otherwise. A
+   * starting node runs the same check.
    */
   found(): 'old' | 'new' {
     const raftId = findReplacement(this.disk, DIRECTORY, { keys: KEYS, raftId: OLD.raftId })
@@ -62,10 +62,7 @@ class World {
   }
 }
 
-/**
- * Creates a log with nine entries in three segment files. The stored commit index does not cover
- * the last entries.
- */
+/** Creates a log with nine entries in three segment files. Only the first five are committed. */
 function world(seed: number): World {
   const made = new World(seed)
   const entry = (index: number): Entry => {
@@ -110,8 +107,8 @@ test('nothing of the old log is left once the new one has made a snapshot of its
   wal.setKeys(KEYS)
   wal.compact(11)
 
-  // The test replaced one log with another. Only the new log's first segment file records that
-  // replacement. Compaction has deleted that file, so `findReplacement` must find nothing.
+  // `findReplacement` looks for a marker that `replaceLog` put in the new log's first segment file.
+  // Compaction has deleted that file, so the function must find nothing.
   expect(findReplacement(made.disk, DIRECTORY, { keys: KEYS, raftId: 7 })).toBeUndefined()
   expect(made.open(NEW).snapshot?.index).toBe(11)
 })
@@ -135,8 +132,8 @@ test.each(['none', 'some', 'all', 'kill'] as const)(
         else made.disk.crash(keep)
         const found = made.found()
         seen.add(found)
-        // The crash interrupted the replacement of the log. Two restarts in a row must load the
-        // same log. If they load the old log, repeating the replacement must succeed.
+        // The crash interrupted `replaceLog`. The next two restarts must both find the old log, or
+        // both find the new one. With the old log, a retry must succeed.
         expect(made.found()).toBe(found)
         if (found === 'old') made.replace()
         expect(made.found()).toBe('new')

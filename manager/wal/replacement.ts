@@ -54,8 +54,8 @@ export function replaceLog(
 }
 
 /**
- * `--force-new-cluster` replaces a node's log and gives the node a new Raft id. Returns that new id
- * if the log of member `options.raftId` was replaced. Otherwise returns undefined.
+ * Checks if `--force-new-cluster` has replaced this node's log. `options.raftId` is the node's old
+ * Raft id. Returns the new Raft id, or undefined if the log was not replaced.
  */
 export function findReplacement(
   disk: Disk,

@@ -95,9 +95,9 @@ test('a flipped bit at any place is damage, unless nothing stands there', () => 
       const bit = byte * 8 + (byte % 8)
       disk.flipBit(path, bit)
       if (byte < end) expect(`${byte} ${verdict(disk)}`).toBe(`${byte} damage`)
-      // The remaining cases flip a bit in the zeroed space after the last record. In the first
-      // sector, the flip looks like a corrupt record header, which is damage. In a later sector, it
-      // looks like a harmless torn write whose header never reached the disk.
+      // The remaining cases flip a bit in the zeros after the last record. In the first sector of
+      // those zeros, the flip must be reported as a corrupt record header. Further on, it looks
+      // like a harmless torn write whose header never reached the disk.
       else if (byte < end + SECTOR_BYTES) expect(verdict(disk)).toBe('damage')
       else expect(verdict(disk)).toBe('torn 4')
       disk.flipBit(path, bit)

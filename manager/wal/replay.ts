@@ -103,15 +103,15 @@ class ReplayState {
   #hardState: HardState = emptyHardState
   #snapshot: SnapshotMeta | undefined
   /**
-   * The contiguous log entries read so far. After the last segment, `finish` drops those covered by
-   * the snapshot and checks that the rest follow it without a gap.
+   * The contiguous log entries read so far. At the end, `finish` drops the entries that the
+   * snapshot covers, and checks that no later entry is missing.
    */
   #entries: Entry[] = []
 
   /**
    * Starts replaying a segment, which is one file of the log. Each segment names the snapshot that
-   * was current at its creation. Throws if the earlier segments ended with a different snapshot,
-   * because the log is then damaged.
+   * was current at its creation. Throws if that is not the last snapshot recorded in the earlier
+   * segments.
    */
   enter(head: SegmentHead, isOldest: boolean): void {
     const { hardState, snapshot } = head.metadata
@@ -145,8 +145,8 @@ class ReplayState {
 
   finish(directory: string): Pick<Replayed, 'hardState' | 'snapshot' | 'entries'> {
     const index = this.#snapshot?.index ?? 0
-    // Drop the entries that the newest snapshot covers. A gap is an error only if it comes after
-    // the snapshot, because compaction may have removed earlier entries.
+    // Drop the entries that the newest snapshot covers. Compaction might already have removed some
+    // of those, but no later entry is allowed to be missing.
     const entries = this.#entries.filter((entry) => entry.index > index)
     const first = entries[0]
     if (first !== undefined && first.index !== index + 1) {

@@ -43,7 +43,7 @@ const SALT_AT = 16
 const SALT_BYTES = 32
 const CRC_AT = SECTOR_BYTES - 4
 
-/** This member's data keys, by id. New files are encrypted with the key `currentId`. */
+/** The encryption keys for the log and snapshots. New files use key `currentId`. */
 export type DataKeys = {
   readonly currentId: number
   /** The keys, by id. Each is 32 random bytes. */
@@ -97,7 +97,7 @@ export class FileCipher {
 }
 
 export type FileStart = {
-  /** The first sector of the file. It contains the salt and the data key's id. */
+  /** The file's first sector. It holds the salt and key id needed to decrypt the file. */
   readonly header: Uint8Array
   readonly cipher: FileCipher
 }

@@ -4,11 +4,11 @@
  *
  * A torn (interrupted) write was never acknowledged, so it is dropped. Invalid bytes count as a
  * torn write if all of these hold, and as damage otherwise:
- * - They follow the last valid record of the newest segment.
+ * - They are in the newest segment.
  * - They include an all-zero sector. New segments are zero-filled, so unwritten sectors are zero.
  * - No record comes after them.
  *
- * An older segment is read only up to the sequence number at which the next segment starts.
+ * In an older segment, reading stops at the sequence number where the next segment starts.
  */
 import { assert } from '../../lib/assert.ts'
 import { type Disk, readFile } from '../../lib/disk.ts'
@@ -50,10 +50,7 @@ export const HEAD_BYTES_MAX = 4096
  */
 export type WalIdentity = { readonly clusterId: string; readonly raftId: number }
 
-/**
- * The header and the metadata record at the start of a segment file. The log data that follows them
- * is not included.
- */
+/** The parsed header and metadata record from the start of a log segment file. */
 export type SegmentHead = {
   readonly path: string
   readonly cipher: FileCipher

@@ -1,8 +1,8 @@
 /**
  * Writes and reads snapshot files, which use the same record format and encryption as the log. A
  * snapshot is split into chunks, so that hundreds of megabytes can be processed in small steps. The
- * file gets its final name once it is complete and synced, but takes effect only when a log batch
- * refers to it. `wal.ts` and its caller decide when to take snapshots and which to keep.
+ * file gets its final name once it is complete and synced. Recovery ignores the file until a log
+ * record refers to it. `wal.ts` and its caller decide when to take and delete snapshots.
  */
 import { assert } from '../../lib/assert.ts'
 import { type Disk, isDiskError } from '../../lib/disk.ts'

@@ -36,8 +36,8 @@ const OLD_SNAPSHOTS_MIN = 1
  */
 const SLICE_BYTES = 1024 * 1024
 /**
- * The temporary file name of the next segment. The segment has this name while it is preallocated
- * by filling it with zeros.
+ * The log's next segment file is filled with zeros in advance. Until the log uses that file, it has
+ * this temporary name.
  */
 const SPARE_NAME = 'spare.tmp'
 
@@ -80,8 +80,8 @@ export type WalBatch = {
   /** The entries to append. They replace all existing entries with the same or a higher index. */
   readonly entries?: readonly Entry[]
   /**
-   * A snapshot that becomes the log's current snapshot. The snapshot's file must already be
-   * complete. The snapshot is applied before `entries`.
+   * A new snapshot to record in the log. Its file must already be complete. If this batch also has
+   * entries, they follow the snapshot.
    */
   readonly snapshot?: SnapshotMeta | undefined
   /**
@@ -92,9 +92,9 @@ export type WalBatch = {
 }
 
 /**
- * Opens or creates the log in `directory`. The log contains everything that was synced, and
- * possibly the last unsynced batch. Every open starts a new segment, so old segments are never
- * appended to. Throws if:
+ * Opens or creates the log in `directory`. After a crash, all synced batches are recovered, and
+ * possibly the last unsynced one. Every open starts a new segment, so old ones are never appended
+ * to. Throws if:
  * - The files belong to another member (`failed-precondition`).
  * - The files are damaged or were replaced with an older copy (`data-loss`).
  * - The disk is full.
@@ -134,11 +134,11 @@ export class Wal {
   #lastIndex: number
   /** Whether the last record has been written but not synced yet. */
   #isDirty = false
-  /** Whether writing the current commit index has been deferred to the next batch. */
+  /** True if the commit index is not on disk yet. The next log record will include it. */
   #isCommitDeferred = false
   /**
-   * The node's previous Raft id while `--force-new-cluster` replaces the log, and 0 otherwise. The
-   * id is written to the next new segment file, and the field is then reset to 0.
+   * The old Raft id if `--force-new-cluster` is replacing the log, or else 0. It is written to the
+   * next segment file only, and marks all earlier segments as obsolete.
    */
   #replacesRaftId: number
   readonly #mark: MarkWriter | undefined
@@ -151,8 +151,8 @@ export class Wal {
   #failure: unknown
 
   /**
-   * Only `openWal` and `replacement.ts` call this constructor. `replacement.ts` also passes the
-   * Raft id of the member whose log is replaced.
+   * Only `openWal` and `replaceLog` call this constructor. `replacesRaftId` is the old Raft id
+   * during `--force-new-cluster`.
    */
   constructor(
     disk: Disk,
@@ -174,8 +174,8 @@ export class Wal {
     // Every daemon start creates a segment. Overwrite the last segment if it has no batches, so
     // that a restart loop cannot fill the disk with empty segments.
     const isReplaced = last !== undefined && last.end.nextSequence === last.head.firstSequence + 1
-    // If the new segment overwrites an empty one, it must inherit that segment's `replacesRaftId`.
-    // After `force-new-cluster`, this field tells replay to ignore all earlier segments.
+    // When overwriting the empty last segment, keep its `replacesRaftId`. Without that field,
+    // segments from before `--force-new-cluster` would be read again at startup.
     const inherited = isReplaced ? last.head.metadata.replacesRaftId : 0
     this.#replacesRaftId = replacesRaftId ?? inherited
     this.#segments = replayed.segments.slice(0, isReplaced ? -1 : undefined)
@@ -193,9 +193,8 @@ export class Wal {
     disk.write(path, lastAt, disk.read(path, lastAt, offset - lastAt))
     disk.sync(path)
     this.#writer = this.#beginSegment(0)
-    // Cut any torn write off the old segment. The new segment must exist first, because it records
-    // where the old one ends. A later replay can then verify that no acknowledged record was cut
-    // off.
+    // Truncate the old segment to remove any torn write. Do this last: the new segment records
+    // where the old one ends, so recovery can detect a truncation that removed too much.
     disk.truncate(path, offset)
   }
 
@@ -261,10 +260,9 @@ export class Wal {
   }
 
   /**
-   * Preallocates the next segment in small steps once the current one is half full. Returns false
-   * if there is nothing to do. Call it when idle, so that `append` need not wait for a new segment.
-   * It also detects a full disk (`resource-exhausted`) early, while the current segment still has
-   * space.
+   * Once the current segment is half full, each call preallocates a part of the next one. Returns
+   * false if there is nothing to do. Call this method when idle, so that `append` need not wait for
+   * a new segment. A full disk is then also reported early (`resource-exhausted`).
    */
   prepare(): boolean {
     this.#refuseIfStopped()
@@ -499,8 +497,7 @@ export class Wal {
   }
 
   /**
-   * Runs a disk operation. A failure stops the log, because there is no way to know what was
-   * written.
+   * Runs a disk operation. A failure leaves the file in an unknown state, so later writes throw.
    */
   #run<T>(operation: () => T): T {
     try {

@@ -239,9 +239,9 @@ export class AgentShell implements LoopPart {
     } catch (error) {
       this.#options.log.warn({ error }, 'networks could not be set up')
     }
-    // Report success even after an error. Before a task is stopped, the managers wait until every
-    // node has applied the network update that takes the task out of load balancing. A missing
-    // report would delay the stop.
+    // Acknowledge the network update to the managers even if it failed. Before they stop a task,
+    // they wait for all nodes to acknowledge the task's removal from load balancing. Silence would
+    // delay the stop.
     this.#agent.step({ kind: 'networks-held', mark })
     this.#options.loop.wake()
   }

@@ -245,8 +245,8 @@ export class ContainerStreams {
     if (signal.aborted) onOver()
     else signal.addEventListener('abort', onOver, { once: true })
     const send = async (body: FromContainer['body']): Promise<void> => {
-      // Sending fails if the client has disconnected. Ignore the error, because throwing would skip
-      // the wait for the container's process to exit.
+      // Ignore a failure to send to a disconnected client. This method must still wait until the
+      // container's process exits.
       if (!signal.aborted) await stream.send({ body }).catch(() => undefined)
     }
     const take = ({ kind, data }: OutputPiece): Promise<void> =>

@@ -68,8 +68,8 @@ export class AuditFiles implements AuditLog {
     const oldestMs = Math.max(sinceMs, Date.now() - this.#settings.ageMaxMs)
     const options = { ...query, sinceMs: oldestMs, untilMs: 0, stdout: true, stderr: true }
     const source = { folder: this.#folder, isOver: async () => false }
-    // Audit entries are stored as stdout. Skip stderr, which the log reader uses for its own
-    // notices about deleted files.
+    // Audit files use the container log format. Entries are tagged stdout, and notices about
+    // deleted files stderr.
     for await (const { stream, text } of readLogs(source, options))
       if (stream === 'stdout') yield text
   }

@@ -176,8 +176,8 @@ export class Build {
     const stage = newStage(name, image, document)
     const texts = textsAt(document, 'config', 'OnBuild')
     const triggers = texts.map((text) => parseTrigger(text, escapeChar))
-    // With buildx, build stages that seemed unused were skipped. But the base image's ONBUILD
-    // triggers, which were only just read, can refer to such stages. Run those stages now.
+    // With buildx, unused build stages are skipped. But the base image's ONBUILD triggers can refer
+    // to a skipped stage. The triggers are known now, so run any such stage.
     const used = listUsedStages(this.#parts.plan, { ...planned, instructions: triggers }, find)
     for (const other of used) {
       if (this.#stages.has(other.position)) continue

@@ -11,7 +11,7 @@ import type { ClientFolder } from '../../manager/api/local-builds.ts'
 
 /** The source files for COPY, ADD and bind mounts. */
 export type Files = {
-  /** Returns a local folder that contains at least the files that match these paths or patterns. */
+  /** Fetches the source files that match `paths`, and returns the local folder that holds them. */
   fetch(paths: readonly string[]): Promise<string>
 }
 

@@ -57,7 +57,7 @@ export class Context {
       const chunks = source instanceof URL ? downloadFile(source, signal) : (source ?? [])
       await pipeline(chunks, createWriteStream(path, { mode: 0o600 }), { signal })
       if (await isArchive(path)) await context.#unpack(path)
-      // A context URL that is not an archive is treated as a single Dockerfile.
+      // If the download is not an archive, treat it as a single Dockerfile.
       else if (source instanceof URL) {
         await copyFile(path, join(context.root, 'Dockerfile'))
         context.#isOneFile = true

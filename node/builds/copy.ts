@@ -52,7 +52,7 @@ export type CopyTarget = {
    */
   readonly path: string
   readonly directory: string
-  /** The owner of all copied files. Undefined if they keep their owner. */
+  /** The owner to give all copied files. If undefined, each keeps its original owner. */
   readonly owner: Owner | undefined
   /** The mode for all copied files. Undefined if they keep their mode. */
   readonly mode: string | undefined
@@ -64,8 +64,8 @@ const ROOT: Owner = { uid: 0, gid: 0 }
 const EXECUTABLE = 0o111
 
 /**
- * Returns the files and folders in `root` that match a path or pattern. Pass `isAdded` for a
- * Dockerfile ADD instruction. Archives in the result are then marked for unpacking.
+ * Returns the files and folders in `root` that match a source path or pattern of COPY or ADD. Set
+ * `isAdded` to true for ADD, to mark archives for unpacking.
  */
 export async function findSources(
   root: string,
@@ -152,8 +152,8 @@ export async function copySources(
 }
 
 /**
- * Creates a folder in the image, along with any missing parents, and returns its path on the host.
- * The path stays valid, because no running process can modify the image during the copy.
+ * Creates a folder and any missing parents in the image, and returns its path on the host. No
+ * process is running in the image, so none can swap the folder for a symlink afterwards.
  */
 export async function makeFolder(
   root: string,
@@ -256,9 +256,8 @@ async function addArchive(
   const { host } = tools
   const test = await host.run(['tar', '--list', `--file=${source.path}`], { timeoutMs: FILES_MS })
   if (test.exitCode !== 0) return false
-  // Use `tar` only if the image has no files yet. `tar` is faster than `unpack`, but it could
-  // follow an existing symlink and write outside the image's folder. An empty image has no
-  // symlinks.
+  // The `tar` program extracts faster than our `unpack` function, but it could follow an existing
+  // symlink out of the image's folder. So use `tar` only if the image is still empty.
   const isEmpty = (await readdir(root)).length === 0
   const folder = await makeFolder(root, path, target)
   if (isEmpty) {

@@ -1,7 +1,7 @@
 /**
  * Splits a Dockerfile into build stages. As in Docker's classic builder, the stages after the
- * target stage are dropped. `withoutUnusedStages` also drops the stages that the target does not
- * depend on, as BuildKit does.
+ * target stage are dropped. For buildx, the stages that the target does not depend on are dropped
+ * too.
  */
 import { type Dockerfile, type Instruction, parseInstruction } from '../../lib/dockerfile/parse.ts'
 import { expandWord } from '../../lib/dockerfile/words.ts'
@@ -61,8 +61,8 @@ export function planStages(
 }
 
 /**
- * Removes the build stages that the final stage does not depend on. The callback `find` returns the
- * value of a global ARG, because a FROM line can use an ARG to name a stage.
+ * Removes the build stages that the final stage does not depend on. A FROM line can refer to a
+ * stage through a global ARG. The callback `find` returns an ARG's value.
  */
 export function withoutUnusedStages(plan: Plan, find: (name: string) => string | undefined): Plan {
   const { globals, escapeChar } = plan
@@ -74,8 +74,8 @@ export function withoutUnusedStages(plan: Plan, find: (name: string) => string |
     if (!isUsed && !needsAll && stages.length > 0) continue
     stages.unshift(stage)
     const origins = stage.instructions.flatMap(listOrigins)
-    // If a `--from` flag in the Dockerfile contains a variable, its value is not known until this
-    // stage runs. The flag could name any earlier stage, so none of them can be dropped as unused.
+    // A variable in a `--from` flag has no known value until the instruction runs. Such a flag
+    // could refer to any earlier build stage, so keep all earlier stages.
     needsAll ||= origins.some((origin) => origin.includes('$'))
     for (const name of [expandWord(stage.base, { find, escapeChar }), ...origins])
       if (name !== '') used.add(name.toLowerCase())

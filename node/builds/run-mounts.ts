@@ -27,9 +27,9 @@ export type RunMount = {
   /** Environment variables for the command, as `NAME=value`. */
   readonly env?: readonly string[]
   /**
-   * Prepares this `RUN --mount` and passes it to `run`, in Docker's `HostConfig.Mounts` format. The
-   * mounted files exist until `run` resolves. If this is a secret mount that provides no file,
-   * `run` receives undefined.
+   * Prepares the mount, and passes it to the callback in Docker's `HostConfig.Mounts` format. The
+   * files exist until the callback resolves. The callback gets undefined if a secret is missing or
+   * only sets a variable.
    */
   readonly use: <T>(run: (mount: JsonObject | undefined) => Promise<T>) => Promise<T>
 }
@@ -43,7 +43,7 @@ export type MountParts = {
   readonly volumes: LocalVolumes
   readonly secretDirectory: string
   readonly findOrigin: (from: string | undefined) => Promise<Origin>
-  /** Fetches a build secret from the client. Undefined if the client cannot send secrets. */
+  /** Fetches a secret from the client. This field is unset if the client cannot send any. */
   readonly findSecret: BuildxInputs['findSecret'] | undefined
 }
 
@@ -111,7 +111,7 @@ export function withMounts<T>(
 function planCache(target: string, options: Options, { volumes }: MountParts): RunMount {
   const { uid, gid, mode } = readAccess(options, 0o755)
   const isPlain = uid === 0 && gid === 0 && mode === 0o755
-  // As in BuildKit, commands share a cache only if they ask for the same owner and mode.
+  // As in BuildKit, cache mounts are shared only if their owner and file mode match.
   const id = `${options.get('id') || target}${isPlain ? '' : ` ${uid} ${gid} ${mode}`}`
   const name = `build-cache-${hash('sha256', id).slice(0, 16)}`
   const mount = { Type: 'volume', Source: name, Target: target, VolumeOptions: { NoCopy: true } }
@@ -154,8 +154,8 @@ async function planBind(target: string, options: Options, parts: MountParts): Pr
 }
 
 /**
- * Copies the source of a writable bind mount, so that later instructions do not see the command's
- * changes.
+ * Copies the source of a writable `RUN --mount`. The copy is mounted, so the original stays
+ * unchanged.
  */
 async function copyForWriting(path: string, { context, host }: MountParts): Promise<string> {
   const copy = join(await context.newFolder(), 'copy')

@@ -1,8 +1,8 @@
 /**
- * Connects this node's tasks directly to physical LANs through macvlan. Settings such as the subnet
- * come from config-only networks that the operator creates on this node. If such a network is
- * missing, the error tells the operator how to create it. The IP addresses of a subnet are assigned
- * to tasks in ascending order.
+ * Connects this node's tasks directly to physical LANs through macvlan. The operator defines each
+ * LAN's subnet and other settings on this node, with `network create --config-only`. If that
+ * definition is missing, the error says how to create it. Tasks get their IP addresses from the
+ * subnet in ascending order.
  */
 import { hasParent, type LanLink, newLanLink } from '../../agent/network/lan.ts'
 import { withoutPrefixLength } from '../../lib/cidr.ts'

@@ -36,7 +36,7 @@ export class HostNames {
   }
 
   /**
-   * Updates the resolver's names for user-created local networks. Names in swarm networks are
+   * Updates the DNS names of containers on user-created local networks. Swarm networks are
    * unaffected.
    */
   async setBridges(bridges: BridgeNetworks): Promise<void> {
@@ -45,8 +45,8 @@ export class HostNames {
   }
 
   /**
-   * Sends the current DNS names to the resolver that serves this node's tasks. The resolver runs in
-   * the keeper (the daemon's helper process), and reuses its port after a keeper restart.
+   * Starts the DNS resolver for this node's tasks if necessary, and sends it the current DNS names.
+   * The resolver runs in the keeper (the daemon's helper process).
    */
   reconcile(): Promise<void> {
     return this.#lock.run('', () => this.#reconcile())
@@ -57,9 +57,9 @@ export class HostNames {
     const askers = network.listDnsClients()
     if (askers.length === 0 && this.#lastSent === '') return
     await network.redirectDns(await keeper.openResolver(network.gateway))
-    // A newly started daemon does not know the swarm's networks yet. Until they arrive, the DNS
-    // resolver keeps answering from the previous daemon's table. The resolver runs in a helper
-    // process that outlives the daemon.
+    // A newly started daemon does not know the swarm's networks until a manager sends them.
+    // Meanwhile, leave the previous DNS records in the resolver, which runs in a helper process
+    // that outlives the daemon.
     const tables = [...(this.#desired?.tables ?? []), ...this.#bridges.tables]
     const known = new Set(tables.map(({ network }) => network.id))
     const isKnown = askers.every(({ networkIds }) => networkIds.every((id) => known.has(id)))

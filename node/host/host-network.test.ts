@@ -264,8 +264,8 @@ test('removed parts are restored, and the task keeps its namespace', async () =>
 })
 
 /**
- * A simulated kernel where reads and changes take time, so a read may see only some of the
- * concurrent changes.
+ * A simulated kernel in which reading the network state takes time, so a read can miss concurrent
+ * changes.
  */
 class SlowKernel extends SimKernel {
   whileReading: () => Promise<unknown> = () => Promise.resolve()

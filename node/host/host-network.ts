@@ -4,9 +4,9 @@
  * `agent/network` computes the desired state, and `kernel-cache.ts` applies the changes in batches.
  * `repair()` restores anything that other programs removed.
  *
- * A restarted daemon reads the interfaces back from the kernel. It gets the published ports from
- * the keeper (the daemon's helper process). Some of these can belong to tasks that have exited.
- * `retain()` is given the running tasks, and removes the interfaces and ports of all others.
+ * After a daemon restart, HostNetwork recovers the interfaces from the kernel, and the published
+ * ports from the keeper (the daemon's helper process). Tasks might have exited in the meantime.
+ * `retain()` removes the interfaces and ports of those tasks.
  */
 import { formatMark } from '../../agent/network/commands.ts'
 import {
@@ -77,8 +77,8 @@ export type Attached = {
 /** The default UDP port for overlay networks, used until a manager sends the swarm's setting. */
 export const VXLAN_PORT = 4_789
 /**
- * The first index for interfaces that are added to a container while it is running. The interfaces
- * that the container started with have lower indexes.
+ * The lowest N in the name `ethN` of an interface that is added to a running container. The
+ * container's initial interfaces have lower numbers.
  */
 const HOTPLUG_INDEX_FIRST = 10
 /**
@@ -115,9 +115,9 @@ export async function openHostNetwork(options: HostNetworkOptions): Promise<Host
   const view = await options.kernel.read()
   const stored = findStored(options, view) ?? (await createStored(options, view))
   const network = new HostNetwork(options, view, stored)
-  // Start the DNS resolver first, for tasks that kept running through the daemon restart. If no
-  // resolver were set, the `reconcile` call below would remove the firewall rules that redirect their
-  // DNS queries.
+  // Tasks can keep running through a daemon restart. Set the DNS resolver's port first. Without
+  // that port, `reconcile` below would remove the firewall rules that redirect the tasks' DNS
+  // queries.
   if (network.listDnsClients().length > 0)
     await network.redirectDns(await options.openResolver(network.gateway))
   throwFirst(await network.reconcile())
@@ -265,8 +265,8 @@ export class HostNetwork {
   }
 
   /**
-   * Returns whether a task on this node uses a network that was created from the given config-only
-   * network.
+   * Returns whether a task on this node uses a macvlan network that takes its settings from
+   * `config`.
    */
   isUsed(config: ConfigNetwork): boolean {
     return listLans([...this.#links.values()]).some((link) => matchesConfig(config, link))
@@ -376,8 +376,8 @@ export class HostNetwork {
   }
 
   /**
-   * The subnets that the host can reach without its default route. The address pool for tasks is
-   * one of them. The value comes from the routes that `tryRepair()` last read from the kernel.
+   * The subnets for which the host has a specific route, including the subnet of its tasks. The
+   * value comes from the routes that `tryRepair()` last read from the kernel.
    */
   get siteRoutes(): readonly string[] {
     return listSiteRoutes([...this.#kernel.view.routes, this.#stored.pool])
@@ -428,8 +428,8 @@ export class HostNetwork {
   }
 
   /**
-   * The ports published on this host, keyed by task id. An ingress port does not belong to a task,
-   * so it is keyed by an id of its own.
+   * The ports published on this host. The key is the task id, or a generated id for an ingress
+   * port, which belongs to no task.
    */
   get published(): ReadonlyMap<string, readonly PublishedPort[]> {
     return this.#ports
@@ -586,8 +586,8 @@ export class HostNetwork {
     place: number,
   ): SegmentLink {
     if (network?.spec?.driver !== 'macvlan') return { ...on, place }
-    // A macvlan network normally takes its settings from a config-only network (`configFrom`).
-    // Without one, the network is local to this node and holds its own settings.
+    // A macvlan network normally takes its settings from another network, named in `configFrom`.
+    // Otherwise, the macvlan network's own spec holds the settings.
     if (network.spec.configFrom === '') {
       const gateway = network.ipam[0]?.gateway ?? ''
       return { ...on, place, lan: { ...parseMacvlanOptions(network.spec.options), gateway } }

@@ -1,11 +1,11 @@
 /**
- * Opens published ports on this host, in two steps. First the keeper (the daemon's helper process)
- * reserves the port. Then firewall rules are added to forward the port's traffic. If a new port
- * cannot be opened, whatever was already set up is removed again.
+ * Publishes ports on this host, in two steps. First the keeper (the daemon's helper process)
+ * reserves the port. Then firewall rules are added to forward the port's traffic. If either step
+ * fails for a new port, both are undone.
  *
- * A port is refused if the node itself needs it, or if the host does not support the protocol. If
- * the user names a network interface, the port listens on that interface's current addresses.
- * `ingress-ports.ts` decides which of the swarm's ingress ports are open on this node.
+ * A request is refused if the node itself needs the port, or if the host does not support the
+ * protocol. If the user names a network interface, the port is published only on that interface's
+ * current addresses. `ingress-ports.ts` uses this file to publish the swarm's ingress ports.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { isIngressPortId } from '../../agent/network/ingress.ts'
@@ -36,7 +36,7 @@ export type HostPortsOptions = {
 
 export class HostPorts {
   readonly #options: HostPortsOptions
-  /** Ensures that ports are opened and closed one call at a time for each task or ingress port. */
+  /** Serializes the calls to `open` and `close` that have the same `id`. */
   readonly #lock = new KeyedLock()
   /**
    * The ids of tasks whose ports could not be opened on a new host address. Tracked so that each
@@ -49,12 +49,11 @@ export class HostPorts {
   }
 
   /**
-   * Opens ports and forwards them to their tasks. `id` identifies a task or an ingress port. The
-   * new ports replace any that were opened earlier for that `id`. Returns the ports with their
-   * assigned numbers.
+   * Publishes `ports` on the host, and returns them with their assigned numbers. They replace any
+   * that were published earlier under `id`, which is a task id or an ingress port's id.
    *
-   * A nonzero `lastPorts[i]` turns `ports[i]` into a port range, from its `publishedPort` to
-   * `lastPorts[i]`. The first free port in that range is opened.
+   * If `lastPorts[i]` is nonzero, `ports[i]` gets the first free number from
+   * `ports[i].publishedPort` to `lastPorts[i]`.
    */
   open(
     id: string,
@@ -128,8 +127,8 @@ export class HostPorts {
   }
 
   /**
-   * Replaces each port range with its lowest port that is neither in `busy` nor already published
-   * on this host.
+   * Picks the lowest free host port from each requested range. `busy` lists ports that other
+   * listeners use.
    */
   #choose(
     id: string,
@@ -143,8 +142,8 @@ export class HostPorts {
     return ports.map((port, at) => {
       const last = lastPorts[at] ?? 0
       if (last === 0) return port
-      // An interrupted attempt to start the task might have opened this port already. Reuse that
-      // port number, because the number of an open port cannot be changed.
+      // An interrupted start of the task might already have picked and opened a port from this
+      // range. Keep that choice, because an open port cannot be renumbered.
       const held = published.get(id)?.[at]
       if (held !== undefined) return { ...port, publishedPort: held.publishedPort }
       for (let publishedPort = port.publishedPort; publishedPort <= last; publishedPort++) {

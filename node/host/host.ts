@@ -114,8 +114,8 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
 }
 
 /**
- * The number of network repair passes between checks of the host's features. At one pass every ten
- * seconds, that is five minutes.
+ * Optional host features such as WireGuard are probed again after this many network repairs, which
+ * is every five minutes.
  */
 const REPAIRS_PER_FEATURE_TEST = 30
 
@@ -412,8 +412,8 @@ export class KeeperHost implements Host {
     }
     const known = this.#network.findOpenOn(port)
     if (known?.length !== 0) return { ...port, openOn: known }
-    // The cached list of host addresses has no address for this port to listen on. The host might
-    // have gained the address recently, so refresh the list.
+    // This port must be published on a host address that is not in the cached list. The address
+    // might be new, so refresh the list.
     await this.#network.tryRepair()
     const openOn = this.#network.findOpenOn(port)
     if (openOn?.length !== 0) return { ...port, openOn }

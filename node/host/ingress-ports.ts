@@ -1,12 +1,12 @@
 /**
- * Opens the swarm's ingress ports, which are published on every node. The keeper (the daemon's
- * helper process) reserves and forwards each port. Traffic normally goes to a load-balancing
- * namespace. If tasks must see the client's address, it goes directly to local tasks instead
+ * Opens the swarm's ingress ports, which are published on every node. The daemon's helper process
+ * reserves each port. Traffic normally passes through a network namespace that balances it across
+ * all tasks. If tasks must see the client's address, traffic goes directly to local tasks
  * (`agent/network/ingress.ts`).
  *
  * A port stays closed on this node if another program is using it, or if its bind address is not on
- * this host. The failure is logged once, and every call to `reconcile` tries to open the port again.
- * The name of the conflicting program is reported to the managers.
+ * this host. The failure is logged once, and every call to `reconcile` retries. The name of the
+ * conflicting program is reported to the managers.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { isIngressPortId } from '../../agent/network/ingress.ts'

@@ -61,8 +61,8 @@ export class KeeperClient {
   }
 
   /**
-   * Returns the features that the host supports. The keeper probes each feature once and caches the
-   * result. Pass `isNew` to probe again.
+   * Returns the features that the host supports. The result is cached. If `isNew` is true, the host
+   * is probed again for a new result.
    */
   async probe(isNew = false): Promise<ProbeReport> {
     const result = await this.#connection.call({ kind: 'probe', isNew })
@@ -149,9 +149,9 @@ export class KeeperClient {
   }
 
   /**
-   * Gives containers that mount the Docker socket access to the API socket `target`. The keeper
-   * (the daemon's helper process) relays their connections, so the mounted socket keeps working
-   * across daemon restarts.
+   * Relays connections from containers that mount the Docker socket to the daemon's API at
+   * `target`. The relay runs in the daemon's helper process, so the mount keeps working across
+   * daemon restarts.
    */
   async relayApi(target: string): Promise<void> {
     await this.#connection.call({ kind: 'relay-api', target })

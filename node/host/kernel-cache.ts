@@ -1,7 +1,7 @@
 /**
- * KernelCache caches the kernel's network configuration for this node's tasks, to avoid rereading
- * it before each change. The cache holds the result of the last read plus all changes since. Reads
- * are slow on a host with many networks, so changes do not wait for them.
+ * KernelCache caches the kernel's network configuration for this node's tasks, to avoid a slow read
+ * before each change. The cache holds the result of the last read, updated with the daemon's own
+ * changes. Periodic reads detect drift, and do not block changes.
  *
  * Changes are applied in batches called rounds, one round at a time. `host-network.ts` starts the
  * rounds and holds the desired state.
@@ -20,8 +20,8 @@ import { namespaceName } from '../../agent/network/names.ts'
 import type { NetworkPlan, SegmentLink, TaskLink } from '../../agent/network/plan.ts'
 
 /**
- * Each read of the kernel's state checks the firewall tables of only some tasks. After this many
- * reads, every task's table has been checked.
+ * The number of reads of the kernel's state needed to cover all tasks. Each read fetches the
+ * firewall rules of only some tasks.
  */
 const READINGS_PER_TABLE = 6
 /**
@@ -34,8 +34,8 @@ type Reading = {
   readonly view: KernelView
   readonly taskTables: ReadonlyMap<string, string>
   /**
-   * The network changes that were not finished when the daemon began to read the kernel's state.
-   * Their effects might be missing from that state.
+   * The daemon's own network changes that overlapped with this read of the kernel's state. The
+   * result might not include them.
    */
   readonly missed: readonly NetworkChange[]
 }
@@ -57,7 +57,7 @@ export class KernelCache {
   /** The latest state that was read from the kernel. It is never modified, only replaced. */
   #view: KernelView
   #known: KnownNetwork
-  /** The pending removals of interfaces and namespaces that a crash left half configured. */
+  /** A crash can leave interfaces and namespaces half set up. These changes remove them. */
   #leftovers: readonly NetworkChange[]
   /**
    * Whether the cached network state (`#known`) may be wrong. If so, the kernel is read again
@@ -65,15 +65,15 @@ export class KernelCache {
    */
   #isCacheStale = false
   /**
-   * The kernel state that `check()` read most recently. Before the next network changes, `begin()`
-   * merges it into the cached network state (`#known`).
+   * The kernel state that `check()` read most recently. `begin()` merges this state into the cache
+   * before the daemon changes the network again.
    */
   #reading: Reading | undefined
   #readings = 0
   #inFlight: readonly NetworkChange[] = []
   /**
-   * Holds one list for each unfinished read of the kernel's state. The list collects the network
-   * changes made during that read, because the read's result might not include them.
+   * One list per unfinished read of the kernel's state. Each list holds the network changes made
+   * since the read began, which the read might miss.
    */
   readonly #overlappingChanges: Set<NetworkChange[]> = new Set()
   /** The conntrack flushes that are waiting to be run. */
@@ -107,9 +107,9 @@ export class KernelCache {
   }
 
   /**
-   * Reads the host's network state from the kernel, and calls `carryOut` to correct any drift. If
-   * the network was being changed during the read, the result may be stale, so both steps are
-   * repeated once. Returns the changes that failed.
+   * Reads the kernel's network state, and calls `carryOut` to restore the desired state. If the
+   * daemon changed the network during the read, the result can be stale, so both steps are repeated
+   * once. Returns the repairs that failed.
    */
   async check(carryOut: () => Promise<readonly FailedChange[]>): Promise<readonly FailedChange[]> {
     for (let looks = 1; ; looks++) {
@@ -127,9 +127,9 @@ export class KernelCache {
   }
 
   /**
-   * Refreshes the cached network state with the results of the latest drift check. If the cache
-   * might still be wrong, for example after a failed change, reads the state from the kernel again.
-   * Must be called before each batch of network changes.
+   * Updates the cache with the network state that `check()` last read from the kernel. If the cache
+   * might still be wrong, for example after a failed change, reads the kernel again. Must be called
+   * before each batch of network changes.
    */
   async begin(): Promise<void> {
     const reading = this.#reading
@@ -141,9 +141,8 @@ export class KernelCache {
 
   /**
    * Brings the kernel's networking to the desired state `plan`, and returns the changes that
-   * failed. `live` is the set of running tasks, if known. The leftover interfaces and namespaces of
-   * exited tasks are removed only if `live` is given. Their conntrack entries stay until
-   * `flushRemovedBackends` is called.
+   * failed. If `live` lists the running tasks, the leftover namespaces of all other tasks are
+   * removed. Conntrack entries are not deleted until `flushRemovedBackends` is called.
    */
   async applyPlan(
     plan: NetworkPlan,
@@ -194,8 +193,8 @@ export class KernelCache {
   }
 
   /**
-   * Reads the kernel's network state. Each call reads the firewall tables of only some of the
-   * tasks, so it takes several calls to cover all tasks.
+   * Reads the host's whole network state from the kernel. The tasks' own firewall rules are read in
+   * rotation, for only some tasks per call.
    */
   async #read(): Promise<Omit<Reading, 'missed'>> {
     const taskIds = [...this.#known.taskTables.keys()].filter(
@@ -249,9 +248,9 @@ export class KernelCache {
   }
 
   /**
-   * Returns true if an interface or namespace that a crash left half configured can be removed now.
-   * Only a task's namespace has to wait: it stays until the task has exited or the namespace is
-   * about to be recreated.
+   * A crash can leave an interface or namespace half configured. Returns true if this leftover can
+   * be removed now. A task's namespace is kept while the task might be running, unless `plan`
+   * recreates it.
    */
   #canRemove(
     part: NetworkChange,
@@ -282,10 +281,9 @@ function withNetworksOf(view: KernelView, link: Omit<TaskLink, 'networks'>): Tas
 }
 
 /**
- * The kernel deletes a macvlan interface when its parent interface disappears. This function drops
- * such interfaces from a task's cached state, because the daemon recreates whatever the cache
- * lacks. An interface is dropped only once its parent is back, because recreating it earlier would
- * fail.
+ * The kernel deletes a macvlan interface when its parent interface disappears. Once the parent is
+ * back, this function drops the deleted interface from the task's cached state, so that the daemon
+ * recreates it. Recreating it without the parent would fail.
  */
 function withoutLost(view: KernelView, link: TaskLink): TaskLink {
   const lost = view.lostLans.get(link.taskId) ?? []
@@ -300,9 +298,9 @@ function withoutLost(view: KernelView, link: TaskLink): TaskLink {
 }
 
 /**
- * Rebuilds a task's list of networks after the task's interface to the host has been removed. That
- * interface held the kernel's only list of the task's macvlan networks, so those networks come from
- * the daemon's cache.
+ * Rebuilds the list of networks for a task that has lost its veth interface on the host. The
+ * kernel's only record of the task's macvlan networks was on that interface, so they come from the
+ * daemon's cache.
  */
 function withBareNetworks(view: KernelView, link: TaskLink): TaskLink {
   const { networks } = withNetworksOf(view, link)

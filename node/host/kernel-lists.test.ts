@@ -1,4 +1,4 @@
-/** Tests that failed or interrupted output of `ip` is never mistaken for a complete list. */
+/** Checks that the output of a failed `ip` command is never mistaken for a complete list. */
 import { expect, test } from 'vitest'
 import { readJson } from './kernel-lists.ts'
 

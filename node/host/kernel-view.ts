@@ -2,9 +2,9 @@
  * Reads the host's network state from the kernel: interfaces, routes, and the namespaces of tasks
  * and overlay networks. It parses the JSON output of `ip`, `bridge` and `nft`, and changes nothing.
  *
- * The last step in setting up an interface or namespace is to set an interface alias
- * (`agent/network/commands.ts`, `segment-commands.ts`). A missing alias therefore means that a
- * crash interrupted the setup.
+ * This file also finds setups that a crash interrupted. It recognizes them by an interface without
+ * an alias, because the daemon sets the alias last (`agent/network/commands.ts`,
+ * `segment-commands.ts`).
  */
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
@@ -46,9 +46,9 @@ const NAMESPACES = '/run/netns'
 const FORWARDING = '/proc/sys/net/ipv4/ip_forward'
 const MTU_DEFAULT = 1_500
 /**
- * The maximum number of concurrent commands that read the kernel's network state. The keeper (the
- * daemon's helper process) runs all commands and has a higher overall limit. The difference leaves
- * room for commands that change the network, so they need not wait for reads.
+ * The maximum number of concurrent commands that read the kernel's network state. This is lower
+ * than the limit on all concurrent host commands, so commands that change the network need not wait
+ * for reads.
  */
 const READERS = 4
 
@@ -65,8 +65,7 @@ type Link = {
   readonly openAddresses: readonly string[]
 }
 /**
- * Runs programs on the host through the keeper, a helper process. A Runner might limit how many
- * programs run at the same time.
+ * Runs programs on the host through the daemon's helper process, possibly with a concurrency limit.
  */
 type Runner = Pick<KeeperClient, 'run'>
 type Route = { readonly destination: string; readonly link: string }
@@ -83,9 +82,8 @@ type FoundSegment = {
 }
 
 /**
- * Returns a command runner that runs at most `READERS` commands at once. It spreads them across
- * that many queues in the keeper (the daemon's helper process). Each queue runs one command at a
- * time.
+ * Returns a command runner that runs at most `READERS` commands at once. To enforce that limit, it
+ * spreads the commands across `READERS` serial queues.
  */
 function newReader(keeper: KeeperClient): Runner {
   let count = 0
@@ -156,8 +154,8 @@ function isTaskLink(hash: string, name: string): boolean {
 }
 
 /**
- * Reads the version of the firewall table in each task's network namespace. Returns the versions by
- * task id, with an empty string for a task that has no table.
+ * Returns the version (a hash of the rules) of the nftables table in each task's network namespace,
+ * by task id. A task without a table gets an empty string.
  */
 export async function readTaskTables(
   client: KeeperClient,
@@ -274,10 +272,9 @@ async function readSegment(
 }
 
 /**
- * Parses an overlay network's neighbor table into a map from IP address to MAC address. The VXLAN
- * device and the bridge each hold a copy of every entry. If the copies differ, the MAC address is
- * returned as an empty string. That never matches the desired state, so the entry is later replaced
- * or removed.
+ * Parses an overlay network's neighbor table into a map from IP address to MAC address. Each
+ * neighbor must have the same entry on the VXLAN device and on the bridge. If it does not, its MAC
+ * address is returned as an empty string, so that the daemon later replaces or removes the entries.
  */
 function readNeighbours(stdout: string): ReadonlyMap<string, string> {
   const entries = parseList(stdout).filter((fields) => fields.has('dst') && fields.has('lladdr'))
@@ -350,8 +347,7 @@ async function listRoutes(keeper: Runner): Promise<readonly Route[]> {
 }
 
 async function findFirewalls(keeper: Runner, hash: string): Promise<FirewallView> {
-  // Ignore errors. If a firewall's program or table is missing, the host simply does not use that
-  // firewall.
+  // Ignore errors. A missing command or nftables table only shows that this firewall is not in use.
   const read = async (...argv: readonly string[]): Promise<string> => {
     try {
       return (await keeper.run(argv)).stdout

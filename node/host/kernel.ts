@@ -136,8 +136,8 @@ async function applyEach<T extends NetworkChange>(
 }
 
 /**
- * Returns the failed network changes. If `cause` is given, it replaces each change's own error.
- * Callers use `cause` to report the root cause: a failure to create the interfaces.
+ * If `cause` is given, replaces the error of each failed network change with it. If creating an
+ * interface fails, configuring it fails too, and the first error is the useful one.
  */
 function withCause(
   failed: readonly FailedChange[],

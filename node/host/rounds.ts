@@ -1,5 +1,5 @@
 /**
- * Rounds coalesces requests to run an async function, and never runs it twice at the same time. All
+ * The class `Rounds` runs an async function on request, but never twice at the same time. All
  * requests that arrive during a run share the next run.
  */
 import { defined } from '../../lib/assert.ts'

@@ -17,8 +17,8 @@ const counter = { counter: { packets: 0, bytes: 0 } }
 const accept = { accept: null }
 
 /**
- * Returns the traffic that a firewall with these rules drops. The firewall's input chain drops
- * everything that no rule accepts.
+ * Returns the kinds of traffic, such as `tunnel`, that a firewall with these rules drops. Its
+ * default policy is to drop.
  */
 function dropped(...rules: readonly (readonly object[])[]): readonly string[] {
   const place = { family: 'ip', table: 'filter' }

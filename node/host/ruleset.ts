@@ -102,9 +102,9 @@ function readMatches(statement: Json): readonly Match[] {
 }
 
 /**
- * Converts the left side of an nftables match, such as `tcp dport` in `tcp dport 80`, to a list of
- * conditions. This example yields two conditions: one on the protocol and one on the port. The
- * caller adds the right side (`80`) to the last condition.
+ * Parses the left side of an nftables match. For `tcp dport 80`, that is `tcp dport`, and the
+ * result is two conditions: "protocol is tcp" and "port is ...". The caller fills in the last
+ * condition's value, here `80`.
  */
 function readKey(left: Json): readonly Match[] {
   const key = KEYS.get(textAt(left, 'meta', 'key') || textAt(left, 'ct', 'key'))

@@ -33,8 +33,8 @@ exec runc "$@"
 
 /**
  * Installs the script that containerd's shim runs instead of runc, and returns its path. Returns
- * undefined if the state directory does not allow execution, runc is missing, or the disk is full.
- * An unchanged script is not rewritten, so that the daemon can start on a full disk.
+ * undefined if the state directory is mounted `noexec`, runc is missing, or the script cannot be
+ * written. An unchanged script is kept, so it works on a full disk too.
  */
 export async function installRuncProgram(
   paths: HostPaths,

@@ -1,8 +1,8 @@
 /**
  * Stores the two network settings that must survive a daemon restart:
  * - The address pool for tasks.
- * - The interfaces that had IP forwarding turned off before tsswarm enabled it. The host must still
- *   not forward packets between them.
+ * - The interfaces on which IP forwarding was off before tsswarm turned it on. Firewall rules keep
+ *   blocking traffic between them.
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -18,11 +18,10 @@ export type StoredNetwork = { readonly pool: string; readonly closedLinks: Close
 type StoreOptions = { readonly kernel: Kernel; readonly stateDirectory: string }
 
 /**
- * Returns this node's existing network settings, including the address pool for tasks. If tasks
- * have interfaces, the pool is derived from their addresses. Otherwise it is loaded from disk.
+ * Returns this node's existing network settings, or undefined if it needs a new address pool for
+ * tasks. The pool is derived from an existing task's IP address, or else loaded from disk.
  *
- * Returns undefined if neither source has a pool. Also returns undefined if, after a reboot, the
- * stored pool overlaps one of the host's routes.
+ * After a reboot, the pool on disk is ignored if it overlaps one of the host's routes.
  */
 export function findStored(options: StoreOptions, view: KernelView): StoredNetwork | undefined {
   const remembered = readStored(options)
@@ -30,9 +29,8 @@ export function findStored(options: StoreOptions, view: KernelView): StoredNetwo
   const pool = link === undefined ? remembered?.pool : poolOf(link.address)
   if (pool === undefined) return undefined
   const known = remembered?.closedLinks ?? NONE_CLOSED
-  // If the host no longer has the tasks' gateway address, the host was rebooted. A reboot also
-  // resets the kernel's IP forwarding settings, so read those settings again instead of using the
-  // stored ones.
+  // If the host no longer has the tasks' gateway address, the host has rebooted. A reboot resets
+  // the IP forwarding settings. In that case, read those settings from the kernel again.
   const isNew = !view.addresses.includes(gatewayOf(pool))
   if (isNew && link === undefined && !isFree(pool, view.routes)) return undefined
   const place = { pool, closedLinks: isNew ? findClosedLinks(view) : known }

@@ -35,9 +35,9 @@ export type NodeRecord = {
    */
   readonly epoch: number
   /**
-   * The epoch (generation number) of the Raft group that replaced this manager's group, or 0 if
-   * there is none. Running `force-new-cluster` on another manager creates such a group. This
-   * manager must then stop using its Raft log.
+   * Running `force-new-cluster` on another manager starts a new Raft group without this manager.
+   * This field is the new group's epoch (generation number), or 0. If it is nonzero, this manager
+   * must not use its Raft log.
    */
   readonly shutOutBy: number
   readonly listenAddr: string
@@ -49,8 +49,8 @@ export type NodeRecord = {
    */
   readonly advertiseLink: string
   /**
-   * The value that the daemon's `advertise-addr` setting had when `init` or `join` overrode it. The
-   * override ends if the user changes the setting. Undefined in records written by version 0.1.0.
+   * The configured `advertise-addr` value that `init` or `join` overrode. The override ends if the
+   * user changes the configured value. Records from version 0.1.0 lack this field.
    */
   readonly overriddenSetting?: string
   /**
@@ -128,8 +128,8 @@ export function saveIdentity(vault: KeyVault, identity: Identity): void {
 }
 
 /**
- * Removes all keys, logs and tasks of the node's former cluster. Also finishes an earlier removal
- * that a crash interrupted.
+ * Removes the keys, Raft logs and task state of the node's former cluster. Also finishes an
+ * interrupted removal.
  */
 export function removeIdentity(stateDirectory: string): void {
   // Remove the file that holds the Raft id before removing the Raft log. If a crash left the id

@@ -20,10 +20,9 @@ import { newStateSeal } from '../io/state-seal.ts'
 export type SecretName = 'node.pem' | 'raft.key' | 'agent.key'
 
 /**
- * The secret whose plaintext file also serves as a marker. A crash while encrypting or decrypting
- * the secrets can leave both forms on disk. The plaintext form is valid if the marker exists, and
- * the encrypted form otherwise. So the marker is written last when decrypting, and removed first
- * when encrypting.
+ * A crash can leave the node's keys on disk in both plaintext and encrypted form. This file decides
+ * which form is valid: the plaintext if the file exists, and the encrypted form otherwise. So this
+ * file is written last when decrypting, and removed first when encrypting.
  */
 const MARKER_SECRET: SecretName = 'node.pem'
 const NAMES: readonly SecretName[] = [MARKER_SECRET, 'raft.key', 'agent.key']
@@ -56,14 +55,14 @@ export class KeyVault {
   }
 
   /**
-   * Decrypts the secrets into memory. The files on disk stay encrypted. Returns false if the key is
-   * wrong.
+   * Decrypts the node's keys into memory only. Returns false if `key` is not the swarm's unlock
+   * key.
    */
   unlock(key: Uint8Array): boolean {
     const secrets = openSecrets(readFileSync(this.#path(LOCKED_FILE)), key)
     if (secrets === undefined) return false
     this.#lock = { key, secrets }
-    // Remove any plaintext files left behind by a crash while the secrets were being encrypted.
+    // A crash during encryption can leave plaintext key files behind. Remove them.
     this.#removeFiles()
     return true
   }

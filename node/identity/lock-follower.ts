@@ -20,8 +20,8 @@ export type LockFollowerOptions = {
 export class LockFollower {
   readonly #options: LockFollowerOptions
   /**
-   * This node's manager, from which the autolock setting is read. Undefined until the manager has
-   * caught up with the cluster's current state.
+   * The manager running on this node, which supplies the autolock setting. Undefined until it has
+   * caught up with the leader.
    */
   #followed: ManagerRole | undefined
 
@@ -30,9 +30,9 @@ export class LockFollower {
   }
 
   /**
-   * Starts applying the cluster's autolock setting to this node. Repeated calls do nothing. The
-   * setting on disk might be stale, so this method first waits for the local manager to catch up
-   * with the leader. Throws if there is no leader. The caller must then retry later.
+   * Starts applying the cluster's autolock setting to this node. The setting on disk might be
+   * stale, so this method first waits for the local manager to catch up. Throws if there is no
+   * leader, and the caller must then retry. After one success, further calls do nothing.
    */
   async begin(role: ManagerRole): Promise<void> {
     if (role === this.#followed) return
@@ -43,8 +43,8 @@ export class LockFollower {
   }
 
   /**
-   * Encrypts this node's keys on disk if the cluster state in `view` has autolock enabled.
-   * Otherwise stores them unencrypted. Does nothing until `begin()` has succeeded.
+   * Encrypts this node's keys on disk if `view` has autolock enabled, and otherwise decrypts them.
+   * Does nothing until this manager has caught up with the leader.
    */
   follow(view: View): void {
     const { vault, log, manager } = this.#options

@@ -51,8 +51,8 @@ async function identityOf(
 type Read = (request: ImagePartRequest) => AsyncIterable<ImagePartEvent>
 
 /**
- * Starts the sending node `w1`. The fake manager says that only node `w2` has a task, and that this
- * task uses the image `shop:7`.
+ * Starts node `w1`, which serves images. The fake manager lets only node `w2` download, and only
+ * the image `shop:7`.
  */
 async function serve(read: Read): Promise<void> {
   const server = new ImageServer({
@@ -111,9 +111,8 @@ async function withReader<T>(
   )
   await listener.listen()
   const reader = new ImageReader({
-    // Make the reading node trust the swarm's root certificate, which signed the fake manager's
-    // certificate. This is needed because some tests give the node an identity from a different
-    // root.
+    // The node that downloads the image must trust the fake manager. So give it the swarm's root
+    // CA, even in tests where another CA issued the node's own certificate.
     identity: () => ({ ...identity, rootPem: root.certificatePem }),
     listManagers: () => [`${HOST}:${MANAGER_PORT}`],
     log: silentLog,

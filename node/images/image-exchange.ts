@@ -64,16 +64,16 @@ export class ImageExchange {
   }
 
   /**
-   * Opens the port on which a worker serves images to other nodes. Does nothing if the port is
-   * already open. Also does nothing on a manager, whose cluster port has the same port number.
+   * Opens the port on which a worker serves images to other nodes, unless it is already open. Does
+   * nothing on a manager, which serves images through its main listener on that port.
    */
   open(): Promise<void> {
     return this.#port.open()
   }
 
   /**
-   * Closes the port on which this worker serves images. A node that becomes a manager needs that
-   * port number for its cluster port. The port stays closed until `reclaimPort` is called.
+   * Stops serving images on the worker's own listener until `reclaimPort` is called. Call this on
+   * promotion, because the manager's listener needs the same port.
    */
   yieldPort(): Promise<void> {
     return this.#port.yield()
@@ -89,7 +89,7 @@ export class ImageExchange {
 
   async close(): Promise<void> {
     this.#options.sharing.connect(undefined)
-    // `yield()` closes the port and keeps it closed, even if `open()` is called later.
+    // `yield()` closes the image-sharing port and makes it ignore `open()` calls.
     await this.#port.yield()
   }
 }

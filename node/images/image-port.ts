@@ -31,8 +31,8 @@ export class ImagePort {
   #listener: Listener | undefined
   #retryAtMs = 0
   /**
-   * Whether the port for serving images to other nodes must stay closed. A manager keeps this port
-   * closed, because it serves images on its cluster port instead.
+   * Whether the worker's listener for serving images must stay closed. True on a manager, whose
+   * main listener uses the same port and also serves images.
    */
   #isYielded = false
 
@@ -70,8 +70,8 @@ export class ImagePort {
   }
 
   /**
-   * Stops listening, because a node that becomes a manager needs this port number for its cluster
-   * port. The listener stays closed until `reclaim` is called.
+   * Closes the listener that serves images, until `reclaim` is called. On promotion, this frees the
+   * port for the manager's listener.
    */
   async yield(): Promise<void> {
     this.#isYielded = true

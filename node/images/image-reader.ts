@@ -31,7 +31,7 @@ export type ImageReaderOptions = {
 type Timeouts = {
   /** How long to wait for the peer's first message. */
   readonly answerMs: number
-  /** The timeout for each further message from the node that is sending the image. */
+  /** How long to wait for each message from the sending node after its first one. */
   readonly silenceMs: number
   /**
    * The peer may still be downloading the image itself. This node waits for it, but gives up if the
@@ -49,9 +49,9 @@ const FIND_MS = 5_000
 const WINDOW_BYTES: number = 4 * 1024 * 1024
 const KEEPALIVE_MS = 10_000
 /**
- * How long to avoid fetching images from a node that was found to be unreachable. A firewall might
- * block the node's port permanently, and every pull would then wait for a timeout. The node is
- * still tried if the registry also fails.
+ * How long an unreachable node is skipped as a source of images. Without this, every pull would
+ * wait for a timeout if a firewall blocks that node. A skipped node is still tried if pulling from
+ * the registry fails.
  */
 const AVOID_MS = 300_000
 

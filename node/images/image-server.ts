@@ -32,8 +32,8 @@ export type ImageServerOptions = {
  */
 const TRANSFERS_MAX = 12
 /**
- * How long a manager's permission for an image transfer is cached, in milliseconds. An image is
- * requested in several parts, and the cache avoids asking the manager for each one.
+ * The manager must approve each image transfer. An image is requested in several parts, so the
+ * manager's answer is cached for this many milliseconds.
  */
 const PERMISSION_TTL_MS = 10_000
 const PERMISSIONS_MAX = 1_000

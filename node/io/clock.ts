@@ -21,8 +21,8 @@ export const systemClock: Clock = {
 }
 
 /**
- * How long the uptime is cached. Reading it takes 0.08 ms, and a busy loop needs it thousands of
- * times a second.
+ * How long the host's uptime is cached. A read takes 0.08 ms, and a busy agent needs thousands per
+ * second.
  */
 const BOOT_READ_MS = 50
 

@@ -38,8 +38,8 @@ afterEach(() => {
 })
 
 /**
- * Starts a server that answers every request with this text. It has a manager's certificate and
- * listens on loopback.
+ * Starts a loopback server with a manager's certificate. The callback `answer` supplies each
+ * response.
  */
 async function serve(answer: () => Promise<string>): Promise<string> {
   const request = await signer.createRequest()

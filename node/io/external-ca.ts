@@ -1,7 +1,7 @@
 /**
- * Implements `ExternalSigner`, which has an external certificate authority sign certificates using
- * the CFSSL protocol, as Docker Swarm does. Requests use mutual TLS with this manager's
- * certificate. Signed certificates are verified before use.
+ * Implements `ExternalSigner`, which sends signing requests to an external certificate authority.
+ * Like Docker Swarm, it uses the CFSSL protocol, over mutual TLS with this manager's certificate.
+ * Signed certificates are verified before use.
  */
 import { request } from 'node:https'
 import { SwarmError } from '../../lib/errors.ts'

@@ -1,10 +1,10 @@
 /**
- * Admission control for a TLS port. It keeps idle connections and unfinished handshakes from
- * locking out the cluster's nodes. `tls-gate.ts` handles the sockets and TLS.
+ * Admission control for a TLS port. Without it, idle connections and unfinished handshakes could
+ * lock out the cluster's nodes. `tls-gate.ts` handles the sockets and TLS.
  *
  * A new connection passes through three stages: silent (no ClientHello yet), waiting for a
- * handshake slot (a *turn*), and handshaking. When a stage is full, the oldest connection from the
- * busiest client address is closed.
+ * handshake slot, and handshaking. When a stage is full, the oldest connection from the busiest
+ * client address is closed.
  *
  * Half of the handshake slots are reserved for the cluster's nodes, which are recognized by the
  * server name (SNI) that they send.
@@ -22,8 +22,8 @@ const HANDSHAKE_MS = 5_000
 const SILENT_MAX = 1_024
 const WAITING_MAX = 4_096
 /**
- * The maximum number of unfinished TLS handshakes. Slow handshakes keep running but stop counting
- * toward the concurrency limit `HANDSHAKE_SLOTS_MAX`, so this number is higher.
+ * The maximum number of unfinished TLS handshakes, including slow ones. In contrast,
+ * `HANDSHAKE_SLOTS_MAX` limits only the handshakes that started recently.
  */
 const HANDSHAKES_MAX = 512
 /**
@@ -76,8 +76,8 @@ export class HandshakeQueue<T> {
   }
 
   /**
-   * Registers a new connection. If too many connections have sent nothing yet, some are evicted.
-   * The result lists the evicted connections in `given`, and the caller must close them.
+   * Registers a new connection. If too many connections have sent nothing yet, one is evicted. The
+   * caller must close the evicted connection, which is returned in `given`.
    */
   add(connection: T, from: string, nowMs: number): { arrival: Arrival<T>; given: Arrival<T>[] } {
     const arrival: Arrival<T> = {
@@ -126,12 +126,11 @@ export class HandshakeQueue<T> {
   }
 
   /**
-   * Stops counting slow TLS handshakes toward the concurrency limit, so that other connections can
-   * proceed. Returns the connections that have timed out, which the caller must close. A connection
-   * times out if it:
-   * - sends nothing,
-   * - waits too long in the handshake queue, or
-   * - does not finish its handshake in time.
+   * Stops counting slow TLS handshakes toward the concurrency limit. Also returns the connections
+   * that have timed out, which the caller must close. There is a timeout for:
+   * - sending the ClientHello
+   * - waiting in the handshake queue
+   * - finishing the handshake
    */
   expire(nowMs: number): Arrival<T>[] {
     for (const arrival of this.#slotHolders) {

@@ -1,6 +1,6 @@
 /**
- * Tests CA rotation to root certificates that users create with openssl. Each certificate must
- * either work on all nodes or be refused before the rotation starts.
+ * Tests CA rotation to root certificates that users made with openssl. Each certificate must work
+ * on all nodes or be refused before the rotation starts.
  */
 import { beforeAll, expect, test } from 'vitest'
 import type { KeyAndCertificate } from '../../manager/ca/signer.ts'

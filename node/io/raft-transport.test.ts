@@ -43,8 +43,8 @@ class End {
   /** Whether this manager accepts other managers that are not in its list of members. */
   isAdmitting = true
   /**
-   * The epochs (generation numbers) that the transport has reported through `onShutOut`. A report
-   * means that a Raft group with that epoch has replaced this manager's group.
+   * The epochs reported through `onShutOut`. Each `force-new-cluster` raises the cluster's epoch. A
+   * report means that the cluster went on without this manager.
    */
   readonly epochs: number[] = []
   readonly transport: RaftTransport

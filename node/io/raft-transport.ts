@@ -33,8 +33,8 @@ const PING_MS = 500
 const PEER_TIMEOUT_MS = 2_000
 const HELLO_BYTES_MAX = 1_024
 /**
- * Only a limited number of TLS handshakes run at once. After this time, a slow handshake no longer
- * counts toward that limit. The time is short, because the latency between managers is low.
+ * The time after which a slow TLS handshake stops counting toward the limit on concurrent
+ * handshakes. The value is small, because the latency between managers is low.
  */
 const HANDSHAKE_SLOT_MS = 250
 /** The TLS server name (SNI) that managers request. Every manager's certificate contains it. */
@@ -127,8 +127,8 @@ export class RaftTransport {
   #removed = new Set<number>()
   /**
    * The deny list of former managers. It maps each node id to the expiry time of the node's last
-   * known certificate, in milliseconds. A newer certificate is accepted, because the node might
-   * have been promoted again.
+   * known certificate, in milliseconds. Certificates that expire later are accepted, so the node
+   * can be promoted again.
    */
   #denyList = new Map<string, number>()
   /** Incoming connections from other managers, oldest first. */
@@ -243,8 +243,8 @@ export class RaftTransport {
     }
     for (const [to, list] of frames) {
       const peer = this.#peers.get(to)
-      // A new member does not know the other managers' addresses until it receives its first
-      // snapshot. Until then, it replies on the incoming connection.
+      // Messages normally use an outgoing connection. A new member knows no addresses until its
+      // first snapshot, so it replies on the incoming one.
       const socket = peer?.isReady ? peer.socket : this.#replySockets.get(to)
       if (socket === undefined || socket.writableLength > QUEUE_BYTES_MAX) {
         this.#config.onUnreachable(to)
@@ -390,8 +390,8 @@ export class RaftTransport {
   }
 
   /**
-   * Decides whether to accept messages from a manager that might not be a member of the Raft group.
-   * Returns the reason for refusing them, or undefined to accept them.
+   * Returns why a sender is refused, or undefined to accept it. Members of the Raft group are
+   * accepted. Others are accepted only while the leader is unknown.
    */
   #unknownRefusal(raftId: number): string | undefined {
     if (this.#nodeOf.has(raftId) || this.#config.admits(raftId)) return undefined
@@ -488,8 +488,8 @@ export class RaftTransport {
     if (kind !== KIND.snapshot) this.#replySockets.set(from, socket)
     if (kind === KIND.ping) socket.write(frameOf(KIND.pong, NO_BODY))
     if (kind !== KIND.message && kind !== KIND.snapshot) return
-    // While this manager knows no leader, it accepts unknown senders, because one of them might be
-    // the leader. A leader can be found at any time, so check the sender again for every message.
+    // An unknown sender might be the leader, so it is accepted while this manager knows no leader.
+    // That can change at any time, so decide again for every message.
     if (this.#unknownRefusal(from) === undefined) this.#deliver(socket, from, body)
     else socket.destroy()
   }

@@ -104,9 +104,9 @@ function isOwnIssuer(root: x509.X509Certificate): boolean {
 }
 
 /**
- * Removes the authority key identifier from a root certificate, and signs the certificate again.
- * OpenSSL rejects a root whose authority key identifier differs from its subject key identifier.
- * `openssl req -x509 -addext subjectKeyIdentifier=…` produces such certificates.
+ * Returns a re-signed copy of a root certificate without its authority key identifier. OpenSSL
+ * rejects a root if that identifier differs from the subject key identifier. Users can cause this
+ * mismatch with `openssl req -x509 -addext subjectKeyIdentifier=…`.
  */
 async function reissueRoot({
   certificatePem,

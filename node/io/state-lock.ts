@@ -20,8 +20,8 @@ export async function lockStateDirectory(directory: string): Promise<void> {
     server.once('error', reject)
     server.listen(path, resolve)
   })
-  // The listening socket is the state directory lock. It emits an error if it runs out of file
-  // descriptors while accepting a connection. The lock is still held, so ignore the error.
+  // The server emits an error if it runs out of file descriptors while accepting a connection.
+  // Ignore the error: the server keeps listening, so the directory stays locked.
   server.on('error', () => undefined)
   server.unref()
 }

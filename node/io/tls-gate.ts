@@ -19,8 +19,8 @@ const RECORD_HEADER_BYTES = 5
 const RECORD_BYTES_MAX = 16 * 1024
 const HANDSHAKE_RECORD = 22
 /**
- * The minimum time between two log messages about closed connections. Each message summarises all
- * connections that were closed since the last one.
+ * The minimum time between two warnings about connections that were dropped before they completed a
+ * TLS handshake.
  */
 const REPORT_MS = 60_000
 const HTTP_REQUEST = /^[A-Z]{3,10} [/*]/
@@ -222,9 +222,8 @@ function checkHello(heard: Buffer): 'partial' | 'whole' | 'refused' {
   if (heard[0] !== HANDSHAKE_RECORD) return 'refused'
   if (heard.length < RECORD_HEADER_BYTES) return 'partial'
   const length = heard.readUInt16BE(3)
-  // After its ClientHello, a TLS client sends nothing until it gets an answer. If more data has
-  // arrived than the longest possible ClientHello, the client speaks another protocol and is
-  // refused.
+  // After its ClientHello, a TLS client sends nothing until it gets an answer. So data that exceeds
+  // the maximum size of a ClientHello cannot be TLS. Refuse such a client.
   if (length > RECORD_BYTES_MAX || heard.length > RECORD_HEADER_BYTES + RECORD_BYTES_MAX)
     return 'refused'
   return heard.length >= RECORD_HEADER_BYTES + length ? 'whole' : 'partial'

@@ -32,9 +32,9 @@ export class ApiRelay {
   #target = ''
 
   /**
-   * `path` is the relay socket, which containers mount to reach the daemon's API. A file next to
-   * the relay socket stores the path of the daemon's own socket. That lets the relay resume after
-   * this process restarts.
+   * Containers mount the socket at `path`, and this class forwards their connections to the
+   * daemon's API. The API's address is saved next to `path`, so forwarding can resume after a
+   * restart.
    */
   constructor(path: string, log: Log) {
     this.#path = path
@@ -42,8 +42,8 @@ export class ApiRelay {
   }
 
   /**
-   * Reopens the API relay socket after this process has restarted. This creates a new socket file,
-   * so containers that mounted the old one must be restarted before they can connect again.
+   * Recreates the socket through which containers reach the daemon's API, after the helper process
+   * restarts. Containers that mounted the old socket need a restart to connect again.
    */
   async reopen(): Promise<void> {
     if (existsSync(this.#targetFile)) await this.open(readFileSync(this.#targetFile, 'utf8'))

@@ -54,7 +54,7 @@ export class Containerd {
     this.#logTimer = setInterval(() => this.#rotateLog(), LOG_CHECK_MS)
   }
 
-  /** Whether containerd has been started on this host, possibly by a previous keeper. */
+  /** Whether containerd was started on this host, possibly by an earlier process. */
   isWanted(): boolean {
     return existsSync(this.#pidFile())
   }
@@ -115,9 +115,9 @@ export class Containerd {
   }
 
   /**
-   * Keeps an idle connection to containerd open, to notice crashes. When the connection closes,
-   * tries to reconnect, because containerd also closes idle connections on its own. If reconnecting
-   * fails, restarts containerd.
+   * Keeps an idle connection to containerd open, to notice crashes. A closed connection does not
+   * prove a crash, because containerd also closes idle ones. So containerd is restarted only if
+   * reconnecting fails.
    */
   #watchForCrash(socket: Socket): void {
     this.#watch = socket

@@ -11,16 +11,16 @@ import { createSocket, type Socket } from 'node:dgram'
  * clients are dropped.
  */
 const CLIENTS_MAX = 1_024
-/** The idle timeout of a UDP client. It matches the kernel's nf_conntrack_udp_timeout_stream. */
+/** How long the proxy remembers an idle UDP client. Matches nf_conntrack_udp_timeout_stream. */
 const IDLE_MS = 120_000
 
 type Target = { readonly host: string; readonly port: number }
 type Client = { readonly socket: Socket; readonly timer: NodeJS.Timeout; target: Target }
 
 /**
- * Forwards each datagram that arrives on the socket to the task that `choose` returns. `choose`
- * receives the address of the task that got the same client's previous datagram, if there was one.
- * Returns a function that stops forwarding.
+ * Forwards each UDP datagram that arrives on the socket to the task that the callback `choose`
+ * returns. For a known sender, `choose` receives the address of the task chosen last time. Returns
+ * a function that stops forwarding.
  */
 export function proxyDatagrams(
   outside: Socket,

@@ -73,7 +73,7 @@ export class HeldPort {
     this.#listeners.clear()
   }
 
-  /** Listens on exactly these addresses. Changes nothing if one of them is unavailable. */
+  /** Listens on these addresses and closes other listeners. A failure changes nothing. */
   async #listenOnAll(port: HostPort, addresses: readonly string[]): Promise<void> {
     const added = new Map<string, Listener>()
     let publishedPort = port.publishedPort || this.#port.publishedPort
@@ -119,15 +119,14 @@ export class HeldPort {
   }
 
   /**
-   * Proxies a client by connecting to one of the tasks behind the published port. Returns undefined
-   * if there is no task. Also returns undefined if the task must see the address of a remote
-   * client, which proxying would hide.
+   * Opens and returns a connection to a task behind the published port, to proxy a client. Returns
+   * undefined if there is no task, or if the client is remote and the task must see its address.
    */
   #connectBackend(socket: Socket): Socket | undefined {
     const { preserveSource, targetPort } = this.#port
-    // With `preserveSource`, the task must see the client's address, which this proxy would hide.
-    // So proxy only clients on this host, which are recognized by equal source and destination
-    // addresses. Remote IPv4 clients are unaffected, because they bypass the proxy.
+    // With `preserveSource`, the task must see a remote client's address, which this proxy would
+    // hide. So refuse remote IPv6 clients (remote IPv4 clients bypass the proxy). A client counts
+    // as local if both ends of the socket have the same IP.
     if (preserveSource && socket.remoteAddress !== socket.localAddress) return undefined
     const host = this.#backends[this.#count++ % this.#backends.length]
     if (host === undefined) return undefined

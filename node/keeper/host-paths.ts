@@ -88,9 +88,9 @@ export function openHostPaths(stateDirectory: string, runDirectory?: string): Ho
 }
 
 /**
- * Returns a short hash of the state directory's real path (32-bit FNV-1a). It only has to prevent
- * accidental collisions, not attacks. It is written by hand, because a checksum library's lookup
- * tables would add noticeably to the keeper's memory.
+ * Returns a short hash of the state directory's real path (32-bit FNV-1a). The hash only has to
+ * prevent accidental collisions, not attacks. No checksum library is used, because its lookup
+ * tables would take noticeable memory.
  */
 function newHostHash(realPath: string): string {
   let hash = 0x811c9dc5

@@ -1,12 +1,13 @@
 /**
  * IdleWatch decides when the keeper (the daemon's helper process) can shut down. The keeper never
- * exits while a task's container or process is running. It cannot see the containers of an external
- * containerd, so they count as running while their output pipes exist.
+ * exits while a task is running. A container in an external containerd counts as running while its
+ * output pipes exist.
  *
- * When nothing is running, the keeper exits in two cases:
- * - The state directory was deleted.
- * - No daemon has been connected for a minute, no exit code is waiting to be read, and the keeper
- *   has no published port open.
+ * When no task is running, the keeper exits if the state directory was deleted. The keeper also
+ * exits if all of these are true:
+ * - No daemon has been connected for a minute.
+ * - No exit code is waiting to be read.
+ * - No published port is open.
  */
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -20,15 +21,15 @@ const CHECK_INTERVAL_MS = 5_000
 const IDLE_MS = 60_000
 
 /**
- * The reason why the keeper is no longer needed. `abandoned` means that the state directory was
- * deleted, so the keeper's own files can be deleted too.
+ * Why the keeper (this helper process) exits. `abandoned` means that the node's state directory is
+ * gone. The keeper then deletes its run files too.
  */
 export type ExitReason = 'idle' | 'abandoned'
 
 export type IdleWatchOptions = {
   readonly paths: HostPaths
   readonly isConnected: () => boolean
-  /** Returns whether any task is running as a plain process under this keeper. */
+  /** Returns whether any task is running as a process without a container. */
   readonly hasProcess: () => boolean
   readonly hasPort: () => boolean
   /** Returns whether this keeper manages its own containerd rather than using an external one. */
@@ -73,8 +74,8 @@ export class IdleWatch {
     const hasForeignPipe = !hasContainerd() && listNames(paths.pipeDirectory).length > 0
     if (hasProcess() || hasForeignPipe || bundles.some(isRunning)) return undefined
     const inode = findInode(paths.stateDirectory)
-    // A different inode means that the state directory was deleted and created again for a new
-    // node. That node's daemon starts its own keeper, so this one is no longer needed.
+    // If the state directory's inode has changed, the directory was recreated for a new node. The
+    // new node starts its own keeper, so this keeper is no longer needed.
     const isReplaced = inode !== undefined && inode !== this.#stateInode
     if (isReplaced || (inode === undefined && !isConnected())) return 'abandoned'
     const isIdle = nowMs - this.#connectedMs >= IDLE_MS

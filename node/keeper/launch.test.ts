@@ -18,8 +18,8 @@ beforeEach(() => {
 afterEach(() => rmSync(folder, { recursive: true }))
 
 /**
- * Runs the keeper's supervisor script on a program that exits with `status` on every run except the
- * last. Returns the start time of each run.
+ * Runs the supervisor script until a program has started `starts` times. Each earlier run exits
+ * with `status`. Returns the start times.
  */
 function supervise(status: number, starts: number): readonly number[] {
   const times = join(folder, 'times')

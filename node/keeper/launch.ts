@@ -24,13 +24,12 @@ export const LOCKED_STATUS = 75
  * The shell script that supervises the keeper, the helper process that collects container output.
  * The script restarts a crash-looping keeper at most once a second.
  *
- * `flock -F` locks the state directory and then execs the keeper, so the keeper holds the lock. Its
- * child processes do not inherit the lock. If flock is unavailable, a keeper exits when another one
- * is already listening on the socket.
+ * `flock -F` locks the state directory and execs the keeper. The keeper's children do not inherit
+ * the lock. If flock is not installed, a second keeper exits on finding the socket in use.
  *
- * A keeper crash loses any output that has been read but not yet saved. To save output without
- * being preempted, the keeper's main thread gets real-time priority when run as root. A nice value
- * is not enough, because it has no effect across Unix sessions or cgroups (`docs/keeper.md`).
+ * A keeper crash loses output that was read but not yet saved. To save output quickly, the keeper's
+ * main thread gets real-time priority if it runs as root. A nice value is not enough, because it
+ * has no effect across Unix sessions or cgroups (`docs/keeper.md`).
  */
 export const SUPERVISOR: string = `
 ulimit -n "$(ulimit -Hn)" 2>/dev/null
@@ -63,15 +62,13 @@ done
 const NODE_FLAGS = ['--max-semi-space-size=1', '--max-old-space-size=96', '--v8-pool-size=1']
 
 /**
- * Node.js flags that turn off the JIT compiler and the startup snapshot. This saves memory in the
- * keeper but costs more CPU time for logs (`docs/keeper.md`). They apply only to release builds,
- * because running TypeScript directly needs the JIT compiler.
+ * Node.js flags that turn off the JIT compiler and the startup snapshot. The flags save memory, but
+ * log collection uses more CPU (`docs/keeper.md`). Only release builds use the flags, because
+ * running TypeScript directly needs the JIT compiler.
  */
 const STRIPPED_FLAGS = ['--jitless', '--no-node-snapshot']
 
-/**
- * Environment variables that reduce the keeper's memory: one `malloc` arena and two helper threads.
- */
+/** To save memory, these variables limit the keeper to one `malloc` arena and two libuv threads. */
 export const KEEPER_ENVIRONMENT: Readonly<Record<string, string>> = {
   MALLOC_ARENA_MAX: '1',
   UV_THREADPOOL_SIZE: '2',

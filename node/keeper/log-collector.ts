@@ -52,13 +52,11 @@ import {
 import { type CommandResult, readLogLimits } from './protocol.ts'
 
 /**
- * The pause between reads of a container's output pipe. Small writes accumulate during the pause,
- * so the pipe is read 50 times a second rather than once per write. For a busy container the pause
- * is shortened, because a full pipe would block the container.
+ * The pause between reads of a container's output pipe. The pause lets small writes accumulate. A
+ * busy container gets a shorter pause, because a full pipe would block the container.
  *
- * Even a shortened pause lasts at least as long as the previous read took. This limits log
- * collection to half a CPU, which matters because this process runs at real-time priority
- * (`launch.ts`).
+ * This process runs at real-time priority (`launch.ts`), so it must not monopolize a CPU. Every
+ * pause therefore lasts at least as long as the previous read took.
  */
 const PAUSE_MS = 20
 const BUSY_PAUSE_MS = 1
@@ -69,8 +67,8 @@ const BUSY_PAUSE_MS = 1
 const LARGE_READ_BYTES: number = LOG_PIECE_BYTES / 2
 const SMALL_READ_BYTES: number = LOG_PIECE_BYTES / 16
 /**
- * The maximum number of consecutive reads from one pipe before moving on to the next. The collector
- * waits `REFILL_MS` between them, so that the container can refill the pipe.
+ * The maximum number of consecutive reads from one pipe. Between two such reads, the collector
+ * waits `REFILL_MS`, so that the container can refill the pipe.
  */
 const READS_MAX = 8
 const REFILL_MS = 0.2
@@ -114,9 +112,8 @@ type TaskLog = {
   /** Whether the last write to the log file failed. Consecutive failures are logged only once. */
   isFailing: boolean
   /**
-   * True if the task's log file could not be opened, so that `/dev/null` stands in for it. The
-   * stored file number and offset still describe the log on disk. Each write first tries to open a
-   * new log file.
+   * True if the task's log file could not be opened. While the flag is set, `file` refers to
+   * `/dev/null`, and each write first tries to open a new log file.
    */
   isClosed: boolean
 }
@@ -125,10 +122,7 @@ type Pipe = {
   readonly stream: LogStream
   readonly file: number
   readonly socket: Socket
-  /**
-   * The pause between reads of this pipe, and how much of the current pause remains, in
-   * milliseconds.
-   */
+  /** The pause between reads of this pipe lasts `restMs`, of which `leftMs` remain. */
   restMs: number
   leftMs: number
   /**
@@ -143,8 +137,8 @@ export class LogCollector {
   readonly #tasks: Map<string, TaskLog> = new Map()
   readonly #journal: LogJournal
   /**
-   * The container output pipes that are pausing between two reads, so that small writes can
-   * accumulate. Each pipe's `leftMs` field is the rest of its pause.
+   * The pipes that the collector will read again after a pause. The pause lets a container's small
+   * writes accumulate.
    */
   #paused: { readonly task: TaskLog; readonly pipe: Pipe }[] = []
   #hasEnded = false
@@ -232,9 +226,8 @@ export class LogCollector {
   }
 
   /**
-   * Saves dummy container output, so that V8 compiles the code for saving in advance. Otherwise V8
-   * would compile it between reading the first real output and saving it. A crash during that delay
-   * would lose the output.
+   * Runs dummy data through the code that saves container output, so that V8 compiles it early.
+   * Otherwise real output would wait in memory during compilation, and a crash could lose it.
    */
   #warmUp(): void {
     const file = openSync('/dev/null', constants.O_RDWR)
@@ -278,9 +271,8 @@ export class LogCollector {
   }
 
   /**
-   * Opens a task's pipes and log file. If the log file cannot be opened, the caller retries with
-   * the parameter `nowhere` set to a descriptor for /dev/null. That descriptor replaces the log
-   * file, so that the pipes are still drained.
+   * Opens a task's pipes and log file. Throws on failure. `nowhere` is an optional descriptor for
+   * /dev/null that replaces the log file, so that the pipes can be drained even without a log.
    */
   #open(taskId: string, nowhere?: number): void {
     const directory = join(this.#options.logDirectory, taskId)
@@ -334,9 +326,9 @@ export class LogCollector {
   /**
    * Schedules the next read of a container's output pipe, after a short pause.
    *
-   * That read uses the file descriptor directly, because `net.Socket` takes four times as long to
-   * get the output saved. Speed matters because a crash loses any unsaved output. The socket is
-   * used only to detect new output on an idle pipe.
+   * A crash loses output that was read but not yet saved, so speed matters. The read therefore uses
+   * the file descriptor directly. With a `net.Socket`, output would stay unsaved four times as
+   * long.
    */
   #pause(task: TaskLog, pipe: Pipe, sizeBytes: number): void {
     beginPause(pipe, sizeBytes)
@@ -392,8 +384,8 @@ export class LogCollector {
       const sizeBytes = this.#read(task, pipe)
       sumBytes += sizeBytes
       if (sizeBytes < LOG_PIECE_BYTES) break
-      // Sleep briefly, so that the container can refill its pipe. This blocks the thread on
-      // purpose: a timer takes at least 1 ms, which is too long for a container writing 50 MB/s.
+      // The container is writing fast, so wait briefly for more output. Block the thread, because a
+      // timer takes at least 1 ms. At 50 MB/s, the pipe could fill up in that time.
       Atomics.wait(SLEEP_ARRAY, 0, 0, REFILL_MS)
     }
     return sumBytes
@@ -427,9 +419,8 @@ export class LogCollector {
       this.#journal.put(sizeBytes)
       if (task.isClosed) this.#rotate(task)
       task.offset += writeAll(task.file, task.offset, this.#journal.record(place, sizeBytes))
-      // If the log file is full, rotate it now, while all output is safely stored. At the next
-      // write, new output would be waiting in memory, and a crash during the rotation would lose
-      // it.
+      // Rotate a full log file now, while all output is saved. At the next write, new output would
+      // be waiting in memory, and a crash during the rotation would lose it.
       if (task.offset + RECORD_BYTES_MAX > task.limits.fileBytes) this.#rotate(task)
       task.isFailing = false
     } catch (error) {

@@ -20,8 +20,8 @@ import {
 } from '../../agent/runtime/log-file.ts'
 
 /**
- * The size of the header that precedes the container output in the journal. The header ends with
- * spare bytes, in which `record()` builds a log record's header. This avoids copying the output.
+ * The offset of the container output in the journal's buffer. `record()` writes a log record's
+ * header directly before that offset, so the output does not have to be copied.
  */
 const HEAD_BYTES = 128
 const ID_OFFSET = 34
@@ -57,8 +57,8 @@ export class LogJournal {
    * overwrites the chunk that was saved before a restart, so call `readJournal` first.
    */
   constructor(path: string, options: { readonly bufferBytes: number; readonly wallMs: number }) {
-    // Do not truncate the file. It might hold container output that was saved just before a crash.
-    // That output must survive if this process crashes too before it saves new output.
+    // Do not truncate the journal file. It might hold container output from before a crash. That
+    // output must also survive a second crash during recovery.
     this.#file = openSync(path, constants.O_RDWR | constants.O_CREAT, 0o600)
     this.#number = options.wallMs
     this.#whole = Buffer.allocUnsafeSlow(HEAD_BYTES + options.bufferBytes + NUMBER_BYTES)
@@ -67,9 +67,8 @@ export class LogJournal {
   }
 
   /**
-   * Notes where the next container output belongs in the log file, so that crash recovery can write
-   * it there. The caller must then read the container's pipe and call `put` immediately. A crash
-   * between the read and `put` loses the output.
+   * Records the log file position of the next container output, for crash recovery. The caller must
+   * then read the output and save it with `put` immediately. Only saved output can be recovered.
    */
   begin(place: LogDestination): void {
     this.#number += 1
@@ -112,8 +111,8 @@ export class LogJournal {
 }
 
 /**
- * Returns the stream name (stdout or stderr) and the timestamp of a chunk of output, in log file
- * format. The timestamp is split into whole milliseconds and the nanoseconds beyond them.
+ * Returns the `stream` and timestamp fields of a log record. The timestamp is split into whole
+ * milliseconds and the remaining nanoseconds.
  */
 export function stampOf({ stream, timestampMs }: LogDestination): Omit<LogPiece, 'text'> {
   const wholeMs = Math.floor(timestampMs)
@@ -122,8 +121,8 @@ export function stampOf({ stream, timestampMs }: LogDestination): Omit<LogPiece,
 }
 
 /**
- * Returns the last chunk of container output that was saved to the recovery file at `path` before
- * this process restarted. Returns undefined if the file is missing or the chunk is incomplete.
+ * Reads the journal at `path`, which holds the last chunk of container output for crash recovery.
+ * Returns undefined if the file is missing or the chunk is incomplete.
  */
 export function readJournal(path: string): JournaledPiece | undefined {
   if (!existsSync(path)) return undefined

@@ -38,8 +38,8 @@ const { values } = parseArgs({
   options: {
     'state-dir': { type: 'string' },
     'run-dir': { type: 'string' },
-    // Whether the supervisor script in `launch.ts` started this process. If so, the script is moved
-    // out of the daemon's cgroup together with this process.
+    // Whether the supervisor script in `launch.ts` started this process. If so, `isolateProcess`
+    // also moves the script out of the daemon's cgroup.
     supervised: { type: 'boolean', default: false },
   },
 })
@@ -161,9 +161,8 @@ async function runKeeper(paths: HostPaths): Promise<void> {
     log.info({ why }, 'the keeper is no longer needed and ends')
     server.close()
     await containerd.stop()
-    // This exit is deliberate, but systemd would restart the process after exit status 0.
-    // `LOCKED_STATUS` prevents that restart, so use it when systemd runs this process, even though
-    // no lock is involved.
+    // Under systemd, exit with `LOCKED_STATUS` to prevent a restart. With status 0, systemd would
+    // start the keeper again.
     await end(why === 'abandoned', values.supervised ? 0 : LOCKED_STATUS)
   }
 
@@ -209,8 +208,8 @@ function isolateProcess(paths: HostPaths): void {
   try {
     writeFileSync('/proc/self/oom_score_adj', String(OOM_SCORE_ADJ))
   } catch {
-    // Some containers forbid writing `oom_score_adj`. The keeper then runs without protection from
-    // the OOM killer.
+    // This write can be forbidden if tsswarm itself runs in a container. Continue without OOM
+    // protection.
   }
 }
 

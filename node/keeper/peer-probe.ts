@@ -55,8 +55,8 @@ export class PeerProbe {
     for (const address of addresses)
       if (!this.#sockets.has(address)) this.#sockets.set(address, this.#open(address))
     this.#reachability.setPeers(peers, performance.now())
-    // Adding or removing nodes can change the set of unreachable nodes. The caller reads that set
-    // afterward, so it needs no notification. Mark the new set as already reported.
+    // The caller of `setPeers` reads the new set of unreachable nodes itself. Mark that set as
+    // already reported, to avoid a redundant notification.
     this.#known = this.#reachability.unreachable
     this.#wait()
   }

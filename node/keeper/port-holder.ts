@@ -30,8 +30,8 @@ export class PortHolder {
   }
 
   /**
-   * Reopens the ports that the previous keeper process had open. If another program has taken a
-   * port in the meantime, retries in the background until it is free.
+   * Reopens the ports that were open before this process restarted. If another program has taken a
+   * port, retries in the background until the port is free.
    */
   async reopen(): Promise<void> {
     for (const name of this.#names()) await this.#reopen(name)

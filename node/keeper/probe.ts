@@ -1,8 +1,9 @@
 /**
  * Detects the host's features by trying each one, because a kernel may advertise a feature that
- * does not work. For example, it may mount overlayfs on top of overlayfs but then refuse to create
- * files. The only lasting change to the host is a higher inotify limit. For each missing feature,
- * `node inspect` shows a warning that explains how to get it.
+ * does not work. For example, a nested overlayfs may mount but then refuse to create files. If a
+ * feature is missing, `node inspect` shows a warning with the remedy.
+ *
+ * This module also raises the host's inotify limit. It makes no other lasting change.
  */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -32,10 +32,7 @@ import { replaceFile } from '../io/safe-file.ts'
 import { identityOf, isAlive, type ProcessIdentity } from './process-identity.ts'
 import type { StartProcessRequest } from './protocol.ts'
 
-/**
- * How often to check for the exit of task processes that were started before this process
- * restarted.
- */
+/** How often the keeper polls for the exit of tasks that a previous keeper process started. */
 const CHECK_INTERVAL_MS = 250
 const KILLED_CODE = 137
 
@@ -174,9 +171,8 @@ export class ProcessTable {
    */
   #spawn(request: StartProcessRequest, output: Output): number {
     const { taskId, argv, env, directory } = request
-    // Open the task's output pipes read-write, so that the task itself counts as a reader. A pipe
-    // with no reader rejects writes, so the task could otherwise not write while the keeper is
-    // down.
+    // Open the task's output pipes read-write, so that each pipe always has a reader. Otherwise the
+    // task's writes would fail while the log collector is down.
     const stdout = openSync(output.stdout, fileConstants.O_RDWR)
     const stderr = openSync(output.stderr, fileConstants.O_RDWR)
     try {

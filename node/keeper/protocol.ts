@@ -76,8 +76,8 @@ export type KeeperRequest =
   | { readonly kind: 'end-probe'; readonly taskId: string }
   | { readonly kind: 'list-processes' }
   /**
-   * Shuts down the keeper. Its containerd and the task processes keep running, unless `forget` is
-   * true. With `forget`, the keeper stops them and removes all its data.
+   * Shuts down the keeper (the daemon's helper process). If `forget` is true, also stops containerd
+   * and the task processes, and removes the keeper's data.
    */
   | { readonly kind: 'end'; readonly forget: boolean }
 

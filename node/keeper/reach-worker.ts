@@ -69,8 +69,8 @@ function askOnce(address: string, length: number): Promise<boolean> {
       socket.close()
       resolve(isRefused)
     }
-    // On a busy host, the answer may have arrived although Node.js has not read it yet.
-    // `setImmediate` lets Node.js read it before the packet counts as lost.
+    // On a busy host, the reply to the probe packet may still be unread at the timeout.
+    // `setImmediate` lets Node.js read the reply first.
     const timer = setTimeout(() => setImmediate(() => !isOver && end(false)), ANSWER_MS)
     socket.on('error', (error) => {
       if (systemCodeOf(error) === 'ECONNREFUSED') end(true)

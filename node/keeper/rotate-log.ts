@@ -36,7 +36,7 @@ export type Rotation = {
   readonly path: string
   readonly bytesMax: number
   /**
-   * The process that writes to the file. Undefined if only the caller's own process writes to it.
+   * Another process that writes to the file. Undefined if the calling process is the only writer.
    */
   readonly writer?: ProcessIdentity | undefined
 }
@@ -80,8 +80,8 @@ function isStopped(pid: number): boolean {
   try {
     return readdirSync(`/proc/${pid}/task`).every((thread) => {
       const stat = readFileSync(`/proc/${pid}/task/${thread}/stat`, 'utf8')
-      // In /proc's `stat` file, a thread's state follows its name in parentheses. The name can
-      // itself contain `)`, so look for the last `)` in the file.
+      // In /proc's `stat` file, the format is `(name) state`. The thread's name can itself contain
+      // `)`, so look for the last `)`.
       return 'TtZX'.includes(stat.charAt(stat.lastIndexOf(')') + 2))
     })
   } catch {

@@ -19,8 +19,8 @@ export class ConnectionSender implements LogSender {
   #socket: Socket | undefined
   #openedMs = 0
   /**
-   * The last batch sent to the log server, kept for resending after a connection reset. It stays
-   * empty if the protocol has acknowledgements.
+   * The last batch sent to the log server, kept for resending after a connection reset. Empty if
+   * the protocol has acknowledgements.
    */
   #last: readonly Uint8Array[] = []
   #lost: readonly Uint8Array[] = []

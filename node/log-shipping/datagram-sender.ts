@@ -1,7 +1,7 @@
 /**
- * Sends log lines over UDP, which has no acknowledgements. But if the server's host is up and
- * nothing is listening on the port, the host answers with ICMP "port unreachable". That counts as
- * an error, so the lines are resent later.
+ * Sends log lines over UDP, so lost lines usually go unnoticed. One failure can be detected: if
+ * nothing listens on the port, the server's host answers with ICMP "port unreachable". The whole
+ * batch is then resent later.
  */
 import { createSocket, type Socket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
@@ -11,8 +11,8 @@ import type { LogAddress } from '../../proto/log-target.ts'
 import type { Batch, LogSender } from './log-sender.ts'
 
 /**
- * How long to wait after sending a datagram for an ICMP "port unreachable" error from the log
- * server's host.
+ * The time to wait for an ICMP "port unreachable" error after a batch has been sent to the log
+ * server.
  */
 const REFUSAL_MS = 20
 

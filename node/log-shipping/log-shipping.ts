@@ -78,7 +78,7 @@ export class NodeLogShipping implements LogShipping {
     if (existsSync(join(folder, DRIVER_FILE))) writeFileSync(join(folder, ENDED_FILE), '')
   }
 
-  /** Stops the thread. The next daemon sends the remaining lines. */
+  /** Stops the log shipping thread. Unsent log lines are sent after the daemon restarts. */
   async close(): Promise<void> {
     this.#hasEnded = true
     const thread = this.#thread

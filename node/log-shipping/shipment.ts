@@ -95,8 +95,8 @@ export class Shipment {
     const { signal, sender } = this.#options
     try {
       while (!signal.aborted) {
-        // Check whether the container has exited before reading its log. Doing it the other way
-        // around could miss the last lines.
+        // First check for the container's exit, then read its log. The opposite order could miss
+        // the last lines.
         const isLast = this.#isOver()
         const read = await this.#read()
         if (read !== undefined) await this.#ship(read)
@@ -143,8 +143,7 @@ export class Shipment {
     const start = await findStart(folder, { ...everything, stdout: true, stderr: true, signal })
     if (!(await this.#files.begin(start))) return false
     // The log file that was being sent has been removed, so reading restarts at the oldest
-    // remaining file. No lines from the remaining files have been sent yet, so there are none to
-    // skip.
+    // remaining file. Nothing from that file has been sent yet, so do not skip any lines.
     this.#skipLines = 0
     const first = this.#files.position.index
     this.#save({ index: first, offset: 0, lines: 0 })
@@ -171,9 +170,9 @@ export class Shipment {
   }
 
   /**
-   * Log files can be removed before they are read. This method estimates how many lines such files
-   * held, and records them as dropped. The estimate is the lost bytes divided by the average line
-   * length in `pieces`, the next output that could be read.
+   * Estimates the number of lines in log files that were removed before they were read, and counts
+   * those lines as dropped. The estimate uses the average line length of the output that follows
+   * the gap.
    */
   #noteGap(files: number, { pieces }: ReadPieces): void {
     let [bytes, lines] = [0, 0]

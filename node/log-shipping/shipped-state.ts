@@ -7,9 +7,9 @@ import { join } from 'node:path'
 
 export type ShippedState = {
   /**
-   * `index`, `offset` and `lines` record how far the log has been shipped. To resume, read log file
-   * number `index` from `offset`, and skip `lines` lines. Those lines were sent or dropped after
-   * the offset was last advanced.
+   * The resume position: byte `offset` of log file number `index`. The offset advances only after a
+   * whole chunk of output is done. `lines` counts the lines past the offset that were already sent
+   * or dropped.
    */
   readonly index: number
   readonly offset: number

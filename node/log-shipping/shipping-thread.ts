@@ -1,7 +1,7 @@
 /**
- * The thread that sends container logs to log servers and compresses full log files. It discovers
- * containers by scanning for their log driver files, at startup and whenever the main thread sends
- * the message `look`. It reports errors and dropped lines to the main thread.
+ * The thread that sends container logs to log servers and compresses rotated log files. It finds
+ * containers by scanning the log directory, at startup and whenever the main thread sends the
+ * message `look`. It reports errors and dropped lines to the main thread.
  */
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'

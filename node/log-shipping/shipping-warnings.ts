@@ -45,8 +45,8 @@ export class ShippingWarnings {
   forget(taskId: string): void {
     const known = this.#tasks.get(taskId)
     if (known === undefined) return
-    // Forget the task only if none of its log lines were dropped. Otherwise the warning about the
-    // dropped lines must stay visible for a while.
+    // If the task has dropped log lines, keep its report, so that the node can still warn about
+    // those lines for a while.
     if (known.dropped === 0) this.#tasks.delete(taskId)
     else this.#tasks.set(taskId, { ...known, error: '' })
   }

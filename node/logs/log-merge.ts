@@ -6,7 +6,7 @@
 
 export type Timed = {
   /**
-   * A wall-clock time in whole milliseconds. `timestampNs` adds the fraction of a millisecond, in
+   * The time of a log line: `timestampMs` in whole wall-clock milliseconds, plus `timestampNs`
    * nanoseconds.
    */
   readonly timestampMs: number

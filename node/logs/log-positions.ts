@@ -1,8 +1,8 @@
 /**
  * LogPositions tracks which log lines of each task a client has received. If an agent's stream
  * breaks, the log is requested again from the timestamp of the last received line. Lines up to and
- * including that timestamp are then dropped as duplicates. This is safe because lines with the same
- * timestamp come from a single write by the container, so they arrive together.
+ * including that timestamp are dropped as duplicates. No unseen line is lost, because lines that
+ * share a timestamp come from one write and arrive together.
  */
 import { NEWLINE } from '../../lib/lines.ts'
 import type { LogLine } from '../../proto/gen/logs.ts'
@@ -31,16 +31,15 @@ export class LogPositions {
     const last = this.#known.get(taskId)?.[line.stream]
     if (last === undefined || line.timestampMs > last.timestampMs) return false
     if (line.timestampMs < last.timestampMs || line.timestampNs < last.timestampNs) return true
-    // If this line has the same timestamp as the last received line, treat it as a duplicate only
-    // if it ends with a newline. The agent delays unfinished lines, so the client might not have
-    // received such a line.
+    // A log line with the same timestamp as the client's last line is a duplicate only if it is
+    // complete. The agent holds back unfinished lines, so the client might not have received those.
     const isWhole = line.text.length === 0 || line.text.at(-1) === NEWLINE
     return line.timestampNs === last.timestampNs && isWhole
   }
 
   /**
-   * Returns the wall-clock time from which to resume the task's log, in milliseconds. Returns
-   * undefined if the client has not received any lines of that log.
+   * Returns the wall-clock time, in milliseconds, from which to request a task's log again after a
+   * broken stream. Undefined if no line was received.
    */
   resume(taskId: string): number | undefined {
     const position = this.#tasks.get(taskId)

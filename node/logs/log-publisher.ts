@@ -38,9 +38,8 @@ type Part =
   | { readonly kind: 'end'; readonly taskId: string; readonly error: string }
 
 /**
- * The timestamp of the marker that ends a task's log. Logs are merged by always taking the oldest
- * of the tasks' next items. With timestamp zero, the marker is sent right after its task's last
- * line.
+ * The timestamp of the marker that follows a task's last log line. With zero, the marker never
+ * waits for other tasks' lines when logs are merged.
  */
 const NO_TIME: Timed = { timestampMs: 0, timestampNs: 0 }
 
@@ -96,7 +95,7 @@ export class LogPublisher {
       const sequences = subscription.follow ? logs : [mergeByTime(logs, timeOf)]
       await Promise.all(sequences.map((parts) => publishParts(parts, send)))
       stream.end()
-      // Keeps the stream open until the manager replies to confirm that it has received everything.
+      // Keep the gRPC stream open until the manager confirms that it has received all log lines.
       for await (const _ of stream) break
     } finally {
       channel.close()

@@ -19,8 +19,8 @@ type LineEvent = Extract<LogEvent, { kind: 'line' }>
 
 export class LogReader {
   /**
-   * In `follow` mode, the log lines from all agents go into this one queue. Otherwise it is
-   * undefined, and each agent has its own queue.
+   * The queue that all agents share for their log lines in `follow` mode. In other modes, each
+   * agent has its own queue.
    */
   readonly #common: Queue | undefined
   /** The queue of log lines from each agent, keyed by request id. */

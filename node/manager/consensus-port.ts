@@ -40,9 +40,9 @@ export type ToThread =
   | { readonly kind: 'inputs'; readonly inputs: readonly ConsensusInput[] }
   | { readonly kind: 'identity'; readonly identity: TransportIdentity }
   /**
-   * Blocks Raft connections from former managers. Each pair is a node id and the expiry time of the
-   * node's last known certificate, in milliseconds. A newer certificate is accepted, because the
-   * node might have been promoted again. A time of 0 lifts the block.
+   * Blocks Raft connections from former managers. `nodes` pairs each node id with the expiry time
+   * of its last known certificate, in milliseconds (0 lifts the block). A certificate from a new
+   * promotion expires later and is accepted.
    */
   | { readonly kind: 'bar'; readonly nodes: readonly (readonly [string, number])[] }
   | { readonly kind: 'keys'; readonly keys: DataKeys }

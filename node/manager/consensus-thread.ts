@@ -300,8 +300,8 @@ function close(): void {
 
 /**
  * Calls `work` and terminates the daemon if an assertion fails, because Raft, the log or the
- * cluster state may be corrupt. Normally the main thread performs the exit. If it is blocked, the
- * consensus thread kills the process.
+ * cluster state may be corrupt. The main thread is asked to exit. If it is blocked, the consensus
+ * thread kills the process.
  */
 function guarded(work: () => void): void {
   try {

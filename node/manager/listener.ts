@@ -27,14 +27,13 @@ const GUEST_TIMEOUT_MS = 5_000
 const GUEST_GRACE_MS = 1_000
 const GUEST_BYTES_MAX = 64 * 1024
 /**
- * Only a limited number of TLS handshakes run at once. After this time, a slow handshake no longer
- * counts toward that limit. Otherwise thousands of agents on slow hosts could hold up the queue
- * when they connect at once.
+ * How long a TLS handshake counts toward the limit on concurrent handshakes. Without this timeout,
+ * thousands of agents on slow hosts could use up the limit and keep all other clients waiting.
  */
 const HANDSHAKE_SLOT_MS = 1_000
 /**
- * The TLS server name (SNI) that all managers share. Other managers send it, and so do nodes that
- * are joining the swarm. Agents send the manager's node id instead.
+ * The TLS server name (SNI) that managers and joining nodes send when they connect to a manager.
+ * Agents instead send the node id of the manager that they dial.
  */
 const SERVER_NAME = 'swarm-manager'
 /**
@@ -95,8 +94,8 @@ export class Listener {
       {
         ...this.#context(),
         requestCert: true,
-        // The TLS handshake must accept clients without a certificate, because joining nodes have
-        // none yet. These clients can call only the join methods.
+        // Accept TLS clients that have no certificate, because joining nodes have none yet. These
+        // clients can call only the join methods.
         rejectUnauthorized: false,
         ALPNProtocols: ['h2'],
         sessionTimeout: 1,
@@ -169,9 +168,9 @@ export class Listener {
     const { nodeId } = member.claims
     const ofNode = this.#membersOf.get(nodeId) ?? new Map<TLSSocket, Member>()
     this.#membersOf.set(nodeId, ofNode.set(socket, member))
-    // Close the connection when the node's certificate expires, unless the certificate already
-    // looks expired now. In that case a clock must be wrong, because TLS has just accepted the
-    // certificate. Reconnecting would not help.
+    // Close the connection when the node's certificate expires. TLS has just accepted the
+    // certificate, so if it already looks expired, a clock must be wrong. In that case, keep the
+    // connection open.
     const leftMs = certificate.validToDate.getTime() - Date.now()
     const timer =
       leftMs > 0 ? setTimeout(() => socket.destroy(), Math.min(leftMs, 2 ** 31 - 1)) : undefined

@@ -75,9 +75,9 @@ export class ManagerRole {
   readonly #host: RpcHost
   #port: ConsensusPort | undefined
   /**
-   * The deny list for Raft connections from former managers. It maps each node id to the expiry
-   * time of the node's last known certificate, in milliseconds. A newer certificate is accepted,
-   * because the node might have been promoted again.
+   * The deny list for Raft connections from former managers. It maps each node id to a time in
+   * milliseconds. Only certificates that expire by that time are denied, because the node might be
+   * promoted again and get a new one.
    */
   #denyList = new Map<string, number>()
   #isClosed = false
@@ -156,8 +156,8 @@ export class ManagerRole {
     shell.attach(port)
     shell.watch((changes, view) => {
       this.logs.applied(changes, view)
-      // The cluster object holds the list of removed nodes. If that object might have changed,
-      // check for every connected node that it is still allowed to connect.
+      // The cluster object lists the removed nodes. If that object might have changed, check again
+      // that each connected node is still allowed to connect.
       if (changes === undefined || changes.some(({ table }) => table === 'clusters')) {
         this.#listener.recheck()
         const [cluster] = view.clusters.list()

@@ -285,8 +285,8 @@ export class ManagerShell implements LoopPart {
     const over = newStopping()
     for (const end of this.#sessions.values()) end.close(over)
     this.#sessions = new Map()
-    // The manager is shutting down, so pending writes must fail. Let the state machine create the
-    // errors, because only it knows which writes can be reported as safe to retry.
+    // The manager is shutting down, so pending writes must fail. `#manager` creates the errors,
+    // because no other object knows which writes are safe to retry.
     this.#manager.step({ kind: 'close' })
     for (const output of this.#manager.ready() ?? [])
       if (output.kind === 'answer') this.#apply(output)

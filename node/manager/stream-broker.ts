@@ -83,8 +83,8 @@ export class StreamBroker {
   }
 
   /**
-   * Accepts the connection that an agent opens at this manager's request. Resolves when the manager
-   * closes the stream.
+   * Accepts a stream that an agent opens at the manager's request. Resolves when the manager closes
+   * the stream.
    */
   async accept(nodeId: string, stream: Stream): Promise<void> {
     const messages = stream[Symbol.asyncIterator]()

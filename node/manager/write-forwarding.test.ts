@@ -43,7 +43,7 @@ afterEach(() => {
   for (const close of closing.splice(0).reverse()) close()
 })
 
-/** Starts a leader that handles requests with `write`, and connects to it. */
+/** Starts a leader and connects to it. The leader passes each request to `write`. */
 async function passOnTo(write: (request: WriteRequest) => Promise<WriteReply>): Promise<World> {
   const folder = mkdtempSync(join(tmpdir(), 'tsswarm-forwards-'))
   const bugs: unknown[] = []

@@ -32,8 +32,7 @@ afterEach(() => rmSync(old.stateDirectory, { recursive: true }))
 
 /**
  * Writes a Raft log for the manager with Raft id 7. The log holds the initial snapshot and an
- * uncommitted entry that creates the cluster object. `isYoung` simulates a log from before the
- * cluster was created, and leaves that entry out.
+ * uncommitted entry that creates the cluster object. If `isYoung` is true, that entry is left out.
  */
 function writeLog(isYoung = false): void {
   using disk = new NodeDisk(old.stateDirectory)

@@ -93,9 +93,9 @@ async function managerAt(aheadDays: number): Promise<string> {
 }
 
 /**
- * Renews a node's certificate, with several managers to ask. `clocksDays` gives each manager's
- * clock offset in days. Returns the offset of the manager that issued the accepted certificate, or
- * the error code if the renewal failed.
+ * Renews a node's certificate. The managers' clocks can be wrong: `clocksDays` gives each one's
+ * offset in days. Returns the clock offset of the new certificate's issuer, or the error code if
+ * the renewal failed.
  */
 async function renewedAt(heldDays: number, clocksDays: readonly number[]): Promise<unknown> {
   const held = claimsAt(heldDays)

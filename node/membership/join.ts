@@ -73,14 +73,14 @@ export async function requestCertificate(options: {
 
 /**
  * Requests a new certificate that carries this node's desired role. A manager with a wrong clock
- * might issue an unusable certificate, so the managers are tried in turn. The result is the first
- * of these that exists:
- * - The first certificate that is valid and not yet due for renewal.
+ * might issue an unusable certificate, so the managers are asked in turn. In order of preference,
+ * the result is:
+ * - The first issued certificate that is valid and not yet due for renewal.
  * - The valid certificate that expires last. It must have a different role or a later expiry than
  *   the current certificate (`held`).
  * - If this node is a manager, a certificate that it signs itself.
  *
- * Throws if none of them exists.
+ * Throws if there is none.
  */
 export async function renewCertificate(options: {
   readonly managers: readonly string[]
@@ -88,7 +88,7 @@ export async function renewCertificate(options: {
   readonly held: CertificateClaims
   readonly signer: Signer
   readonly wallMs: () => number
-  /** A callback that has the local manager sign the certificate. Workers omit this callback. */
+  /** Asks the local manager to sign this node's new certificate. Workers omit this callback. */
   readonly renewOwn?: ((csrPem: string) => Promise<CertificateReply>) | undefined
 }): Promise<Certified> {
   const { managers, identity, held, signer, wallMs, renewOwn } = options
@@ -213,8 +213,8 @@ export function askManagers<T>(
 }
 
 /**
- * Treats no error from a manager as final, so the caller always tries the next manager. Any one
- * manager can be wrong: it might have stale data, or might not know yet that it was removed.
+ * Always returns false, so that the caller tries the next manager after any error. One manager can
+ * be wrong: it might have stale data, or might not know yet that it was removed.
  */
 function neverFinal(): boolean {
   return false

@@ -12,7 +12,7 @@
 export type ManagersKnown = {
   /** The managers known to the agent, starting with the one it is connected to. */
   readonly agent: readonly string[]
-  /** The members of the Raft group, if a manager runs in this process. */
+  /** The addresses of the Raft group's members. Empty if no manager runs in this process. */
   readonly members: readonly string[]
   /** The manager addresses saved on disk with the node's identity. */
   readonly stored: readonly string[]

@@ -5,9 +5,8 @@ import type { NodeRecord } from '../identity/identity.ts'
 import { findRelocation } from './relocation.ts'
 
 /**
- * A node record as tsswarm 0.1.0 saved it. It has no `overriddenSetting` field. In newer records,
- * that field shows that an address passed to `init` or `join` overrides the daemon's
- * `--advertise-addr`.
+ * A node record as tsswarm 0.1.0 saved it. It lacks the field `overriddenSetting`, which records
+ * that `init` or `join` has overridden the daemon's `--advertise-addr`.
  */
 const RELEASED: NodeRecord = {
   ...{ raftId: 1, epoch: 1, shutOutBy: 0, managers: [] },

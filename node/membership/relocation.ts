@@ -1,13 +1,14 @@
 /**
  * Detects changes to this node's address, for example after a new DHCP lease. The daemon checks at
  * startup and while it runs, and notifies the managers (`role-changes.ts`). The node saves its
- * address on disk, and uses the first of these addresses that applies:
- * 1. The daemon's `--advertise-addr` setting.
+ * address on disk. In order of preference, the node uses:
+ * 1. The daemon's `--advertise-addr` flag.
  * 2. The saved address, if a network interface still has it.
  * 3. The new address of the interface that used to have the saved address.
  * 4. The saved address, even though no interface has it. This covers a node behind NAT.
  *
- * If the user passed an address to `init` or `join`, rule 1 is skipped until the setting changes.
+ * If the user passed an address to `init` or `join`, `--advertise-addr` is ignored until its value
+ * changes.
  */
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
@@ -33,16 +34,15 @@ export function findRelocation(
 }
 
 /**
- * An address passed to `init` or `join` overrides the daemon's `--advertise-addr` flag until the
- * user changes the flag. `setting` is the flag's current value. Returns `setting` if the override
- * is still in effect, and an empty string otherwise.
+ * An address passed to `init` or `join` overrides `--advertise-addr` until the user changes that
+ * flag. Returns `setting`, the flag's current value, if the flag is still overridden. Otherwise
+ * returns an empty string.
  */
 function findOverridden(record: NodeRecord, setting: string, interfaces: Interfaces): string {
   if (record.overriddenSetting !== undefined)
     return record.overriddenSetting === setting ? setting : ''
-  // tsswarm 0.1.0 saved the node's address, but did not record overrides. If that address still
-  // exists on this host and differs from `--advertise-addr`, it probably came from `init` or
-  // `join`. Treat it as an override.
+  // tsswarm 0.1.0 did not record overrides of `--advertise-addr`. Assume an override if the saved
+  // address differs from the flag and still exists on this host.
   const isPresent = linkOf(parseAddress(record.advertiseAddr, 0).host, interfaces) !== undefined
   const isOther = findAdvertised(record, setting, interfaces) !== record.advertiseAddr
   return isPresent && isOther ? setting : ''

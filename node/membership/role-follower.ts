@@ -68,8 +68,8 @@ export class RoleFollower {
    */
   #wanted: Wanted | undefined
   /**
-   * The value that `#wanted` (the desired role and any request to renew) had when the current
-   * certificate renewal began. Undefined if no renewal is in progress.
+   * The value of `#wanted` (which includes the desired role) when the current certificate renewal
+   * began. Undefined between renewals.
    */
   #renewing: Wanted | undefined
   /**
@@ -83,22 +83,22 @@ export class RoleFollower {
    */
   #isShutOut = false
   /**
-   * Whether this manager is allowed to delete its Raft log after another manager has run
-   * `force-new-cluster`. The log is obsolete then, but it is kept until an operator gives it up by
-   * demoting this node. A later promotion does not clear the flag.
+   * Whether this node is allowed to delete its Raft log, which another manager's
+   * `force-new-cluster` made obsolete. Demoting this node sets the flag. A later promotion does not
+   * clear it.
    */
   #canDeleteLog = false
   /**
-   * The wall-clock time at which this manager lost its leader. After a delay, the manager asks the
-   * others whether it is still a Raft member. Each such question resets this time. Undefined while
-   * there is a leader.
+   * A manager without a leader periodically checks that it is still a Raft member. This is the
+   * wall-clock time of the last check or, at first, of the leader's loss. Undefined while there is
+   * a leader.
    */
   #leaderlessSinceMs: number | undefined
-  /** When the certificate is due for routine renewal, in wall-clock time. */
+  /** The wall-clock time at which the certificate is due for routine renewal. */
   #renewAtMs = Number.POSITIVE_INFINITY
   /**
-   * The wall-clock time at which this node first learned that the managers want it to renew its
-   * certificate. Not set for a renewal that is part of a role change.
+   * The wall-clock time at which this node noticed the managers' pending request to renew its
+   * certificate. The renewal delay counts from this time.
    */
   #renewRequestedMs: number | undefined
   /**
@@ -213,8 +213,8 @@ export class RoleFollower {
 
   /**
    * Whether it is time for a certificate renewal that the managers requested. After a role change,
-   * the node renews immediately. After a root CA rotation, each node first waits for its own delay,
-   * so that the renewals do not overload the managers.
+   * the node renews immediately. After a root CA rotation, each node waits for a random delay, so
+   * that the renewals do not overload the managers.
    */
   #isRequestedRenewalDue(role: CertificateClaims['role'], wallMs: number): boolean {
     const wanted = this.#wanted

@@ -51,8 +51,8 @@ export class Bridges {
    * Creates a node-local network whose subnet overlaps no existing network. The caller must ensure
    * that the name is unused.
    *
-   * `containers` lists all containers on this node. If a network's saved file is damaged, the
-   * addresses of its containers stand in for its unknown subnet.
+   * `containers` lists all containers on this node. The new subnet also avoids their addresses on
+   * networks whose saved state is damaged.
    */
   create(spec: NetworkSpec, containers: readonly StandaloneContainer[]): Network {
     const { runtime, files } = this.#options

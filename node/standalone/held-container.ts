@@ -35,8 +35,7 @@ export class HeldContainer {
   }
 
   /**
-   * Reports that the container has changed. Every pending `until` call then checks its condition
-   * again.
+   * Reports that the container has changed. This wakes all callers that are waiting in `until()`.
    */
   changed(): void {
     const wakers = [...this.#wakers]

@@ -23,8 +23,8 @@ export type WantedConnection = WantedEndpoint & { readonly settings?: InterfaceS
 
 /**
  * Returns a copy of the container, with `settings` applied to its interface on the given network.
- * If `settings` is undefined, the interface's settings are removed. The exception is the default
- * network: its settings are never removed, because a container always keeps that interface.
+ * If `settings` is undefined, the interface's settings are removed. On the default network,
+ * undefined leaves the settings unchanged.
  */
 export function withSettings(
   container: StandaloneContainer,
@@ -68,9 +68,9 @@ export function checkSettings({ spec }: Network, settings: InterfaceSettings | u
 
 /**
  * Allocates a container's IP addresses on a bridge network. By default, a container's MAC address
- * is derived from its IPv4 address. A free IPv4 address is therefore skipped if another container
- * has explicitly chosen the matching MAC address. Clients make such a choice when they copy an old
- * container's settings, including its MAC address, to a new container.
+ * is derived from its IPv4 address. To avoid duplicate MAC addresses, an IPv4 address is skipped if
+ * another container is configured with the derived MAC address. This happens when a client copies
+ * an old container's settings to a new container.
  */
 export function newAddresses(
   network: Network,
@@ -111,8 +111,8 @@ export function refuseUsedMac(
 }
 
 /**
- * Whether the container's MAC addresses are already taken. A container gets its network interfaces
- * at creation. Custom settings, such as a chosen MAC address, are applied only at startup.
+ * Whether the container's interfaces have their final MAC addresses. That is the case from creation
+ * on, unless the container has custom settings, which take effect only at startup.
  */
 function hasFinalLinks(container: StandaloneContainer): boolean {
   const status = statusOf(container)

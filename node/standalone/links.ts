@@ -16,9 +16,9 @@ import {
 const SHORT_ID_LENGTH = 12
 
 /**
- * Returns the task (the description that the runtime starts) for a container with `--link` options.
- * The names and addresses of the linked containers are added as /etc/hosts entries and environment
- * variables. `containers` lists all containers on this node.
+ * Returns the container's `Task`, the specification for the runtime. The names and addresses of the
+ * container's `--link` targets are added as /etc/hosts entries and environment variables.
+ * `containers` lists all containers on this node.
  */
 export function withLinks(
   container: StandaloneContainer,
@@ -38,8 +38,8 @@ export function withLinks(
 }
 
 /**
- * Returns the task of a running container, with the names and addresses of its `--link` targets
- * added. Unlike `withLinks`, this function skips targets that have exited instead of throwing.
+ * Like `withLinks`, adds the names and addresses of the `--link` targets to a container's
+ * specification. If a target has exited, this function skips it and does not throw.
  */
 export function withLiveLinks(
   container: StandaloneContainer,

@@ -1,7 +1,7 @@
 /**
  * Builds the record of a new `docker run` container: its id, a generated name for each anonymous
- * volume, and a `Task` object. The runtime uses that type to describe every container, even one
- * that belongs to no service.
+ * volume, and a `Task`. The runtime needs a `Task` for every container, even one that belongs to no
+ * service.
  */
 import type { Random } from '../../lib/random.ts'
 import type { WantedStandalone } from '../../manager/api/backend.ts'

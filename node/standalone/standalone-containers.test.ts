@@ -380,8 +380,7 @@ test('delays between failed starts grow after a long run too', async () => {
     runtime.end(id, 1)
     await vi.advanceTimersByTimeAsync(10_000)
 
-    // The container is restarted after 100 ms, 300 ms, 700 ms and so on, because the delay doubles
-    // each time.
+    // The delay starts at 100 ms and doubles each time, so six restarts fit into 10 s.
     expect(starts).toHaveBeenCalledTimes(6)
   } finally {
     containers.close()
@@ -438,8 +437,8 @@ test('no other container or network gets the addresses of a container whose file
   expect(other.task?.networks[0]?.networkId).toBe(networkId)
   expect(other.task?.networks[0]).not.toEqual(task?.networks[0])
 
-  // Now the file that stores the old network's subnet is lost as well. A new network must still
-  // avoid that subnet, because the running container has an address in it.
+  // Restart without the saved network, so that its subnet is unknown. A new network must still
+  // avoid that subnet, because a running container has an address in it.
   const last = newTestStandalone(runtime, files)
   await last.open()
   expect(last.createNetwork(emptyNetworkSpec).ipam[0]?.subnet).not.toBe(ipam[0]?.subnet)

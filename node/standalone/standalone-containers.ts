@@ -96,8 +96,7 @@ export type StandaloneContainersOptions = {
 const SHORT_ID_LENGTH = 12
 const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]+$/
 /**
- * How long the removal of an exited `--rm` container waits for clients to finish reading its
- * output.
+ * How long to wait for clients to read the output of an exited `--rm` container before removing it.
  */
 const READ_MS = 10_000
 
@@ -146,9 +145,9 @@ export class NodeStandalone implements StandaloneContainers {
     }
     isLoaded = true
     for (const exit of early) void this.#ended(exit)
-    // The daemon saves a record of each container in a file. Remove any container that the runtime
-    // has but that has no such file. If the file exists but is damaged, leave the container
-    // running, because the file may be restored.
+    // The daemon saves a record of each container in a file. Remove any container whose file is
+    // missing. If the file is only damaged, leave the container running, because the file may be
+    // restored.
     for (const id of found.keys())
       if (isStandaloneId(id) && !this.#held.has(id) && !damaged.has(id)) {
         log.info({ container: id }, 'incomplete container removed')
@@ -164,9 +163,8 @@ export class NodeStandalone implements StandaloneContainers {
       this.#planned.set(id, container)
       this.#options.places.hold(container)
     }
-    // Set up networking if the node has any `docker run` containers or local networks. This step
-    // also tells the DNS resolver which name servers each container uses. It is therefore needed
-    // even on a node without local networks.
+    // Set up the local networks and tell the DNS resolver which name servers each container uses.
+    // Skip this step only if the node has neither local networks nor `docker run` containers.
     const all = this.#listPlanned()
     if (this.listNetworks().length + all.length > 0)
       await this.#options.bridges.apply(all).catch((error: unknown) => {
@@ -182,8 +180,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Returns the task of each running container. The daemon uses this list to stop the containers
-   * when the host shuts down.
+   * Returns the specification (`Task`) of each running container, so that the daemon can stop them
+   * at host shutdown.
    */
   listRunning(): readonly Task[] {
     return [...this.#held.values()].flatMap(({ container, status }) =>
@@ -311,7 +309,7 @@ export class NodeStandalone implements StandaloneContainers {
       if (state === 'paused') throw conflict(`container ${id} is already paused`)
       if (state !== 'running') throw conflict(`container ${id} is not running`)
       await this.#options.runtime.standalone.pause(id)
-      // Health checks are stopped, because they cannot run in a paused container.
+      // Stop the health checks, because they cannot run while the container is paused.
       held.checks?.stop()
       this.#setStatus(held, { ...held.status, state: 'paused' })
       this.#emit(held, 'pause')
@@ -360,7 +358,7 @@ export class NodeStandalone implements StandaloneContainers {
       const held = this.#get(id)
       const { spec } = held.container.task ?? emptyTask
       if (spec === undefined) return
-      // An update can remove links but never adds one, so one removal cannot undo another.
+      // An update can remove `--link` entries, but never adds or restores one.
       const { links } = held.container.options ?? emptyStandaloneOptions
       const removed = links.filter((link) => !given.links.some((each) => isEqual(each, link)))
       if (removed.length > 0) return this.#removeLinks(held, removed, hostConfig)
@@ -514,7 +512,7 @@ export class NodeStandalone implements StandaloneContainers {
     return () => this.#watchers.delete(onEvent)
   }
 
-  /** Removes links together with their entries in /etc/hosts and their environment variables. */
+  /** Removes `--link` entries from a container, with their /etc/hosts lines and variables. */
   async #removeLinks(
     held: HeldContainer,
     removed: readonly StandaloneLink[],
@@ -541,10 +539,9 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Makes the static IP addresses that container `id` requests available, by taking them away from
-   * stopped containers. As in Docker, a stopped container does not reserve its last address. This
-   * method locks each of those stopped containers, so the caller must not hold any container's
-   * lock.
+   * If container `id` requests a static IP address that a stopped container holds, this method
+   * releases the address. As in Docker, a stopped container does not reserve its address. The
+   * method locks such stopped containers, so the caller must not hold any container's lock.
    */
   async #reclaim(id: string, endpoints: readonly WantedEndpoint[]): Promise<void> {
     for (const endpoint of endpoints.filter(({ ofSwarm }) => !ofSwarm))
@@ -559,8 +556,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Allocates the container's missing addresses on node-local networks. Throws if an address that
-   * it needs is in use.
+   * Allocates addresses on each local network where the container has none. Throws if a static
+   * address is taken.
    */
   #withAllAddresses(container: StandaloneContainer): StandaloneContainer {
     const others = this.#listPlanned().filter(({ id }) => id !== container.id)
@@ -576,9 +573,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Allocates the container's addresses on the networks in `endpoints`. If another container
-   * already holds a requested static address, allocation on that network is postponed until this
-   * container starts.
+   * Allocates the container's addresses on the networks in `endpoints`. A requested static address
+   * that is in use stays unallocated for now. It is tried again when the container starts.
    */
   #allocateAddresses(
     container: StandaloneContainer,
@@ -617,8 +613,8 @@ export class NodeStandalone implements StandaloneContainers {
       const { options = emptyStandaloneOptions } = container
       const task = withLiveLinks(container, this.list())
       this.#planned.set(container.id, container)
-      // Set up both the container's old and new networks on the host. The new ones must exist
-      // before the container joins them. The old ones must remain until it has left them.
+      // The container is changing networks. Create its new networks on the host before it joins
+      // them. Keep its old networks until it has left them.
       await bridges.apply(this.#listPlanned())
       await runtime.standalone.connect(withJoinedNetworks(task), options)
       this.#change(held, { ...container, status: held.status })
@@ -943,9 +939,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Returns all containers, including changes that are still in progress (`#planned`). A container
-   * that is being created or connected to a network appears with the name and addresses that it is
-   * about to get.
+   * Returns all containers as they will be after the operations in progress (`#planned`). For
+   * example, a container that is being created appears with its future name and addresses.
    */
   #listPlanned(): readonly StandaloneContainer[] {
     const current = this.list().map((container) => [container.id, container] as const)
@@ -976,9 +971,8 @@ export class NodeStandalone implements StandaloneContainers {
 }
 
 /**
- * Builds a placeholder for a container whose record file is damaged. Only the container's id, the
- * ids of its networks and its addresses are known. Swarm networks are told apart from local ones by
- * the format of their ids.
+ * Builds a placeholder for a container whose saved state is damaged. Only the container's id, the
+ * ids of its networks and its addresses are known.
  */
 function newUnreadable(id: string, networks: readonly NetworkAddress[]): StandaloneContainer {
   const endpoints = networks.map(({ networkId }) => {

@@ -1,7 +1,7 @@
 /**
- * SwarmAttachments obtains IP addresses from the managers for `docker run` containers on swarm networks.
- * It requests them by listing the container in the description that this node reports to the
- * managers. The container waits until its addresses are assigned, and keeps them until it leaves
+ * SwarmAttachments obtains IP addresses for `docker run` containers on swarm networks. To request
+ * an address, this node lists the container in its node description, which it sends to the
+ * managers. The container waits until the managers assign the address, and keeps it until it leaves
  * the network.
  */
 import { setTimeout as delay } from 'node:timers/promises'

@@ -17,13 +17,12 @@ import type { Node } from '../../proto/gen/objects.ts'
  */
 export const FOLLOWED_NODES_MAX = 1_000
 /**
- * The maximum number of streams that the collector is in the process of opening, because each one
- * needs a TLS handshake. Streams that are already open do not count.
+ * Limits how many streams the collector opens at once, because each needs a TLS handshake. Streams
+ * that are already open do not count.
  */
 export const OPENING_MAX = 8
 /**
- * Nodes report their resource usage only if their software supports at least this cluster version
- * (feature level).
+ * The lowest cluster version (feature level) that a node must support to report its resource usage.
  */
 const USAGE_VERSION = 3
 const CHECK_MS = 1_000

@@ -1,7 +1,7 @@
 /**
  * Reads the known differences between tsswarm and Docker Engine from the tables in
- * docs/docker-api.md. Each row has the Engine's output, tsswarm's output and the reason. Each line
- * of output is wrapped in its own pair of backticks.
+ * docs/docker-api.md. The columns hold the Engine's output, tsswarm's output and the reason. In a
+ * cell, each pair of backticks holds one line.
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -77,8 +77,8 @@ describe.runIf(isInstalled)('docker', { timeout: 60_000 }, () => {
       return plan.out.trim().split('\n')
     }
     try {
-      // Docker does not send the dependencies between services, so tsswarm's first deployment has
-      // to add them. Deploying with docker again must not remove them.
+      // Deploy with docker and then tsswarm, twice. Only tsswarm adds service dependencies. The
+      // second docker deployment must not remove them.
       expect(await both()).toEqual([
         '~ service shop_api',
         '    Dependencies: nothing -> {"Service":"shop_db","Condition":"started"}',

@@ -19,8 +19,7 @@ const ALPHA = '10.90.0.1'
 const BETA = '10.90.0.2'
 
 /**
- * This script hides the machine's `/run`, because dockerd would otherwise use the machine's
- * containerd.
+ * Starts dockerd with an empty `/run`, so that dockerd cannot find the machine's containerd socket.
  */
 const ENGINE = `
 mount -t tmpfs none /run

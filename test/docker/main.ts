@@ -19,8 +19,8 @@ import {
 
 const FOLDER = join(import.meta.dirname, 'transcripts')
 /**
- * This transcript tests Docker Compose and the Python package, so one docker CLI is enough. It uses
- * the oldest one, which comes with the Engine.
+ * The session that tests Docker Compose and Docker's Python SDK. It is recorded only with the
+ * oldest docker CLI, which comes with the Engine.
  */
 const OF_OTHER_CLIENTS = 'clients.txt'
 
@@ -66,9 +66,9 @@ async function record(
 }
 
 /**
- * Returns a copy of `step`, one command of a transcript (a recorded docker CLI session), with the
- * outputs that were just recorded. The copy always contains the output of the newest CLI version.
- * It contains an older version's output only if the two differ.
+ * Each command of a test session (`step`) is recorded with several docker CLI versions. Returns a
+ * copy of `step` with the new outputs. The newest version's output is always included. An older
+ * version's output is included only if it differs.
  */
 function withOutputs(
   step: Step,

@@ -96,8 +96,8 @@ export async function replay(
     for (const { command } of steps) outputs.push(newOutput(await run(command), VERSION))
     return { outputs, faults }
   } catch (error) {
-    // A command has failed to finish, for example by timing out. If the API sent invalid replies,
-    // they may be the cause, so report them instead of this error.
+    // A command has thrown an error, such as a timeout. Any faults found in the API's replies may
+    // be the cause, so report those faults instead.
     if (faults.length === 0) throw error
     return { outputs: [], faults }
   } finally {

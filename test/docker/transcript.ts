@@ -85,11 +85,11 @@ export function formatSteps(steps: readonly Step[]): string {
 }
 
 /**
- * An allowed difference between the outputs of Docker Engine and tsswarm. `engine` selects a part
- * of the Engine's output, and `tsswarm` is the text expected in its place. `engine` has one of
- * three forms:
+ * An allowed difference between the outputs of Docker Engine and tsswarm. The first field selects a
+ * part of the Engine's output. The second holds the text expected in its place. A selector has one
+ * of three forms:
  * - `TEXT` selects that text within a line.
- * - `…TEXT` selects everything from the start of a line through that text.
+ * - `…TEXT` selects from the start of a line through that text.
  * - `$ docker …` selects the complete output of that command.
  */
 export type Difference = { readonly engine: string; readonly tsswarm: readonly string[] }

@@ -204,8 +204,8 @@ test('tasks of a host without power are replaced, and do not run twice when it r
     nodes.some((node) => node.id === id && node.state === 'down'),
   )
   const others = cluster.hosts.slice(0, 3)
-  // Count only the tasks on other nodes. The managers keep the task of the failed node listed for a
-  // while, in case that node comes back soon.
+  // Ignore the failed node's task. The managers still list that task for a while, in case the node
+  // comes back soon.
   const replaced = await waitFor('replacements elsewhere', WAIT_MS, async () => {
     const tasks = await cluster.listTasks(first, 'moved')
     const running = tasks.filter(

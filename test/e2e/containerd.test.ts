@@ -967,8 +967,8 @@ test('devices are added by path and by CDI name with their edits', async () => {
   const tryOut = (path: string, device: Partial<Device>): Promise<string> =>
     outputOf(
       `echo $ACME $(cat /acme/name); (: < ${path}) && echo read; (: > ${path}) && echo write`,
-      // The test passes the device /dev/kmsg to the container, and reading that device requires
-      // CAP_SYSLOG. Grant the capability, so that only the device's cgroup rule can deny access.
+      // The test checks that the device cgroup denies some access to /dev/kmsg. Reading that device
+      // also requires CAP_SYSLOG, so grant the capability to rule out that cause.
       { capabilityAdd: ['SYSLOG'], devices: [{ ...emptyDevice, ...device }] },
     )
 
@@ -1135,8 +1135,8 @@ test('a container writes directly into the keeper’s pipe, with any user', asyn
   })
   const pipes = join(world.paths.pipeDirectory, task.id)
   expect(said).toEqual([join(pipes, 'stdout'), 'again'])
-  // Check that the keeper (the process that stores container output) has enlarged the pipe that
-  // filled up. The Perl script prints each pipe's size. 1032 is the `fcntl` command `F_GETPIPE_SZ`.
+  // Heavy output on stderr must have enlarged that pipe's buffer, but not the buffer of stdout.
+  // Perl prints both sizes by calling `fcntl` with `F_GETPIPE_SZ` (1032).
   const ask = 'for (@ARGV) { open F, "+<", $_; print fcntl(F, 1032, 0), " " }'
   const argv = ['perl', '-e', ask, join(pipes, 'stdout'), join(pipes, 'stderr')]
   await until(async () => (await world.keeper.run(argv)).stdout === '65536 1048576 ')

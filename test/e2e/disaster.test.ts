@@ -132,8 +132,8 @@ test('force-new-cluster is refused while there is a quorum', async () => {
 test('a manager with an old copy of its directory refuses to start and names the remedy', async () => {
   const leader = await cluster.leader(survivor)
   const old = cluster.hosts.find((host) => host !== leader) ?? cluster.host(1)
-  // Back up `log.mark` along with the Raft log. That file identifies the log's newest record, so
-  // restoring the log alone would be too easy for the manager to detect.
+  // Back up `log.mark` too, which names the Raft log's newest record. Otherwise a mismatch with the
+  // log would make the restore trivial to detect.
   const copied = ['raft', 'identity/log.mark']
   const copy = join(cluster.folder, 'copy')
   const copyAll = (from: string, to: string): void => {

@@ -15,9 +15,9 @@ const WAIT_MS = 120_000
 const SECOND = 1_000_000_000
 const STOP_AFTER_MS = 10_000
 /**
- * How long the managers wait before they replace a disconnected host's task, if the task must never
- * run twice. They mark the node as down after 10 s. The rest of the wait guarantees that the agent
- * has stopped the task.
+ * How long the managers wait before they replace a disconnected node's task that must never run
+ * twice. They mark the node as down after 10 s. The rest gives the agent time to notice and stop
+ * the task itself.
  */
 const FENCE_MS = 25_667 + 10_000
 

@@ -439,9 +439,9 @@ test('a shell continues when the leader dies, and ends with its node’s daemon'
   await cluster.createService(leader, { name: 'shell', constraints })
   const config = { AttachStdin: true, Tty: true, ConsoleSize: [24, 80], Cmd: ['sh'] }
   const { connection, path } = await start(here, config, 'shell')
-  // Prints `word` and the shell variable `$KEPT`, which is 42. The terminal echoes its input, so
-  // `word` appears in the output even if the shell is dead. Wait for the 42 as well, because only
-  // the shell can produce it.
+  // Checks that the shell is alive: types a command that prints `word` and `$KEPT`, and waits for
+  // the output. The terminal would echo `word` even without a shell, but only the shell can expand
+  // `$KEPT` to 42.
   const say = async (word: string): Promise<void> => {
     connection.write(`echo "${word} $KEPT"\n`)
     await readUntil(connection, `${word} 42`)

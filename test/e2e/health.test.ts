@@ -1,6 +1,6 @@
 /**
  * Tests health checks on real hosts: how a check runs and ends in its container, and how a cluster
- * reacts to the results. `agent/health.test.ts` tests the rules.
+ * reacts to the results. Unit tests: `agent/health.test.ts`.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,7 +1,6 @@
 /**
- * A host for image tests. It runs registries on loopback, proxies that tamper with registry
- * traffic, and containers from the registries' images. Each container gets a new runtime instance,
- * but all share one containerd.
+ * A host for image tests. It runs registries on loopback and starts containers from the images in
+ * those registries. Proxies can tamper with the registry traffic.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -32,15 +31,15 @@ import { type ContainerSpec, emptyContainerSpec, emptyTaskSpec } from '../../pro
 import { openTestHost, type TestHost } from './keeper-host.ts'
 
 /**
- * Intercepts a request to a registry. Returns `answered` if the function has sent the response
- * itself. Otherwise it returns how many bytes of the registry's response the proxy should forward.
+ * A hook for the proxy in front of a registry. The hook either answers the request and returns
+ * `answered`, or returns how many bytes of the registry's response to forward.
  */
 export type Meddle = (request: IncomingMessage, response: ServerResponse) => 'answered' | number
 
 export type ImageRegistry = {
   /** The registry's address as `host:port`. */
   readonly address: string
-  /** Kills the registry, or starts it again with the same data. */
+  /** `kill` kills the registry. `restart` starts it again with the same data. */
   kill(): void
   restart(): Promise<void>
 }

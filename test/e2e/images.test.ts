@@ -63,8 +63,8 @@ afterAll(async () => {
 })
 
 /**
- * Starts a registry in the worker's network namespace. Registries on loopback addresses need no
- * certificate. All registries store their images in the same place.
+ * Starts a registry in the worker's network namespace. All registries that this function starts
+ * share one storage directory, so they serve the same images.
  */
 async function startRegistry(port: number, tls = '', settings = ''): Promise<ChildProcess> {
   const { folder } = cluster.state.place
@@ -230,9 +230,9 @@ test('a service on all nodes uses a private registry with its certificate and lo
   const stored = JSON.stringify(await cluster.call(leader, 'GET', '/services/private'))
   expect(stored).toContain(`${locked}/app:1@${image.manifest.digest}`)
   // The registry credentials must not appear on any disk in base64, the form in which clients send
-  // them. The test knows only how the credentials' JSON begins, so it searches for the encoding of
-  // the first 39 bytes. Base64 encodes groups of three bytes, so the later bytes do not affect that
-  // encoding.
+  // them. Clients may add further JSON fields, so search only for the first 39 bytes. Base64
+  // encodes three bytes at a time, and 39 is a multiple of three, so later bytes cannot change that
+  // prefix.
   const secret = Buffer.from(`{"username":"${name}","password":"${password}"`).subarray(0, 39)
   const kept = cluster.hosts.map((host) => host.stateDirectory)
   const search = ['-rlF', secret.toString('base64url'), ...kept]

@@ -61,9 +61,9 @@ const INTERNET_ADDRESS = '198.51.100.1'
  */
 const KILLS = 4
 /**
- * The time limit for the keeper (the process that stores container output) to restart after it is
- * killed. Meanwhile, a task may block while printing output, and the same limit applies to that
- * wait. Both usually take under a second, but a busy machine is slower.
+ * The limit for two delays after the keeper (the process that stores container output) is killed:
+ * the keeper's restart, and a task's blocked write to its output. Each delay is usually under a
+ * second, but a busy machine is slower.
  */
 const OUTAGE_MAX_MS = 2_000
 
@@ -286,8 +286,8 @@ test('tasks reach the outside but not each other, and published ports keep the c
   const published = port?.publishedPort ?? 0
   expect(published).toBeGreaterThan(0)
   expect(await call(INTERNET, HOST_ADDRESS, published)).toBe(INTERNET_ADDRESS)
-  // Some of these connections appear to come from the gateway address, because the host either
-  // proxies them or applies source NAT. The NAT makes the replies return through the host.
+  // Connections from loopback or from a container are proxied or get source NAT, so that replies
+  // return through the host. The task sees its own gateway as their source.
   const gateway = address.replace(/\d+$/, '1')
   expect(await call(HOST, '127.0.0.1', published)).toBe(gateway)
   expect(await call(HOST, '::1', published)).toBe(gateway)

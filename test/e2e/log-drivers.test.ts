@@ -1,6 +1,6 @@
 /**
- * Tests log drivers, which forward container output to log servers, with real containers. Small
- * test servers receive each line along with its image and service. While a server is down, the
+ * Tests log drivers, which forward container output to log servers, with real containers. Test
+ * servers receive each line with the container's image and service. While a server is down, the
  * containers keep running, and the server receives the missed lines when it comes back.
  */
 import { createSocket } from 'node:dgram'

@@ -22,8 +22,8 @@ const EDITS: readonly Edit[] = [
     from: 'export const CLUSTER_VERSION = 3\n',
     to: 'export const CLUSTER_VERSION = 4\n',
   },
-  // Add a field to the node description that agents report. Agents send it even before all managers
-  // are upgraded, so older managers must preserve it as an unknown field.
+  // The newer version has an extra field in the node description. Upgraded agents send the field
+  // right away, so older managers must preserve it as an unknown field.
   {
     path: 'proto/objects.proto',
     from: 'message NodeDescription {\n',
@@ -39,8 +39,8 @@ const EDITS: readonly Edit[] = [
     from: '      Hostname: description?.hostname,\n',
     to: '      Hostname: description?.hostname,\n      Motd: description?.motd,\n',
   },
-  // Add a field to configs, to test a feature that depends on the cluster version. The field is
-  // written only after all managers are upgraded.
+  // Add a field to Swarm config objects, to test a feature that is enabled only after all managers
+  // are upgraded.
   {
     path: 'proto/objects.proto',
     from: 'message Config {\n',

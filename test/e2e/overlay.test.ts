@@ -228,8 +228,8 @@ test('127.0.0.11 resolves the names of a task’s networks over UDP and TCP', as
   expect(lookUp(task, 'web')).toContain('10.9.0.200')
   expect(lookUp(task, 't2')).toContain('10.9.0.2')
   expect(() => lookUp(stranger, 't2')).toThrow()
-  // A DNS query over TCP, in hex: a length prefix followed by the message. The response must end
-  // with the address of `web`.
+  // A TCP DNS query for `web`, in hex: a length prefix and the message. The response must end with
+  // that service's address.
   const question = '0015000101000001000000000000037765620000010001'
   const script = `require('net').connect(53, '127.0.0.11', function () { this.write('${question}', 'hex') })
     .on('data', (answer) => { console.log(answer.toString('hex')); process.exit() })`

@@ -198,7 +198,7 @@ function untilFound(role: string, count: number): Promise<readonly Labels[]> {
   })
 }
 
-/** Indexes targets by the value of one label, and strips the common prefix from the label names. */
+/** Returns the Prometheus targets, keyed by label `name`. Removes `PREFIX` from label names. */
 function byLabel(found: readonly Labels[], name: string): Readonly<Record<string, Labels>> {
   return Object.fromEntries(
     found.map((labels) => [

@@ -43,8 +43,8 @@ function findLastRecord(host: ProcessHost): { readonly path: string; readonly at
   const path = join(folder, segments.sort().at(-1) ?? '')
   const bytes = readFileSync(path)
   let [at, lastAt] = [512, 0]
-  // A Raft log file starts with a one-sector header, followed by records. Offset 16 of each record
-  // holds the length of its encrypted part (docs/log.md).
+  // A Raft log file has a 512-byte header, followed by records. A record stores its ciphertext
+  // length at byte 16 (docs/log.md).
   for (; bytes.subarray(at, at + 512).some((byte) => byte !== 0); lastAt = at, at += roundUp(at));
   function roundUp(start: number): number {
     return Math.ceil((24 + bytes.readUInt32BE(start + 16)) / 512) * 512

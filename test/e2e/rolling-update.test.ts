@@ -51,15 +51,15 @@ function listLiving(): ReadonlySet<string> {
 
 /**
  * The result of sampling a service's tasks.
- * - `down`: the most slots without a running task in any sample
- * - `extra`: the most surplus tasks in any sample, where one task per slot is normal
+ * - `down`: the peak number of slots without a running task
+ * - `extra`: the peak number of tasks beyond one per slot
  * - `looks`: the number of samples
  */
 type Count = { readonly down: number; readonly extra: number; readonly looks: number }
 
 /**
- * Counts empty slots and surplus tasks. `serving` lists the slot of each running task. `present`
- * also lists the slots of tasks that are starting or stopping.
+ * Counts empty slots, and tasks beyond one per slot. `serving` has the slots of running tasks.
+ * `present` has those of starting, running and stopping tasks.
  */
 function countSlots(serving: readonly number[], present: readonly number[]): Count {
   return {
@@ -78,8 +78,8 @@ function mostOf(counts: readonly Count[]): Count {
 }
 
 /**
- * Repeatedly counts the tasks in each slot of a service, until `stop` is called. It uses two
- * sources: the test machine's process list, and each manager in turn.
+ * Repeatedly counts the tasks in each slot of a service, until `stop` is called. One count comes
+ * from the machine's process list, and another from the managers.
  */
 class Watch {
   readonly #service: string
@@ -95,9 +95,9 @@ class Watch {
   }
 
   /**
-   * Stops sampling. Returns the highest numbers of empty slots and of extra tasks in any sample.
-   * `runs` has these numbers according to the machine's process list, and `said` has them according
-   * to the managers.
+   * Stops sampling. Returns the peak numbers of empty slots and of tasks beyond one per slot. The
+   * field `runs` is based on the machine's process list. The field `said` is based on the managers'
+   * replies.
    */
   async stop(): Promise<{ readonly runs: Count; readonly said: Count }> {
     this.#isOver = true
@@ -137,8 +137,8 @@ class Watch {
       if (state === 'running' && isWanted) serving.push(slot)
       if (state === 'running' || (isWanted && !ENDED.has(state))) present.push(slot)
     }
-    // Discard the sample if the task list is empty, because a manager that has just started may not
-    // have received the service yet.
+    // Ignore an empty task list. A manager that has just started might not have replicated the
+    // service yet.
     if (tasks.length > 0) this.#said.push(countSlots(serving, present))
   }
 }

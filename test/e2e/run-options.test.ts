@@ -31,7 +31,7 @@ async function docker(command: string, ...args: readonly string[]): Promise<stri
 }
 
 test('a container gets the first free port of a range at each start', async () => {
-  // The node itself listens on port 2377.
+  // The daemon already uses port 2377, so the containers must get 2378 and 2379.
   const serve = `-p 2377-2379:80 ${IMAGE} httpd -f -p 80 -h /etc`
   const portOf = async (name: string) => /:(\d+)$/.exec(await docker(`port ${name} 80`))?.[1]
   await docker(`run -d --name one ${serve}`)

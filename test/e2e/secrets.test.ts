@@ -158,7 +158,7 @@ test('docker secret, docker config and docker events work at a daemon', async ()
 
 /**
  * Creates a service that mounts the secret or config named `data`. The service's task is pinned to
- * the cluster's second host (`user`).
+ * the cluster's second host.
  */
 async function createUser(name: string, data: string, kind = 'secret'): Promise<void> {
   const object = asJson(await cluster.call(manager, 'GET', `/${kind}s/${data}`))

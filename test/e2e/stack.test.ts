@@ -22,8 +22,8 @@ const QUICK =
   'x-quick: &quick { stop_grace_period: 0s, deploy: { update_config: { monitor: 1s } } }'
 
 /**
- * The files of a sample project. Its database stores one line for each migration. Its web service
- * shows these lines, along with the web service's settings.
+ * The files of a sample Compose project. Each run of the `migrate` service adds a row to `db`. The
+ * `web` service shows these rows and its own settings.
  */
 const PROJECT = {
   '.env': 'GREETING=hello\nPORT=8083\n',

@@ -81,8 +81,8 @@ export function namesOf({ hash }: HostPaths): readonly string[] {
 }
 
 /**
- * Connects to a simulated host's keeper (the daemon's helper process). Returns the connection and
- * the interface that a daemon uses to control the host.
+ * Connects to a simulated host's keeper (the daemon's helper process). Returns the connection
+ * (`keeper`) and an object that controls the host.
  */
 async function openHost(
   namespace: string,
@@ -101,8 +101,8 @@ async function openHost(
 }
 
 /**
- * Removes the hosts' networks and stops their helper processes (keepers). The hosts' state
- * directory is not removed.
+ * Removes the networks of the simulated `hosts` and stops their helper processes. Their files stay
+ * on disk.
  */
 export async function closeHosts(net: Net, hosts: readonly ToldHost[]): Promise<void> {
   for (const { host, keeper } of hosts) {
@@ -116,7 +116,7 @@ export async function closeHosts(net: Net, hosts: readonly ToldHost[]): Promise<
   removeHosts(net)
 }
 
-/** Returns a task that is connected to a network and is ready to receive connections. */
+/** Builds a fake task that is marked as serving on the given host and network. */
 export function newMember(
   { host, networkId }: Pick<Member, 'host' | 'networkId'>,
   endpoint: Pick<Endpoint, 'id' | 'addresses' | 'serviceId'>,

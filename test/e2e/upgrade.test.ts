@@ -39,8 +39,8 @@ async function change(host: ProcessHost, program: string): Promise<void> {
 }
 
 /**
- * Creates a config through the given host. Returns the config's `Note` field, which only the newer
- * version knows.
+ * Creates a config through the given host. Returns its `Note` field, which only the newer tsswarm
+ * knows.
  */
 async function noteOf(host: ProcessHost, name: string): Promise<unknown> {
   await cluster.createConfig(host, name)

@@ -1,6 +1,7 @@
 /**
- * Tests managers whose wall clock is off by more than the certificate lifetime. The managers run as
- * plain processes. Only their own view of the time is shifted; TLS still uses the machine's clock.
+ * Tests managers whose wall clock is off by more than the certificate lifetime. The managers run
+ * without containers. Only JavaScript's `Date` is shifted, so OpenSSL still uses the machine's
+ * clock.
  */
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'

@@ -1,7 +1,7 @@
 /**
- * Simulates the health of a host's containers: some never work, others break after a while, and
- * health checks fail, time out or cannot run. It also records the health check results that the
- * daemon received, so that the checkers can tell whether an agent was right to stop a container.
+ * Simulates failures of containers and of their health checks. A container can be broken from the
+ * start or break later. This module also records the check results that the daemon received, so
+ * that the checkers can tell whether an agent was right to stop a container.
  */
 import type { ProbeResult } from '../../agent/health.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -22,16 +22,16 @@ export const NO_AILMENTS: AilmentRates = { stillborn: 0, sickPerMinute: 0, false
 type Condition = {
   /** The time at which the container stops working, in simulated milliseconds. */
   sickFromMs: number
-  /** Whether any daemon has seen the container pass a health check. */
+  /** Whether the container has ever passed a health check, even before a daemon restart. */
   isProven: boolean
   /** The number of consecutive health check failures that the daemon has seen. */
   failures: number
   /** Whether the last health check result that the daemon received was a failure. */
   isFailing: boolean
   /**
-   * Whether the daemon has crashed after this container's last successful health check. The daemon
-   * may have forgotten that success, so it is allowed to declare the container unhealthy after
-   * fewer failures than usual.
+   * Whether the daemon has crashed since the container last passed a health check. If so, the
+   * daemon may have forgotten that success, and the checker accepts a single failure as grounds to
+   * stop the container.
    */
   isInDoubt: boolean
 }
@@ -65,10 +65,7 @@ export class Ailments {
     this.#conditions.delete(taskId)
   }
 
-  /**
-   * Records that the daemon has died. After its restart, it may have forgotten some health check
-   * results.
-   */
+  /** Records a daemon crash. The crash may have erased recent health check results. */
   forgotten(): void {
     for (const condition of this.#conditions.values()) condition.isInDoubt = true
   }
@@ -131,8 +128,8 @@ export class Ailments {
 const BROKEN_OF = 8
 
 /**
- * Whether the task's image is broken, so that its program exits immediately. Simulated images have
- * numeric tags, and every multiple of `BROKEN_OF` marks a broken image.
+ * Whether the task's image is broken, so that its program exits immediately. A simulated image is
+ * broken if its numeric tag is divisible by `BROKEN_OF`.
  */
 export function isBroken(task: Task): boolean {
   const [, number = ''] = task.spec?.container?.image.split(':') ?? []

@@ -1,12 +1,12 @@
 /**
- * Decides when the simulator may damage a manager's log, like the "fault atlas" in TigerBeetle. The
- * cluster must always be able to recover, so there are two limits:
+ * Decides when the simulator may damage a manager's log. The cluster must always be able to
+ * recover, so there are two limits:
  * - Only one log is damaged at a time.
- * - All other members must already have stored every entry that the victim acknowledged.
+ * - All other members must already have stored every entry that this manager acknowledged.
  *
  * Within these limits, it is a bug if a manager uses damaged data or the cluster fails to recover.
- * A manager may refuse to start with a damaged log. The atlas then acts as the operator and
- * restarts it with `--rebuild`.
+ * If a manager refuses to start with a damaged log, this module acts as the operator and restarts
+ * the manager with `--rebuild`.
  */
 import { AssertionError } from '../../lib/assert.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -107,8 +107,8 @@ export class Atlas {
   }
 
   /**
-   * Called when a node's daemon exits with `error`. Returns true if damage that the simulator did
-   * to the node's Raft log explains the error. In that case, also schedules a repair.
+   * Handles the exit of a node's daemon. If simulated damage to the node's Raft log explains
+   * `error`, schedules a repair and returns true.
    */
   takes(node: SimNode, error: unknown): boolean {
     const damage = this.#damage?.node === node ? this.#damage : this.#left.get(node)

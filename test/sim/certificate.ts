@@ -8,7 +8,7 @@ import { signingRoot, trustedRoots } from '../../manager/model/root-ca.ts'
 import { emptyRootCa, type RootCa } from '../../proto/gen/objects.ts'
 
 export type SimCertificate = CertificateClaims & {
-  /** The root CA that signed this certificate, plus any older root that cross-signed this CA. */
+  /** The name of the issuing root CA, then the name of any older root that cross-signed it. */
   readonly signers: readonly string[]
   /** The root certificates that this node trusts, as last received from the managers. */
   readonly roots: string
@@ -44,10 +44,7 @@ export function knows({ roots }: SimCertificate, other: SimCertificate): boolean
   return other.signers.some((signer) => names.includes(signer.trimEnd()))
 }
 
-/**
- * Returns the roots that the node reports as trusted, beginning with the one that signed its
- * certificate.
- */
+/** Returns the names of the root CAs that the node trusts, with its own issuer first. */
 export function describeRoots({ roots, signers: [signer = ''] }: SimCertificate): string {
   const others = roots.split('\n').filter((name) => name !== '' && name !== signer.trimEnd())
   return [signer.trimEnd(), ...others].join('\n')

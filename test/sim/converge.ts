@@ -1,11 +1,11 @@
 /**
- * Checks that the cluster converges to a correct, stable state within a time limit after the faults
- * end. Otherwise, it reports the first remaining problem as a violation. docs/simulator.md explains
- * the rule codes, such as L4.
+ * Checks that the cluster converges to a correct, stable state after the faults end:
+ * - Waits until the containers on the hosts match the committed state.
+ * - If tasks are waiting for resources, adds a host and waits until they start.
+ * - Checks that the history of client requests is linearizable.
  *
- * The containers on the hosts must match the committed state. If tasks are waiting for resources,
- * the simulator adds a host and expects them to start. Finally, the history of client requests must
- * be linearizable.
+ * If a wait times out, the first remaining problem is reported as a violation. docs/simulator.md
+ * explains the rule codes, such as L4.
  *
  * In some runs, only a subset of the nodes recovers. The other nodes must be marked as down, and
  * nothing else is checked for them.
@@ -35,7 +35,7 @@ const QUIET_STEP_MS = 2_000
  */
 export function converge(world: World, workload: Workload): void {
   settle(world, workload, HEALED_MS)
-  // If tasks are waiting for resources, add a host and check that the tasks start (rule L4).
+  // If tasks are waiting for resources, add a host and check that the tasks start.
   const isShort = listWaiting(world.checkers.reference.view()).length > 0
   if (isShort && world.violations.length === 0 && addHost(world))
     settle(world, workload, CAPACITY_MS)

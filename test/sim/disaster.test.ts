@@ -120,8 +120,8 @@ test.for(SEEDS)('one survivor continues alone and stops no task (seed %s)', (see
   const worker = world.nodes.get('w1')
   until(world, () => worker?.agent?.status().mark.epoch === 2)
   const kept = worker?.runtime.listRunning().map((task) => task.id) ?? []
-  // The lost managers are eventually marked as down, and the two remaining nodes take over their
-  // tasks.
+  // The dead managers are eventually marked as down, and their containers move to the two live
+  // nodes.
   until(world, () => running(world).length === REPLICAS)
 
   expect(kept.length).toBeGreaterThan(0)
@@ -228,9 +228,9 @@ test.for(SEEDS)(
     until(world, () => world.findLeader() === survivor)
     watchOverRest(world, 1, gone)
 
-    // Promote the demoted node while it is still partitioned. After the network heals, the
-    // simulated operator demotes the node again. Partition it in time to miss that demotion too,
-    // and promote it once more.
+    // The partitioned node has missed its demotion. Promote it and heal the network. The simulated
+    // operator then demotes the node again. Make the node miss this second demotion too, and
+    // promote it once more.
     setRole(world, id, { role: 'manager' })
     until(world, () => stored()?.spec?.role === 'manager')
     world.network.heal()

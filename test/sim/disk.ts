@@ -439,8 +439,8 @@ function applyNames(
 }
 
 /**
- * Writes the bytes to the file, saving each changed sector's old contents in case a crash restores
- * them.
+ * Writes to the file. Keeps each changed sector's old contents, so a simulated crash can undo the
+ * write.
  */
 function overwrite(inode: Inode, offset: number, bytes: Uint8Array): void {
   const end = offset + bytes.length

@@ -67,14 +67,14 @@ export class SimKernel implements Kernel {
   readonly #tables: Map<string, SimTable> = new Map()
   readonly #gateways: Set<string> = new Set()
   /**
-   * Maps the name of each host interface that can be a macvlan parent to its Linux interface group
-   * (`ip link set group`). Only VLAN interfaces that were created for macvlan networks have a
-   * group. The value is undefined for all others.
+   * The host interfaces that a macvlan network can attach to, by name. The value is the Linux
+   * interface group (`ip link set group`) if the daemon created the interface as a VLAN. Otherwise,
+   * the value is undefined.
    */
   readonly #parents: Map<string, number | undefined> = new Map([['uplink', undefined]])
   #isForwarding = false
   #failing: NetworkChange['kind'] | undefined
-  /** All changes that the kernel has made, in order. */
+  /** The network configuration changes applied so far, in order. */
   readonly done: NetworkChange[] = []
 
   constructor(routes: readonly string[] = []) {
@@ -135,7 +135,7 @@ export class SimKernel implements Kernel {
     this.#segments.delete(namespace)
   }
 
-  /** Makes the network's namespace look as if another version of the daemon had created it. */
+  /** Makes a network namespace look like one that another daemon version has set up. */
   ageSegment(namespace: string): void {
     this.#segmentOf(namespace).setup = ''
   }

@@ -9,9 +9,8 @@ import type { Schedule } from './schedule.ts'
 /** The retransmission interval for lost messages. */
 const RESEND_MS = 200
 /**
- * How long a simulated TCP stream retransmits a lost message before it drops all of its messages
- * for good. The timeouts of the sender and the receiver are shorter, so neither is still waiting by
- * then.
+ * How long a simulated TCP stream retransmits a lost message. After that, the stream drops all
+ * messages for good. By then, the application timeouts at both ends have already expired.
  */
 const GIVEN_UP_MS = 15_000
 
@@ -26,8 +25,8 @@ type Lane = {
    */
   lastMs: number
   /**
-   * The first lost message, followed by every message that has queued up behind it. `sinceMs` is
-   * the time at which the first message was lost.
+   * The lost message that the stream is retransmitting, followed by the messages that wait behind
+   * it. `sinceMs` is the time of the loss.
    */
   waiting: Message[]
   sinceMs: number

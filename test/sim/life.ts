@@ -281,8 +281,7 @@ export function admit(
 ): Asker {
   if (at.manager === undefined)
     throw new SwarmError('unavailable', 'no manager here', { retriable: true })
-  // TLS checks a certificate only when a connection is opened. Every simulated call has its own
-  // connection, so the certificate is checked on every call.
+  // Every simulated call opens its own TLS connection, so the certificate is checked on every call.
   if (!isValidAt(options.claims, at.wallMs()))
     throw new SwarmError('unauthenticated', 'the certificate has expired')
   return authorize(at.manager.view(), options.claims, {

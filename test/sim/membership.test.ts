@@ -169,8 +169,8 @@ test("a manager's agent also finds managers that only its own log names", () => 
   breakAgain()
   world.join('m4', 'manager')
   until(world, () => node.manager?.status().members.length === 4)
-  // Cut this manager off from all managers except the new one, m4. The local agent was never told
-  // about m4, so it has to get the address from the local Raft log.
+  // Cut this node off from all managers except the new one, m4. To reconnect, the node's agent must
+  // find m4's address in the node's own Raft log.
   for (const other of others) {
     world.network.cut(node.id, other.id)
     world.network.cut(other.id, node.id)
@@ -219,8 +219,7 @@ test('a demoted manager without a session learns of its demotion by asking for i
   cutOff(world, [node])
   setRole(world, node.id, { role: 'worker' })
   until(world, () => stored(world, node.id)?.member === undefined)
-  // Restart the node with a hung container runtime, which prevents its agent from opening a
-  // session.
+  // Restart the node with a hung container runtime. The agent is then stuck in its startup.
   node.crash('all')
   node.runtime.hungUntilMs = Number.POSITIVE_INFINITY
   world.restart(node)

@@ -130,7 +130,7 @@ export class SimNetwork {
   }
 
   /**
-   * Sends one call or stream message. The message is lost if the link is cut at either send time or
+   * Sends one message of a call or of a stream. It is lost if the link is cut at send time or at
    * delivery time.
    */
   carry(from: string, to: string, deliver: () => void, lost: () => void): void {
@@ -163,5 +163,5 @@ export class SimNetwork {
 }
 
 function ignore(): void {
-  // Do nothing, because a sender never learns whether its datagram arrived.
+  // The callback for a lost datagram. The sender never learns of the loss.
 }

@@ -23,14 +23,13 @@ const LOOK_MS = 500
  * - No change of Raft membership or node role is in progress.
  * - Every manager is up and follows the leader.
  *
- * `missed` names a manager that is allowed to be down, because the caller already counts it as
- * lost.
+ * `missed`, if given, is the manager whose log would be lost. It is allowed to be down.
  */
 export function isWhole(world: World, missed?: SimNode): boolean {
   const leader = world.findLeader()
   const voters = findVoters(world) ?? []
-  // After a loss of quorum, return false until the failed managers are back. The surviving
-  // manager's log might be the only copy of the newest state.
+  // After a loss of quorum, no log is expendable until the failed managers are back. The survivor's
+  // log might be the only copy of the newest state.
   if (voters.length < 3 || world.lost.size > 0) return false
   return voters.every(
     (node) =>
@@ -41,8 +40,8 @@ export function isWhole(world: World, missed?: SimNode): boolean {
 }
 
 /**
- * Whether the node is a fully working manager. Its certificate must be valid, and it must know of
- * at least three Raft members, the minimum for tolerating a failure.
+ * Whether the node is a running manager of a fault-tolerant group. Its certificate must be valid,
+ * and it must know of at least three Raft members.
  */
 export function isServing({ manager, claims }: SimNode, wallMs: number): boolean {
   if (manager === undefined || claims === undefined) return false
@@ -56,8 +55,8 @@ export function bringIn(world: World, role: NodeRole): SimNode | undefined {
     const id = `${role === 'manager' ? 'm' : 'w'}${number}`
     const isKnown = world.checkers.reference.view().nodes.get(id) !== undefined
     if (isKnown || world.nodes.has(id) || world.retired.has(id)) continue
-    // `world.core`, if defined, is the set of hosts that recover when fault injection ends. The new
-    // host is healthy, so add it to that set.
+    // If `world.core` is defined, hosts outside that set stay broken when fault injection ends. Add
+    // the new host, so that it recovers too.
     if (world.core !== undefined) world.core = new Set([...world.core, id])
     return world.join(id, role)
   }
@@ -99,8 +98,8 @@ export function takeOut(world: World, node: SimNode): void {
   world.nodes.delete(id)
   world.retired.add(id)
   const { history } = world
-  // The operator may send the removal request several times, but the request history must record
-  // only one removal.
+  // Record the node's removal once for the linearizability check, however often the request is
+  // retried.
   let removal: Call | undefined
   const removed = (): void => {
     if (removal === undefined || removal.answeredAt !== undefined) return

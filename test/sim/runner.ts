@@ -162,8 +162,8 @@ class Range {
   }
 
   /**
-   * Reports finished seeds to `onResult` in order. Returns false once all seeds are reported or
-   * `onResult` returns false.
+   * Passes the results of finished runs to `onResult`, in seed order. Returns whether to keep
+   * running more seeds.
    */
   #report(): boolean {
     for (;;) {

@@ -1,7 +1,7 @@
 /**
- * Tests which pending requests the simulated runtime completes after the daemon dies. This mirrors
- * production, where containerd may still carry out a request from a dead daemon. The restarted
- * daemon then finds the process that the request started.
+ * Tests what the simulated runtime does with pending requests after the daemon dies. As with
+ * containerd in production, a start request from a dead daemon can still be carried out. The
+ * restarted daemon then finds the container running.
  */
 import { expect, test } from 'vitest'
 import type { OperationKind } from '../../agent/task.ts'

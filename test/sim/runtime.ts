@@ -2,7 +2,9 @@
  * Simulates a host's container runtime. Containers take time to create and stop, sometimes fail,
  * and exit on their own. They survive the daemon's death, but not the host's. The runtime itself
  * may hang, restart with operations in progress, or wait for a registry. `ailment.ts` simulates
- * health checks. Starting a task twice is always reported as a violation.
+ * health checks.
+ *
+ * The simulation fails if an agent starts a task twice.
  */
 import type { ProbeResult } from '../../agent/health.ts'
 import { listFiles } from '../../agent/runtime/container-files.ts'
@@ -47,8 +49,8 @@ type Underway = {
   readonly carryOut: () => OperationResult
   readonly done: (result: OperationResult) => void
   /**
-   * True if this operation had to wait because the container runtime was hung. The simulator then
-   * treats the operation as not yet begun.
+   * True if a hang of the container runtime has delayed this operation. If the daemon dies, such an
+   * operation is dropped.
    */
   isHeld: boolean
 }
@@ -103,7 +105,7 @@ export class SimRuntime {
   pullsHungUntilMs = 0
   /** All registries are unreachable until this simulated time. */
   registryDownUntilMs = 0
-  /** Notifies the daemon when a container exits. Undefined while the daemon is down. */
+  /** The daemon's callback for container exits. It is unset while the daemon is down. */
   onExit: ((exit: Exit) => void) | undefined
 
   constructor(options: {
@@ -122,7 +124,7 @@ export class SimRuntime {
     this.#world = options.world
   }
 
-  /** Calls `listed` with all containers as soon as the runtime responds. */
+  /** Passes all containers to the callback. If the runtime is hung, waits until the hang ends. */
   whenListed(listed: (list: readonly Container[]) => void): void {
     const leftMs = this.hungUntilMs - this.#schedule.nowMs
     if (leftMs <= 0) listed(this.list())
@@ -233,16 +235,15 @@ export class SimRuntime {
     this.ailments.forgotten()
     const isHung = this.#schedule.nowMs < this.hungUntilMs
     for (const underway of [...this.#underway]) {
-      // After a hang, the runtime takes a moment to resume its queued operations. Drop those
-      // operations too.
+      // Also drop operations that are still queued from an earlier hang of the container runtime.
       const isBegun = !isHung && !underway.isHeld && underway.kind !== 'prepare'
       if (!isBegun) this.#underway.delete(underway)
     }
   }
 
   /**
-   * Called after `--force-new-cluster`. Relaxes the check that no task starts twice. A task becomes
-   * exempt if its container is gone and the surviving manager has no record of the first start.
+   * Called after `--force-new-cluster`, which can erase the record that a task started. If that
+   * happened and the task's container is gone, the simulator allows the task to start again.
    */
   restored(hasBegun: (taskId: string) => boolean): void {
     for (const taskId of this.#started)
@@ -250,9 +251,9 @@ export class SimRuntime {
   }
 
   /**
-   * Exempts the task from the check that no task starts twice. Call it when `--force-new-cluster`
-   * has discarded the task's assignment and the agent is about to forget the task. The managers
-   * might assign the task again.
+   * Exempts the task from the check that no task starts twice. This is needed when
+   * `--force-new-cluster` has lost the log entry that assigned the task, because the managers might
+   * assign the task again.
    */
   startLost(taskId: string): void {
     this.#started.delete(taskId)
@@ -349,8 +350,8 @@ export class SimRuntime {
   /**
    * Restores the host's containers from a backup.
    *
-   * The backup does not show that later tasks have started, so the agent might start them again.
-   * The simulator allows this, unless the managers know that the task has started (`isStartKnown`).
+   * The agent might then start a task again that first started after the backup. This counts as a
+   * violation only if the managers know of the first start (`isStartKnown`).
    */
   restoreContainers(copy: ContainersCopy, isStartKnown: (taskId: string) => boolean): void {
     this.#containers = new Map([...copy].map(([taskId, container]) => [taskId, { ...container }]))

@@ -123,9 +123,7 @@ export class SimNode {
    * initially, and later from the Raft log or from sessions.
    */
   managers: readonly ManagerAddress[] = []
-  /**
-   * Every manager whose address the agent ever received, even if the agent has since forgotten it.
-   */
+  /** All manager addresses that the agent ever received, including those it has since forgotten. */
   readonly heardOf: HeardOf = new HeardOf()
   /**
    * The generation number of the Raft group that this node's data belongs to. Each
@@ -156,9 +154,8 @@ export class SimNode {
   /** Whether this host is a clone: a second host with the same identity as another. */
   isClone = false
   /**
-   * The agent's current session. `at` is the manager that the agent is connected to. Each end
-   * numbers its sessions independently: `held` is the manager's number for this session, and `own`
-   * is the agent's.
+   * The agent's current session with the manager `at`. The session has two independent ids: the
+   * manager assigned `held`, and the agent assigned `own`.
    */
   #session: (Stream & { readonly own: number }) | undefined
   /** The manager of the agent's last session. */
@@ -169,9 +166,7 @@ export class SimNode {
    * not paused.
    */
   #stopped: (() => void)[] | undefined
-  /**
-   * The number of pauses so far. It keeps the timer of an earlier pause from ending a later one.
-   */
+  /** Numbers the pauses of the process. A resume timer acts only if its pause is the latest. */
   #pauses = 0
   /**
    * Set to true to block the port on which this manager accepts agent sessions and calls from other
@@ -180,7 +175,9 @@ export class SimNode {
   isControlClosed = false
   /** The main thread is stalled until this simulated time. The consensus thread keeps running. */
   mainStalledUntilMs = 0
-  /** How long the main thread will stall at its next proposal; 0 for no stall. */
+  /**
+   * The main thread will stall for this many ms when it next proposes a Raft entry; 0 for no stall.
+   */
   stallAtProposalMs = 0
   /** The simulated time at which an injected hang of the Raft log's disk ends. */
   diskHungUntilMs = 0
@@ -195,8 +192,8 @@ export class SimNode {
    */
   sessionLateMs = 0
   /**
-   * A fault sets this to true to drop the next task list that a manager sends to this agent, and to
-   * break the session.
+   * If true, the next task list that a manager sends to this agent is dropped, and the session
+   * breaks at that moment.
    */
   isSetLost = false
   /** Called with each state that the agent saves. */
@@ -264,7 +261,7 @@ export class SimNode {
     return this.#daemon !== undefined
   }
 
-  /** Whether the daemon is stopping or leaving the cluster but has not exited yet. */
+  /** Whether the daemon is in the middle of shutting down or of leaving the cluster. */
   get isStopping(): boolean {
     return this.#daemon?.isStopping === true
   }
@@ -469,7 +466,7 @@ export class SimNode {
 
   restoreContainers(copy: ContainersCopy): void {
     const { tasks } = this.#world.checkers.reference.view()
-    // A task that the managers have removed must never start again, so treat it as already started.
+    // A removed task must not run. Treat it as started, so the check for double starts applies.
     const isStartKnown = (taskId: string): boolean =>
       TaskStateNumber[tasks.get(taskId)?.status?.state ?? 'remove'] >= TaskStateNumber.starting
     this.runtime.restoreContainers(copy, isStartKnown)
@@ -714,7 +711,7 @@ export class SimNode {
     }
   }
 
-  /** Performs the effects requested by consensus, the manager and the agent until none are left. */
+  /** Runs the pending actions of the Raft layer, the manager and the agent until none are left. */
   #pump(): void {
     // Guard against reentrancy. A nested call returns immediately and leaves the new effects to the
     // outer loop, so all effects run in order.
@@ -1102,9 +1099,8 @@ export class SimNode {
   }
 
   /**
-   * Receives a session message from a manager. `stream` identifies the session by the manager's
-   * session number. The agent's own session number would be ambiguous, because the agent can reuse
-   * it after a restart.
+   * Receives a session message from a manager. The manager and the agent each assign an id to a
+   * session. `stream` uses the manager's id, because the agent can reuse its ids after a restart.
    */
   sessionReceived(stream: Stream, message: SessionMessage): void {
     this.#whenAwake(() => this.#sessionReceived(stream, message))
@@ -1222,8 +1218,8 @@ export class SimNode {
   }
 
   /**
-   * Accepts an agent's session. Returns this manager's number for the session, or undefined if the
-   * session is refused.
+   * Accepts an agent's session. Returns the id that this manager assigns to it, or undefined if it
+   * is refused.
    */
   accept(node: SimNode, session: number): number | undefined {
     const { manager } = this.#daemon ?? {}
@@ -1294,9 +1290,8 @@ export class SimNode {
       case 'operation': {
         const daemon = this.#daemon
         const { operation } = output
-        // The checkers ignore container operations on leaving nodes and on clones (second hosts
-        // with the same identity). Both may legitimately stop tasks that the cluster still wants to
-        // run.
+        // Skip the checks if this node is leaving the cluster or is a clone (a second host with the
+        // same identity). Both may legitimately stop tasks that the cluster still wants to run.
         const isOwn = !this.isClone && daemon?.left === undefined
         if (isOwn) this.#world.checkers.operation(this, operation)
         const { cancel } = this.runtime.operate(operation, (result) => {

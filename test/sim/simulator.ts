@@ -26,10 +26,7 @@ const FAULTS_MIN = 20
 const CHAOS_MAX_MS = 1_500_000
 const OPERATION_EVERY_MS = 1_500
 const QUIET_STEP_MS = 2_000
-/**
- * The maximum duration of a call between nodes. By then, the call has either completed or timed
- * out.
- */
+/** Every call between nodes completes or times out within this time. */
 const CALLS_END_MS = 22_000
 const CORE_MAX_MS = 80_000
 
@@ -145,10 +142,10 @@ function play(world: World, workload: Workload, chaos: Chaos): void {
 }
 
 /**
- * Chooses which nodes become healthy when fault injection ends, and stores them in `world.core`.
- * They must include a quorum of managers with undamaged logs. If there is no such quorum yet, the
- * cluster gets time to settle without new faults or requests. If that wait times out, all nodes
- * become healthy.
+ * Chooses the nodes to repair when fault injection ends, and stores them in `world.core`. They must
+ * include a quorum of managers with undamaged logs. If there is no such quorum yet, the cluster
+ * runs on without new faults or requests until there is one. After a timeout, all nodes are
+ * repaired.
  */
 function findCore(world: World): void {
   const random = world.random.split('core of nodes')

@@ -98,10 +98,7 @@ export class SnapshotWatch {
     }
   }
 
-  /**
-   * Returns the members to which `from` sent a snapshot within the last `SHORTLY_MS`, and that have
-   * not responded yet.
-   */
+  /** Returns the members that have not yet answered a recent snapshot from the given node. */
   #underWay(from: SimNode): readonly string[] {
     const { nowMs } = this.#world.schedule
     return [...this.#sent]

@@ -1,11 +1,11 @@
 /**
- * Handles strangers: running hosts that have no address of any current manager. A host becomes a
+ * Handles strangers: live hosts that do not know any current manager's address. A host becomes a
  * stranger if all managers are replaced while it is away (docs/disasters.md, "A node finds no
  * manager"). After fault injection ends, the simulated operator makes each stranger rejoin.
  *
  * A bug could also make a host forget the addresses, and a rejoin would hide that bug. So this file
  * keeps its own record of the addresses that each host received. A host that should know a current
- * manager gets no help, and the run fails if the host cannot reconnect.
+ * manager is not made to rejoin, and must reconnect on its own.
  */
 import { decodeAgentState } from '../../proto/gen/agent.ts'
 import { takeInAnew } from './operator.ts'
@@ -14,16 +14,16 @@ import type { World } from './world.ts'
 
 /**
  * How long the simulated operator waits before making a stranded host rejoin the cluster. A host is
- * stranded if it knows none of the current managers. The host might reconnect on its own, if one of
- * the hosts that it knows becomes a manager.
+ * stranded if it knows none of the current managers. Waiting can help, because a node that it knows
+ * might become a manager.
  */
 const STRANGE_MS = 30_000
 
 type Manager = { readonly addr: string }
 
 /**
- * Records which addresses of managers a host has received. If the host's daemon dies, the host
- * forgets any addresses that were not saved to disk.
+ * Tracks the manager addresses that a host should know: those it has received, minus any that a
+ * crash erased before they were saved.
  */
 export class HeardOf {
   #saved: ReadonlySet<string> = new Set()
@@ -35,8 +35,8 @@ export class HeardOf {
   }
 
   /**
-   * Called when the agent saves its state to disk. All manager addresses received so far will now
-   * survive a crash.
+   * Marks all manager addresses received so far as durable. Call it when the agent saves its state
+   * to disk.
    */
   saved(): void {
     if (this.#unsaved.length === 0) return
@@ -69,9 +69,9 @@ export class HeardOf {
 }
 
 /**
- * Simulates an operator who looks for hosts that have no address of any current manager. The
- * operator removes each such host from the cluster and joins it again as a new node. The caller
- * must call `look` every few seconds.
+ * Simulates an operator who looks for hosts that know no current manager's address. The operator
+ * removes each such host from the cluster and joins it again as a new node. The caller must call
+ * `look` every few seconds.
  */
 export class StrangerWatch {
   #world: World
@@ -97,8 +97,8 @@ export class StrangerWatch {
       if (nowMs - sinceMs < STRANGE_MS) continue
       const spec = this.#world.checkers.reference.view().nodes.get(node.id)?.spec
       this.#world.trace(`${node.id} knows no present manager and joins again`)
-      // The host rejoins with a new simulated container runtime, which produces random failures by
-      // default. Turn them off, because fault injection has ended.
+      // Fault injection has ended, so turn off the random failures in the container runtime of the
+      // newly joined host.
       takeInAnew(this.#world, node, spec?.role ?? node.role)?.runtime.heal()
     }
   }
@@ -106,7 +106,7 @@ export class StrangerWatch {
 
 /**
  * Whether the host is running but has no way to find the cluster. This is the case if it is not a
- * manager, and none of the addresses that it received belongs to a current manager.
+ * manager, and was never told the address of a current manager.
  */
 function isStranger(world: World, node: SimNode): boolean {
   const { core } = world

@@ -48,7 +48,7 @@ import {
 import { listSingleServices, StackWorkload } from './workload/stacks.ts'
 import type { World } from './world.ts'
 
-/** The maximum number of concurrent services. With more, many tasks would not fit on any node. */
+/** The maximum number of services at a time. A higher limit would overfill the nodes. */
 const SERVICES_MAX = 6
 /** The chance that a new service is a job is 1 in `JOB_OF`. */
 const JOB_OF = 4
@@ -136,8 +136,8 @@ export class Workload {
   }
 
   /**
-   * Prepares for the end of the run. It makes every node active, and rejoins the hosts whose nodes
-   * were removed. Call it repeatedly, because its requests may fail.
+   * Prepares for the end of the run. It makes every node active, and makes removed nodes join the
+   * cluster again. Call it repeatedly, because its requests may fail.
    */
   settle(): void {
     this.#isOver = true
@@ -362,8 +362,8 @@ export class Workload {
     if (node?.spec === undefined) return
     const edited = edit(node.spec)
     const from = labelOf(node)
-    // Tag this node update with a unique label, so that the checker can identify it. The label is
-    // derived from the node's previous label, or from its id if it has none.
+    // Set a unique label on the node, so that the linearizability check can identify this write.
+    // All labels of one node start with the node's id.
     const to = this.#world.history.nextLabel(from === '' ? node.id : from)
     const version = node.meta?.version ?? 0
     this.#client.write(

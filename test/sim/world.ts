@@ -139,8 +139,8 @@ export class World {
   /** Services whose containers exit right after they start. */
   readonly crashLoops: Set<string> = new Set()
   /**
-   * Whether several managers of a Raft group that `--force-new-cluster` replaced are allowed to run
-   * at the same time. They could then form a quorum of the old group. Only some tests allow this.
+   * After `--force-new-cluster`, several managers of the old Raft group could form a quorum again.
+   * If this is true, the simulator lets them run at the same time. Only some tests set it.
    */
   letsOldGroupsAnswer = false
   /**
@@ -367,16 +367,16 @@ export class World {
 
   /**
    * Joins a node to the cluster with a token. The join fails if a manager with a wrong clock signs
-   * an invalid certificate, and the node then retries later. As a simplification, the node keeps
-   * its id, whereas a real node would get a new id.
+   * an invalid certificate. The node then retries later with the same id. This is a simplification:
+   * a real node would get a new id.
    */
   join(id: string, role: 'worker' | 'manager'): SimNode {
     const node = this.addNode(id)
     let claims = this.#claimsOf(id, { role, wallMs: this.wallMs() })
     this.retry(
       () => {
-        // Some managers may stay broken after the fault phase and never respond, so join through
-        // one that has recovered.
+        // The new node needs a working manager to join. Some managers stay broken even after fault
+        // injection has ended.
         const signer = this.anyManager(({ id: manager }) => this.core?.has(manager) !== false)
         if (signer === undefined) return undefined
         const signed = this.#claimsOf(id, { role, wallMs: signer.wallMs() })
@@ -456,8 +456,8 @@ export class World {
   }
 
   /**
-   * Called when the node's Raft group reports its member list to the node. Simulates opening a
-   * connection to each other member, unless that member is down or the link is cut.
+   * Called when the node's Raft layer reports the current members. Simulates opening a connection
+   * to each other member, unless that member is down or the link is cut.
    */
   membersSeen(node: SimNode, members: readonly Member[]): void {
     for (const member of members) {

@@ -1,10 +1,10 @@
 /**
  * Loads the AppArmor profile for containers on hosts with AppArmor (Debian, Ubuntu). The profile
- * protects the host in addition to masked paths, capabilities and seccomp. The daemon loads it at
+ * protects the host, as do masked paths, capabilities and seccomp. The daemon loads the profile at
  * startup. If that fails, containers run without it and the node reports a warning.
  *
- * An upgrade of the `apparmor` package unloads the profile. So the daemon checks it before starting
- * a container, and reloads it if it is missing.
+ * An upgrade of the `apparmor` package unloads the profile. So before starting a container, the
+ * daemon reloads the profile if it is missing.
  */
 import { existsSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
@@ -82,8 +82,8 @@ const PROFILE_TEXT = `profile ${PROFILE} flags=(attach_disconnected,mediate_dele
 `
 
 /**
- * Loads the container AppArmor profile if the kernel supports AppArmor. The profile's text is
- * stored in `directory`.
+ * Writes the containers' AppArmor profile to `directory` and loads it, if the kernel supports
+ * AppArmor.
  */
 export async function loadAppArmor(
   host: Host,

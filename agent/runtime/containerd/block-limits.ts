@@ -61,8 +61,8 @@ async function readDisk(path: string, folder: string): Promise<OciBlockDevice> {
 }
 
 /**
- * Checks that the disk's I/O scheduler supports block I/O weights. runc would silently ignore the
- * weight on a kernel without the BFQ scheduler.
+ * Checks that the disk uses BFQ, the I/O scheduler that supports block I/O weights. Without BFQ,
+ * runc would silently ignore the weight.
  */
 async function readWeighingDisk(path: string, folder: string): Promise<OciBlockDevice> {
   const disk = await readDisk(path, folder)

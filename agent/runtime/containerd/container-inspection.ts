@@ -254,8 +254,8 @@ export class ContainerdInspection implements ContainerInspection {
     await lifecycle.settle(taskId)
     const record = await processes.getRecord(taskId).catch(ignoreNotFound)
     if (record === undefined) throw new SwarmError('not-found', `No such container: ${taskId}`)
-    // Refuse file access to a service container that has never run, because its file system is not
-    // complete yet.
+    // If a service container has never run, its file system is incomplete. Do not let clients
+    // access it.
     if (!record.labels.has(EXIT_LABEL) && !isStandaloneId(taskId)) throw notRunning(taskId)
     const mounts = new EndedMounts({ store, taskDirectory })
     const { find: findMounted } = mounts

@@ -47,9 +47,9 @@ export class ContainerRoot {
     const request = { snapshotter: host.facts.snapshotter, key }
     const { info } = await client.snapshots.stat(request, inNamespace())
     const { mounts } = await client.snapshots.mounts(request, inNamespace())
-    // Scanning only the container's writable layer is the fast way to find changes. With a disk
-    // quota, that layer is on a separate file system, which might not be mounted now. In that case,
-    // leave `written` undefined, so that all of the container's files are compared with the image.
+    // To find changed files quickly, scan only the container's writable layer. With a disk quota,
+    // that layer is on a separate file system that might be unmounted. So for a container with a
+    // quota, compare all of its files with the image instead.
     const written = (await roots.has(taskId)) ? undefined : findUpperDir(mounts)
     return this.#withRoot(taskId, key, (whole) =>
       rootfs.withImageRoot(info?.parent ?? '', (image) => listChanges({ whole, image, written })),

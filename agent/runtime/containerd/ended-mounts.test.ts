@@ -84,8 +84,8 @@ test.each([
   ['/data/deep', { 'it/row': 'in a volume' }],
   ['/srv/page', { it: 'of the node' }],
   ['/etc/hosts', { it: 'names' }],
-  // Symbolic links must be resolved as the container would resolve them. `/run/app` is a mount
-  // whose target was given through a link. `/data/out` is a link from one mount into another.
+  // Symbolic links must resolve as they would in the container. `/run/app` was mounted as
+  // `/link/app`, and `/link` points to `/run`. `/data/out` is a link into another mount.
   ['/run/app', { 'it/pid': '7' }],
   ['/data/out', { it: 'of the node' }],
   ['/data/../data/../../data/deep/row', { it: 'in a volume' }],

@@ -24,8 +24,8 @@ export class EndedMounts {
   /** The container's mounts, keyed by their path in the container with symbolic links resolved. */
   readonly #mounts = new Map<string, OciMount>()
   /**
-   * The mount points that `find` failed to open. Their contents existed only while the container
-   * was running, as with a tmpfs.
+   * The mount points whose contents cannot be read now that the container has stopped, such as a
+   * tmpfs.
    */
   readonly #lost = new Set<string>()
 
@@ -47,9 +47,9 @@ export class EndedMounts {
   }
 
   /**
-   * Opens the file or folder on the node that was mounted at `place` in the container. The caller
-   * closes the handle. Returns undefined if nothing was mounted there, or if the data is no longer
-   * available, as with a tmpfs.
+   * Opens the data that a stopped container had mounted at `place`. The caller closes the returned
+   * handle. Returns undefined if nothing was mounted there, or if the data is no longer available,
+   * as with a tmpfs.
    */
   readonly find = async (place: string): Promise<FileHandle | undefined> => {
     const mount = this.#mounts.get(place)
@@ -60,8 +60,8 @@ export class EndedMounts {
   }
 
   /**
-   * Throws SwarmError `failed-precondition` if the path is in a mount that was readable only while
-   * the container was running, such as a tmpfs.
+   * Throws SwarmError `failed-precondition` if the path is in a mount that cannot be read now that
+   * the container has stopped, such as a tmpfs.
    */
   requireAvailable(path: string): void {
     const place = [...this.#lost].find((lost) => isWithin(path, lost))
@@ -73,8 +73,8 @@ export class EndedMounts {
   }
 
   async #open({ type, source, options }: OciMount): Promise<FileHandle | undefined> {
-    // Deny access to a non-recursive bind mount (`bind` instead of `rbind`). Reading its source
-    // folder on the node would expose submounts that the container itself could never see.
+    // Deny access to a non-recursive bind mount. Its source folder on the node could contain
+    // submounts that the container was never able to see.
     if (type !== 'bind' || !options.includes('rbind')) return undefined
     const { store, taskDirectory } = this.#options
     const isOwn = isWithin(source, taskDirectory)

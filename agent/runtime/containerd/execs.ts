@@ -74,7 +74,7 @@ export class Execs {
     }
   }
 
-  /** Ends all `docker exec` sessions that earlier daemons left behind. */
+  /** Ends all `docker exec` sessions left over from before the daemon restarted. */
   async endLeftovers(): Promise<void> {
     const { taskDirectory, processes } = this.#options
     for (const taskId of await readdir(taskDirectory)) {

@@ -164,7 +164,7 @@ export type NetworkOptions = {
   /**
    * The swarm networks to connect the container to, with its address on each. If the managers
    * assigned no address on a network, the node chooses one. `setNetworks` must already have
-   * configured these networks. This field is ignored unless `mode` is `link`.
+   * configured these networks. Ignored if `mode` is `host` or `none`.
    */
   readonly networks: readonly ContainerInterface[]
 }
@@ -198,9 +198,9 @@ export type PortOptions = {
   readonly address: string
   readonly ports: readonly PortConfig[]
   /**
-   * The upper ends of host port ranges, one for each entry in `ports`. The first free port from
-   * `ports[i].publishedPort` to `lastPorts[i]` is opened. 0 or a missing entry means that there is
-   * no range.
+   * Turns published ports into ranges: the host opens the first free port from
+   * `ports[i].publishedPort` to `lastPorts[i]`. If `lastPorts[i]` is 0 or missing, there is no
+   * range.
    */
   readonly lastPorts?: readonly number[]
 }

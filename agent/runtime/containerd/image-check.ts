@@ -19,8 +19,8 @@ export const IMAGE_CHECK_EXTENSION = 'io.tsswarm.image-check'
 const SHELL_DEFAULT = ['/bin/sh', '-c']
 
 /**
- * Encodes the image's health check and shell so that they can be stored in containerd's record of
- * the container.
+ * Encodes the image's HEALTHCHECK and SHELL settings for storage in containerd's record of the
+ * container.
  */
 export function formatImageCheck({ shell, healthcheck }: ImageConfig): Any {
   const check = Buffer.from(encodeHealthcheck(healthcheck ?? emptyHealthcheck)).toString('base64')

@@ -28,8 +28,8 @@ export const SERVICE_ID_LABEL = 'com.docker.swarm.service.id'
  */
 export const STARTED_LABEL = 'io.tsswarm.started'
 /**
- * This label records how the container ended. Once it is set, containerd's record of the exited
- * process can be deleted.
+ * This container label stores the exit status. Once it is set, the exited process can be deleted
+ * from containerd.
  */
 export const EXIT_LABEL = 'io.tsswarm.exit'
 export const PORTS_LABEL = 'io.tsswarm.ports'
@@ -49,10 +49,7 @@ export const STOP_SIGNAL_LABEL = 'io.containerd.image.config.stop-signal'
  * node never contacts a registry for it.
  */
 export const AIRGAP_LABEL = 'io.tsswarm.airgap'
-/**
- * Marks an image that `docker build`, `commit` or `import` created on this node. The image also has
- * `AIRGAP_LABEL`.
- */
+/** Marks an image that `docker build`, `commit` or `import` created on this node. */
 export const BUILT_LABEL = 'io.tsswarm.built'
 /**
  * Marks an image that was pulled without credentials, so other nodes can fetch it without
@@ -76,7 +73,7 @@ export function isOwnImage({ name, labels }: LabelledImage): boolean {
   return labels.has(AIRGAP_LABEL) || name.startsWith(`${UNNAMED}@`)
 }
 
-/** Whether the image was loaded from an archive or copied from a Docker Engine. */
+/** True for images loaded from an archive and for images copied from a Docker Engine. */
 export function isLoadedImage({ labels }: LabelledImage): boolean {
   return labels.has(AIRGAP_LABEL) && !labels.has(BUILT_LABEL)
 }

@@ -337,8 +337,8 @@ export class Lifecycle {
     try {
       await this.release(taskId)
     } catch (error) {
-      // Only log the failed cleanup. It is retried when the container is removed, and a failure at
-      // that point is reported to the caller.
+      // Log the cleanup error instead of throwing it. Removing the container retries the cleanup,
+      // and throws if it fails again.
       this.#options.log.warn({ task: taskId, error }, 'ended container could not be released')
     }
   }

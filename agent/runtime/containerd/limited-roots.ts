@@ -46,8 +46,8 @@ export class LimitedRoots {
   }
 
   /**
-   * Creates and mounts a file system of `sizeBytes` for the container's writable layer. Throws
-   * SwarmError `failed-precondition` if this node does not support disk quotas.
+   * Enforces a disk quota: mounts a new file system of `sizeBytes` for the container's writable
+   * layer. Throws SwarmError `failed-precondition` if this node cannot do so.
    */
   async prepare(taskId: string, sizeBytes: number): Promise<void> {
     if (this.#host.facts.snapshotter !== 'overlayfs')
@@ -94,10 +94,9 @@ export class LimitedRoots {
   }
 
   /**
-   * Mounts the size-limited file system of an exited container, runs the `mount` callback, and
-   * unmounts the file system again. An overlay that the callback creates keeps working, because the
-   * kernel holds its own reference to the file system. Calls for the same container run one at a
-   * time.
+   * Keeps an exited container's size-limited file system mounted while the callback runs. The
+   * callback can mount an overlay on top. That overlay keeps working afterward, because the kernel
+   * holds its own reference to the file system. Calls for the same container run one at a time.
    */
   async withMounted(
     taskId: string,

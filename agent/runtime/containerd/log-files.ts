@@ -159,8 +159,8 @@ export async function findStart(
       if (found.start !== undefined) return { index, ...found.start }
       missing = found.missing
     } else if (sinceMs > 0) {
-      // Records are sorted by time. So the requested output starts in the newest file whose first
-      // record is older than the requested time.
+      // The log files are checked from newest to oldest. If this file begins before the requested
+      // time, no older file is needed.
       const head = readLogPiece(await readAt(opened, 0, READ_BYTES), 0)
       if (head !== undefined && head.piece.timestampMs < sinceMs)
         return { index, offset: 0, skipBytes: 0 }
@@ -211,8 +211,8 @@ async function findLines(
       }
       at = start
     }
-    // The log file is damaged: no valid record ends at this position. The backward search has to
-    // stop here, so it ignores all earlier records in this file.
+    // The log file is damaged here. Earlier records cannot be located by reading backwards, so the
+    // requested tail of the log starts at this position.
     if (at === bytes.length) return { start: { offset: end, skipBytes: 0 }, missing }
     end = begin + at
   }

@@ -21,8 +21,8 @@ const POLL_MS = 100
 /** How often an interactive session checks for new output, in milliseconds. */
 const QUICK_POLL_MS = 20
 /**
- * How far the timestamps in the log can be ahead of the system clock, in milliseconds. They come
- * from the keeper, the process that writes the logs, which has its own clock (`node/io/clock.ts`).
+ * The maximum time by which log timestamps can be ahead of the system clock, in milliseconds. The
+ * process that writes the logs (the keeper) has its own clock (`node/io/clock.ts`).
  */
 const CLOCK_SKEW_MS = 5
 

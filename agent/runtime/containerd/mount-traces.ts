@@ -7,9 +7,9 @@ import { lstat, readdir, rm, rmdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 
 /**
- * Removes the empty files and folders that were created as mount points. Call this function only
- * while the container's root file system is unmounted. `written` is the container's writable layer.
- * `layers` lists the image's layer folders, topmost first.
+ * Removes empty mount points from a container's writable layer (`written`), unless they also exist
+ * in the image. `layers` lists the image's layer folders, topmost first. Call this function only
+ * while the container's root file system is unmounted.
  */
 export async function removeMountTraces(
   written: string,
@@ -28,9 +28,9 @@ export async function removeMountTraces(
 }
 
 /**
- * Cleans up after a mount point has been removed from the container's writable layer. Removes each
- * former parent folder that is now empty and otherwise unchanged. Such a folder is in the layer
- * only because overlayfs copied it up to hold the mount point.
+ * Removes the empty parent folders of a deleted mount point from the container's writable layer.
+ * overlayfs copied them there only to hold the mount point. A folder is kept if its owner or mode
+ * differs from the one in the image.
  */
 async function removeCopiedFolders(
   written: string,

@@ -157,9 +157,9 @@ export class Processes {
   ): Promise<readonly PortConfig[]> {
     const ports = (task.endpoint?.ports ?? []).filter((port) => port.publishMode === 'host')
     const address = record.labels.get(ADDRESS_LABEL) ?? ''
-    // Do not open ports for a container without its own address. Such a container has no network or
-    // uses the host's network. On the host's network, its processes bind the ports themselves, as
-    // in Docker.
+    // Skip port forwarding if the container has no address of its own. Such a container has no
+    // network or uses the host's. In the latter case, the container binds the ports itself, as in
+    // Docker.
     if (ports.length === 0 || address === '') return []
     return this.#options.host.openPorts(task.id, { address, ports, lastPorts })
   }
@@ -200,8 +200,8 @@ export class Processes {
   }
 
   /**
-   * Records the error that kept the container from starting. The caller of `start` gets the same
-   * error.
+   * Stores a start error as the container's exit status. `start` also throws that error to its
+   * caller.
    */
   async #failStart(taskId: string, error: unknown): Promise<void> {
     const { lifecycle } = this.#options

@@ -31,8 +31,8 @@ export type WrittenFiles = {
 }
 
 /**
- * Mount options for images. They prevent the host from executing an image's programs or opening its
- * device nodes. Writable mounts use the same options without `ro`.
+ * Options for mounting an image read-only. They keep the host from running the image's programs or
+ * opening its device nodes. Writable mounts omit the first option.
  */
 const SAFE_OPTIONS = ['ro', 'nosuid', 'nodev', 'noexec']
 const UPPER = 'upperdir='
@@ -112,7 +112,7 @@ export class Rootfs {
     )
   }
 
-  /** Exposes a new snapshot as a writable folder, and calls `use` with that folder's path. */
+  /** Exposes a containerd snapshot as a writable folder, and passes its path to `use`. */
   async write<T>(mounts: readonly Mount[], use: (root: string) => Promise<T>): Promise<T> {
     const [mount] = mounts
     if (mount?.type === 'bind') return use(mount.source)

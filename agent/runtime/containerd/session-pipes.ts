@@ -61,9 +61,9 @@ export class SessionPipes {
   }
 
   /**
-   * Copies the process's output to the client, and resolves at EOF. The caller aborts the `exited`
-   * signal when the process exits. EOF may never come if background processes keep the output open.
-   * So after the exit, copying also stops once there has been no output for `LINGER_MS`.
+   * Copies the process's output to the client until EOF. Background processes can keep the output
+   * open forever. So once the process has exited, copying also ends after `LINGER_MS` without
+   * output. The caller reports the exit through the AbortSignal `exited`.
    */
   async copyOutput(
     take: (piece: OutputPiece) => Promise<void>,
@@ -133,8 +133,8 @@ export async function writeInput(input: Socket, data: Uint8Array): Promise<void>
 class Output {
   readonly #kind: OutputPiece['kind']
   /**
-   * A file descriptor that holds the FIFO open for writing until the process has opened it, so that
-   * the reader does not see EOF too early.
+   * A placeholder writer on the output FIFO. It keeps the reader from seeing EOF before the
+   * container's process has opened the FIFO.
    */
   #holder: number | undefined
   readonly #socket: Socket

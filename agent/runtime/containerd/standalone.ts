@@ -1,8 +1,8 @@
 /**
  * The containerd runtime's support for standalone containers, which are not part of a service.
- * Unlike a task's container, a standalone container can be restarted after it exits. It keeps its
- * files, volumes and logs, and gets a new network link and new limits. All other steps are the same
- * as for tasks.
+ * Unlike a task's container, a standalone container can be restarted after it exits. A restart
+ * keeps its files, volumes and logs, but recreates its network interfaces. Otherwise both kinds are
+ * handled alike.
  */
 import { existsSync } from 'node:fs'
 import { copyFile, rm } from 'node:fs/promises'
@@ -87,8 +87,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
   async connect(task: Task, options: StandaloneOptions): Promise<void> {
     const { lifecycle, host, preparation } = this.#options
     const isRunning = (await lifecycle.findProcess(task.id)) !== undefined
-    // If the container is running, update its network links in place. If it is stopped, recreate
-    // all of its links, which also repairs any damaged ones.
+    // Update a running container's network interfaces in place. For a stopped one, delete them all,
+    // so that they are recreated from scratch.
     if (isRunning) await preparation.reconnect(task, options)
     else {
       await host.detachNetwork(task.id)
@@ -234,8 +234,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
   }
 
   /**
-   * Sets up a shared /dev/shm. If `ipcContainer` is set, the container uses the /dev/shm of that
-   * container. Otherwise it gets a new /dev/shm that other containers can share.
+   * Sets up a container's /dev/shm. Reuses the /dev/shm of `ipcContainer` if that option is set.
+   * Otherwise creates a new one that other containers can share.
    */
   async #shareMemory({ id, spec }: Task, { ipcContainer }: StandaloneOptions): Promise<void> {
     const { mounts, shmSizeBytes } = spec?.container ?? emptyContainerSpec

@@ -79,8 +79,8 @@ export class ContainerVolumes {
     const { store, subpaths } = this.#options
     const planned = planMounts(mounts, [])
     // Recreate missing source folders of bind mounts. A folder can disappear between two starts of
-    // a standalone container, for example if it is in /run and the host reboots. Skip paths that
-    // end in `.sock`, because a folder there would keep another program from creating its socket.
+    // a standalone container, for example if it is in /run and the host reboots. Never create a
+    // folder at a `.sock` path, because another program needs that path for its socket.
     for (const mount of planned)
       if (mount.kind === 'bind' && mount.createSource && !mount.source.endsWith('.sock'))
         await prepareBindSource(mount)
@@ -96,8 +96,7 @@ export class ContainerVolumes {
   }
 
   /**
-   * Unmounts the devices of volumes that no other container uses. Must be called after the
-   * container exits.
+   * Called after a container exits. Unmounts all device-backed volumes that are no longer in use.
    */
   async release(taskId: string): Promise<void> {
     await this.close(taskId)
@@ -140,7 +139,7 @@ export class ContainerVolumes {
   }
 
   /**
-   * Whether the image's files may be copied into the volume. This is not allowed while a running
+   * Whether an empty volume can be safely filled with the image's files. False while a running
    * container uses the volume.
    */
   async #mayFill(folder: string): Promise<boolean> {
@@ -204,8 +203,8 @@ export class ContainerVolumes {
 }
 
 /**
- * Identifies one mount of a container. `at` is the mount's index among all of the container's
- * mounts. `part` is its index among the mounts that use a volume subpath.
+ * Identifies a mount of a container. `at` is its index among all the container's mounts. `part` is
+ * its index among those that use a volume subpath, or -1.
  */
 type MountId = {
   readonly taskId: string
@@ -221,8 +220,8 @@ function listNames(mounts: readonly PlannedMount[]): readonly string[] {
 }
 
 /**
- * Returns the mounts that use a subpath of a named volume. Callers identify each mount by its index
- * in this list.
+ * Returns the mounts that use a subpath of a named volume. Callers identify each by its index in
+ * the result.
  */
 function listSubpathMounts(
   mounts: readonly PlannedMount[],

@@ -1,4 +1,4 @@
-/** Tests when the dashboard's login links and sessions expire or are revoked. */
+/** Tests the expiry and revocation of the dashboard's login links and sessions. */
 import { expect, test } from 'vitest'
 import {
   BrowserSessions,

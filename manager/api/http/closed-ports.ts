@@ -37,9 +37,9 @@ export function newClosedPortsWriter(view: View): (service: Service) => JsonObje
 }
 
 /**
- * Returns a function that adds port errors to tasks. If any node has failed to open a service's
- * published port, the error is added to that service's running tasks on all nodes. A task that
- * already has an error is left unchanged.
+ * Returns a function that prepares a task for API responses. If any node has failed to open a
+ * published port of the task's service, the task is shown with that error. This applies only to
+ * running tasks without an error.
  */
 export function newPortErrors(view: View): (task: Task) => Task {
   const closed = listClosedPorts(view)

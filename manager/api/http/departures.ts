@@ -19,7 +19,7 @@ import { untilState } from './await-state.ts'
  */
 const MARGIN_MS = 60_000
 
-/** Waits for stopping tasks to release the network. Returns without an error on timeout. */
+/** Waits until the tasks that are stopping leave the network. A timeout is not an error. */
 export async function untilTasksLeave(
   backend: Backend,
   view: View,

@@ -127,8 +127,8 @@ function ask(path: string): Promise<number | undefined> {
 let takenBefore = -1
 
 /**
- * Returns whether the server has stopped reading log lines since the last call. This happens when
- * no client accepts more data.
+ * Returns true if the server has read no log line since the last call. The server pauses when no
+ * client is reading.
  */
 function isStill(): boolean {
   const isSame = takenBefore === taken

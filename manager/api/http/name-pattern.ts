@@ -32,12 +32,12 @@ export function matchesPattern(pattern: string, name: string): boolean {
 }
 
 /**
- * `places` holds the positions in the pattern where matching can continue. A star can match the
- * empty string, so if one of the positions is a star, the position after it is added too.
+ * Extends `places`, the pattern indexes from which glob matching can continue. A `*` can match
+ * nothing, so for each index that points to a `*`, the next index is added.
  */
 function skipStars(parts: readonly Part[], places: Set<number>): Set<number> {
-  // A loop over a Set also visits elements that are added during the loop. One pass therefore
-  // handles consecutive stars, such as `***`.
+  // This loop also visits the indexes that it adds to the Set, so one pass skips a whole run of
+  // stars, such as `***`.
   for (const place of places) if (parts[place]?.kind === 'star') places.add(place + 1)
   return places
 }

@@ -11,8 +11,8 @@ import { TestContainers } from '../../../test/container-processes.ts'
 const OLD = ['172.28.0.0/20']
 
 /**
- * Returns an API client for a simulated swarm. The cluster state holds outdated IP routes for node
- * `a`. The simulated node reports its current routes, `routes`, only when a manager asks for them.
+ * Returns an API client for a simulated swarm whose cluster state holds outdated IP routes for node
+ * `a`. Node `a` reports the current routes, `routes`, only when a manager asks.
  */
 function newClient(routes: readonly string[]): ApiClient {
   const at = (own: readonly string[]) => node({ id: 'a', description: { routes: own } })

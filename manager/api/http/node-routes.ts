@@ -22,8 +22,8 @@ const NODES_MAX = 100
 type NodeRoutes = { readonly nodeId: string; readonly routes: readonly string[] }
 
 /**
- * Requests the current IP routes from all ready nodes, and waits until they are stored in the
- * cluster state. Ignores nodes that time out.
+ * Asks all ready nodes for their current IP routes, and waits until the cluster state holds these
+ * routes. Ignores nodes that time out.
  */
 export async function untilRoutesKnown(api: Api): Promise<void> {
   const view = await api.backend.read('stale')

@@ -34,8 +34,8 @@ const TABLES = ['nodes', 'services', 'tasks', 'networks', 'secrets', 'configs'] 
  */
 const HEARTBEAT_MS = 5_000
 /**
- * How often the dashboard's explanations of why tasks are pending are recomputed. They depend on
- * all nodes and tasks, so they are refreshed on a timer instead of after each change.
+ * The dashboard explains why a task is pending. An explanation depends on all nodes and tasks, so
+ * it is recomputed at this interval instead of after each change.
  */
 const EXPLAIN_MS = 5_000
 /**
@@ -53,9 +53,8 @@ class SentRows {
   readonly #texts = new Map<string, string>()
 
   /**
-   * Marks every row of this dashboard table for recomputation. `objects` lists the objects that
-   * exist now. The rows that the client already has are marked too, because their objects might
-   * have been removed.
+   * Marks every row of this dashboard table as outdated: one row for each of the current `objects`,
+   * and the rows already sent to the client, whose objects might be gone.
    */
   markAll(objects: Iterable<{ readonly id: string }>): void {
     for (const id of this.#texts.keys()) this.stale.add(id)

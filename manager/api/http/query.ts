@@ -109,9 +109,9 @@ export function passes(
 }
 
 /**
- * A threshold for detecting regular expressions that risk catastrophic backtracking. An expression
- * is risky if it has more than this many quantifiers, or several groups and more than this many `|`
- * signs. Risky expressions run on a linear-time engine.
+ * A regular expression risks catastrophic backtracking if it has more than this many quantifiers,
+ * or several groups and more than this many `|` signs. Such an expression runs on a linear-time
+ * engine.
  */
 const CHOICES_MAX = 3
 /**
@@ -160,8 +160,8 @@ function compileComplex(filter: string, pattern: string): LinearRegExp {
 }
 
 /**
- * Returns whether the labels contain all labels of a filter. The filter's values have the form
- * `key` or `key=value`.
+ * Returns whether an object's labels match every entry of a filter. An entry has the form `key` or
+ * `key=value`.
  */
 export function passesLabels(
   filters: Filters,

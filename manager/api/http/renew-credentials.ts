@@ -1,12 +1,11 @@
 /**
  * Renews registry credentials across services (docs/containers.md). Each service stores its own
- * copy of the credentials, and cannot pull images once they expire. When a user sends new
- * credentials for one service, the copies in other services are therefore replaced too.
+ * copy of the credentials, and cannot pull images once the copy expires. So when a user sends new
+ * credentials for one service, the copies in other services are replaced too.
  *
- * A service's copy is replaced only if the registry accepts the new credentials for that service's
- * image. A copy with a different username is kept as long as the registry still accepts it. This
- * node checks with the registry, and the leader then updates the services
- * (`manager/api/registry-auth.ts`).
+ * A copy is replaced only if the new credentials work for that service's image. A copy that belongs
+ * to another registry user is kept as long as it works. This node tests the credentials against the
+ * registry, and the leader then updates the services (`manager/api/registry-auth.ts`).
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { isEqual } from '../../../lib/equal.ts'
@@ -67,8 +66,8 @@ async function renew({ backend }: Api, { registry, registryAuth, given }: Login)
   if ((cluster?.clusterVersion ?? 0) < VERSION) return
   const others = listCopies(view, registry).filter((copy) => !isEqual(findOwner(copy), given))
   if (others.length === 0) return
-  // Verify the new credentials with a single login before trying them on each image, because some
-  // registries lock an account after several failed attempts.
+  // Test the new credentials once, before trying them for each image. A wrong password would fail
+  // once per image, which could lock the account.
   await backend.images.login(registry, registryAuth)
   const outdated = await Promise.all(
     others.map(async (copy) => {

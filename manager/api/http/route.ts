@@ -29,8 +29,8 @@ export type Api = {
   readonly execs: ExecTable
   readonly sessions: BrowserSessions
   /**
-   * Serves the API on an untrusted connection until it closes. Each request must carry its own
-   * credentials.
+   * Serves the API on a connection whose requests each need credentials. Resolves when the
+   * connection ends.
    */
   readonly serveUntrusted: (connection: Duplex) => Promise<void>
   readonly audit: AuditLog
@@ -156,8 +156,8 @@ export type Takeover = {
   /** If true, a WebSocket sends the output as text messages instead of binary messages. */
   readonly isText?: boolean
   /**
-   * If true, a client that closes its WebSocket ends the input, like a client that half-closes a
-   * plain connection. Otherwise the client counts as disconnected at once.
+   * If true, closing the WebSocket only ends the container's stdin, like a TCP half-close. If
+   * false, the client counts as disconnected at once.
    */
   readonly endsInput?: boolean
   /**

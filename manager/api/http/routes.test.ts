@@ -908,8 +908,8 @@ test.each(['config', 'secret'])(
     expect(newest).not.toBe(id)
     const service = (await client.ask('GET /services/web')).body
     expect(service).toMatchObject({ Spec: specOf(newest), PreviousSpec: specOf(id) })
-    // `docker stack deploy` resends the service even if it is unchanged. This must not overwrite
-    // the previous spec, which the rollback below restores.
+    // `docker stack deploy` resends the service even if it is unchanged. `PreviousSpec` must stay
+    // the same, because the rollback below restores it.
     const again = `POST /services/web/update?version=${member(service, 'Version.Index')}`
     expect((await client.ask(again, specOf(newest))).status).toBe(200)
     await client.ask(`${again}&rollback=previous`, {})

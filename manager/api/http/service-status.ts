@@ -20,9 +20,8 @@ export function countTasks(
 ): { readonly running: number; readonly desired: number; readonly completed: number } {
   const replicas = getReplicas(service)
   let running = 0
-  // The IDs of the nodes that should run a task of a global service. The size of this set is the
-  // service's desired task count. Counting tasks instead would count both an old task and its
-  // replacement.
+  // The IDs of the nodes that should run a task of a global service. The set's size is the desired
+  // task count. Nodes are counted because, during an update, a node can have an old and a new task.
   const desired = new Set<string>()
   const done = new Set<number | string>()
   // Count all tasks in a single pass without allocating lists. This is a hot path, because clients

@@ -154,8 +154,7 @@ export function describeStack(view: View, name: string): JsonObject {
 type Labelled = { readonly annotations: Annotations | undefined }
 
 /**
- * Replaces the network IDs in a service spec with names, which is how deploy requests refer to
- * networks.
+ * Replaces the network IDs in a service spec with names, because deploy requests use network names.
  */
 function withNetworkNames(view: View, spec: ServiceSpec): ServiceSpec {
   const { task } = spec

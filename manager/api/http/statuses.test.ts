@@ -1,7 +1,7 @@
 /**
  * Tests that each supported operation can return every HTTP status documented for it. The statuses
  * come from Docker's API definition, or from the server's OpenAPI document for tsswarm's own
- * operations. The test fails if this file lacks a request for any status.
+ * operations. Every documented status must have a test case in this file.
  *
  * Status 500 is triggered by making the backend fail. ApiClient validates the reply bodies.
  */
@@ -95,8 +95,8 @@ describe('a client meets', () => {
 })
 
 /**
- * Returns the default request for provoking an HTTP error status. The request for 404 names a
- * missing object. The request for 503 goes to a worker.
+ * Returns a generic request that triggers the HTTP status. To get a 404, it asks for a missing
+ * object. To get a 503, it goes to a worker.
  */
 function defaultCall(status: number): Call {
   if (status === 404) return { id: 'nothing' }

@@ -1,7 +1,7 @@
 /**
  * Parses times in query parameters. A time is either a Unix timestamp in seconds, such as
- * `1700000000.5`, or an RFC 3339 string. The `until` filter also accepts a duration such as `1h`.
- * For all other parameters, clients convert durations to times before sending them.
+ * `1700000000.5`, or an RFC 3339 string. The `until` filter also accepts a duration: `1h` means one
+ * hour ago. Elsewhere, clients convert durations to times themselves.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Filters } from './query.ts'

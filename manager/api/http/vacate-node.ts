@@ -1,6 +1,6 @@
 /**
- * Drains a running node before it is forcibly removed, waiting only a short time. Without the
- * drain, the node's services would be interrupted until replacement tasks start on other nodes.
+ * Drains a running node before a forced removal, and waits briefly for its tasks to move. Without
+ * the drain, the node's services would be interrupted until replacement tasks start.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
@@ -43,9 +43,9 @@ export async function vacateNode(backend: Backend, id: string): Promise<void> {
 }
 
 /**
- * Returns the node if it must be drained before it is removed, and undefined otherwise. A node
- * needs draining if it is up and runs tasks of replicated services. Other tasks cannot move to
- * another node. A manager is not drained, because its removal is refused until it is demoted.
+ * Returns the node if it must be drained before its removal, and undefined otherwise. A node needs
+ * draining if it is up and runs tasks of replicated services, the only tasks that can move.
+ * Draining a manager would be pointless, because a manager cannot be removed.
  */
 function findOccupied(view: View, id: string): Node | undefined {
   const node = view.nodes.get(id)

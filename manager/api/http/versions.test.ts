@@ -1,7 +1,7 @@
 /**
  * Tests that every operation succeeds in each Docker Engine API version that introduced a
- * swarm-related change. The test client has only one OpenAPI definition, that of version 1.50, and
- * checks all replies against it. The differences between versions are tested elsewhere.
+ * swarm-related change. Replies in all versions are validated against the OpenAPI definition of
+ * version 1.50. The differences between versions are tested elsewhere.
  */
 import { expect, test } from 'vitest'
 import {

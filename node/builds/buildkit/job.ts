@@ -1,9 +1,8 @@
 /**
- * A Job is one build started by buildx. buildx drives it with three concurrent gRPC calls, which
- * `server.ts` routes to the job:
- * - One names the image and waits for the result.
- * - One streams the build progress.
- * - One sends the options and starts the build.
+ * A Job is one build started by buildx. `server.ts` routes three concurrent gRPC calls to it:
+ * - The first call sends the image's tags and waits for the result.
+ * - The second streams the build progress.
+ * - The third sends the options and starts the build.
  */
 import { CODES, SwarmError } from '../../../lib/errors.ts'
 import { formatFamiliar, parseReference } from '../../../lib/image-reference.ts'
@@ -35,7 +34,7 @@ export type JobTools = {
 export class Job {
   readonly #tools: JobTools
   readonly #request: SolveRequest
-  /** Aborted when the gRPC call that started the build ends. */
+  /** This signal fires at the end of the gRPC call that created this build job. */
   readonly #signal: AbortSignal
   readonly #progress = Promise.withResolvers<Progress | undefined>()
   readonly #end = Promise.withResolvers<ReturnedError | undefined>()

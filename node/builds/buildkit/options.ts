@@ -104,8 +104,8 @@ export function listWarnings(
 ): readonly string[] {
   const hasPolicy = sourcePolicySession !== ''
   // This node cannot enforce BuildKit's source policies, so refuse a build that has one. But if the
-  // build context is a URL or standard input, buildx reports a policy even when there is none. Such
-  // a build runs, with a warning that policies are not checked.
+  // build context is a URL or standard input, buildx reports a policy even when there is none. In
+  // that case, only log a warning.
   if (hasPolicy && !options.has('context')) throw needsBuildKit('policies for builds')
   return [
     ...(hasPolicy ? ['if this build has a policy, this node does not check it'] : []),

@@ -74,8 +74,8 @@ export async function receiveFiles(
 }
 
 /**
- * Creates the folder or link that `stat` describes. Returns true if the entry is a regular file
- * whose data must still be requested.
+ * Creates the folder or symlink that `stat` describes. Returns whether `stat` is instead a file
+ * that the caller must fetch.
  */
 async function addEntry(
   root: string,

@@ -32,22 +32,24 @@ const CAPABILITIES = [
   ...['frontend.inputs', 'gateway.solve.evaluate', 'gateway.evaluate'],
 ].map((id) => ({ id, enabled: true }))
 /**
- * The capabilities that this server advertises for LLB, BuildKit's low-level build format. If the
- * build context is a URL, buildx needs these capabilities to ask for a policy file at that URL. The
- * server always answers "not found", and buildx then builds without a policy.
+ * The capabilities that this server advertises for LLB, BuildKit's low-level build format. The
+ * server cannot run LLB. But if the build context is a URL, buildx first uses LLB to look there for
+ * an optional policy file. The server answers "not found", and buildx goes on.
  */
 const LLB_CAPABILITIES = [
   ...['file.base', 'source.http', 'source.git', 'source.git.fullurl', 'source.git.subdir'],
   ...['constraints', 'platform', 'meta.description'],
 ].map((id) => ({ id, enabled: true }))
-/** buildx reads the address for `--add-host NAME:host-gateway` from this label. */
+/**
+ * The BuildKit worker label that tells buildx the IP address for `host-gateway` in `--add-host`.
+ */
 const GATEWAY_LABEL = 'org.mobyproject.buildkit.worker.moby.host-gateway-ip'
 
 export type BuildKitOptions = {
   readonly build: LocalBuilds['build']
   readonly images: LocalImages
   readonly platform: ImagePlatform
-  /** This node's address as seen from containers. */
+  /** The host's IP address on the default bridge network. */
   readonly gateway: string
   readonly log: Log
 }
@@ -81,7 +83,7 @@ export class BuildKitServer implements BuildKitApi {
     })
   }
 
-  /** Makes the client's session available to builds until the client closes the connection. */
+  /** Registers a buildx client's connection, over which builds fetch files and secrets. */
   serveSession(id: string, connection: Duplex): Promise<void> {
     const session = new Session(connection)
     return this.#sessions.offer(id, session, () => session.closed)

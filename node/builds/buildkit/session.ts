@@ -45,7 +45,7 @@ export class Session implements ClientSession {
   }
 
   /**
-   * Downloads the data that the client serves under this session URL, such as its standard input.
+   * Downloads data from the buildx client, such as its standard input. `url` identifies the data.
    */
   async *download(url: URL, signal: AbortSignal): AsyncGenerator<Uint8Array, void> {
     const metadata = { urlhost: url.host, urlpath: url.pathname }

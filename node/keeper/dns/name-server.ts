@@ -60,8 +60,8 @@ export class NameServer {
   }
 
   /**
-   * Opens the UDP and the TCP socket on the same port, and returns that port. If `port` is 0 or in
-   * use, the kernel chooses another one.
+   * Listens for UDP and TCP on one port, and returns it. Uses `port` if it is nonzero and free.
+   * Otherwise the kernel picks a port.
    */
   async listen(address: string, port: number): Promise<number> {
     for (let attempt = 0; ; attempt++) {

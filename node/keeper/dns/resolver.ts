@@ -2,9 +2,9 @@
  * Manages the thread that runs the DNS resolver for tasks. If the thread crashes, it is restarted
  * on the same address and port.
  *
- * The table of DNS names is stored in a file. The answers therefore survive a restart of the thread
- * or the keeper process, even while the daemon is down. Only the resolver thread parses the table,
- * so that the keeper's main thread is not blocked.
+ * The DNS records are stored in a file. So the resolver can reload them after its thread or its
+ * process restarts, even while the daemon is down. Only the resolver thread parses the file, so
+ * that the process's main thread is not blocked.
  */
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'

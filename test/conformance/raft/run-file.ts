@@ -1,8 +1,8 @@
 /**
  * Runs one of etcd's test data files, and reports every case whose output differs from the expected
- * output. The file's directory name determines the kind of test. With the `behaviour` option, log
- * lines are removed from both outputs before the comparison. An output that becomes empty is
- * replaced by the text `ok`.
+ * output. The file's directory name determines the kind of test. The `behaviour` option compares
+ * only behaviour: logger messages are removed from both outputs. An output that becomes empty is
+ * replaced by `ok`.
  */
 import { basename, dirname, resolve } from 'node:path'
 import { newConfChange } from './confchange.ts'

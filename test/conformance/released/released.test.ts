@@ -134,9 +134,8 @@ function openState(stateDirectory: string): {
 type Json = Readonly<Record<string, unknown>>
 
 /**
- * Returns a list of objects from a fixture that holds the API replies of a released version. The
- * `bridge` network's IPAM settings are omitted, because that version did not report the network's
- * subnet.
+ * Returns the objects that a released version's API listed, for comparison with the current API.
+ * The `bridge` network's IPAM settings are omitted, because the release did not report that subnet.
  */
 function listExpected(release: string, list: string): readonly Json[] {
   return listObjects(readJson(release, `expected/${list}.json`)).map(({ IPAM, ...rest }) =>

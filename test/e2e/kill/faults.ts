@@ -28,14 +28,14 @@ import { setWallClock } from './wall-clock.ts'
 const WAIT_MS = 60_000
 const TABLE = 'e2e-kill'
 /**
- * The size of each host's file system, in MiB. It must fit the Raft log, which consists of 16 MiB
- * segments, plus one spare segment.
+ * The size of each host's file system, in MiB. It must have room for the whole Raft log and one
+ * spare log segment of 16 MiB.
  */
 export const DISK_MIB = 320
 const FILLER = 'filler'
 /**
- * How many large configs the test creates while one host's disk is full. Together they take more
- * than two Raft log segments, so that host is sure to run out of log space.
+ * How many large configs the test creates while one host's disk is full. Together they exceed two
+ * Raft log segments, so the host is sure to run out of log space.
  */
 const BULK_COUNT = 60
 const BULK_BYTES = 700_000
@@ -113,9 +113,8 @@ async function pauseLeader(world: World): Promise<string> {
   const { clients, leader } = world
   const longerMs = drawMs(world, 0, 3_000)
   const stoppedMs = performance.now()
-  // The leader might still acknowledge the writes that are in flight when it is paused, and there
-  // are at most 20 of those. A 21st acknowledgement after the pause therefore proves that there is
-  // a new leader.
+  // The test pauses the leader with SIGSTOP. Each client sends one write at a time, so at most 20
+  // writes are in flight at that moment. A 21st acknowledgement proves that there is a new leader.
   const enough = clients.writes + 20
   kill(leader.pid, 'SIGSTOP')
   try {

@@ -1,8 +1,8 @@
 /**
- * Checks that an agent acts only on state that it has saved to disk (rule T9 in docs/simulator.md).
- * Otherwise, a crash could make the agent forget why it acted.
+ * Checks that an agent saves its state to disk before acting on it, so that a crash loses no
+ * decision (rule T9 in docs/simulator.md).
  * - The version of the saved task list never decreases, even across restarts.
- * - Each operation on a container is justified by the saved copy of its task.
+ * - A task's change is saved before its container is started, stopped or removed.
  */
 import type { OperationKind } from '../../../agent/task.ts'
 import { compareMarks, ZERO_MARK } from '../../../proto/assignment-mark.ts'
@@ -42,11 +42,10 @@ export class AgentDiskChecker {
   }
 
   /**
-   * Checks that the agent saved its intent to disk before running a container operation. For
-   * example, a task must be saved as `starting` before its container starts.
+   * Checks that the agent saved its intent to disk before running a container operation.
    *
-   * An agent with a full disk is exempt when it stops a task, or removes a task that has started.
-   * `hasRun` says whether the host has started the task's container.
+   * An agent with a full disk cannot save, so two operations are then exempt: any stop, and the
+   * removal of a started task. `hasRun` tells the checker that the task has started.
    */
   operation(
     nodeId: string,

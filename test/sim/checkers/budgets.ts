@@ -1,13 +1,12 @@
 /**
- * Checks disruption budgets, which limit how many slots of a service may be without a running task
+ * Checks disruption budgets, which limit how many replicas (slots) of a service may be down at once
  * (docs/task-model.md).
  * - A log entry must not stop tasks in more slots than the remaining budget allows.
- * - With the order `start-first`, a slot must always have a running task, unless a drain has
- *   reached its deadline.
+ * - With the order `start-first`, a slot must always have a running task, unless its node is being
+ *   drained and the drain has timed out.
  * - An update must not stop a running task before its successor is prepared.
  *
- * The checker cannot see the states between the changes within one log entry. It therefore counts a
- * slot as down only if the slot certainly had no running task.
+ * A slot counts as already down only if it has no running task both before and after the entry.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
@@ -18,8 +17,8 @@ import { isFenced, isMissing, isWanted, stateOf } from './task-facts.ts'
 
 export class BudgetChecker implements StepChecker {
   /**
-   * The ids of the tasks that existed when the cluster was restored from one surviving manager.
-   * Their agents may still act on log entries that the restore discarded.
+   * The ids of the tasks that existed at a `--force-new-cluster`. The budget check ignores their
+   * rejections, which may stem from changes that the recovery discarded.
    */
   readonly #restored: Set<string> = new Set();
 
@@ -41,12 +40,12 @@ export class BudgetChecker implements StepChecker {
 }
 
 /**
- * Checks that an update keeps a slot's last running task until the new task is ready to start. The
- * check is skipped in these cases:
- * - The old task must leave its node.
- * - The two tasks must never run at the same time.
- * - The cluster still behaves like an older release (cluster version below 3), which can stop the
- *   old task early to free resources.
+ * Checks that an update does not stop a replica's last running task before the new task is ready to
+ * start. The check is skipped if:
+ * - the old task has to leave its node anyway
+ * - the service forbids the two tasks to overlap
+ * - the cluster emulates an older release (cluster version below 3), which can stop the old task
+ *   early to free resources
  */
 function* checkPrepared({ before, after }: Step, old: Task): Iterable<string> {
   const [cluster] = before.clusters.list()
@@ -86,10 +85,9 @@ function* checkService(
 }
 
 /**
- * Whether the cluster lacked the resources to run the slot's new task alongside the old one. The
- * checker cannot see the steps within one log entry. If the entry that stops the old task also
- * creates the new task on the old task's node, the checker assumes that the new task needed the
- * freed resources.
+ * Whether the cluster lacked the resources to run the slot's new task alongside the old one.
+ * Sometimes the checker has to guess. If one log entry stops the old task and creates the new task
+ * on the same node, the checker assumes that the new task needed the old task's resources.
  */
 function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: string): boolean {
   const ended = [...before.tasks.by('slot', slot)].filter(runs)
@@ -102,9 +100,9 @@ function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: stri
 }
 
 /**
- * Counts the service's slots that were already down before a log entry and are still down after it.
- * A slot is down if it has no running task. The count excludes:
- * - slots in `taken`, which the caller counts itself
+ * Counts the service's slots that were down (had no running task) before a log entry and are still
+ * down after it. The count excludes:
+ * - the slots in `taken`, which the caller counts itself
  * - slots that the entry removed and recreated by scaling the service down and up
  */
 function countDown(before: View, after: View, id: string, taken: ReadonlySet<string>): number {
@@ -139,8 +137,8 @@ function isTakenDown(step: Step, was: Task, now: Task | undefined): boolean {
 }
 
 /**
- * Whether a manager ended the task although the task's node could have kept it running. A manager
- * ends a task by shutting it down, or by rejecting it for violating its placement constraints.
+ * Whether a manager ended the task by choice, not because its node was down, removed or fully
+ * drained. Ending a task means shutting it down, or rejecting it for violating a constraint.
  */
 function isOnPurpose({ before, after }: Step, task: Task): boolean {
   const isTold = task.desiredState === 'shutdown' && stateOf(task) === 'running'

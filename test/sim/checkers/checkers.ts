@@ -66,10 +66,7 @@ const ENTRIES_MAX = 20_000
 
 type Committed = { readonly term: number; readonly data: string; readonly digest: string }
 
-/**
- * The log entries and the state that a Raft group had committed when it permanently lost its
- * quorum.
- */
+/** The final committed log and cluster state of a Raft group that lost its quorum for good. */
 type Over = { readonly committed: Map<number, Committed>; readonly view: View }
 
 /**
@@ -103,13 +100,13 @@ export class Checkers {
    */
   #epoch = 1
   /**
-   * The committed entries and state of each Raft group that `--force-new-cluster` replaced. The key
-   * is the group's epoch (its sequence number).
+   * Each `--force-new-cluster` starts a new Raft group and a new epoch. This maps each past epoch
+   * to its group's committed entries and state.
    */
   #over = new Map<number, Over>()
   /**
-   * Maps each Raft term to its leader. The key is `epoch/term`, where the epoch is the number of
-   * the Raft group.
+   * Maps `epoch/term` to the leader of that Raft term. The epoch increases with each
+   * `--force-new-cluster`.
    */
   #leaderOf = new Map<string, string>()
   #committed = new Map<number, Committed>()
@@ -122,9 +119,8 @@ export class Checkers {
    */
   #foundVersions = new Map<string, number>()
   /**
-   * Records each log entry that removed the last version of some secret or config. Each element has
-   * the form `epoch/table/name/index`. `index` is the entry's log index, and `epoch` increases with
-   * each `--force-new-cluster`.
+   * Records each removal of the last version of a secret or config, as `epoch/table/name/index`.
+   * `index` is the removal's log index. `epoch` increases with each `--force-new-cluster`.
    */
   #goneNames = new Set<string>()
   /** Ids of all nodes that were ever part of the cluster. */
@@ -407,9 +403,9 @@ export class Checkers {
   sent(node: SimNode, message: Message): void {
     const { durable, lastIndex, ends } = this.#seenOf(node)
     if (message.type === 'vote-response' && !message.reject) {
-      // Also accept the vote if the disk now has a higher term. The node may store a higher term
-      // while the response waits for a disk write. The vote is still safe, because the node can
-      // never vote in the earlier term again.
+      // The check also passes if the voter has stored a higher term, which can happen while its
+      // vote response is queued. That is safe, because the voter can never vote in the earlier term
+      // again.
       const isDurable =
         durable.term > message.term ||
         (durable.term === message.term && durable.vote === message.to)
@@ -463,8 +459,8 @@ export class Checkers {
     if (known === undefined) return
     const digest = hex(manager.digest())
     // Managers of an old Raft group may keep running after `--force-new-cluster`. The simulator
-    // does not compute what their state should be. Instead, the first of them to reach a log index
-    // sets the digest that the others must have at that index.
+    // computes no expected state digest for them. Instead, it takes the digest of the first manager
+    // to reach a log index, and compares the others with it.
     if (known.digest === '') this.#committedBy(node)?.set(index, { ...known, digest })
     else if (digest !== known.digest)
       this.#violation(`S8: ${node.id} has digest ${digest} at index ${index}, not ${known.digest}`)
@@ -478,7 +474,7 @@ export class Checkers {
     this.#asked.asks(spec)
   }
 
-  /** Checks the network tables that the node's kernel now contains. */
+  /** Checks that the node's load balancer sends no connections to a task that never ran. */
   networksTold(node: SimNode, tables: readonly NetworkTable[]): void {
     if (tables.some(({ endpoints }) => endpoints.size > 1))
       this.#world.reached('tasks shared a network')
@@ -514,8 +510,8 @@ export class Checkers {
     // new one. So check such an agent against the old group's state.
     const over = this.#over.get(mark.epoch)
     const isLost = over === undefined && this.#lost.isLost(task.id, mark)
-    // If the task's assignment was lost in a quorum loss, the managers do not know that the task
-    // started. They may assign it again, so allow its container to start a second time.
+    // `--force-new-cluster` can discard the record that a task started. The managers may then
+    // assign the task again, so allow its container to start a second time.
     if (kind === 'remove' && isLost) node.runtime.startLost(task.id)
     const operation = { kind, taskId: task.id, hasRun, isUnhealthy, isLost }
     const problem = checkEnding(over?.view ?? this.#reference.view(), node.id, operation)
@@ -559,8 +555,8 @@ export class Checkers {
     this.counts.acknowledged++
     const what = `${write.table}/${write.id}`
     const found = this.#foundVersions.get(`${this.#epoch}/${what}/${index}`)
-    // One log entry can both create and remove a secret or config, which then never appears in the
-    // state. So also accept the write if its entry removed the last version with this name.
+    // One log entry can create a secret or config and remove it again, leaving no trace in the
+    // state. Do not report such a write as lost.
     const isGone = this.#goneNames.has(`${this.#epoch}/${write.table}/${write.name}/${index}`)
     if (index > this.#reference.view().index)
       this.#violation(`S5: ${what} was acknowledged at ${index} before it was committed`)
@@ -725,9 +721,9 @@ export class Checkers {
    * Checks that an agent reports a task as running only after its health check, if any, has passed
    * (rule H1).
    *
-   * There is an exception for a node that had a clone (a second host with the same identity). The
-   * clone may have reported the task as running to the managers. If this agent then loses its saved
-   * state, it takes that status from the managers and repeats it.
+   * The exception is a node identity that two hosts have shared. One host may have reported the
+   * task as running. If the other host loses its saved state, its agent copies `running` from the
+   * managers without a health check.
    */
   #checkHealth(node: SimNode, taskId: string): void {
     const task = this.#reference.view().tasks.get(taskId)

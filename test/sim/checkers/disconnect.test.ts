@@ -29,8 +29,7 @@ const ended: Part<Task> = { desiredState: 'shutdown' }
 
 /**
  * Applies the log entries to a store and returns the problems that the checker finds. The store
- * begins with one task, `first`, and one node. That node has been in `state` since the one-second
- * mark.
+ * begins with the task `first` and one node, which became down or ready (see `state`) at 1,000 ms.
  */
 function play(first: Task, state: 'down' | 'ready', entries: readonly Entry[]): readonly string[] {
   const store = storeWith({

@@ -1,12 +1,12 @@
 /**
- * Checks how the managers treat tasks on nodes that are down (docs/disconnect.md). A task counts as
- * lost once its node has been down for a time that the task's spec sets.
- * - D1 and D2: a task is replaced only after it is lost, and then promptly.
- * - D4: if the node returns, the spec decides which survives: the task or its replacement.
- * - D5: a replaced task is not shut down while its node still has time to return.
+ * Checks how the managers treat a task whose node is down. The task's spec sets two timeouts: one
+ * for replacing the task, and one for giving up on it. The rules are from docs/disconnect.md:
+ * - D1, D2: the task is replaced promptly after the first timeout, never before.
+ * - D4: if the node returns, the spec decides if the task or its replacement survives.
+ * - D5: the task is not shut down before the second timeout.
  *
- * `fences.ts` checks D3. This file has its own copy of the timeouts, so that it can detect a wrong
- * constant in the production code.
+ * `fences.ts` checks D3. This file duplicates the production constants, so that it can detect a
+ * wrong one.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Service, Task } from '../../../proto/gen/objects.ts'
@@ -43,8 +43,8 @@ export class DisconnectChecker implements StepChecker {
 }
 
 /**
- * Returns the time at which the task's node will have been down long enough for the task to be
- * replaced. Returns undefined if the node is not down, and also if the node is drained.
+ * Returns the time at which a task on a down node is due for replacement. Returns undefined if the
+ * node is not down, or is drained (a drain cancels the wait).
  */
 function findLostMs(view: View, task: Task): number | undefined {
   const node = view.nodes.get(task.nodeId)
@@ -85,9 +85,9 @@ function isMisplaced(view: View, { nodeId, serviceId, spec }: Task): boolean {
 }
 
 /**
- * Checks a task that got a replacement because its node was down too long (docs/disconnect.md):
- * - The managers must not shut down the original task while its node still has time to return (rule
- *   D5).
+ * Checks a task that was replaced during an outage of its node (docs/disconnect.md):
+ * - The managers must keep the original task for as long as its spec says to wait for the node
+ *   (rule D5).
  * - Once the node is back, only one of the two tasks survives (rule D4).
  */
 function* checkReturn({ before, after }: Step, was: Task, is: Task): Iterable<string> {
@@ -124,7 +124,7 @@ function mayBeKept(view: View, service: Service, task: Task): boolean {
     service.specVersion === task.specVersion &&
     view.services.get(service.id)?.specVersion === task.specVersion &&
     satisfiesAll(node, service.spec?.task?.placement?.constraints ?? []) &&
-    // If several tasks of a slot were lost in node outages, only the oldest can take the slot back.
+    // If outages hit both a task and its replacement, only the older task can be reinstated.
     ![...view.tasks.by('slot', slotOf(task))].some(
       (other) => isMissing(other) && other.createdClusterMs < task.createdClusterMs,
     )
@@ -137,9 +137,9 @@ function isInTime(view: View, { status, stateSinceMs }: Node, task: Task): boole
 }
 
 /**
- * Checks that the managers act promptly in two cases:
- * - A task must be replaced once its node has been down too long (rule D2).
- * - If that node returns, the original task must either reclaim its slot or end (rule D4).
+ * Checks that the managers promptly:
+ * - replace a task once its node has been down for the time in the task's spec (rule D2)
+ * - reinstate or end the original task if that node returns (rule D4)
  */
 function* checkLate(view: View, task: Task): Iterable<string> {
   const service = view.services.get(task.serviceId)
@@ -160,9 +160,8 @@ function* checkLate(view: View, task: Task): Iterable<string> {
 }
 
 /**
- * Whether the task must wait for its node to return instead of being replaced elsewhere. This
- * applies to global service tasks, which are bound to one node, and to tasks that are never
- * restarted.
+ * Whether the task waits for its node to return, because no other node can run a replacement. This
+ * is so in a global service, and if the restart policy forbids new tasks.
  */
 function isHeldOn({ slot, spec }: Task): boolean {
   return slot === 0 || spec?.restart?.condition === 'none'

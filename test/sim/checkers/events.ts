@@ -22,13 +22,13 @@ const BYTES_MAX = 48 * 1024
 const EVENTS_WAITING_MAX = 1_000
 const FOLLOWED_MAX = 2
 /**
- * The checker watches only two managers at a time, and replaces one that has been idle for this
- * many rounds. A round passes each time a manager applies log entries.
+ * The checker stops watching a manager that has been idle for this many rounds, to make room for
+ * another. A round passes whenever any manager applies log entries.
  */
 const SILENT_MAX = 100
 /**
- * The number of rounds between a simulated client's reads of the event stream. A round passes each
- * time a manager applies log entries.
+ * The interval between a simulated client's reads of the event stream, in applied batches of log
+ * entries, summed over all managers.
  */
 const ROUNDS_BETWEEN_READS = 40
 

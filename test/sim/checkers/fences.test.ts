@@ -23,8 +23,8 @@ type Inspection = {
 }
 
 /**
- * Returns the problems that the checker finds while two hosts run these tasks. It inspects the
- * hosts every second.
+ * Runs a `FenceChecker` once per second while two hosts run tasks of the same slot. Returns the
+ * violations.
  */
 function watch(
   older: Task,
@@ -36,8 +36,8 @@ function watch(
 
 /**
  * Simulates hosts n1 and n2, which each run one of the given tasks. Runs the checker once per
- * simulated second and returns the problems. `part` returns the fields of n1 to override in a given
- * second, such as `isAble`.
+ * simulated second and returns the problems. The callback `part` can override the state of n1 for
+ * each second.
  */
 function inspect(
   checker: FenceChecker,
@@ -81,8 +81,8 @@ test('an unknown container is exempt, but older ones beside it are not', () => {
 })
 
 test('a forgotten container does not count beside newer tasks', () => {
-  // `--force-new-cluster` can set back the clock that timestamps tasks. So the task `made`, which
-  // was created after the recovery, has an earlier timestamp than the task `forgotten`.
+  // `--force-new-cluster` can set back the clock that timestamps tasks. Here, the task created
+  // after the recovery has an earlier timestamp (10) than the task created before it (20).
   const checker = new FenceChecker()
   const forgotten = fenced('forgotten', 20)
   checker.forget([forgotten])

@@ -13,13 +13,13 @@ import { slotOf } from './slots.ts'
 import { isFenced } from './task-facts.ts'
 
 /**
- * The time limit for a recovered host to stop containers that it should have stopped during its
- * failure. The limit is the stop grace period plus a margin.
+ * After a host recovers from a crash or stall, it has this long to carry out overdue container
+ * stops. The limit is the stop grace period plus a margin.
  */
 const STOP_MAX_MS = 15_000
 /**
- * The limit on clock drift: the speed of the slowest node's clock divided by the speed of the
- * fastest.
+ * Clock drift is bounded: the slowest clock runs at least this fraction of the fastest clock's
+ * speed.
  */
 const RATE_MIN = 0.9
 
@@ -40,9 +40,9 @@ type Contact = {
   readonly sent: Map<number, number>
   isTold: boolean
   /**
-   * The send time of the agent's latest acknowledged heartbeat. The initial value is the session's
-   * start time. This time counts as contact with the managers only after the agent has received its
-   * full task list.
+   * The send time of the agent's latest acknowledged heartbeat, or else the session's start time.
+   * Once the agent has its full task list, this value is copied to `lastMs`, the time of the last
+   * contact.
    */
   pendingMs: number | undefined
   lastMs: number | undefined
@@ -52,8 +52,8 @@ type Process = { readonly id: string; readonly instance: string }
 
 export class FenceChecker {
   /**
-   * Maps each working host to the time since which it has been able to stop containers. A host is
-   * unable to do so while its daemon or its runtime is down or stalled.
+   * Maps each host to the time at which its daemon and runtime became responsive. A host is absent
+   * from the map while either is down or stalled.
    */
   readonly #ableMs: Map<string, number> = new Map()
   /**
@@ -105,9 +105,9 @@ export class FenceChecker {
   }
 
   /**
-   * Ignores the tasks in `running` when checking that two tasks of one slot do not overlap. Call it
-   * for tasks that the managers have lost all record of. The managers cannot make a new task wait
-   * for a task that they do not know.
+   * Exempts the given tasks from the rule that two tasks of one slot must not overlap. Call it for
+   * tasks that the managers have lost all record of, because the managers cannot make a new task
+   * wait for those.
    */
   forget(running: readonly Task[]): void {
     for (const { id } of running) this.#forgotten.add(id)
@@ -146,8 +146,8 @@ export class FenceChecker {
    * Returns whether a loss of contact with the managers justifies stopping the task. Only fenced
    * tasks qualify: their agent must stop them after a set time without contact.
    *
-   * The time of the last contact is not tracked across agent restarts. So the result is true for
-   * any fenced task until a restarted agent reaches a manager.
+   * After an agent restart, the time of the last contact is unknown. Any fenced task then qualifies
+   * until the agent reaches a manager.
    */
   stops(process: Process, task: Task, nowMs: number): boolean {
     if (!isFenced(task)) return false

@@ -59,8 +59,8 @@ test('an index has one configuration, checked once all committed entries have ar
   until(world, () => leader.consensus?.confState.voters.length === 4)
   const end = leader.consensus?.status().commit ?? 0
 
-  // The checker must not verify the node's Raft configuration before it has seen the last committed
-  // entry, which could change that configuration.
+  // The last committed entry could change the node's Raft configuration. So the checker must see
+  // that entry before verifying the configuration.
   expect([...group.committed(leader, [{ term, index: end - 1 }])]).toEqual([])
   expect([...group.committed(leader, [{ term, index: end }])].join()).toContain('S12')
 })

@@ -39,8 +39,8 @@ export class GroupChecker {
   /** Maps each node to the indexes of the membership changes in its log, in ascending order. */
   readonly #changes = new Map<string, readonly number[]>()
   /**
-   * Maps each membership change to the resulting configuration. The key is the epoch (the Raft
-   * group's number) and the change's log index, such as `1/20`.
+   * Maps each membership change to the resulting configuration. The key is `epoch/log index`. The
+   * epoch increases with each `--force-new-cluster`.
    */
   readonly #confAt = new Map<string, string>()
   readonly #raftIds = new Set<number>()
@@ -102,8 +102,8 @@ export class GroupChecker {
   }
 
   /**
-   * Checks the configuration that a node uses to start an election. It must include the newest
-   * membership change that the node knows to be committed.
+   * Checks the member list with which a node starts an election. The list must reflect the newest
+   * membership change that the node knows is committed.
    */
   *campaigns(
     { id, epoch, consensus }: SimNode,

@@ -29,8 +29,8 @@ export class Happenings implements StepChecker {
   }
 
   /**
-   * Called when a new leader is elected. If a service update is in progress, records this
-   * coincidence in the run's coverage statistics.
+   * Called when a new leader is elected. If a service update is in progress, counts this case in
+   * the simulator's coverage statistics.
    */
   elected(view: View): void {
     for (const service of view.services.list())

@@ -55,9 +55,9 @@ test('processes that send only one heartbeat do not keep their node up', () => {
 })
 
 test('simultaneous heartbeats of a node and its clone count once', () => {
-  // The checker tolerates two lost heartbeats. Here, two hosts share a node identity and send their
-  // heartbeats simultaneously. Each pair travels to the leader in one message, so it must count as
-  // a single loss.
+  // The checker tolerates two lost heartbeat messages. Here, two hosts with the same node identity
+  // send heartbeats simultaneously. One message could carry both heartbeats, so they must count as
+  // one.
   const world = calmWorld()
   const leader = leaderOf(world)
   const { nowMs } = world.schedule
@@ -97,8 +97,8 @@ test('heartbeats of a clone count only after it has replaced the original', () =
 
   node.crash('all')
   until(world, () => {
-    // The clone (a second host with the same identity) tries each manager in turn, so it eventually
-    // reaches the leader. Simulate that by reporting its heartbeats to the checker directly.
+    // The clone (a second host with the same identity) might take a while to reach the leader. Skip
+    // that wait, and tell the checker directly that the leader got the clone's heartbeat.
     world.checkers.heartbeat(clone, leaderOf(world))
     return stored()?.state === 'down'
   })
@@ -112,10 +112,9 @@ test('heartbeats of a clone count only after it has replaced the original', () =
 })
 
 /**
- * Returns a test cluster and a `judge` function. `judge` tells a new `HearingChecker` that a
- * follower received four heartbeats from w1, and that the leader then marked w1 as down. It returns
- * the checker's complaint, if any. Its `before` callback lets a test change the cluster ahead of
- * each heartbeat.
+ * Returns a test cluster and a `judge` function, which plays a scenario to a new `HearingChecker`:
+ * a follower receives four heartbeats from a worker, and the leader then marks the worker as down.
+ * `judge` returns the violation, if any. It calls its argument before each heartbeat.
  */
 function newJudge(): {
   readonly world: World

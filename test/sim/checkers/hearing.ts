@@ -1,13 +1,14 @@
 /**
  * Checks that a leader marks a node as down only after ten seconds without a heartbeat (rule L6 in
- * docs/simulator.md). Heartbeats can get lost on the way to the leader, so a violation requires
- * that healthy managers received at least three in that time. The checker ignores:
- * - a lone heartbeat from an agent process, which might have died before it was forwarded
- * - heartbeats from a second host with the same identity, while the leader refuses that host
- *   (docs/sessions.md)
+ * docs/simulator.md).
  *
- * The checker learns that a node was marked as down from the leader's diagnostic output, because
- * the Raft commit can come later.
+ * Managers forward heartbeats to the leader, and some get lost. So a violation requires that
+ * healthy managers received at least three heartbeats in those ten seconds. The checker ignores:
+ * - an agent process that sent just one heartbeat, which might never have been forwarded
+ * - a refused second host with the same identity (docs/sessions.md)
+ *
+ * The checker reads the leader's decision from its diagnostic output, because the Raft commit can
+ * come later.
  */
 import type { SimNode } from '../sim-node.ts'
 import type { World } from '../world.ts'
@@ -42,8 +43,8 @@ export class HearingChecker {
   }
 
   /**
-   * Called when a leader is elected. The new leader does not know which heartbeats the old leader
-   * received or which agents it refused, so the checker clears both records.
+   * Called when a leader is elected. A new leader knows nothing of earlier heartbeats or of agents
+   * that were refused earlier, so the checker forgets them too.
    */
   elected(leader: SimNode): void {
     this.#leader = leader
@@ -88,8 +89,8 @@ export class HearingChecker {
     let count = 0
     let lastMs = nowMs - DOWN_AFTER_MS
     for (const { atMs, instance } of heard) {
-      // Count the heartbeats that should have kept the node from being marked as down. Nearly
-      // simultaneous heartbeats count as one, because a single lost message can contain them all.
+      // Count the heartbeats of the last ten seconds. Managers forward heartbeats in batches, and a
+      // batch can be lost as a whole. So nearly simultaneous heartbeats count as one.
       const isCounted = count === 0 ? atMs > lastMs : atMs >= lastMs + APART_MS
       if (!isCounted || atMs >= nowMs - ON_ITS_WAY_MS || !wasPassedOn(instance)) continue
       count++

@@ -5,8 +5,8 @@
  * Each API object is treated as a register, identified by its kind and name. Each write stores a
  * unique label in the object, so a read shows which write it saw.
  *
- * An object created with the label `c7` gets labels such as `c7.12` from later writes. This shared
- * prefix distinguishes it from an earlier object with the same name.
+ * A create stores a label such as `c7`, and updates extend it, as in `c7.12`. So an object that is
+ * removed and created again gets labels with a new prefix.
  */
 export type Kind = 'service' | 'node' | 'secret' | 'config' | 'network'
 
@@ -15,8 +15,8 @@ export type Request =
   | { readonly kind: 'update'; readonly from: string; readonly to: string }
   | { readonly kind: 'rollback'; readonly from: string }
   /**
-   * A request to remove an object. For a secret or config, `from` identifies the version that the
-   * client last saw. Each version has its own id, so the request can remove only that version.
+   * A request to remove an object. A secret or config can have several versions, and the request
+   * removes only one: `from`, the version that the client last saw.
    */
   | { readonly kind: 'remove'; readonly creation: string; readonly from?: string }
   /**
@@ -78,14 +78,14 @@ export class History {
    */
   readonly rollsBack: Set<string> = new Set()
   /**
-   * The service specs that the cluster has modified on its own, to make them refer to a new version
-   * of a secret or config. Simulated clients write a unique Docker label into every spec, and this
-   * set holds those labels.
+   * The labels of the service specs that the cluster itself has updated to use a new version of a
+   * secret or config. A label identifies a spec, because simulated clients give each spec a unique
+   * one.
    */
   readonly movedOn: Set<string> = new Set()
   /**
-   * Identifies the service writes that were sent during an unfinished rolling update. If such a
-   * write affects no tasks, the spec saved for rollback stays unchanged.
+   * The ids (labels) of service writes sent during an unfinished rolling update. Such a write does
+   * not always change the service's rollback target.
    */
   readonly mayKeepPrevious: Set<string> = new Set()
   #events = 0
@@ -96,9 +96,9 @@ export class History {
   }
 
   /**
-   * Returns a unique label that identifies a new write to an existing object. `label` is the label
-   * of any earlier write to that object. The result keeps the part before the dot and appends a new
-   * number: `c7` or `c7.9` might yield `c7.12`.
+   * Returns a unique label for a new write to an existing object. Labels have the form `<object>`
+   * or `<object>.<write>`. The result takes its object part from the argument: `c7` or `c7.9` might
+   * yield `c7.12`.
    */
   nextLabel(label: string): string {
     return `${creationOf(label)}.${++this.#labelCount}`
@@ -149,9 +149,9 @@ export class History {
 }
 
 /**
- * Returns the label with which an object was created, given the label of any write to that object.
- * For example, an object created with `c7` gets labels such as `c7.12` from later writes. Returns
- * an empty string for an empty label.
+ * Simulated clients mark each write with a unique Docker label: `c7` for a create, and for example
+ * `c7.12` for a later update. Given either label, this returns `c7`. Returns an empty string for an
+ * empty label.
  */
 export function creationOf(label: string): string {
   return label.split('.')[0] ?? ''

@@ -3,8 +3,8 @@
  * - J1: at most `maxConcurrent` slots are active.
  * - J2: a job has one slot per requested completion, and a completed slot never runs again.
  * - J3: failed tasks are retried only as their restart policy allows.
- * - J4: when a job is rerun, no tasks are created or started for earlier runs (iterations), and the
- *   leader promptly shuts down the remaining ones.
+ * - J4: after a rerun, the leader promptly shuts down the tasks of earlier runs (iterations). It
+ *   creates and starts no tasks for those runs.
  *
  * `rest.ts` checks whether a job finishes.
  */
@@ -16,8 +16,8 @@ import { isWanted, stateOf } from './task-facts.ts'
 
 /**
  * The time limit for the leader to shut down the old tasks when a job is rerun. A stalled leader
- * cannot meet this limit. So the limit applies only after `ENDING_ENTRIES` further log entries have
- * shown that the leader is working.
+ * cannot meet this limit. So a violation also requires that `ENDING_ENTRIES` log entries were
+ * committed since the rerun.
  */
 const ENDING_MS = 5_000
 const ENDING_ENTRIES = 20
@@ -136,8 +136,8 @@ function* checkCounts(view: View, id: string): Iterable<string> {
 }
 
 /**
- * Looks up the task's job in each of the given cluster states. Returns the first result whose run
- * number (iteration) equals the task's.
+ * Looks up the task's job in each cluster state in `views`. Returns the first result with the same
+ * run number (iteration) as the task.
  */
 function findService(views: readonly View[], task: Task): Service | undefined {
   return views
@@ -156,8 +156,8 @@ function isRetry({ jobIteration, replaces }: Task): boolean {
 }
 
 /**
- * Whether the previous task in the slot exited on its own. A task that was lost with its node, host
- * or runtime does not count as a failed attempt.
+ * Whether the previous task in the slot counts as a failed attempt. It does if it failed on its
+ * own, not through a node or runtime outage.
  */
 function hasFailedBefore(views: readonly View[], { replaces, startAfterMs }: Task): boolean {
   const found = views.flatMap((view) => view.tasks.get(replaces) ?? [])

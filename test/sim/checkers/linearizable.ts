@@ -2,13 +2,13 @@
  * Decides whether one object's history is linearizable: each operation must appear to take effect
  * atomically between its invocation and its response.
  *
- * The algorithm is just-in-time linearization. It processes the events in order and tracks all
- * possible configurations. A configuration is an object state plus the in-flight operations that
- * are assumed to have taken effect. Operations are ordered only when a response requires it.
+ * The search goes through the invocations and responses in time order, and keeps all candidate
+ * explanations for them. A candidate (`Configuration`) is a state of the object plus the in-flight
+ * operations that have already taken effect. A response eliminates the candidates in which its
+ * operation cannot have taken effect.
  *
- * Equal configurations are merged. If configurations A and B differ only in that B has applied
- * extra operations that never get a response, B is dropped: A can still apply them later. A read is
- * applied as soon as its result matches the state, because delaying it cannot help.
+ * To keep the search small, redundant candidates are dropped (see `Least`). Also, a read is applied
+ * as soon as its result matches the state, because delaying it cannot help.
  */
 export type Operation<S extends string> = {
   readonly invokedAt: number
@@ -34,18 +34,20 @@ export type Verdict =
   | { readonly kind: 'undecided' }
 
 /**
- * One candidate in the search for a valid order of operations. An operation can take effect before
- * its response arrives. So a candidate consists of a value of the checked object and the in-flight
- * operations that are assumed to have taken effect.
+ * One candidate in the search for a valid order of an object's operations. A candidate assumes that
+ * certain in-flight operations have already taken effect. It holds those operations and the
+ * resulting state of the object.
  */
 type Configuration<S> = {
   readonly state: S
   /**
-   * The indexes of the operations that are assumed to have taken effect, but whose responses are
-   * still to come. The list is in ascending order.
+   * The sorted indexes of the operations that are assumed to have taken effect, although their
+   * responses are still to come.
    */
   readonly early: readonly number[]
-  /** The indexes of operations that have taken effect but were never answered. */
+  /**
+   * The indexes of the operations that are assumed to have taken effect, but never get a response.
+   */
   readonly lost: readonly number[]
 }
 
@@ -83,9 +85,8 @@ export function judge<S extends string>(
 }
 
 /**
- * Processes the response to `operations[wanted]`. That operation must have taken effect by now.
- * Returns the candidate orderings of operations that include it, or undefined if there are too many
- * to search.
+ * Processes the response to `operations[wanted]`. Returns the possible orderings of operations in
+ * which that operation has taken effect by now. Returns undefined if there are too many to search.
  */
 function demand<S extends string>(
   wanted: number,
@@ -99,8 +100,8 @@ function demand<S extends string>(
   const { configurationsMax } = search
   const seen = new Least<S>()
   const reached: Configuration<S>[] = []
-  // The candidate orderings that remain to be explored. `open[n]` holds those that include `n`
-  // operations that never got a response. Groups with a smaller `n` are explored first.
+  // The orderings of operations that remain to be explored. Those with the fewest unanswered
+  // operations are explored first.
   const open: Configuration<S>[][] = []
   const push = (one: Configuration<S>): void => {
     const alike = open[one.lost.length] ?? []
@@ -123,7 +124,7 @@ function demand<S extends string>(
   return reached
 }
 
-/** Returns the ways to extend the candidate ordering `one` by one more in-flight operation. */
+/** Returns all ways to append an in-flight operation to a candidate order of operations. */
 function listSuccessors<S extends string>(
   one: Configuration<S>,
   search: { readonly operations: readonly Operation<S>[]; readonly pending: ReadonlySet<number> },
@@ -159,19 +160,19 @@ function after<S extends string>(
 }
 
 /**
- * A set of candidate orderings that omits redundant ones.
+ * A set of candidate orders of client operations, without redundant ones.
  *
- * Suppose that candidates A and B differ only in that B has applied extra operations that never get
- * a response. Then B is redundant, because A can still apply those operations later.
+ * Suppose that candidate B equals A, except for extra operations that never get a response. Then B
+ * is redundant, because the search can still append those to A.
  */
 class Least<S extends string> {
   size = 0
   #lost = new Map<string, (readonly number[])[]>()
 
   /**
-   * Adds a configuration and returns true, unless an existing one makes it redundant. Callers must
-   * add the configurations with the fewest unanswered operations first, so that a new one never
-   * makes an existing one redundant.
+   * Adds an ordering of operations and returns true. Returns false for a duplicate, or for a known
+   * ordering plus extra unanswered operations. The caller must add orderings with fewer unanswered
+   * operations first.
    */
   add({ state, early, lost }: Configuration<S>): boolean {
     const key = `${early.join(',')} ${state}`

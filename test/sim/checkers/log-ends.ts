@@ -3,8 +3,8 @@
  * acknowledges only durable entries (rule S7 in docs/simulator.md).
  *
  * Each Raft term is tracked separately. On a slow disk, one sync can cover both leader A's entries
- * and leader B's entries that overwrite them. The acknowledgement to A must still count as valid,
- * because two separate syncs would have had the same outcome.
+ * and leader B's entries that overwrite them. The node acknowledges A's entries after that sync.
+ * This is valid, although those entries are gone by then.
  */
 import type { Persist } from '../../../manager/consensus/consensus-interface.ts'
 
@@ -36,10 +36,9 @@ export class LogEnds {
   }
 
   /**
-   * Whether the node is allowed to acknowledge log index `index` to the leader of `term`. One of
-   * these must be true:
-   * - The log on disk includes `index`, and the term on disk is at least `term`.
-   * - The log on disk included `index` when `term` ended.
+   * Whether the node is allowed to acknowledge log index `index` to the leader of `term`. The entry
+   * must have reached the disk. It still counts if the leader of a later term has overwritten it
+   * since.
    */
   reached(term: number, index: number): boolean {
     const isNow = term <= this.#term && index <= this.#index

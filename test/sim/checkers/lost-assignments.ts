@@ -6,8 +6,7 @@
  * without the task, so the agent stops it. The checkers must allow this, although the task's
  * desired state is `running`.
  *
- * The checkers allow it only until the agent receives a new assignment of the task. This class
- * therefore records the log index of each new assignment.
+ * The exception ends when the agent has caught up with the log entry that assigns the task again.
  */
 
 import type { View } from '../../../manager/store/view.ts'
@@ -19,8 +18,8 @@ import { stateOf } from './task-facts.ts'
 
 export class LostAssignments implements StepChecker {
   /**
-   * The tasks whose assignment to a node might have been discarded by `--force-new-cluster`. Maps
-   * each task id to the log index at which the task was assigned again, or to undefined until then.
+   * Holds the tasks whose node assignment might have been discarded by `--force-new-cluster`. The
+   * value is the log index of the task's new assignment, or undefined if there is none yet.
    */
   #assignedAt = new Map<string, number | undefined>()
 
@@ -41,7 +40,7 @@ export class LostAssignments implements StepChecker {
 
   /**
    * Whether `--force-new-cluster` might have discarded the task's assignment, and no new assignment
-   * has reached the agent. `index` is the log index up to which the agent has received assignments.
+   * has reached the agent. The agent has received all assignments up to the log index `index`.
    */
   isLost(taskId: string, { index }: Pick<AssignmentMark, 'index'>): boolean {
     const assignedAt = this.#assignedAt.get(taskId)

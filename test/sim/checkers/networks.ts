@@ -144,8 +144,7 @@ export function findWrongTable(
   for (const network of view.networks.list()) {
     const table = found.get(network.id)
     found.delete(network.id)
-    // The network tables omit tasks whose node has no address, because other nodes cannot reach
-    // them.
+    // Ignore tasks whose node has no known IP address. Other nodes cannot route to them.
     const on = there.filter((task) => isOn(task, network) && isReachable(view, task.nodeId))
     const hasTask = on.some((task) => task.nodeId === nodeId)
     const isIngress = network.spec?.ingress === true

@@ -1,9 +1,9 @@
 /**
  * Compares the running containers with the committed state, and checks two rules:
- * - Two containers of one slot overlap only for a limited time. An overlap is allowed while the
+ * - Two containers of one slot must not run side by side for long. They are allowed to while the
  *   older container's host is unreachable. Once that host has been reachable again for
  *   OVERLAP_MAX_MS, the older container must have exited.
- * - If an agent has reported that a task ended, the task's container is not running.
+ * - If an agent has reported that a task ended, its container must not be running.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -34,8 +34,8 @@ type Running = { readonly host: Host; readonly task: Task }
 
 export class OverlapChecker {
   /**
-   * The time at which each old task began to overlap with another task of its slot, by task id. The
-   * time is reset while the old task's host is unreachable.
+   * The time at which each old task began to run alongside another task of its replica, by task id.
+   * An unreachable host resets its tasks' times.
    */
   #sinceMs: ReadonlyMap<string, number> = new Map();
 
@@ -82,9 +82,8 @@ function describe(running: readonly Running[], { host, task }: Running, lastedMs
 }
 
 /**
- * Checks that a task with a running container was not reported as ended. The `rejected` and
- * `orphaned` states are ignored, because managers may set them while the container is still
- * running.
+ * Checks that an agent has not reported a task as ended while its container runs. The states
+ * `rejected` and `orphaned` are exempt, because managers can set them without the agent.
  */
 function* checkEnded({ id }: Host, task: Task): Iterable<string> {
   const state = stateOf(task)

@@ -1,7 +1,7 @@
 /**
  * Determines whether a pending task could be placed now, by examining every node and its tasks
- * without using the scheduler's code. Some tasks have to wait, for example because a host port is
- * taken on all nodes or a zone has no nodes.
+ * without using the scheduler's code. The checkers use the result to tell a justified wait from a
+ * scheduler bug.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'

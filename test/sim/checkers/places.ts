@@ -97,8 +97,8 @@ const AMOUNTS = [
 
 /**
  * Checks the per-node replica limit (rule T5). One log entry can place several tasks of a service
- * on a node, and each task can have a different limit. The checker cannot tell which task was
- * placed last, so it applies the highest limit.
+ * on a node, each with a different limit. The checker cannot tell which task was placed last, so it
+ * applies the highest limit.
  */
 function* checkReplicas(
   placed: readonly Task[],
@@ -114,12 +114,12 @@ function* checkReplicas(
     yield `T5: node ${task.nodeId} has ${count} tasks of service ${task.serviceId} with task ${task.id}, ${max} are allowed`
 }
 
-/** Whether `other` counts toward the per-node replica limit of `task`. */
+/** Whether the task `other` counts toward the per-node limit of `task`'s service. */
 export function isReplicaOf(other: Task, task: Task): boolean {
   return other.serviceId === task.serviceId && isWanted(other)
 }
 
-/** Whether the log entry places the task on a node. */
+/** Whether this change to a task assigns the task to a node. */
 function isPlacement({ before, after }: TaskStep): boolean {
   return after !== undefined && isPlaced(after) && (before === undefined || !isPlaced(before))
 }

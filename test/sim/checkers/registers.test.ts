@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import { type Answer, History, type Kind, type Request } from './history.ts'
 import { checkHistory } from './registers.ts'
 
-/** A request and its answer; `undefined` if the request was never answered. */
+/** A request and its answer. The answer is `undefined` if none arrived. */
 type Line = readonly [request: Request, answer: Answer | undefined]
 
 const done: Answer = { kind: 'done' }

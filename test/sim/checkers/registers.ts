@@ -2,10 +2,9 @@
  * Checks that every API object's history is linearizable (rule S10). Each client write stores a
  * unique Docker label in the object. The object is modelled as a register that holds this label.
  * - A create requires an empty register.
- * - An update or removal requires the value that the client last saw.
- * - A list reads all registers of its kind.
- * - A register can return to its previous value without a request, if the service's spec asks for
- *   automatic rollbacks.
+ * - An update or removal requires that the register holds what the client last saw.
+ * - A list reads all registers of one object type.
+ * - A service with automatic rollbacks can return to its previous label without a request.
  */
 import { type Call, creationOf, type History, type Register } from './history.ts'
 import { judge, type Operation } from './linearizable.ts'
@@ -93,8 +92,8 @@ function nextOf(
 }
 
 /**
- * Whether the target of an update or removal still exists. An earlier version of a secret or config
- * counts as gone, because each version is a separate object.
+ * Whether the target of an update or removal still exists. A superseded version of a secret or
+ * config counts as gone.
  */
 function isThere(
   { kind }: Register,
@@ -110,9 +109,9 @@ function isSame({ kind }: Register, label: string, creation: string): boolean {
 }
 
 /**
- * Whether the error in `answer` is consistent with the object's state. `label` identifies the
- * latest client write to the object. A version conflict error is always accepted for services and
- * nodes, because the cluster also updates them on its own.
+ * Whether the error in `answer` is plausible, given the object's latest client write (identified by
+ * `label`). For services and nodes, a version conflict is always plausible, because the cluster
+ * also updates them on its own.
  */
 function isRefusalPossible(
   register: Register,

@@ -1,6 +1,6 @@
 /**
- * Selects the events to show with a violation: those that mention its objects or nodes, faults,
- * leader changes, and the last few events. Rerun the seed with `--trace` to see the full trace.
+ * Selects the events to print for a violation: faults, leader changes, the last few events, and
+ * events about the affected objects or nodes. Rerun the seed with `--trace` to see all events.
  */
 
 /** The number of events at the end of a run that are always shown with a violation. */

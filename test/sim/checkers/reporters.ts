@@ -15,13 +15,13 @@ import type { World } from '../world.ts'
 import type { Step, TaskStep } from './step.ts'
 
 /**
- * The minimum time after a host's heartbeat during which the leader must refuse any other host with
- * the same identity. Two hosts can share an identity, for example after a VM is copied.
+ * Two hosts can share a node identity, for example after a VM is copied. After a heartbeat from one
+ * host, the leader must refuse the other host for at least this long.
  */
 const REFUSED_MS = 8_000
 /**
- * Once the leader has refused a clone (a second host with the same identity), the checker expects
- * it to keep refusing for at most this long. The value is safely below one minute, because the
+ * This long after the leader has refused a clone (a second host with the same identity), the
+ * checker stops requiring further refusals. The value is safely below one minute, because the
  * leader forgets a clone that has been silent for a minute.
  */
 const REFUSAL_MAX_MS = 50_000
@@ -61,8 +61,8 @@ type Refusal = {
   readonly instance: string
   readonly sinceMs: number
   /**
-   * The simulated time until which the leader must keep refusing this agent, because another host
-   * has the same node identity.
+   * The time until which the leader must refuse the agent, because another host is using the same
+   * node identity.
    */
   certainMs: number
 }
@@ -82,14 +82,11 @@ export class ReporterChecker {
    */
   readonly #reports = new Map<string, Report[]>()
   #leader: { readonly node: SimNode; readonly term: number } | undefined
-  /**
-   * Maps each node to the agent process that the current leader refuses as a clone (a second host
-   * with the same identity).
-   */
+  /** The agents that the leader has refused a session because their node id is already in use. */
   #refusals = new Map<string, Refusal>()
   /**
-   * The time that the leader's clock showed when each heartbeat reached a manager. The keys are the
-   * session and the heartbeat's sequence number.
+   * The time at which each heartbeat reached a manager, by session and then by sequence number. All
+   * times use the leader's clock.
    */
   #heartbeats = new Map<Held, Map<number, number>>()
 
@@ -202,8 +199,8 @@ export class ReporterChecker {
   }
 
   /**
-   * Called when a heartbeat reaches a manager, which forwards it to the leader. Records the
-   * leader's current time as a lower bound for the heartbeat's arrival there.
+   * Called when a heartbeat reaches any manager. Records the leader's current time as a lower bound
+   * for the time at which the leader receives the heartbeat.
    */
   #heard(held: Held, sequence: number): void {
     if (this.#leader === undefined) return
@@ -213,8 +210,8 @@ export class ReporterChecker {
 
   /**
    * Processes the leader's response to a heartbeat. If two hosts share a node identity, the leader
-   * accepts one and refuses the other. Each answered heartbeat from the accepted host prolongs that
-   * refusal.
+   * locks one of them out for a while. Each answered heartbeat of the other host extends the
+   * lockout.
    */
   #answered(held: Held, sequence: number): void {
     const heardMs = this.#heartbeats.get(held)?.get(sequence)
@@ -224,8 +221,8 @@ export class ReporterChecker {
     const { term, leaderId } = held.manager.manager?.status() ?? { term: 0, leaderId: 0 }
     const isPresent = this.#leader?.term === term && this.#leader.node.raftId === leaderId
     if (heardMs === undefined || !isPresent) return
-    // The leader's refusal of a second host with this node's identity can expire. Stop tracking an
-    // expired refusal, because the leader might have accepted that host by now.
+    // If two hosts share a node identity, the leader locks one out for a limited time. After that
+    // time, the leader might have accepted the host, so forget the lockout.
     if (this.#world.schedule.nowMs > refusal.certainMs) this.#refusals.delete(held.node.id)
     else refusal.certainMs = Math.max(refusal.certainMs, heardMs + REFUSED_MS)
   }
@@ -243,7 +240,7 @@ export class ReporterChecker {
     if (reports.some((report) => report.isCurrent && !this.#isClones(report, term)))
       return undefined
     const [report] = reports
-    // Managers can reject tasks too, so a `rejected` status does not need an agent report.
+    // No agent reported this status. That is fine for `rejected`, which managers set too.
     if (report === undefined && status.state === 'rejected') return undefined
     const what = `task ${id} became ${status.state}`
     if (report === undefined)

@@ -39,8 +39,8 @@ const dead = (id: string, part: Part<Task> = {}): Task =>
 const once: Part<Task> = { spec: { restart: { condition: 'none' } } }
 const isDown: Part<Node> = { status: { state: 'down' } }
 /**
- * A task of a global service. `keep: 'original'` allows the task to keep running when its node
- * returns from an outage.
+ * A task of a global service. The task is configured to keep running when its node returns from an
+ * outage.
  */
 const kept: Part<Task> = { slot: 0, spec: { disconnect: { keep: 'original' } } }
 const updated: Part<Service> = {

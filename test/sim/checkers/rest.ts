@@ -85,11 +85,11 @@ function findMissingSlots(survey: Survey, service: Service): string | undefined 
 }
 
 /**
- * Checks that a job has converged (rule L1):
- * - Each slot is completed, out of attempts, or waiting for a node. If a slot is waiting, later
- *   slots need not have started.
+ * Checks that a job has converged:
+ * - Each slot is completed, out of attempts, waiting for a node, or held back by the job's
+ *   concurrency limit.
  * - No task is still running.
- * - All tasks from earlier iterations have been told to stop.
+ * - All tasks of the job's earlier runs have been told to stop.
  */
 function findUnfinishedJob({ view, slots }: Survey, service: Service): string | undefined {
   const { iteration = 0 } = service.jobStatus ?? {}
@@ -134,8 +134,8 @@ function listPlaces(view: View, service: Service): readonly string[] {
 }
 
 /**
- * Returns a problem if the tasks of one slot (one replica of a service) have not settled. At most
- * one task is allowed to run. Any other task that should run must be `pending`.
+ * Checks that the active tasks of one slot (one replica of a service) are `running` or `pending`,
+ * and that at most one is running. Returns a description of any violation.
  *
  * `isBlocked` means that the service's disruption budget prevents stopping a task. A replacement is
  * then allowed to wait in the `ready` state.
@@ -177,8 +177,8 @@ function isFilled(view: View, tasks: readonly Task[]): boolean {
 }
 
 /**
- * Whether the restart policy forbids another task in this slot. Returns false while the slot's
- * newest task has not ended and its node is available.
+ * Whether this slot is finished for good: its newest task has ended or is on an unavailable node,
+ * and the restart policy forbids another task.
  */
 function isFinished(view: View, tasks: readonly Task[]): boolean {
   const kept = tasks.filter((task) => task.desiredState !== 'remove')
@@ -236,7 +236,7 @@ function isKeptAway(view: View, task: Task): boolean {
 }
 
 /**
- * Whether the update failed in this slot, which means that the task that the update created has
+ * Whether the update failed for this replica: the update created a new task, and that task has
  * ended. The old task is then allowed to keep running.
  */
 function wasGivenUp(tasks: readonly Task[], service: Service): boolean {
@@ -259,7 +259,7 @@ function findLongHistory({ view, slots }: Survey, service: Service): string | un
         !isWanted(task) &&
         task.desiredState !== 'remove' &&
         hasEnded(task) &&
-        // The managers keep a job's completed tasks to know which work is done.
+        // Do not count a job's completed tasks. They are kept as the record of finished work.
         !(task.jobIteration > 0 && stateOf(task) === 'complete') &&
         !(isUpdating(service) && task.madeByUpdate),
     )
@@ -272,9 +272,9 @@ function findLongHistory({ view, slots }: Survey, service: Service): string | un
 }
 
 /**
- * Checks two rules for a task (L4 and L7):
- * - If the task is waiting, its status must give a valid reason.
- * - If the task should stop, it must have stopped, unless its node is down.
+ * Checks a task (rules L4 and L7 in docs/simulator.md):
+ * - A `pending` task must have a valid reason.
+ * - A task that should stop must have stopped, unless its node is down.
  */
 function findUnsettled(view: View, task: Task): string | undefined {
   const state = stateOf(task)

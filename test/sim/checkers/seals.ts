@@ -28,8 +28,8 @@ export class SealChecker {
   /** The encryption key of each file being written, by path. */
   readonly #keys = new Map<string, string>()
   /**
-   * The encryption key of the log segment that was just renamed. The checker is not told the new
-   * file name, and assumes that the next segment write goes to that file.
+   * The encryption key of the log segment file that was just renamed. The checker assumes that the
+   * next segment write goes to the renamed file.
    */
   #renamedKey: string | undefined;
 
@@ -50,8 +50,8 @@ export class SealChecker {
   }
 
   *#checkRecords(path: string, bytes: Uint8Array): Iterable<string> {
-    // A new log segment is renamed before records are written to it, but the checker is not told
-    // the new name. Assume that the first segment written after a rename is the renamed file.
+    // The checker tracks each file's encryption key by path, but is not told the new path of a
+    // renamed log segment. Assume that the first segment write after a rename uses the new path.
     if (this.#renamedKey !== undefined && path.endsWith(SEGMENT_SUFFIX)) {
       this.#keys.set(path, this.#renamedKey)
       this.#renamedKey = undefined

@@ -23,8 +23,8 @@ import {
 } from './task-facts.ts'
 
 /**
- * The minimum time that a replacement task must wait before it starts, if no agent reports that the
- * old task has ended. The wait begins when the managers request the old task's shutdown.
+ * Unless an agent reports that an old task has ended, its replacement must wait at least this long
+ * to start. The wait begins when the managers request the old task's shutdown.
  */
 const STOP_WAIT_MS = 60_000
 const STOP_GRACE_MS = 10_000
@@ -67,8 +67,8 @@ export class SlotChecker implements StepChecker {
     }
     const before = this.#taken.get(id) ?? 0
     const now = this.#countTaken(view, service)
-    // The next log entry might unblock every new task that cannot start yet. So allow the next
-    // check to find that many more slots being replaced.
+    // Some new tasks are waiting to start. All of them might start at once, so let the next check
+    // tolerate that many more replacements.
     this.#taken.set(id, now + countWaiting(view, id))
     const { parallelism = 1, order = 'stop-first' } = configOf(service) ?? {}
     if (parallelism > 0 && now > Math.max(parallelism, before))
@@ -76,11 +76,11 @@ export class SlotChecker implements StepChecker {
   }
 
   /**
-   * Returns how many slots the update is replacing. These are the slots whose new task has yet to
-   * start, unless that task fits on no node.
+   * Counts the slots whose new task has yet to start, ignoring tasks that lack a suitable node.
    *
-   * Such a slot has either no running task, or an old task that still runs. The update's
-   * parallelism limits each group separately, so the result is the size of the larger group.
+   * These slots form two groups: those with no running task, and those whose old task still runs.
+   * The update's parallelism limits each group separately, so the result is the size of the larger
+   * group.
    */
   #countTaken(view: View, service: Service): number {
     const down = new Set<string>()
@@ -105,8 +105,8 @@ export function isUnplaced(task: Task): boolean {
 }
 
 /**
- * Counts the service's new tasks that cannot start yet. Such a task either fits on no node, or is
- * waiting while the old task still runs.
+ * Counts the service's tasks that cannot start yet. They either lack a suitable node, or wait for
+ * an update to stop their predecessor.
  */
 function countWaiting(view: View, id: string): number {
   return [...view.tasks.by('service', id)].filter(
@@ -115,9 +115,9 @@ function countWaiting(view: View, id: string): number {
 }
 
 /**
- * Whether an update's new task has yet to take over from the old task. This is true in two cases:
- * - The new task fits on no node.
- * - The new task is not running yet, and another task in its slot is running or starting.
+ * Whether a new task is still waiting, for one of two reasons:
+ * - The scheduler has found no node for the task.
+ * - An update created the task, and another task in its slot is still running or starting.
  */
 export function isWaiting(view: View, task: Task): boolean {
   const isNew = task.madeByUpdate && isWanted(task) && stateOf(task) !== 'running'
@@ -133,11 +133,10 @@ function isServed(view: View, task: Task): boolean {
 }
 
 /**
- * Whether this log entry makes `task` count toward an update's parallelism limit. There are two
- * cases:
- * - The update created `task` to replace a working task: one that has not ended, and whose node is
- *   neither down nor drained.
- * - `task` already existed, and the entry marks it as belonging to the update.
+ * Whether a log entry makes `task` count toward an update's parallelism limit. That happens if the
+ * entry:
+ * - creates `task` to replace a live task whose node is neither down nor drained, or
+ * - marks the existing `task` as part of the update
  */
 function isTaker({ before, after }: Step, was: Task | undefined, task: Task): boolean {
   if (!task.madeByUpdate || was?.madeByUpdate === true) return false
@@ -154,8 +153,8 @@ function isTaker({ before, after }: Step, was: Task | undefined, task: Task): bo
 }
 
 /**
- * Whether `task` retries an update of its slot. The previous attempt must have used the current
- * spec, and must have been abandoned in this log entry without ever running.
+ * Whether `task` is a rolling update's retry in its slot. That is so if the update's previous task
+ * there had the current spec, but was just given up without ever running.
  */
 function standsIn({ before, after }: Pick<Step, 'before' | 'after'>, task: Task): boolean {
   const service = after.services.get(task.serviceId)
@@ -203,8 +202,8 @@ function isLetRun(task: TaskStep): task is TaskStep & { readonly after: Task } {
  * running copies.
  */
 function* checkLetRun({ before, after }: Step, task: Task): Iterable<string> {
-  // With `start-first`, a new task may overlap with the old task in its slot, and with tasks that
-  // earlier updates are still stopping.
+  // With `start-first`, a new task is allowed to run alongside its predecessors, even those from
+  // earlier updates.
   const isBeside = isStartFirst(before, task) || isStartFirst(after, task)
   for (const other of after.tasks.by('slot', slotOf(task))) {
     const isMoved = mustLeave(before, other) || mustLeave(after, other)

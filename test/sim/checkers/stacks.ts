@@ -16,29 +16,28 @@ import type { Step, StepChecker } from './step.ts'
 import { stateOf } from './task-facts.ts'
 
 export class StackChecker implements StepChecker {
-  /** The database images that have run successfully at least once. */
+  /** The container images with which the stack's database has run. */
   readonly #healthy = new Set<string>()
   /**
-   * Each deployment of the sample stack has a migration job that must wait for a healthy database.
-   * This set holds the job's image for each deployment whose database has become healthy.
+   * The deployments whose database has become healthy, so that their migration job is allowed to
+   * start. Each deployment is identified by the container image of its migration job.
    */
   readonly #prepared = new Set<string>()
-  /** The images whose migration has completed. */
+  /** The container images of the database migration jobs that have completed. */
   readonly #migrated = new Set<string>()
   /**
-   * The migrations that have succeeded and must never start again, identified by image. A success
-   * does not count if a redeployment has already rerun the job, because the user redeployed without
-   * knowing the result.
+   * The images of the completed migration jobs, which must never run again. A completion does not
+   * count if a redeployment has already restarted the job.
    */
   readonly #confirmed = new Set<string>()
   /**
-   * The images that a rollback restored. Tasks with these images are allowed to start in any order,
-   * because services do not wait for each other in a rollback.
+   * The images that services returned to in a rollback. Their tasks can start in any order, because
+   * a rollback ignores the dependencies between services.
    */
   readonly #restored = new Set<string>()
   /**
-   * The deployments that have appeared in the stack's revision history. A deployment appears a
-   * second time only if the stack is rolled back to it.
+   * The deployments seen so far in the stack's revisions. If a new revision repeats one of them,
+   * the checker knows that it is a rollback.
    */
   readonly #deployments = new Set<string>();
 

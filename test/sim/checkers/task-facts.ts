@@ -49,9 +49,8 @@ export function isFenced(task: Task): boolean {
 }
 
 /**
- * The managers can replace a task while its node is down. Returns the longest outage, in
- * milliseconds, after which the original task can still take its slot back. Returns 0 if it never
- * can.
+ * Returns the longest node outage, in milliseconds, after which the managers still keep the task
+ * and discard its replacement. Returns 0 if they always keep the replacement.
  */
 export function keepMsOf({ spec, jobIteration }: Task): number {
   const { disconnect } = spec ?? {}
@@ -60,16 +59,15 @@ export function keepMsOf({ spec, jobIteration }: Task): number {
 }
 
 /**
- * Returns the time, in milliseconds, within which a fenced task is guaranteed to stop. The time
- * starts when the task's node is marked as down. A task is fenced if its agent must stop it after
- * losing contact with the managers.
+ * A fenced task is one that its agent stops after losing contact with the managers. Returns the
+ * maximum delay, in milliseconds, between the node being marked as down and the end of such a task.
  */
 export function fenceMsOf({ spec }: Task): number {
   const graceMs = spec?.container?.stopGraceMs ?? 10_000
   return (((spec?.disconnect?.stopAfterMs ?? 0) + graceMs + 10_000) * 11) / 9
 }
 
-/** Whether the task matches the service's current spec, apart from the placement settings. */
+/** Whether the task matches the service's current spec. Placement settings are ignored. */
 export function isUpToDate(task: Task, service: Service): boolean {
   if (task.specVersion === service.specVersion) return true
   const spec = service.spec?.task ?? emptyTaskSpec
@@ -87,7 +85,7 @@ export function isMissing(task: Task): boolean {
   return task.lostClusterMs > 0 && isWanted(task)
 }
 
-/** Whether one of the two tasks was scheduled to take over the other's reserved resources. */
+/** Whether `left` will inherit the resources reserved for `right`, or vice versa. */
 export function shareRoom(left: Task, right: Task): boolean {
   return left.takesRoomOf === right.id || right.takesRoomOf === left.id
 }

@@ -29,8 +29,8 @@ const OWNER: Readonly<Record<TaskState, 'manager' | 'agent' | 'either' | 'nobody
   complete: 'agent',
   shutdown: 'agent',
   failed: 'agent',
-  // An agent rejects a task that cannot start. Managers reject a task if its node no longer
-  // satisfies the constraints.
+  // An agent rejects a task that cannot start. A manager rejects a task whose placement constraints
+  // no longer hold.
   rejected: 'either',
   remove: 'nobody',
   orphaned: 'manager',
@@ -65,8 +65,8 @@ export class TaskChecker implements StepChecker {
   readonly #taskIds = new Set<string>()
   readonly #serviceIds = new Set<string>()
   /**
-   * Maps each task id to the states that agents have reported for the task. An entry consists of
-   * the reporting node's id, a space and the task state.
+   * Maps each task id to the set of states that agents have reported for the task. Each element has
+   * the form `<node id> <task state>`.
    */
   readonly #reported = new Map<string, Set<string>>()
 

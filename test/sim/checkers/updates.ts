@@ -20,8 +20,8 @@ import { hasEnded, isUpToDate, isWanted, stateOf } from './task-facts.ts'
 /** How long an update monitors its new tasks if the service has no update config. */
 const MONITOR_MS = 5_000
 /**
- * An update's monitor period must be longer than its delay between tasks. If it is not, it is
- * raised to the delay plus this margin.
+ * If an update's `monitor` setting does not exceed its `delay` setting, the effective monitor
+ * period is `delay` plus this margin.
  */
 const MARGIN_MS = 1_000
 
@@ -33,8 +33,8 @@ type State = UpdateStatus['state'] | 'none'
  */
 const FROM: Readonly<Record<State, readonly State[]>> = {
   none: [],
-  // A completed update restarts if tasks with an old spec turn up later. This happens, for example,
-  // if their node was paused during the update.
+  // A completed update starts again if it finds tasks with an old spec later, for example on a node
+  // that was paused at first.
   updating: ['none', 'completed', 'rollback-completed'],
   paused: ['none', 'updating', 'completed', 'rollback-completed'],
   completed: ['updating'],
@@ -88,8 +88,8 @@ function* checkStatus(before: Service, after: Service): Iterable<string> {
 }
 
 /**
- * Whether the update could have passed through `rollback-completed` unnoticed. One log entry can
- * contain two state changes, and the checker sees only the result.
+ * Whether the checker could have missed the state `rollback-completed`. One log entry can batch two
+ * state changes, and the checker sees only the result.
  */
 function isByCompletion(before: Service, is: State): boolean {
   const hasConverged = (before.updateStatus?.convergedClusterMs ?? 0) > 0
@@ -125,9 +125,8 @@ function* checkEnd(
   if (after.specVersion !== before.specVersion || stateAt(before) === state) return
   const monitorMs = monitorOf(configOf(after))
   for (const task of view.tasks.by('service', after.id)) {
-    // Ignore tasks that fit on no node, because an update does not wait for them. One log entry can
-    // complete the update and then place such a task, so also look at the task as it was before the
-    // entry.
+    // An update does not wait for tasks that fit on no node, so ignore them. Also ignore tasks that
+    // fit on no node before this log entry: they might have been placed after the update completed.
     const was = earlier.tasks.get(task.id)
     const isLeftOut = isUnplaced(task) || (was !== undefined && isUnplaced(was))
     if (!isOfUpdate(task, after) || !isWanted(task) || isLeftOut) continue
@@ -173,8 +172,8 @@ function isToRun(view: View, { nodeId, serviceId }: Task): boolean {
 }
 
 /**
- * Returns true unless the task is known to have ended before the managers told it to stop. The
- * order is unknown if one log entry contains both events.
+ * Whether the managers told the task to stop before it ended. Also returns true if the order is
+ * unknown, because one log entry contains both events.
  */
 function isToldInTime(was: Task, task: Task): boolean {
   const wasOver = TaskStateNumber[stateOf(was)] >= TaskStateNumber.complete
@@ -197,8 +196,8 @@ function countSlots(view: View, id: string): number {
 }
 
 /**
- * Whether this new task starts the update of its slot. Returns false for a retry, which replaces a
- * task that an update had already created from the same spec.
+ * Whether the task is an update's first attempt in its slot. Returns false for a retry: the
+ * replaced task also came from an update and had the same spec.
  */
 function isBegun({ before: view, after: now }: Step, { before, after }: TaskStep): boolean {
   if (before !== undefined || after?.madeByUpdate !== true) return false
@@ -235,8 +234,8 @@ function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
   if (parallelism === 0 || delayMs === 0) return
   const known = listBusy(before, was, { timeMs: after.timeMs, delayMs })
   const now = listBusy(after, service, { timeMs: after.timeMs, delayMs })
-  // An earlier update might already have begun moving some slots to the current spec. The current
-  // update did not start work on those slots.
+  // An earlier update to an identical spec might have begun work on some slots. Do not count those
+  // as begun by the current update.
   const begun = listBusy(before, was, { timeMs: after.timeMs, delayMs, isAnyVersion: true })
   const isNew = [...now].some((slot) => !begun.has(slot) && !isRestarted(after, id, slot))
   const waiting = [...after.tasks.by('service', id)].filter((task) => isWaiting(after, task))
@@ -249,8 +248,8 @@ type Busy = { readonly timeMs: number; readonly delayMs: number; readonly isAnyV
 
 /**
  * Returns the slots that the update is currently replacing. These are the slots whose new task has
- * not started yet, or started less than `delayMs` ago. If `isAnyVersion` is set, the result
- * includes slots that an earlier update was moving to an identical spec.
+ * not started yet, or started less than `delayMs` ago. With `isAnyVersion`, tasks from earlier
+ * updates count too if they match the service's current spec.
  */
 function listBusy(
   view: View,
@@ -268,8 +267,8 @@ function listBusy(
 }
 
 /**
- * Whether the current update created the task. Returns false for a task that was later replaced
- * during a node outage.
+ * Whether the task belongs to the current update: the update created it, and it was not replaced in
+ * a node outage.
  */
 function isOfUpdate(task: Task, { specVersion }: Service): boolean {
   return task.madeByUpdate && task.specVersion === specVersion && task.lostClusterMs === 0

@@ -1,7 +1,7 @@
 /**
- * Faults in agents, their runtimes and their sessions (class A in docs/simulator.md). Two faults in
- * this class need no code here: every restarted daemon adopts the running containers (A3), and
- * containers ignore SIGTERM at a rate set by the seed (A8).
+ * Faults in agents, their runtimes and their sessions (category A in docs/simulator.md). Two cases
+ * need no code here. Every restarted agent finds its containers still running (A3), and containers
+ * ignore SIGTERM at a rate set by the seed (A8).
  */
 import { wasStarted } from '../../../agent/task.ts'
 import { decodeAgentState, type KnownTask } from '../../../proto/gen/agent.ts'
@@ -44,8 +44,8 @@ function cutPower(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Stops the daemon with SIGTERM. The daemon announces when it will be back, and restarts either
- * before or after that deadline.
+ * Stops the daemon with SIGTERM, which makes it announce a deadline for its return. Half of the
+ * restarts miss that deadline.
  */
 function stop({ world, random, later }: FaultContext, node: SimNode): boolean {
   if (!node.isUp) return false
@@ -91,9 +91,9 @@ function loseState({ world }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Simulates restoring a VM from a snapshot. It copies the agent's saved state the next time a task
- * is about to start, and restores that copy later. The managers might then know that the task has
- * started, while the agent does not. With a 50% chance, the host's containers are rolled back too.
+ * Simulates restoring a VM from a snapshot. The snapshot holds the agent's saved state from just
+ * before the next task starts. After the restore, the managers might know that the task has
+ * started, while the agent does not. In half of the cases, the containers are restored too.
  */
 function setBack({ world, random, later }: FaultContext, node: SimNode): boolean {
   if (!node.isUp) return false

@@ -98,8 +98,8 @@ export class Chaos {
   }
 
   /**
-   * Leaves the node broken for the rest of the run. It is partitioned from all nodes that recover,
-   * whose ids are in `core`. With a 50% chance, its daemon is killed too.
+   * Leaves the node broken for the rest of the run, by partitioning it from the nodes in `core`,
+   * which will be healthy. In half of the cases, also kills its daemon.
    */
   #breakNode(node: SimNode, core: ReadonlySet<string>): void {
     for (const id of core) {

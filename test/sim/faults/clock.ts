@@ -8,8 +8,8 @@ import type { Fault, FaultContext } from './fault.ts'
 import { age } from './identity.ts'
 
 /**
- * The longest clock jump (almost five days), as log10 of its length in seconds. Jumps are drawn
- * log-uniformly, starting at one second.
+ * A clock jump lasts 10^x seconds, with x uniform between 0 and this value. The longest jump is
+ * almost five days.
  */
 const JUMP_DECADES = 5.6
 /**
@@ -64,12 +64,12 @@ function signWrong(context: FaultContext, node: SimNode): boolean {
   const { world, random } = context
   const leader = world.findLeader()
   if (leader === undefined || leader === node || !age(context, node)) return false
-  // Shift the clock forward more often than backward. A manager whose clock is ahead signs
-  // certificates that other nodes see as not yet valid.
+  // Prefer forward shifts, to test the hard case: the manager then signs certificates that other
+  // nodes see as not yet valid.
   const sizeMs = DAY_MS + random.integer(4 * DAY_MS)
   const offsetMs = random.integer(4) > 0 ? sizeMs : eitherWay(context, sizeMs)
-  // Any manager can sign a node's certificate, so skewing only the leader's clock may have no
-  // effect. Half of the time, skew all managers' clocks.
+  // Always skew the leader's clock. In half of the cases, skew the other managers' clocks too,
+  // because any manager might sign the certificate.
   const others = random.integer(2) === 0 ? [...world.nodes.values()] : []
   for (const signer of new Set([leader, ...others.filter(({ manager }) => manager !== undefined)]))
     setWrong(context, signer, offsetMs)
@@ -87,9 +87,9 @@ function drawJumpMs(context: FaultContext): number {
 }
 
 /**
- * Returns `sizeMs` with a random sign, for use as a clock jump. A backward jump is shortened to
- * less than half the certificate lifetime. Otherwise, a manager could issue itself a certificate
- * that is already expired once its clock is corrected (docs/certificates.md).
+ * Returns `sizeMs` with a random sign, for use as a clock jump. A backward jump is capped below
+ * half the certificate lifetime. After a longer jump, a manager could issue itself a certificate
+ * that has expired in real time (docs/certificates.md).
  */
 function eitherWay({ world, random }: FaultContext, sizeMs: number): number {
   if (random.integer(2) === 0) return sizeMs

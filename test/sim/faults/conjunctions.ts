@@ -16,8 +16,8 @@ import type { World } from '../world.ts'
 import type { Fault, FaultContext } from './fault.ts'
 
 /**
- * How long the fault stalls the leader's main thread. Raft keeps running on its own thread, and the
- * fault meanwhile transfers leadership away and back. The stall is too short to make the leader
+ * How long the simulator stalls the leader's main thread. Meanwhile, Raft keeps running on its own
+ * thread, and leadership is transferred away and back. The stall is too short to make the leader
  * step down by itself.
  */
 const LONG_ROUND_MS = 2_800
@@ -33,24 +33,24 @@ const DISKS_HANG_MS = 13_000
 const DEPOSED_MS = 3_000
 const READ_EVERY_MS = 50
 /**
- * How long a manager gets no log entries before the `forgetAtLaggard` fault forces an agent to
- * connect to that manager.
+ * How long the simulator withholds log entries from a manager. It then forces an agent to connect
+ * to that manager.
  */
 const LAG_MS = 8_000
 /**
- * How long a fault partitions a host that runs a fenced task (one that must never run twice). This
+ * How long the simulator partitions a host whose task must never overlap with a replacement. This
  * is long enough for the node to be marked as down, the task to stop, and a replacement to start
  * elsewhere.
  */
 const FENCED_MS = 80_000
 /**
- * The interval at which a fault re-cuts its network links. This is needed because another fault may
- * restore the same links when it ends.
+ * The interval at which a partition's network links are cut again, in case another fault has
+ * restored them.
  */
 const CUT_AGAIN_MS = 500
 /**
- * The polling interval and the number of attempts when a fault searches for a host with a fenced
- * task. A task is fenced if its agent must stop it after losing contact with the managers.
+ * The interval and the number of attempts with which the simulator looks for a running fenced task.
+ * Such a task is configured to stop if its agent loses contact with the managers.
  */
 const FENCE_LOOK_MS = 10_000
 const FENCE_TRIES = 4
@@ -83,8 +83,8 @@ function loseAndWin({ world, later }: FaultContext): boolean {
     if (now === undefined || (now === leader && leader.stallAtProposalMs > 0)) return
     now.consensus?.step({ kind: 'transfer' })
   }
-  // Setting `stallAtProposalMs` makes the leader's main thread stall at its next proposal. Wait for
-  // that stall to begin before transferring leadership.
+  // The leader's main thread will stall at its next proposal. The leadership transfers must happen
+  // during that stall, so wait for it to begin.
   const wait = (leftMs: number): void => {
     if (leader.stallAtProposalMs > 0 && leftMs > 0) later(50, () => wait(leftMs - 50))
     else if (leader.stallAtProposalMs > 0) leader.stallAtProposalMs = 0
@@ -161,8 +161,7 @@ function restartCutOff(context: FaultContext): boolean {
 }
 
 function restartFencedHost({ world, random, later }: FaultContext): boolean {
-  // This fault needs a task that is replaced elsewhere when its node is lost, which rules out
-  // global services.
+  // Skip global services, because their tasks get no replacement on another node.
   const isReplaced = (task: Task): boolean => task.slot > 0 && isFenced(task)
   const hosts = [...world.nodes.values()].filter(
     (node) => node.isUp && node.role === 'worker' && node.runtime.listRunning().some(isReplaced),
@@ -227,13 +226,13 @@ function writeTwice({ world, random }: FaultContext): boolean {
   if (leader === undefined) return false
   const name = `twice-${random.integer(2 ** 32)}`
   const onRefused = ({ code }: SwarmError): void => {
-    // An `already-exists` error is correct if a service with this name ever existed, because the
-    // service could have been removed while the error was in transit.
+    // A create can fail with `already-exists` only if a service with this name has existed. That
+    // service might be gone by the time the error arrives.
     if (code === 'already-exists' && !world.checkers.wasThere(name))
       world.violation(`S10: ${name} was refused for a service that nobody has committed`)
   }
-  // Send two create requests that use the same service name. The first request is not certain to
-  // win, because a leader change can make it fail.
+  // Send two create requests with the same service name. Either one can win, because a leader
+  // change can make the first one fail.
   for (let copy = 0; copy < 2; copy++) {
     const label = world.history.newLabel()
     const creation = newCreation(drawServiceSpec(name, label, random), label)

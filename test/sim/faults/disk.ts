@@ -92,9 +92,8 @@ function slowDown(context: FaultContext, node: SimNode): boolean {
 /**
  * Damages a manager's log, provided that the Raft group can survive without that log.
  *
- * The fault first stops the manager and waits for the leader to notice. Otherwise, the leader might
- * still count this manager toward the quorum, and wrongly consider it safe to demote another
- * member.
+ * First stops the manager and waits for the leader to notice. Otherwise, the leader might count on
+ * this manager and allow a concurrent demotion that breaks the quorum.
  */
 function damageLog(
   context: FaultContext,
@@ -161,8 +160,8 @@ function cutOff(context: FaultContext, node: SimNode): boolean {
 
 /**
  * Simulates a misdirected write by copying one block of the Raft log over another. An all-zero
- * block is never copied, because the manager would mistake zeros in the last record for a torn
- * write (docs/log.md).
+ * block is never copied: at the end of the log, it would look like a harmless torn write, not
+ * damage (docs/log.md).
  */
 function misdirect(context: FaultContext, node: SimNode): boolean {
   return damageLog(context, node, (path, bytes) => {
@@ -179,8 +178,8 @@ function misdirect(context: FaultContext, node: SimNode): boolean {
 
 /** Copies a manager's log so that the `restoreLog` fault can restore it later. */
 function copyLog(_: FaultContext, node: SimNode): boolean {
-  // Do not back up the log of a cluster's only manager. If that backup were restored after others
-  // had joined, the manager would forget them and elect itself leader.
+  // Do not back up the log of a cluster's only manager. If the backup were restored after others
+  // had joined, the manager would forget them and elect itself.
   const isAlone = (node.consensus?.confState.voters.length ?? 0) < 2
   if (node.manager === undefined || isAlone) return false
   copies.set(node, { raftId: node.raftId, copy: node.disk.snapshotDirectory(LOG) })
@@ -215,8 +214,8 @@ function bringForeignFile(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Returns encrypted log files that carry another cluster's id. Every byte of their encryption key
- * equals `key`. Pass 7 to make them decryptable by the simulated cluster.
+ * Returns encrypted log files that carry another cluster's id. Their encryption key is the byte
+ * `key`, repeated. The simulated cluster's own key uses the byte 7.
  */
 function foreignLog(key: number): DirectoryCopy {
   const random = newSeededRandom('foreign')
@@ -230,7 +229,7 @@ function foreignLog(key: number): DirectoryCopy {
   return disk.snapshotDirectory(LOG)
 }
 
-/** Returns the file's length without trailing zeros. New segments are zero-filled. */
+/** Returns a log file's length without trailing zeros, which are unused space. */
 function usedBytes(bytes: Uint8Array): number {
   let length = bytes.length
   while (length > 0 && bytes[length - 1] === 0) length--

@@ -2,9 +2,9 @@
  * Defines a simulator fault, which has an action and a relative frequency. `chaos.ts` decides which
  * faults occur in a run, and when.
  *
- * Also defines the fault classes (docs/simulator.md). The simulator counts each class to show what
- * a run has covered. Some classes, such as overlapping updates, happen without being injected. The
- * code that detects them counts them with `World.reached`.
+ * Also defines the fault classes: the kinds of trouble that docs/simulator.md lists. The simulator
+ * counts their occurrences to show what a run has covered. Cases that arise on their own, such as
+ * overlapping updates, are counted with `World.reached`.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import type { SimNode } from '../sim-node.ts'
@@ -13,8 +13,8 @@ import type { World } from '../world.ts'
 type Digit = '1' | '2' | '3' | '4' | '5' | '6' | '7' | '8' | '9'
 
 /**
- * The fault class codes. The letters stand for network, process, disk, clock, membership, identity,
- * agents and orchestration.
+ * A code such as `N1`. Its letter means network, process, disk, clock, membership, identity, agents
+ * or orchestration.
  */
 export type FaultClass =
   | `${'N' | 'P' | 'D' | 'C' | 'M' | 'I' | 'A' | 'O'}${Digit}`
@@ -51,7 +51,7 @@ export type FaultContext = {
 export type Fault = {
   /** Name of the fault in the trace and in the summary. */
   readonly name: string
-  /** The fault's classes, such as `C1`. The simulator counts injected faults by class. */
+  /** The fault's categories from docs/simulator.md, for the coverage statistics. */
   readonly classes: readonly FaultClass[]
   /** The relative frequency of this fault. Each seed varies it. */
   readonly weight: number

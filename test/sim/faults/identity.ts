@@ -38,14 +38,14 @@ function expire(context: FaultContext, node: SimNode): boolean {
   const { epoch } = world.checkers
   world.schedule.after(10_000 + random.integer(30_000), () => {
     if (world.nodes.get(node.id) !== node) return
-    // Do not replace the node if it has a valid certificate by now. A manager with a slow clock can
-    // accept the expired certificate and issue a new one.
+    // Leave the node alone if it has obtained a valid certificate. A manager with a slow clock can
+    // accept an expired certificate and issue a new one.
     if (node.claims !== undefined && node.claims.notAfterMs > world.wallMs()) return
-    // The simulated operator normally replaces a node whose certificate has expired. After a loss
-    // of quorum, or once fault injection has ended, the operator renews the certificate instead.
+    // If the cluster has lost its quorum in the meantime, the simulated operator renews the node's
+    // certificate instead of replacing the node.
     const isMissed = world.lost.size > 0 || world.checkers.epoch !== epoch
-    // Do not replace a manager that the quorum now depends on, for example because another manager
-    // was demoted.
+    // Do not replace a manager that the quorum needs. Another manager might have been demoted in
+    // the meantime.
     const isSpared = (node.role === 'worker' && node.raftId === 0) || isWhole(world, node)
     if (isHealed() || isMissed || !isSpared) setAnew(world, node)
     else replace(world, node)
@@ -179,9 +179,8 @@ function clone({ world, random }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * A clone is a second host with the same node identity, and it can report wrong task statuses. This
- * is how long the original host must be connected to the managers before those statuses count as
- * corrected.
+ * How long a host must stay connected to the managers to overwrite any wrong task statuses from its
+ * clone. A clone is a second host with the same node identity.
  */
 const CLONE_SETTLES_MS = 30_000
 const LOOK_MS = 1_000

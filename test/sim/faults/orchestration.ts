@@ -15,7 +15,7 @@ import type { Fault, FaultContext } from './fault.ts'
 import { crash } from './process.ts'
 
 /**
- * Faults that need precise timing poll for their trigger at this interval, and give up after
+ * The interval at which a precisely timed fault polls for its trigger. Polling ends after
  * `WAIT_MS`.
  */
 const LOOK_MS = 20
@@ -74,8 +74,8 @@ function drainInUpdate(context: FaultContext): boolean {
 function drain(world: World, node: Node): void {
   if (node.spec === undefined) return
   const from = labelOf(node)
-  // Tag this node update with a unique label, so that the checker can identify it. The label is
-  // derived from the node's previous label, or from its id if it has none.
+  // Set a unique label on the node, so that the linearizability check can identify this write. All
+  // labels of one node start with the node's id.
   const to = world.history.nextLabel(from === '' ? node.id : from)
   const annotations = withLabel(node.spec.annotations, to)
   const spec = { ...node.spec, annotations, availability: 'drain' as const }

@@ -23,8 +23,8 @@ export const processFaults: readonly Fault[] = [
 const VERSION_MAX = CLUSTER_VERSION + 3
 const RETURN_MAX_MS = 15_000
 /**
- * The maximum duration of a long pause. It is long enough for the cluster to elect a new leader and
- * stop waiting for the paused one.
+ * The maximum duration of a long process pause. Such a pause can last long enough for the cluster
+ * to replace a paused leader.
  */
 const PAUSE_LONG_MS = 12_000
 /** Maximum duration of a short pause. It is shorter than an election timeout. */
@@ -134,9 +134,9 @@ function restartInTurn(context: FaultContext): boolean {
 }
 
 /**
- * Simulates one step of a rolling upgrade, or its reversal. The cluster version is the tsswarm
- * version that all managers have agreed on. A node that is ahead of that version is downgraded by
- * one version. Any other node is upgraded by one.
+ * Restarts one node with another tsswarm version, to simulate a step of a rolling upgrade or its
+ * reversal. The node goes down one version if it is ahead of the version that all managers have
+ * agreed on. Otherwise, it goes up one version.
  */
 function changeVersion({ world }: FaultContext, node: SimNode): boolean {
   const isNew = node.version > world.clusterVersion

@@ -1,12 +1,12 @@
 /**
- * Simulates a permanent loss of quorum (fault M10 in docs/simulator.md). One survivor continues
- * alone as a new Raft group (docs/disasters.md).
+ * Simulates a loss of quorum that is resolved with `--force-new-cluster` (fault M10 in
+ * docs/simulator.md). One survivor continues alone as a new Raft group (docs/disasters.md).
  *
- * The simulated operator later brings the other managers back one at a time, so that they never
- * form a quorum of the old group. For each manager, the operator then does one of the following:
- * - Rebuilds the manager's log.
- * - Demotes the manager to a worker, and sometimes promotes it again.
- * - Removes the node and has the host rejoin, if the manager knows no member of the new group.
+ * The simulated operator later restarts the other managers one at a time, so that they never form a
+ * quorum of the old group. Each of them is then handled in one of these ways:
+ * - Its log is rebuilt.
+ * - It is demoted to a worker, and sometimes promoted again.
+ * - If it knows no member of the new group, it is removed and joins as a new node.
  */
 import { findVoters } from '../core.ts'
 import { forceNewCluster } from '../force.ts'
@@ -23,15 +23,15 @@ import type { Fault, FaultContext } from './fault.ts'
 const DECIDE_MS = 3_000
 const DECIDE_SPREAD_MS = 10_000
 /**
- * Before the simulator destroys the quorum, it can make the one surviving manager lag behind the
- * leader. This is the maximum duration of that lag.
+ * The maximum time for which the simulator makes a manager lag behind the leader. That manager will
+ * be the only survivor of the quorum loss.
  */
 const LAG_MAX_MS = 3_000
 const LOOK_MS = 500
 const RETURN_SPREAD_MS = 20_000
 /**
- * After `--force-new-cluster`, an old manager might have no address for any member of the new Raft
- * group. If that lasts this long, the simulated operator removes the manager and joins a new one.
+ * After `--force-new-cluster`, an old manager might know no member of the new Raft group. If that
+ * lasts this long, the simulated operator replaces the manager.
  */
 const STRANGER_MS = 10_000
 
@@ -98,9 +98,9 @@ function starve(world: World, node: SimNode, ms: number): void {
 }
 
 /**
- * Restarts the managers in `gone`, whose failure led to `--force-new-cluster`. They still belong to
- * the old Raft group, and together they could form its quorum. So each restart waits until the old
- * managers that are already back have learned that their group was replaced.
+ * Restarts the managers in `gone`, whose failure led to `--force-new-cluster`. They must not form a
+ * quorum of the old Raft group. So they restart one at a time. Each must learn that its group was
+ * replaced before the next one restarts.
  */
 export function bringBack(world: World, gone: readonly SimNode[]): void {
   const [next, ...rest] = gone
@@ -119,9 +119,9 @@ export function bringBack(world: World, gone: readonly SimNode[]): void {
 }
 
 /**
- * Whether the node might yet act as a manager of its old Raft group. That is possible, even after a
- * restart, until the node learns that `--force-new-cluster` replaced the group. Returns false if
- * the simulator keeps the node stopped or partitioned.
+ * Whether the node can still act as a manager of its old Raft group. It can until it learns that
+ * `--force-new-cluster` replaced the group. Nodes that the simulator has taken out of the run
+ * (stopped or partitioned) do not count.
  */
 function mayReturn(world: World, node: SimNode): boolean {
   if (world.lost.has(node.id) || world.core?.has(node.id) === false) return false
@@ -133,8 +133,8 @@ function isOld(world: World, { raftId, epoch }: SimNode): boolean {
 }
 
 /**
- * After `--force-new-cluster`, brings the nodes of the old Raft group back into the cluster. This
- * includes nodes that were removed from that group but have not noticed. The managers in `gone` are
+ * After `--force-new-cluster`, brings the old Raft group's members back into the cluster. This
+ * includes former members that were cut off and missed their removal. The members in `gone` are
  * skipped, because they are still down.
  */
 export function watchOverRest(world: World, epoch: number, gone: readonly SimNode[]): void {
@@ -191,8 +191,8 @@ function demote(world: World, node: SimNode): void {
     if (world.nodes.get(node.id) !== node) return
     if (isOld(world, node)) {
       world.schedule.after(LOOK_MS, look)
-      // A node deletes its log only when it notices its demotion. It may be promoted again before
-      // it notices, so repeat the demotion until the log is gone.
+      // The node deletes its obsolete log only when it notices its demotion. A concurrent promotion
+      // can prevent that, so repeat until the log is gone.
       setRole(world, node.id, { role: 'worker', isWanted: () => asking === asked })
     } else if (isPromoted) setRole(world, node.id, { role: 'manager' })
   }

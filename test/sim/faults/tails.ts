@@ -22,7 +22,7 @@ const WRITES = 4
 const WRITE_EVERY_MS = 60
 const WRITE_BYTES = 500
 /**
- * The time that a fault allows for a leader's new entries to reach all connected members, in
+ * How long the simulator waits for a leader's new entries to reach all connected members, in
  * milliseconds.
  */
 const WRITTEN_MS = 500
@@ -39,8 +39,8 @@ const TAIL_MS = 8_000
 const PARTED_MS = 5_000
 const LOOK_MS = 20
 /**
- * How long a restarted member stays cut off from the other managers. Its main thread is stalled
- * during the same period.
+ * How long the simulator partitions a restarted manager from the other managers and stalls its main
+ * thread.
  */
 const STALL_MS = 2_800
 /** How long to wait before promoting a demoted manager again. */
@@ -65,11 +65,11 @@ export const tailFaults: readonly Fault[] = [
 
 /**
  * Makes a new leader overwrite entries that exist on only one follower. That follower's disk hangs,
- * so the entries are still waiting to be written. The fault tests two cases:
+ * so the entries are not yet written. There are two cases:
  * - The new leader's log is shorter, so the follower sees no conflict at first. The old entries and
  *   their replacements later reach the disk together.
- * - The new leader's log conflicts with those entries. The follower rejects the append request, but
- *   cannot reply until the disk catches up.
+ * - The new leader's log conflicts with the old entries. The follower rejects the append request,
+ *   but cannot reply until the disk catches up.
  */
 function leaveTail(context: FaultContext): boolean {
   const { world, later } = context
@@ -97,9 +97,9 @@ function leaveTail(context: FaultContext): boolean {
 }
 
 /**
- * Calls `done` when one of the nodes becomes the leader, or after a timeout of a few seconds. With
- * a 50% chance, the first leader is told to hand over its leadership, and `done` waits for the
- * second leader.
+ * Calls `done` once one of `nodes` is the leader, or after a timeout of a few seconds. Half of the
+ * time, it first makes that leader hand over, and calls `done` only when a second leader is
+ * elected.
  */
 function whenLed(
   { world, random, later }: FaultContext,
@@ -144,10 +144,9 @@ function dieUncommitted(context: FaultContext): boolean {
 }
 
 /**
- * Tests that a member does not campaign with an outdated configuration. The fault removes member A
- * from the Raft group and then restarts member B. The removal is committed in B's log, but B's main
- * thread is stalled and cannot apply it. B is also partitioned, so its election timer can expire
- * during the stall.
+ * Tests that a member does not campaign with an outdated configuration. First, member A's removal
+ * is committed. Then member B restarts, so it must apply that removal again. B comes up stalled and
+ * partitioned, so its election timer can expire before it has applied the removal.
  */
 function returnBehindChange(context: FaultContext): boolean {
   const { world, random, later } = context
@@ -167,9 +166,8 @@ function returnBehindChange(context: FaultContext): boolean {
     if (world.schedule.nowMs > untilMs) return
     if (JSON.stringify(leader.consensus?.confState) === before) later(LOOK_MS, look)
     else {
-      // Write more entries, so that the follower still knows after its restart that the membership
-      // change is committed. A member writes its commit index to disk only together with new
-      // entries.
+      // A member writes its commit index to disk only together with new entries. So write more
+      // entries, or the follower's restart would erase the commit of the membership change.
       writeAt(context, leader)
       later(WRITTEN_MS, () => restartAlone(context, node))
     }

@@ -12,7 +12,7 @@ import { MUTANT_VARIABLE } from './place.ts'
 /** The simulator must find each planted bug within this many seeds. */
 export const SEEDS_MAX = 200
 /**
- * The mutants (planted bugs) that CI runs: one of each kind, each found within the first few seeds.
+ * A small sample of mutants (planted bugs) for CI. The simulator detects each within a few seeds.
  */
 const QUICK = ['applied-out-of-order', 'place-without-reservations', 'cluster-time-back']
 

@@ -1,6 +1,4 @@
-/**
- * Lists all mutants (deliberately planted bugs), in the order that the simulator searches for them.
- */
+/** Lists all mutants (bugs planted to test the simulator), in the order in which they are tried. */
 import { agentMutants } from './agent.ts'
 import { consensusMutants } from './consensus.ts'
 import { disconnectMutants } from './disconnect.ts'

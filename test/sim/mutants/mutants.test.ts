@@ -1,7 +1,7 @@
 /**
- * Tests that each mutant (a deliberately planted bug) still applies to the code: its search text
- * matches once, and the result is valid TypeScript. The last test checks that the simulator finds
- * one mutant. `npm run -s sim -- --mutants` checks all of them.
+ * Tests that each mutant (a deliberately planted bug) still applies to the code. The text that it
+ * replaces must occur once, and the result must be valid TypeScript. Only one sample mutant is
+ * simulated here. `npm run -s sim -- --mutants` simulates all.
  */
 import { readFileSync } from 'node:fs'
 import { stripTypeScriptTypes } from 'node:module'

@@ -1,7 +1,6 @@
 /**
  * Helpers for applying a mutant (a deliberately planted bug) in a worker thread. The thread reads
- * the mutant's name from the environment variable `MUTANT_VARIABLE`. `urlOf` identifies the source
- * file to patch.
+ * the mutant's name from the environment variable `TSSWARM_SIM_MUTANT`.
  */
 import type { Mutant } from './mutant.ts'
 

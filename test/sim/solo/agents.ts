@@ -1,10 +1,10 @@
 /**
  * The agents of the simplified simulator (`solo.ts`), which has a single leader and no Raft. Each
- * one is the production agent (`agent/agent.ts`) on a simulated host. Its messages are lost while
- * the host is partitioned.
+ * simulated host runs the production agent (`agent/agent.ts`). A partitioned host's messages are
+ * lost.
  *
- * Each agent connects to a stub manager. The stub sends it task lists, forwards its reports and
- * heartbeats to the leader, and acknowledges committed reports.
+ * Each agent connects to a stub manager. The stub sends task lists to the agent, forwards reports
+ * and heartbeats to the leader, and acknowledges committed reports.
  */
 import { Agent, type AgentOutput } from '../../../agent/agent.ts'
 import type { Container } from '../../../agent/runtime/runtime.ts'

@@ -3,9 +3,9 @@
  * control loops, plus simulated users and agents. There is no Raft, disk or network, so a seed runs
  * six times faster than in the full simulator.
  *
- * Runs combine services, updates, drains and disruption budgets in many ways. Leader changes lose
- * proposed entries, and nodes are partitioned or reboot. The full simulator's checkers verify the
- * committed state.
+ * Runs mix services, updates, drains and disruption budgets. Faults are only imitated: agents
+ * restart or go silent, and proposals get lost. The full simulator's checkers verify the committed
+ * state.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import { type Log, silentLog } from '../../../lib/log.ts'
@@ -105,8 +105,8 @@ class Solo {
   #flying: Uint8Array[] = []
   #nowMs = 1_000
   /**
-   * The time of the leader's last tick. The leader's clock advances in small steps, so this value
-   * can lag behind the current time, `#nowMs`.
+   * The time last passed to the leader's `tick`. It catches up with the simulated time, `#nowMs`,
+   * each time the leader runs.
    */
   #tickedMs = 1_000
   #term = 1
@@ -255,8 +255,8 @@ class Solo {
     const isShort = this.#random.integer(4) === 0
     let looks = 0
     const isOver = (): boolean => isShort && looks++ > 3
-    // Advance the leader's clock in small steps. If the clock jumped by eight seconds, the leader
-    // would conclude that its own process had stalled.
+    // Advance the leader's clock in small steps. After a jump of several seconds, the leader would
+    // conclude that its own process had stalled.
     while (this.#tickedMs < this.#nowMs) {
       this.#tickedMs = Math.min(this.#nowMs, this.#tickedMs + TICK_MS)
       this.#leadership.tick(this.#tickedMs, true)

@@ -101,7 +101,7 @@ export class Client {
       this.counts.acknowledged++
       const id = outcome.id || write.seen?.id || ''
       // The checker verifies that a write was applied to the version that the client had read. Skip
-      // that check if the write created a new object, as replacing a secret's data does.
+      // that if the result is a new object. For example, new secret data gets a new id.
       const isSeen = request.kind !== 'remove' && id === write.seen?.id
       const seen = isSeen ? write.seen?.version : undefined
       this.#world.checkers.acknowledged(outcome.index, { table: TABLES[kind], id, name, seen })
@@ -110,8 +110,8 @@ export class Client {
   }
 
   /**
-   * Runs a linearizable read of all objects of one kind. For each name in `names`, the history
-   * records what the client saw.
+   * Runs a linearizable read of all objects of one kind. Records the objects in `names` for the
+   * linearizability check.
    */
   list(at: SimNode, kind: Kind, names: readonly string[]): void {
     this.counts.asked++
@@ -134,8 +134,8 @@ export class Client {
   }
 
   /**
-   * Reads the manager's local state directly, without a request. The state may be stale, but it
-   * must contain only writes that a client requested.
+   * Reads the manager's local state directly, which may be stale. Reports a violation if it holds a
+   * value that no client wrote.
    */
   peek(at: SimNode): void {
     this.counts.asked++
@@ -190,8 +190,8 @@ export function findLabel(view: View, kind: Kind, name: string): string {
 }
 
 /**
- * Converts a request's outcome to the form that `checkers/history.ts` records. Returns undefined if
- * the request had no effect and its error says nothing about the object's state.
+ * Converts a request's outcome to the form that `checkers/history.ts` records. Returns undefined
+ * for a refusal that changed nothing and says nothing about the request's target.
  */
 function answerOf(outcome: WriteReply | SwarmError): Answer | undefined {
   if (!(outcome instanceof SwarmError)) return { kind: 'done' }

@@ -1,7 +1,7 @@
 /**
  * Generates container options that the simulated runtime ignores, such as mounts, limits and
- * capabilities. Most services get none. The options serve two checks: agents must receive them
- * unchanged (`checkers/asked.ts`), and placeholders such as `{{.Task.Slot}}` must be valid.
+ * privileges. Half of the new services get them. They test that agents receive options unchanged
+ * (`checkers/asked.ts`) and can expand placeholders such as `{{.Task.Slot}}`.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import {
@@ -51,7 +51,7 @@ const OTHERS: readonly Mount[] = [
   { ...emptyMount, type: 'bind', source: '/srv', target: '/srv', bindCreateSource: true },
 ]
 
-/** Returns the spec with random container options, or without any. */
+/** Returns the spec with a random selection of container options. */
 export function withOptions(spec: ServiceSpec, random: SeededRandom): ServiceSpec {
   const { task } = spec
   if (task?.container === undefined) return spec

@@ -1,7 +1,7 @@
 /**
- * Generates the specs that simulated clients write: services of every mode, with and without ports,
- * reservations, constraints and limits, and later changes to them. Names, ports and zones come from
- * small pools, so that conflicts occur: a name is reused, a port is taken, a node is full.
+ * Generates the service specs that simulated clients create and update. The specs cover every mode,
+ * with and without ports, reservations, constraints and limits. Names, ports and zones come from
+ * small pools, so that services often compete for them.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import {
@@ -247,8 +247,8 @@ export const force: Edit = (spec) =>
     : { ...spec, task: { ...spec.task, forceUpdate: spec.task.forceUpdate + 1 } }
 
 /**
- * Returns the spec unchanged. The update still changes one label, because the simulator gives every
- * write a unique label.
+ * An edit that changes nothing. The caller still adds a new label to the spec, as it does for every
+ * simulated write.
  */
 export const relabel: Edit = (spec) => spec
 

@@ -161,8 +161,8 @@ export function listSingleServices(view: View): readonly Service[] {
 }
 
 /**
- * Whether the sample stack's last deployment has failed. Both a paused update of its database
- * service and a failure of its migration job count.
+ * Whether the sample stack's last deployment has failed: either the update of its database service
+ * is paused, or its migration job has failed.
  */
 function hasFailed(view: View): boolean {
   if (findPart(view, 'db')?.updateStatus?.state === 'paused') return true

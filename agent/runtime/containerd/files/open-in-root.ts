@@ -51,9 +51,9 @@ export type LookupOptions = {
 }
 
 /**
- * Opens a path in the container whose root folder is `root`. The caller closes the handle. If the
- * path ends with a slash, it must lead to a folder, and a link to a folder is followed. Throws
- * SwarmError `not-found` if the path does not exist.
+ * Opens `path` in a container's root folder. The caller closes the returned handle. With a trailing
+ * slash, the path must lead to a folder, and a final symbolic link is always followed. Throws
+ * SwarmError `not-found` if the path is missing.
  */
 export async function openInRoot(
   root: string,
@@ -90,9 +90,9 @@ export async function followPath(
       const entry = entryOf(way.at(-1)?.handle, name)
       const handle = await open(entry, O_PATH | constants.O_NOFOLLOW).catch(
         async (error: unknown) => {
-          // A missing path can still be a volume's mount point, because mount points are created
-          // only when the container first starts. In that case, resolve the rest of the path inside
-          // the volume.
+          // This path component does not exist, but it could still be a volume's mount point. Those
+          // are created only when the container first starts. If it is one, continue inside the
+          // volume.
           const place = [...way.map((step) => step.name), name].join('/')
           const mounted = await findMounted?.(place)
           if (mounted === undefined) throw error

@@ -13,7 +13,7 @@ import { type DecompressOptions, decompress, isCompressed } from '../image/compr
 import { toRefusal } from './open-in-root.ts'
 import { joined } from './unpack.ts'
 
-/** The header of a tar entry has this mark at this offset. */
+/** The magic string that identifies a tar header, and its offset. */
 const TAR_MARK = 'ustar'
 const TAR_MARK_AT = 257
 const HEAD_BYTES = TAR_MARK_AT + TAR_MARK.length
@@ -34,7 +34,7 @@ export async function usingPlainArchive(
   }
   if (head.length === 0) return use(given)
   const archive = joined(head, pieces)
-  // A plain archive begins with a file name, which can look like the mark of a compression format.
+  // Check for tar first, because a tar archive's first file name can look like compression magic.
   const isPlain = head.toString('latin1', TAR_MARK_AT, HEAD_BYTES) === TAR_MARK
   if (isPlain || !isCompressed(head)) return use(archive)
   const own = await mkdtemp(join(folder, 'upload-'))

@@ -8,12 +8,12 @@ import { type FileHandle, open, readdir, readFile, rmdir, unlink } from 'node:fs
 import { SwarmError } from '../../../../lib/errors.ts'
 import { entryOf, fdPathOf, O_PATH } from './open-in-root.ts'
 
-/** Each level of folders keeps a file descriptor open, and a container can nest them without end. */
+/** The maximum folder depth that can be removed. Each level holds a file descriptor open. */
 const DEPTH_MAX = 256
 
 /**
- * Removes the entry `name` of the folder `parent`, with all its contents. Throws when it meets a
- * mount, so the files of a volume are never removed along with the folder above it.
+ * Removes the entry `name` of the folder `parent`, with all its contents. Throws if it reaches a
+ * mount point, so that it never deletes the files of a mounted volume.
  */
 export async function removeTree(parent: FileHandle, name: string): Promise<void> {
   const mountId = await readMountId(parent)

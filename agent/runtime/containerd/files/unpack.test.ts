@@ -68,8 +68,8 @@ async function read(path: string, isLastFollowed = false): Promise<string> {
 }
 
 /**
- * Moves a file or folder. The test calls this function while an archive is being unpacked into the
- * same folder. If the unpacking creates a file at the destination first, the move is retried.
+ * Moves a file or folder, and first deletes whatever is at the destination. Retries if a concurrent
+ * archive extraction recreates the destination between these two steps.
  */
 function move(from: string, to: string): void {
   for (;;) {

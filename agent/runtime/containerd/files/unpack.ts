@@ -24,7 +24,7 @@ const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = constants
 const FOLDER_MODE = 0o755
 
 export type UnpackRules = {
-  /** Whether a file may replace a folder with all its contents, and a folder a file. */
+  /** If true, a file can replace a non-empty folder, and a folder can replace a file. */
   readonly replacesKinds?: boolean
   /** The owner of all unpacked files. If undefined, they keep the owners in the archive. */
   readonly owner?: Pick<TarEntry, 'uid' | 'gid'> | undefined
@@ -156,8 +156,8 @@ async function makeFolder(path: string, entry: TarEntry): Promise<undefined> {
     if (systemCodeOf(error) !== 'EEXIST') throw error
     await using there = await open(path, O_PATH | O_NOFOLLOW)
     const stat = await there.stat()
-    // If the folder already exists, leave its owner and contents unchanged. Also accept an existing
-    // symbolic link with this name, because it may point to a folder.
+    // If the folder already exists, leave its owner and contents unchanged. Treat an existing
+    // symbolic link the same way, because it may point to a folder.
     if (stat.isDirectory() || stat.isSymbolicLink()) return
     const message = `cannot overwrite non-directory "${entry.name}" with directory`
     throw new SwarmError('invalid-argument', message, { cause: error })

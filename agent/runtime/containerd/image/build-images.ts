@@ -1,7 +1,7 @@
 /**
  * Stores the result of each `docker build` step as an untagged image. The image's labels hold its
- * build cache key and its parent image. The files that a step adds are already in a containerd
- * snapshot. That snapshot becomes the image's top layer, so the layer does not have to be unpacked.
+ * build cache key and its parent image. The step's files already exist in a containerd snapshot.
+ * That snapshot is reused as the unpacked form of the image's top layer.
  */
 import { randomUUID } from 'node:crypto'
 import { createReadStream } from 'node:fs'
@@ -220,9 +220,8 @@ class Build implements ImageBuild {
       [STEP_LABEL, `${key} ${descriptor.digest} ${Date.parse(created)}`],
       ...(step.parent === undefined ? [] : [[PARENT_LABEL, step.parent.id] as const]),
     ])
-    // A build step normally turns its container's snapshot into the new layer, so nothing needs
-    // unpacking. If the container is kept, its files were only copied, and the layer must be
-    // unpacked now.
+    // Normally the build container's snapshot is reused as the unpacked new layer. If the container
+    // still needs its snapshot, unpack a separate copy of the layer now.
     if (step.files.kind === 'container' && step.files.isKept)
       await images.adopt(name, target, { ...work, labels })
     else await images.addRecord(name, target, labels)

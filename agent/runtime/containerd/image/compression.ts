@@ -102,8 +102,8 @@ async function runProgram(
       .finally(() => holder.close())
     const [copied, ended] = await Promise.allSettled([
       pipeline(output, createWriteStream(target), { signal }).catch(async (error: unknown) => {
-        // The unpacked data could not be stored. Close the FIFO, so that the decompression program
-        // exits too.
+        // Storing the output failed. Close the decompression program's output pipe to make the
+        // program exit.
         await holder.close()
         throw error
       }),

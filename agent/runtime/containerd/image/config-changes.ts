@@ -29,8 +29,8 @@ export function applyChanges(config: JsonObject, changes: readonly string[]): Js
     if (name === 'ENTRYPOINT' && !hasCommand) changed = { ...changed, Cmd: null }
     hasCommand ||= name === 'CMD'
   }
-  // With `--change`, a new HEALTHCHECK inherits every timing option that it omits from the image's
-  // old health check. In a Dockerfile, nothing would be inherited.
+  // With `--change`, a new HEALTHCHECK keeps the old check's timing options unless it overrides
+  // them. In a Dockerfile, it would keep none of them.
   const check = objectAt(changed, 'Healthcheck')
   if (textsAt(check, 'Test')[0]?.startsWith('CMD') === true)
     return { ...changed, Healthcheck: { ...objectAt(config, 'Healthcheck'), ...check } }

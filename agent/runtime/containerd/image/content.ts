@@ -115,7 +115,7 @@ export class Content {
     options: {
       readonly leaseId: string
       readonly signal: AbortSignal
-      /** A callback that returns the new blob's labels. It is called after the last chunk. */
+      /** Returns the new blob's labels. Called after all of the blob's data is written. */
       readonly newLabels?: () => ReadonlyMap<string, string>
     },
   ): Promise<string> {
@@ -277,8 +277,8 @@ class WriteSession {
     { descriptor, onOffset }: Pick<BlobWrite, 'descriptor' | 'onOffset'>,
   ): Promise<void> {
     const { sizeBytes } = descriptor
-    // `stream.offset` is the position in the blob at which the download resumes. The offset is 0 if
-    // the server sends the whole blob again. containerd then discards the data stored so far.
+    // Resume the download at `stream.offset`. If the source resends the whole blob, the offset is
+    // 0, which makes containerd discard the data stored so far.
     this.#end = stream.offset
     try {
       for await (const piece of coalesceChunks(stream.chunks)) {

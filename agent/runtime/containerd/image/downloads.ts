@@ -64,8 +64,8 @@ export class Downloads {
         .then(() => {
           here.add(layer.digest)
         })
-      // This handler only prevents an unhandled rejection. The caller still gets a download error
-      // from the layer's promise in `fetched`.
+      // Prevent an unhandled rejection. If the download fails, the caller still sees the error when
+      // it awaits the layer.
       turn.catch(() => undefined)
       turns.push(turn)
       fetched.set(layer.digest, turn)
@@ -86,8 +86,8 @@ export class Downloads {
   }
 
   /**
-   * Downloads the blob unless it is already in containerd's store. Either way, the blob is added to
-   * the lease to protect it from garbage collection.
+   * Downloads the blob unless containerd already has it. Either way, the containerd lease `leaseId`
+   * then protects the blob from garbage collection.
    */
   async fetchBlob(descriptor: Descriptor, { fetch, leaseId }: Download): Promise<void> {
     const { digest } = descriptor
@@ -99,9 +99,8 @@ export class Downloads {
         })
         break
       } catch (error) {
-        // Images that need the same blob share one download. If the failed download was started for
-        // another image, retry it for this image. The retry could succeed, because this image may
-        // use different credentials.
+        // The download failed. Images that need the same blob share one download, so another image
+        // may have started it. If so, retry, because this image may have different credentials.
         if (isOurs || fetch.signal.aborted) throw error
       }
     }

@@ -43,9 +43,8 @@ export type Endpoint = Pick<
   /** Whether to accept an invalid TLS certificate from this endpoint. */
   readonly insecure: boolean
   /**
-   * Whether this endpoint is the registry itself rather than a mirror. Only the registry gets the
-   * user's credentials. A mirror listed in `hosts.toml` counts as the registry if both have the
-   * same host.
+   * Whether this endpoint is on the registry's own host, even if `hosts.toml` lists it as a mirror.
+   * Only such endpoints get the user's credentials.
    */
   readonly isOrigin: boolean
 }
@@ -69,8 +68,8 @@ export function listEndpoints(
   const others = [...mirrors, ...told].map((entry) =>
     newEndpoint(entry, options, ownHosts.includes(parseBase(entry.address).host)),
   )
-  // Fall back to plain HTTP only for an insecure registry that has no configured address. A
-  // configured address already specifies the protocol.
+  // Fall back to plain HTTP only for an insecure registry without a `server` URL in `hosts.toml`.
+  // That URL would already specify the protocol.
   if (server.address !== '' || !isInsecure(registry, options)) return [...others, origin]
   return [...others, origin, { ...origin, base: parseBase(`http://${registry}`) }]
 }

@@ -31,9 +31,8 @@ export class EngineImages {
   }
 
   /**
-   * Imports the image with this full name if necessary, and returns whether it did. Docker Engine
-   * errors are only logged, because the image may still be available from another node or a
-   * registry.
+   * Imports a missing or outdated image from the local Docker Engine, and returns whether it did.
+   * Errors are logged, not thrown, because another node or a registry may have the image.
    */
   async importIfNeeded(name: string, signal: AbortSignal): Promise<boolean> {
     try {
@@ -59,9 +58,9 @@ export class EngineImages {
     const id = await engine.findImageId(nameInEngine(reference))
     if (id === undefined || id === knownId) return false
     const labels = new Map([[ENGINE_LABEL, id]])
-    // If the name has no digest, the image might be a local build that only the Docker Engine has.
-    // Label it like an image from `docker load`, so that it is never pruned and other nodes can
-    // fetch it from this node.
+    // An image requested by tag might be a local build that exists only in the Docker Engine. So
+    // treat the image like one from `docker load`: it is never pruned, and other nodes can fetch it
+    // from this node.
     if (digest === undefined) labels.set(AIRGAP_LABEL, name)
     await store.load(await engine.saveImage(id, signal), signal, { name, labels })
     log.info({ image: name, id }, 'imported the image from Docker')

@@ -93,8 +93,8 @@ export type ImageStoreOptions = {
 type KnownUser = ImageContainer & { readonly imageName: string }
 
 /**
- * Data that is shared by all images in one listing, and is therefore read only once. `sizes` holds
- * the layer sizes, and `users` holds the containers that use the images.
+ * Data that is loaded once per listing and shared by all listed images. `sizes` holds the layer
+ * sizes, and `users` holds the containers that use the images.
  */
 type ListingContext = {
   readonly sizes: Map<string, Promise<number>>
@@ -200,7 +200,7 @@ export class ContainerdImageStore implements LocalImages {
 
   /**
    * Loads the images in an archive. The archive is first saved to a file, because its parts can
-   * come in any order. If `record` is given, it overrides the image's name and labels.
+   * come in any order. `record.name` replaces the image names in the archive.
    */
   async load(
     archive: AsyncIterable<Uint8Array>,
@@ -230,8 +230,8 @@ export class ContainerdImageStore implements LocalImages {
   async *pull(request: PullRequest, signal: AbortSignal): AsyncGenerator<PullEvent, void> {
     const left = new AbortController()
     const pulling = this.#images.pull(request, AbortSignal.any([signal, left.signal]))
-    // This handler only prevents an unhandled rejection if the client disconnects before the pull
-    // fails. A client that is still connected gets the error from the loop below.
+    // Prevent an unhandled rejection in case the pull fails after the client has disconnected. A
+    // client that is still connected gets the error as usual.
     pulling.catch(() => undefined)
     try {
       for (;;) {
@@ -319,8 +319,8 @@ export class ContainerdImageStore implements LocalImages {
     const request = { snapshotter: this.#options.snapshotter, key: taskId }
     const found = await this.#client.snapshots.mounts(request, inNamespace()).catch(ignoreNotFound)
     const written = findUpperDir(found?.mounts ?? [])
-    // Without overlayfs, the container's own files cannot be distinguished from the image's, so the
-    // size includes the image.
+    // Without overlayfs, the container's own files cannot be told from the image's, so the
+    // container's size includes both.
     return written === undefined ? this.#sizeOf(taskId) : measureFiles(this.#options.host, written)
   }
 
@@ -433,10 +433,9 @@ export class ContainerdImageStore implements LocalImages {
 }
 
 /**
- * Corrects each image's list of containers. If several images have identical layers, a container is
- * at first listed under all of them. containerd records the image name that the container was
- * created from. If one of the images still has that name, the container stays only in that image's
- * list.
+ * Corrects each image's list of containers. In the input, a container is listed under every image
+ * that has the same layers. In the result, it is listed only under the image whose name it was
+ * created from. If none of those images has that name, the container stays in all their lists.
  */
 function withOwnUsers(
   images: readonly NodeImage[],

@@ -37,9 +37,9 @@ function record(name: string, digest: string, ...labels: readonly string[]): Ima
 }
 
 /**
- * Creates the image service under test, with a fake containerd that holds `records`. The disk
- * counts as full if its fraction of free space is below `freeRatioMin`. Pass a value above 1 to
- * simulate a full disk, which triggers pruning.
+ * Creates the image service under test, with a fake containerd that holds the images in `records`.
+ * `freeRatioMin` is the fraction of the disk that must stay free. No disk can satisfy a value above
+ * 1, so such a value forces pruning.
  */
 function newImages(records: readonly ImageRecord[], freeRatioMin = 0) {
   const known = new Map(records.map((each) => [each.name, each]))

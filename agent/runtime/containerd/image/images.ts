@@ -244,11 +244,10 @@ export class Images {
   /**
    * Resolves an image name to its digest and platforms in the registry.
    *
-   * An image that was built or loaded on this node and never pushed has no registry digest. If
-   * image sharing between nodes is on, the local digest is returned for such an image. If sharing
-   * is off, the local digest is of no use, because other nodes might have a different image with
-   * that name. The method then throws SwarmError `already-exists`, which here means that the image
-   * exists only locally.
+   * An image that was built or loaded on this node and never pushed is in no registry. If image
+   * sharing between nodes is on, the method returns the digest of the local copy. If sharing is
+   * off, other nodes could not fetch the image by that digest. The method then throws SwarmError
+   * `already-exists`, which here means that the image exists only locally.
    */
   async resolve({ image, registryAuth }: PullRequest): Promise<ResolvedImage> {
     const reference = parseReference(image)
@@ -336,8 +335,8 @@ export class Images {
    * with the same `key` can reuse the data. The lease expires within a day.
    */
   async openLease(key: string): Promise<string> {
-    // Calls with the same `key` share a lease, which expires after 24 hours. Change the lease ID
-    // every 12 hours, so that no caller gets a lease that is about to expire.
+    // Calls with the same `key` share a containerd lease, which expires after 24 hours. Start a new
+    // lease every 12 hours, so that no caller gets a nearly expired one.
     const period = Math.floor(Date.now() / (LEASE_LIFE_MS / 2))
     const id = `tsswarm-${key}-${period}`
     const expires = new Date(Date.now() + LEASE_LIFE_MS).toISOString()
@@ -397,9 +396,9 @@ export class Images {
     const record = await this.#findRecord(from)
     if (record === undefined) throw new SwarmError('not-found', `No such image: ${from}`)
     const labels = new Map<string, string>(record.isPublic ? PUBLIC : NO_LABELS)
-    // Check whether the image was built or loaded on this node. A label records this, but only on
-    // some of the image's names. The name `from` might lack the label, for example if it is a
-    // reference by digest. So check all of the image's names.
+    // Check whether the image was built or loaded on this node. containerd stores labels separately
+    // for each name of an image. Some names, such as references by digest, lack the label that
+    // records the origin. So check all of the names.
     const same = await this.#listByDigest(record.target.digest)
     if (same.some(isOwnImage)) {
       labels.set(AIRGAP_LABEL, to)
@@ -490,8 +489,8 @@ export class Images {
   }
 
   /**
-   * Finds a stored image by digest, and also stores it under `name`. The image then survives even
-   * if its other names are pruned.
+   * Finds a stored image by digest, and adds `name` to its names. The image then survives even if
+   * its other names are pruned.
    */
   async #findByDigest(name: string, digest: string | undefined): Promise<Image | undefined> {
     if (digest === undefined) return undefined
@@ -537,9 +536,8 @@ export class Images {
     const unchanged =
       known?.target.digest === top.digest ? await this.#findUnpacked(name, known.target) : undefined
     if (unchanged !== undefined) {
-      // The registry has just served this stored image without credentials. Label the image as
-      // public, so that other nodes can fetch it without credentials too. Images that older tsswarm
-      // versions stored lack this label.
+      // The registry did not require credentials for this image, but the local copy is not labeled
+      // as public. Add the label, so that other nodes can fetch the image without credentials too.
       if (fetch.credentials === undefined && known?.isPublic === false)
         await this.#record(name, known.target, PUBLIC)
       return unchanged
@@ -611,8 +609,8 @@ export class Images {
     const { fetched, progress } = this.#downloads.fetchLayers(pulled.manifest.layers, download)
     const asked: string[] = []
     pull.findProgress = () => {
-      // The unpacker requests a layer only after it has finished the previous one. So all layers in
-      // `asked`, except the last, are already unpacked.
+      // The unpacker requests a layer only after it has finished the previous one. So all requested
+      // layers except the last are already unpacked.
       const unpacked = new Set(asked.slice(0, -1))
       return progress().map((layer) => ({ ...layer, isUnpacked: unpacked.has(layer.digest) }))
     }
@@ -755,9 +753,8 @@ export class Images {
     if (previous === undefined || previous.target.digest === digest) return
     const { registry, repository } = parseReference(name)
     const { target, isAirgap, isPublic } = previous
-    // The tag is moving to a new image, so keep the old image under the name `repository@digest`.
-    // An image imported from an archive has no repository, so the placeholder `UNNAMED` is used
-    // instead.
+    // The tag is moving to a new image, so keep the old image as `repository@digest`. If the old
+    // image did not come from a registry, `UNNAMED` replaces the repository part.
     const repositoryOf = isAirgap ? UNNAMED : `${registry}/${repository}`
     if ((await this.#listByDigest(target.digest)).length > 1) return
     const labels = isPublic ? PUBLIC : NO_LABELS
@@ -808,8 +805,8 @@ function sumProgress(layers: readonly LayerProgress[]): PullProgress {
 }
 
 /**
- * Throws if the image's compressed layers already exceed the limit for its unpacked size. Unpacking
- * rarely shrinks a layer, so such an image can be rejected before it is downloaded.
+ * Throws if the image's compressed size already exceeds the limit for unpacked images. Unpacking
+ * almost always makes an image larger, so it can be rejected before the download.
  */
 function requireSize(name: string, { layers }: Manifest, { unpackedBytesMax }: ImageLimits): void {
   const bytes = layers.reduce((sum, layer) => sum + layer.sizeBytes, 0)
@@ -830,8 +827,8 @@ export function manifestReferences(manifest: Manifest): ReadonlyMap<string, stri
 }
 
 /**
- * Returns the containerd lease key for an import. The key is a digest of `text`, so a retry gets
- * the same lease and can reuse the data from the earlier attempt.
+ * Returns the containerd lease key for importing the archive file named `text`. A retry gets the
+ * same lease, so it can reuse the earlier attempt's data.
  */
 export function leaseKey(text: string): string {
   return digestOf(new TextEncoder().encode(text)).replace(':', '-')

@@ -39,9 +39,9 @@ export async function findDiskFullError(
 }
 
 /**
- * Runs `work` and returns its result. The callback `refuse` returns an error if the work must not
- * continue, for example because the disk is full. The callback is called before, during and after
- * the work. If it returns an error, the work is canceled and the error is thrown.
+ * Runs `work` under a limit, such as free disk space. `refuse` checks the limit, and returns an
+ * error if it is exceeded. The check runs before, during and after the work. Such an error is
+ * thrown, and cancels the work if it is still running.
  */
 export async function runWithLimitCheck<T>(
   refuse: () => Promise<SwarmError | undefined>,

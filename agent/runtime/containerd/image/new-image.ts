@@ -149,8 +149,8 @@ export async function storeImage(
   const isNamed = image.name !== ''
   await images.adopt(isNamed ? image.name : `${UNNAMED}@${target.digest}`, target, {
     ...work,
-    // Label a named image so that it is never pruned automatically. It exists in no registry, so it
-    // could not be pulled again. Unnamed images get no label and are pruned when unused.
+    // This image was created locally, so it could not be pulled again. If it has a name, add a
+    // label that prevents automatic pruning. Unnamed images are pruned when unused.
     labels: isNamed
       ? new Map([
           [AIRGAP_LABEL, image.name],

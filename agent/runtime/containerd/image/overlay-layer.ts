@@ -12,8 +12,8 @@ const DEVICE = '3'
 const FILE = '0'
 
 /**
- * Converts the archive into an image layer. `archive` must be a tar archive in pax format. It must
- * preserve the extended attribute `trusted.overlay.opaque`, which marks replaced folders.
+ * Converts a pax tar archive into an image layer. The archive must include the extended attribute
+ * `trusted.overlay.opaque`, which marks folders that hide the contents of lower layers.
  */
 export async function* toLayer(
   archive: AsyncIterable<Uint8Array>,

@@ -131,8 +131,8 @@ export class Pruner {
   }
 
   /**
-   * Removes an image at a user's request. Throws SwarmError `already-exists` if a container is
-   * currently being created from the image.
+   * Removes an image at a user's request. Throws a conflict error (`already-exists`) if a container
+   * is being created from the image.
    */
   async remove(name: string): Promise<void> {
     for (const [taskId, claimed] of this.#claims)
@@ -232,9 +232,9 @@ export class Pruner {
   }
 
   /**
-   * Drops the usage records of images that no longer exist. Each remaining record lists the
-   * services that have used the image. A service is dropped from that list if its last use was long
-   * ago and it has no container on this node.
+   * Cleans up the image usage records. Deletes the records of images that no longer exist. Also
+   * drops a service from a record if the service has no container on this node and has not used
+   * that image for `unusedMsMax`.
    */
   #forget(names: ReadonlySet<string>, users: readonly ImageUser[]): void {
     const { settledMs, unusedMsMax } = this.#options.retention

@@ -33,9 +33,9 @@ type PushContext = { readonly leaseId: string; readonly signal: AbortSignal }
 /** How often push progress is reported, in milliseconds. */
 const PROGRESS_MS = 200
 /**
- * The maximum number of local images to examine before a push. The examined images come from other
- * repositories in the same registry. If one of them shares a layer with the pushed image, the
- * registry probably has that layer already.
+ * A push can skip layers that the registry already has in another repository. To find such layers,
+ * the node examines its local images from the same registry. This is the maximum number of images
+ * to examine.
  */
 const OTHERS_MAX = 100
 
@@ -102,8 +102,8 @@ async function readImage(images: Images, image: string, work: PushContext): Prom
 }
 
 /**
- * Returns a manifest whose layers are all compressed, matching Docker's behavior. Uncompressed
- * layers are compressed and stored first. If there are none, the manifest is returned unchanged.
+ * Compresses and stores any uncompressed layers, as Docker does, and returns a manifest that refers
+ * to the results. If all layers are already compressed, returns the manifest unchanged.
  */
 async function compress(images: Images, manifest: Manifest, work: PushContext): Promise<Manifest> {
   const plain: readonly string[] = [MEDIA_TYPES.ociLayer, MEDIA_TYPES.dockerLayer]

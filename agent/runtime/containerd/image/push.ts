@@ -100,8 +100,8 @@ export class Pusher {
   }
 
   /**
-   * Starts a blob upload. Returns undefined if the registry mounted the blob from another
-   * repository instead.
+   * Starts and returns a blob upload. Returns undefined if the registry reuses another repository's
+   * copy.
    */
   async #begin(
     { digest }: Descriptor,

@@ -128,8 +128,8 @@ test('each request to a slow registry has its own time limit', async () => {
     timers.push({ ms, controller })
     return controller.signal
   })
-  // Simulates a slow registry by firing the timeouts of all requests except the latest. If the
-  // requests shared one timeout, this would abort the latest request too.
+  // Fires the timeouts of all earlier requests, as if much time had passed. The current request
+  // must not be aborted, because each request has its own timeout.
   const expire = (): void => {
     for (const { controller } of timers.slice(0, -1)) controller.abort()
   }

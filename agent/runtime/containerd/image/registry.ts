@@ -32,8 +32,8 @@ export type Fetch = {
    */
   readonly limits?: { readonly dialMs: number; readonly stepMs: number }
   /**
-   * Set only for uploads. `from` lists other repositories in the same registry. If one of them
-   * already has a layer of the image, the registry can reuse that layer without an upload (a
+   * Present only for an image push. `from` lists other repositories in the same registry. If one of
+   * them already has a layer of the image, the registry reuses it without an upload (a
    * cross-repository mount).
    */
   readonly push?: { readonly from: readonly string[] }
@@ -328,9 +328,9 @@ export class Registry {
   }
 
   /**
-   * Returns the endpoints of a registry and its mirrors in the configured order, with one
-   * exception. A registry host can have several endpoints, such as HTTPS and plain HTTP. Among
-   * these, the endpoint that last succeeded comes first.
+   * Returns the endpoints of a registry and its mirrors in the configured order. If one host has
+   * several endpoints, such as HTTPS and plain HTTP, the one that last succeeded moves ahead of
+   * that host's other endpoints.
    */
   async #findEndpoints(registry: string): Promise<readonly Endpoint[]> {
     const config = await readHostConfig(registry, this.#options.registryFolders)

@@ -6,8 +6,8 @@ import { expect, test } from 'vitest'
 import { type ImageUse, listRemovable } from './retention.ts'
 
 /**
- * Returns the usage record of an image. `services` maps each service that used the image to the
- * time of its last use.
+ * Returns the usage record of an image. `services` gives the time at which each service last used
+ * the image.
  */
 function image(name: string, services: Readonly<Record<string, number>>): ImageUse {
   return {

@@ -9,7 +9,7 @@ export type ImageUse = {
   readonly name: string
   /** When the image was last used, in wall-clock milliseconds. */
   readonly usedMs: number
-  /** When each service's tasks last used the image, by service ID. */
+  /** The time at which each service last used the image, by service ID. */
   readonly services: ReadonlyMap<string, number>
 }
 

@@ -14,8 +14,8 @@ export class RunningPull {
    */
   readonly isPrivate: boolean
   /**
-   * The image's index (if any) and manifest, in this order, as far as they have been received. The
-   * first element is what the registry returned for the image's name.
+   * A list of the manifests received so far. For a multi-platform image, the index comes first,
+   * followed by the manifest for the chosen platform.
    */
   readonly documents: FetchedManifest[] = []
   /** The digests of the image's config and layers. Undefined until the manifest arrives. */

@@ -25,9 +25,9 @@ type Stored = { readonly name: string; readonly digest: string; readonly mediaTy
 
 const POLL_INTERVAL_MS = 100
 /**
- * Another node can request an image that this node does not have. This is how long to wait for a
- * local pull of that image to begin, in milliseconds. Both nodes might have been assigned tasks
- * with the image, and this node's assignment can arrive slightly later.
+ * If another node requests an image that this node lacks, this node might be about to pull it: a
+ * task with the same image can be assigned here slightly later. This is how long to wait for such a
+ * pull to begin, in milliseconds.
  */
 const PULL_START_WAIT_MS = 5_000
 
@@ -37,8 +37,8 @@ export class SharedImages implements ImageSharing {
   readonly #store: string
 
   /**
-   * `store` is containerd's content store folder, which is used to read incomplete downloads. If it
-   * does not exist, other nodes get a blob only after its download is complete.
+   * `store` is the folder with containerd's blobs. It lets this node serve blobs that are still
+   * downloading. If the folder is missing, only complete blobs are served.
    */
   constructor(client: ContainerdClient, images: Images, store: string) {
     this.#client = client
@@ -63,9 +63,8 @@ export class SharedImages implements ImageSharing {
         yield found
         return
       }
-      // `other` means that this node has the requested name, but for a different image. A pull
-      // might be about to replace that image, so look once more before telling the requesting node
-      // `not-found`.
+      // `#find` returns `other` if the local image lacks the requested blob. A pull might be about
+      // to replace that image, so search once more before answering `not-found`.
       const isOther = result === 'other' && wasOther
       wasOther = result === 'other'
       if (isOther || (found === undefined && performance.now() - sinceMs >= beginMs))

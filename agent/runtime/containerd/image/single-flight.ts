@@ -57,8 +57,8 @@ export class SingleFlight<T> {
   #start(key: string, start: (signal: AbortSignal) => Promise<T>): Run<T> {
     const controller = new AbortController()
     const result = start(controller.signal).finally(() => this.#runs.delete(key))
-    // Callers that are waiting for the result get the error from their own promise. This handler
-    // only prevents an unhandled rejection if no caller is waiting any more.
+    // Prevent an unhandled rejection in case the operation fails after all callers have stopped
+    // waiting. Callers that are still waiting get the error as usual.
     result.catch(() => undefined)
     const run = { result, controller, waiting: 0 }
     this.#runs.set(key, run)

@@ -3,11 +3,12 @@
  * the registry usually serves an image only once, and tasks can start while the registry is down.
  * Every digest is verified, so other nodes cannot tamper with an image.
  *
- * The registry is tried before other nodes in these cases:
+ * The registry is tried first in two cases:
  * - A tag must be resolved. The tag might have moved since other nodes pulled the image.
  * - The pull uses credentials. Only the registry can validate them.
- * - A few nodes have already failed, each after a long wait. Trying the remaining nodes could add
- *   more delay.
+ *
+ * If requests to a few nodes hang and then fail, the download turns to the registry early, to avoid
+ * more delay.
  */
 
 import { isCode, SwarmError } from '../../../../lib/errors.ts'
@@ -19,19 +20,15 @@ import { matchesDigest, mediaTypeOf } from './manifest.ts'
 import type { BlobStream, Fetch, FetchedManifest, Registry } from './registry.ts'
 
 /**
- * A request for an image's manifests and blobs. If `peers` is set, they may also come from other
- * nodes.
+ * A request for an image's data. `peers` lets other nodes supply the data in place of the registry.
  */
 export type SharedFetch = Fetch & { readonly peers?: PeerReader | undefined }
 
-/**
- * A node counts as slow if a request to it fails after more than this many milliseconds. After
- * `SLOW_MAX` slow nodes, the registry is tried next.
- */
+/** The time in milliseconds after which a request to another node for image data counts as slow. */
 const SLOW_MS = 2_000
 /**
- * An image download falls back to the registry once requests to this many nodes have failed slowly
- * (see `SLOW_MS`).
+ * An image download falls back to the registry once slow requests (`SLOW_MS`) to this many nodes
+ * have failed.
  */
 const SLOW_MAX = 2
 
@@ -96,9 +93,9 @@ export class PeerReader {
   readonly #failed = new Set<string>()
   #found: Promise<readonly ImagePeer[]> | undefined
   /**
-   * Whether any data of this image came from another node. The flag stays set even after this
-   * reader stops using other nodes. A partly downloaded layer might still contain corrupt data that
-   * one of those nodes sent.
+   * Whether any data of this image came from another node, and so might be corrupt. The flag stays
+   * set after a switch to the registry, because a partly downloaded layer can still contain such
+   * data.
    */
   #isUsed = false
   #isRefused = false
@@ -127,17 +124,17 @@ export class PeerReader {
   }
 
   /**
-   * True if this download skipped some nodes that might have the image. Nodes are skipped to fall
-   * back to the registry sooner.
+   * True if this download switched to the registry early, without asking every node that might have
+   * the image.
    */
   get hasSkipped(): boolean {
     return this.#hasSkipped
   }
 
   /**
-   * Returns an image blob from the first node that has it. Returns undefined if no node supplied
-   * the blob, and the caller then tries the registry. To save time, the search skips nodes that
-   * were recently unreachable. It also skips all remaining nodes after `SLOW_MAX` slow failures.
+   * Returns an image blob from the first node that has it. Returns undefined if none does, and the
+   * caller then tries the registry. To save time, the search skips recently unreachable nodes. It
+   * also stops once `SLOW_MAX` nodes have failed after a long wait.
    */
   async open(
     digest: string,
@@ -159,8 +156,8 @@ export class PeerReader {
         return { ...part, chunks: this.#watch(peer, part.chunks, signal) }
       } catch (error) {
         if (signal.aborted) throw error
-        // Count each node only once toward `SLOW_MAX`, even if the downloads of several layers were
-        // waiting for that node.
+        // Count a node as slow only once, even if several parallel layer downloads from that node
+        // fail.
         const isFirst = !this.#failed.has(peer.nodeId)
         if (isFirst && performance.now() - sinceMs > SLOW_MS) this.#slowCount += 1
         this.#fail(peer, error)
@@ -203,11 +200,11 @@ export class PeerReader {
   }
 
   /**
-   * Allows all peers to be tried again as image sources, including peers that failed or were
-   * skipped. Called after the download from the registry has failed.
+   * Called after a download from the registry has failed. Makes all peers usable as image sources
+   * again, even those that failed or were skipped.
    *
-   * `isRefused` means that the registry rejected this node's credentials. This flag is sent to the
-   * peers, which then serve the image only if it is public.
+   * `isRefused` means that the registry rejected this node's credentials. To respect that decision,
+   * peers then serve only public images.
    */
   reset(isRefused: boolean): void {
     this.#isRefused = isRefused

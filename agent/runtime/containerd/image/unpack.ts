@@ -28,8 +28,8 @@ export type UnpackOptions = {
   readonly leaseId: string
   readonly signal: AbortSignal
   /**
-   * Resolves when a layer's compressed data is in containerd's store. Omitted if all layers are
-   * already stored.
+   * Waits until the given layer is downloaded. The caller omits this callback if there is nothing
+   * to download.
    */
   readonly whenHere?: (layer: Descriptor) => Promise<void>
 }
@@ -115,10 +115,11 @@ export class Unpacker {
       )
     } catch (error) {
       await this.#client.snapshots.remove({ snapshotter, key }, inNamespace()).catch(ignoreNotFound)
-      // Committing the layer's snapshot fails with `already-exists` in two harmless cases:
+      // Committing the unpacked layer as a snapshot fails with `already-exists` in two harmless
+      // cases:
       // - Another image with the same layers created the snapshot first.
-      // - The snapshot existed, but this layer's digest had not been verified. Unpacking was only
-      //   needed to compute the digest.
+      // - The snapshot existed all along, and the layer was unpacked again only to verify its
+      //   digest.
       if (!isCode(error, 'already-exists') || !(await this.#addToLease(step.chainId, leaseId)))
         throw error
     }
@@ -166,9 +167,8 @@ export class Unpacker {
 
   /**
    * Whether the layer's uncompressed contents are known to match the digest in the image's config.
-   * Only then is it safe to reuse an existing snapshot for the layer. Snapshots are looked up by
-   * these digests. A malicious image could otherwise list a private image's digests, and get that
-   * image's files.
+   * Only then is it safe to reuse the snapshot that exists for that digest. Without this check, a
+   * malicious image could claim a private image's digests and get that image's files.
    */
   async #isVerified({ layer, diffId }: Step): Promise<boolean> {
     if (layer.digest === diffId) return true

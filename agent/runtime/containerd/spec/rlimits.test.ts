@@ -1,6 +1,6 @@
 /**
- * Tests the default resource limits of containers. If the host cannot raise limits, the defaults
- * must not exceed the host's own limits.
+ * Tests the default rlimits of containers. On a host without CAP_SYS_RESOURCE, the defaults must
+ * not exceed the host's own rlimits.
  */
 import { expect, test } from 'vitest'
 import { listRlimits, parseCeilings } from './rlimits.ts'

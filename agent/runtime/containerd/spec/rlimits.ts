@@ -1,8 +1,8 @@
 /**
  * Computes the resource limits (rlimits) for a container's processes: the kernel's defaults, plus
  * Docker's default for open files. Every limit is set explicitly, so that none is inherited from
- * containerd. Raising a limit requires CAP_SYS_RESOURCE, which the host may lack if it is itself a
- * container. On such a host, the defaults are capped at the host's own limits.
+ * containerd. Raising a limit requires CAP_SYS_RESOURCE. A node that runs inside a container may
+ * lack this capability. The defaults are then capped at the node's limits.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Ulimit } from '../../../../proto/gen/specs.ts'

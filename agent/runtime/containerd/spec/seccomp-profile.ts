@@ -110,9 +110,9 @@ const ALWAYS_ALLOWED: readonly string[] = [
 export const SECCOMP_RULES: readonly SeccompRule[] = [
   { names: ALWAYS_ALLOWED },
   { names: ['process_vm_readv', 'process_vm_writev', 'ptrace'], kernel: [4, 8] },
-  // Allow all socket families except AF_ALG and AF_VSOCK. The three rules allow the family numbers
-  // below, between and above these two. Two "not equal" rules would not work: seccomp allows a call
-  // if any rule matches, so each rule would allow the family that the other excludes.
+  // Allow all socket families except AF_ALG (38) and AF_VSOCK (40), with one rule each for < 38, 39
+  // and > 40. Two "not equal" rules would not work: seccomp allows a call if any rule matches, so
+  // each rule would allow the family that the other excludes.
   { names: ['socket'], args: [{ index: 0, value: AF_ALG, op: 'SCMP_CMP_LT' }] },
   { names: ['socket'], args: [{ index: 0, value: AF_ALG + 1, op: 'SCMP_CMP_EQ' }] },
   { names: ['socket'], args: [{ index: 0, value: AF_VSOCK, op: 'SCMP_CMP_GT' }] },

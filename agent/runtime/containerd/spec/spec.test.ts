@@ -206,9 +206,7 @@ test('limits apply to the cgroup', () => {
   expect(Object.keys(spec().linux.resources)).toEqual(['devices'])
 })
 
-/**
- * Returns the memory limits that a container gets if its service has a memory limit of 10 bytes.
- */
+/** Returns the OCI memory and swap settings for a container with a memory limit of 10 bytes. */
 function memoryOf(
   part: Partial<ResourceRequirements>,
   host: Partial<SpecInput['host']> = {},

@@ -105,8 +105,8 @@ const MASKED_PATHS: readonly string[] = [
 
 const READONLY_PATHS: readonly string[] = [
   ...['bus', 'fs', 'irq', 'sys', 'sysrq-trigger'].map(inProc),
-  // Make /sys/fs/cgroup read-only. With cgroup v1, only the controller folders inside it are
-  // mounted read-only, so the folder itself would otherwise be writable.
+  // With cgroup v1, a read-only cgroup mount protects only the controller subfolders. This entry
+  // makes /sys/fs/cgroup itself read-only too.
   '/sys/fs/cgroup',
 ]
 

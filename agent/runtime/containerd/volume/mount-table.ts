@@ -1,7 +1,7 @@
 /**
- * Reads the host's mount table, as the daemon sees it. The table shows which folders are mount
- * points, so that the files of other file systems are not deleted by mistake. It also shows the
- * propagation mode of each mount.
+ * Reads the host's mount table, as the daemon sees it. Code that deletes a folder checks the table
+ * first, to avoid deleting the files of a mounted file system. The table also shows each mount's
+ * propagation mode.
  */
 import { readFile, realpath } from 'node:fs/promises'
 import { join, relative } from 'node:path'

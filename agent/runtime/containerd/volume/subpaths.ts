@@ -1,13 +1,13 @@
 /**
  * Mounts a volume subpath (`VolumeOptions.Subpath`) without a race. Another process could swap a
- * folder in the volume for a symbolic link after the path is checked but before it is mounted.
- * These steps prevent that:
- * 1. The subpath is opened.
- * 2. The open file descriptor is mounted in a private folder.
- * 3. runc mounts that folder into the container.
- * 4. The private mount is removed.
+ * folder in the volume for a symbolic link between the path check and the mount. These steps
+ * prevent that:
+ * 1. Open the subpath.
+ * 2. Bind-mount the open file descriptor at a staging path.
+ * 3. Let runc mount the staging path into the container.
+ * 4. Unmount the staging path.
  *
- * The private mount is also used to copy an image's files into a subpath.
+ * Copying an image's files into a subpath also uses a staging path.
  */
 import { mkdir, readdir, rm, rmdir, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -30,8 +30,8 @@ export class Subpaths {
   }
 
   /**
-   * Returns the mount point for one of a task's volume subpaths. `at` is the subpath's index, since
-   * a task can have several.
+   * Returns the mount point for a volume subpath. `at` is the position in the task's list of
+   * subpath mounts.
    */
   mountPointOf(taskId: string, at: number): string {
     return join(this.#directory, taskId, String(at))
@@ -65,8 +65,8 @@ export class Subpaths {
   }
 
   /**
-   * Unmounts the private subpath mounts that `open` created for the task, and removes the mount
-   * points. The container's own mounts are not affected. Idempotent.
+   * Removes the temporary mounts and mount points that `open` created for the task's volume
+   * subpaths. The container's own mounts are not affected. Idempotent.
    */
   async close(taskId: string): Promise<void> {
     const folder = join(this.#directory, taskId)
@@ -75,8 +75,8 @@ export class Subpaths {
     for (const point of await listMountPoints(folder)) await this.#host.run(['umount', '-l', point])
     for (const { name } of places) {
       const place = join(folder, name)
-      // Removing the mount point is safe even if the volume is still mounted there. `rmdir` refuses
-      // a non-empty folder, and `rm` refuses a mounted file.
+      // This cannot delete a volume's data even if the unmount failed, because the kernel refuses
+      // to remove an active mount point.
       if ((await stat(place)).isDirectory()) await rmdir(place)
       else await rm(place)
     }

@@ -44,8 +44,8 @@ export type VolumeStoreOptions = {
   /** Returns all containers that have a record in containerd. */
   readonly listUsers: () => Promise<readonly VolumeUser[]>
   /**
-   * A Docker Engine on this host. When a volume is created and the Engine already has one with the
-   * same name, the new volume reuses the existing files.
+   * A client for the Docker Engine on this host. If a new tsswarm volume has the same name as a
+   * Docker volume, it reuses that volume's files.
    */
   readonly engine?: Pick<DockerEngine, 'findVolume'> | undefined
 }
@@ -88,8 +88,8 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Returns a volume's folder. `place` is either the name of a volume, or a task ID and an index
-   * that identify an anonymous volume.
+   * Returns a volume's folder. A named volume is identified by its name, and an anonymous one by
+   * task ID and mount index.
    */
   folderOf(place: string | { readonly taskId: string; readonly at: number }): string {
     const { directory } = this.#options
@@ -124,10 +124,9 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Opens `data`, the path of a volume's `_data` folder. Returns undefined if the path does not
-   * belong to a volume. If the volume is backed by a device, the device is mounted and stays
-   * mounted until `unmountUnused` is called. The unmount is lazy, so the returned handle keeps
-   * working afterward.
+   * Opens a volume's `_data` folder, given its path. Returns undefined for any other path. If the
+   * volume is backed by a device, this method mounts the device. The returned handle stays valid
+   * even after `unmountUnused` unmounts the device, because that unmount is lazy.
    */
   async open(data: string): Promise<FileHandle | undefined> {
     const folder = dirname(data)
@@ -313,8 +312,8 @@ export class VolumeStore implements LocalVolumes {
 
   /**
    * Looks for a volume with the same name in this host's Docker Engine, so that its files can be
-   * reused. Throws if the Engine does not respond. Assuming that there is no such volume would be
-   * unsafe: a database might start on an empty volume instead of its existing data.
+   * reused. Throws if the Engine does not respond, because a missed volume could make a database
+   * start without its existing data.
    */
   async #findInEngine(folder: string, wanted: NewVolume): Promise<EngineVolume | undefined> {
     const name = basename(folder)

@@ -23,8 +23,8 @@ export async function listVolumeUsers(client: ContainerdClient): Promise<readonl
 
 /**
  * Returns the names of a container's volumes, and the container's state: `created`, `started` or
- * `ended`. The names are normally in a label of the container. A list that is too long for a label
- * is in the `extensions` field of containerd's record.
+ * `ended`. The names are normally stored in a container label. If they do not fit there, they are
+ * stored in the container's `extensions` field.
  */
 export function readVolumeUser({ id, labels, extensions }: Container): VolumeUser {
   const text = extensions.get(LABELS_EXTENSION)?.value

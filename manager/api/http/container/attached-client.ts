@@ -1,7 +1,7 @@
 /**
- * Visitor represents a client that is connected to a process in a container, for example through
- * `docker exec` or `docker attach`. The process's output is sent to the client with backpressure.
- * The client's input goes to the process until the client closes its input or the user types the
+ * The `Visitor` class represents a client that is connected to a process in a container, for
+ * example through `docker exec` or `docker attach`. The process's output is sent to the client with
+ * backpressure. The client's input goes to the process until the input ends or the user types the
  * detach key sequence.
  */
 import { once } from 'node:events'
@@ -59,9 +59,9 @@ export class AttachedClient {
   }
 
   /**
-   * Closes the stream to the container when the client's connection closes. Closing the stream ends
-   * the process. If the user has typed the detach key sequence, the stream stays open, so that the
-   * process keeps running.
+   * Closes the stream to the container when the client disconnects without having detached. Closing
+   * the stream ends the process that the client is connected to. After a detach, that process keeps
+   * running.
    */
   closeOnDisconnect(stream: ContainerStream): void {
     const onGone = (): void => {
@@ -79,7 +79,7 @@ export class AttachedClient {
     await this.showFormatted(this.#options.isFramed ? frame(STREAMS[kind], data) : data)
   }
 
-  /** Like `writeOutput`, but for output that already has its frames, if the client wants any. */
+  /** Like `writeOutput`, but sends the bytes as they are, without adding a stream header. */
   async showFormatted(bytes: Uint8Array): Promise<void> {
     if (this.gone.aborted || this.#isDetached) return
     if (this.#connection.write(bytes)) return
@@ -120,9 +120,9 @@ export class AttachedClient {
   }
 
   /**
-   * Returns whether the client is still connected after it half-closed the connection. The test is
-   * an empty write. On a Unix socket, this fails as soon as the client is gone. On TCP, it fails
-   * only after keepalive (enabled in `server/takeover.ts`) has detected the dead client.
+   * Returns true if a client that has stopped sending is still connected. An empty write finds this
+   * out. On a Unix socket, the write fails as soon as the client is gone. On TCP, it fails only
+   * after keepalive (enabled in `server/takeover.ts`) has detected the dead client.
    */
   async #isConnected(): Promise<boolean> {
     if (this.gone.aborted || this.#connection.writableEnded) return false

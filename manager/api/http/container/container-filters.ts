@@ -81,7 +81,7 @@ export function filterContainers(
           return isPort(value, 'expose', { number: Number(number), protocol })
         }),
       ) &&
-      // The other kinds of isolation exist only on Windows.
+      // On Linux, every container has the isolation mode `default`.
       passes(filters, 'isolation', (value) => value === 'default') &&
       (isTask === undefined || isTask !== isStandaloneId(task.id)) &&
       passes(filters, 'health', (value) => (task.status?.health?.state ?? 'none') === value) &&

@@ -10,8 +10,8 @@ import type { Api } from '../route.ts'
 
 export type Timeouts = {
   /**
-   * The time limit for connecting to the node and exchanging all messages, in milliseconds. If
-   * `openMs` sets a separate limit for connecting, this limit starts once the connection is open.
+   * The time limit for the whole exchange with the node, in milliseconds. The limit includes the
+   * time to connect, unless `openMs` is set.
    */
   readonly withinMs: number
   /** The timeout for connecting to the node, in milliseconds. */

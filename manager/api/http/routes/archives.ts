@@ -137,8 +137,8 @@ async function writeFiles(api: Api, ask: ApiRequest): Promise<Answer> {
 }
 
 /**
- * Returns whether a file may replace a folder, and a folder a file. Docker allows this by default.
- * The `tsswarm` command sends no parameter and expects a refusal, so that a typo deletes no folder.
+ * Returns whether a copy can overwrite a folder with a file, or the reverse. The default is true,
+ * as in Docker. For the `tsswarm` command it is false, so that a typo cannot delete a folder.
  */
 function mayReplaceKinds({ query, headers }: ApiRequest): boolean {
   const name = 'noOverwriteDirNonDir'
@@ -146,8 +146,7 @@ function mayReplaceKinds({ query, headers }: ApiRequest): boolean {
 }
 
 /**
- * Rewrites the error for a missing file in Docker's wording, because clients show it to their
- * users.
+ * Gives a "file not found" error the same message as in Docker, because clients show it to users.
  */
 function toMissingFile(error: unknown, ask: ApiRequest): unknown {
   if (!(error instanceof SwarmError && error.code === 'not-found')) return error
@@ -215,8 +214,8 @@ async function sendInput(stream: ContainerStream, body: AsyncIterable<Uint8Array
 
 async function awaitEnd(messages: AsyncIterator<FromContainer>): Promise<void> {
   while ((await nextMessage(messages))?.kind !== 'exit') {
-    // The container's node sends an `exit` message once it has received the whole archive. Ignore
-    // all earlier messages from the node.
+    // Wait for the `exit` message, with which the container's node confirms that it has received
+    // the whole archive.
   }
 }
 

@@ -96,7 +96,7 @@ async function refusePlainRequest(api: Api, { params }: ApiRequest): Promise<Ans
   )
 }
 
-/** How the client wants to be connected. */
+/** The container streams that the client attaches to, and the output format. */
 type Wanted = Pick<ContainerAttach, 'hasInput' | 'hasStdout' | 'hasStderr'> & {
   /** Whether each piece of output has a header that names its stream. */
   readonly isFramed: boolean
@@ -142,7 +142,8 @@ function newTakeover(api: Api, ask: ApiRequest, task: Task, wanted: Wanted): Tak
   const isRunning = containerState(task) === 'running'
   const isStreamed = isSet(query, 'stream')
   const fromStart = isSet(query, 'logs')
-  // The node replays the past output of a running container as part of the stream.
+  // When attaching to a running container, the live stream already includes the past output, so
+  // that output is not read separately.
   const hasPast = fromStart && (hasStdout || hasStderr) && !(isStreamed && isRunning)
   if (!isStreamed) {
     const past = hasPast ? readPastOutput(api, task, wanted) : undefined

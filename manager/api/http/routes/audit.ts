@@ -84,8 +84,7 @@ async function* readCluster(api: Api, query: AuditQuery): AsyncGenerator<Uint8Ar
   const readPast = async (node: Node): Promise<void> => {
     const position = { timeMs: query.sinceMs, seen: [] }
     const signal = AbortSignal.any([query.signal, AbortSignal.timeout(REPLY_TIMEOUT_MS)])
-    // Even with `tail=0`, read one entry from each node to find the starting position for following
-    // its log.
+    // Even with `tail=0`, read one entry to find the position from which to follow the node's log.
     const past = { ...query, tail: Math.max(1, query.tail), follow: false, signal }
     try {
       const lines: Line[] = []

@@ -16,8 +16,8 @@ const SETTINGS = [
 ]
 
 /**
- * These container settings are maps. `docker commit` adds the request's entries to the container's
- * existing map instead of replacing the map.
+ * The container settings that are maps. `docker commit` gives the new image both the container's
+ * entries and those in the commit request.
  */
 const ADDED = ['ExposedPorts', 'Volumes', 'Labels']
 
@@ -82,7 +82,7 @@ function pickSettings(config: unknown): JsonObject {
 
 /**
  * Returns whether a setting is empty. A map is empty only if it has no keys. For example,
- * `ExposedPorts: {"80/tcp": {}}` is not empty, although its only value is.
+ * `ExposedPorts: {"80/tcp": {}}` is not empty.
  */
 function isUnset(name: string, value: unknown): boolean {
   return ADDED.includes(name) && isObject(value) ? Object.keys(value).length === 0 : isBlank(value)

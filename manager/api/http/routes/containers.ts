@@ -30,7 +30,7 @@ import {
 import type { JsonObject } from '../shape/objects.ts'
 import { standaloneSummaryToJson, standaloneToJson } from '../shape/standalone.ts'
 
-/** How long another node may take to measure a container, in milliseconds. */
+/** How long another node can take to report a container's disk usage, in milliseconds. */
 const MEASURE_MS = 20_000
 
 export const containerRoutes: readonly Route[] = [
@@ -134,7 +134,7 @@ export async function measure(
   return { SizeRw: written, SizeRootFs: written + (image === undefined ? 0 : sizeOf(image)) }
 }
 
-/** Asks the container's node for the sizes, because only that node has the container's files. */
+/** Asks the container's node for the disk usage, because only that node has the files. */
 async function measureElsewhere(api: Api, { id, nodeId }: Task): Promise<JsonObject> {
   const signal = AbortSignal.timeout(MEASURE_MS)
   try {

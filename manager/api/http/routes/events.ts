@@ -64,8 +64,8 @@ type EventQuery = {
   readonly next: number
   readonly sinceMs: number | undefined
   /**
-   * The sequence number of the first event that occurs after the client subscribes. Earlier events
-   * are checked against the client's `since` time. Events from this number on are not.
+   * The sequence number of the first event that occurs after the client subscribes. The client's
+   * `since` time filters only the events before this number.
    */
   readonly oldEnd: number
   readonly untilMs: number | undefined
@@ -83,8 +83,8 @@ async function listEvents(api: Api, ask: ApiRequest): Promise<Answer> {
       'invalid-argument',
       `\`since\` time (${Math.floor(sinceMs / 1_000)}) cannot be after \`until\` time (${Math.floor(untilMs / 1_000)})`,
     )
-  // Make the request fail on a worker, where this read throws. Workers receive no swarm events, so
-  // a client that resumed its stream there would wait forever.
+  // This read throws on a worker, which is intended. A worker gets no swarm events, so a client
+  // that resumed its event stream there would wait forever.
   if (after !== undefined) await api.backend.read('stale')
   const { begin, end, last } = api.events
   const next = after !== undefined ? api.events.find(after) : sinceMs !== undefined ? begin : end
@@ -176,8 +176,8 @@ function maySee(caller: ApiCaller, { type, labels, serviceLabels }: LoggedEvent)
 function listClientEvents(event: LoggedEvent): readonly ClientEvent[] {
   const { container, labels, attributes, eventId } = event
   if (container === undefined) return [event]
-  // Container events copy the attributes of the task event. Attributes ending in `.old` and `.new`
-  // are left out, because they describe changes to the task itself.
+  // A container event is derived from a task event and inherits its attributes. Omit the `.old` and
+  // `.new` attributes, which describe changes to the task.
   const named = Object.entries(attributes).filter(([name]) => !/\.(?:new|old)$/.test(name))
   const containers = container.actions.map((action, at) => ({
     ...event,

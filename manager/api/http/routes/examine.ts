@@ -135,8 +135,8 @@ export const examineRoutes: readonly Route[] = [
 ]
 
 /**
- * A node that `tsswarm doctor` checks. `ways` holds the addresses that the node must be able to
- * reach. Each address has a display name, such as "the control port of h2".
+ * A node that `tsswarm doctor` checks. The keys of `ways` are the manager addresses that the node
+ * must be able to reach. The values describe each address for the report.
  */
 type Examined = {
   readonly id: string
@@ -196,8 +196,8 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
 }
 
 /**
- * Checks whether a majority of the managers is reachable. This manager connects to each of the
- * others, because its last known state may be stale.
+ * Checks whether a majority of the managers is reachable. Connects to each other manager, because
+ * the recorded reachability might be stale.
  */
 async function examineQuorum(
   api: Api,
@@ -224,9 +224,9 @@ async function examineQuorum(
 }
 
 /**
- * Prepares the checks for one node by listing the manager addresses that the node must reach.
- * Managers that are down or did not respond (`silent`) are left out. Otherwise every node would
- * report the same failed manager as unreachable.
+ * Lists the manager addresses that one node must be able to reach. Omits managers that are down,
+ * and those in `silent`, the set of managers known to be unreachable. Otherwise every node would
+ * report the same failed manager.
  */
 function toExamined(view: View, node: Node, silent: ReadonlySet<string>): Examined {
   const ways = [...view.nodes.by('manager', 'manager')].flatMap((manager) => {
@@ -305,10 +305,9 @@ async function orFailure(
 }
 
 /**
- * A node on the temporary overlay network that `tsswarm doctor` uses to test connectivity. Two
- * promises track the node's progress. `isOpen` resolves once the node has joined the network.
- * `hasAsked` resolves once the node has probed the other nodes. Both promises also resolve if the
- * node is unreachable.
+ * A node on the temporary overlay network that `tsswarm doctor` uses to test connectivity. The
+ * promise `isOpen` resolves once the node has joined the network. The promise `hasAsked` resolves
+ * once the node has probed the other nodes. Both also resolve if the node is unreachable.
  */
 type Participant = {
   readonly node: Node
@@ -384,8 +383,8 @@ async function probeFrom(
         await stream.send({ body: { kind: 'probePeers', probePeers: { nodeIds } } })
         const body = await nextMessage(messages)
         end.hasAsked.resolve()
-        // The node stays on the test network until all other nodes finish, because it has to answer
-        // their probes.
+        // Keep this node on the temporary overlay network until it has answered all other nodes'
+        // probes.
         await Promise.all(ends.map(({ hasAsked }) => hasAsked.promise))
         if (body?.kind === 'probeReport') return body.probeReport.peers
         throw new SwarmError('internal', 'the node did not return the result of the network test')

@@ -151,7 +151,7 @@ async function removeImage(api: Api, ask: ApiRequest): Promise<Answer> {
 
 /**
  * Removes unused images. Two kinds are exempt: images that this node keeps for services, and images
- * that it loaded from its airgap folder for offline use.
+ * that were loaded from an archive.
  */
 async function pruneImages(api: Api, ask: ApiRequest): Promise<Answer> {
   const { backend, wallMs } = api

@@ -17,7 +17,7 @@ import { findContainer } from './containers.ts'
 import { findService } from './services.ts'
 import { findTask } from './tasks.ts'
 
-/** How long to wait for lines that are still on their way at the `until` time, in milliseconds. */
+/** How long to wait after the `until` time for delayed log lines from nodes, in milliseconds. */
 const LATE_LINES_MS = 1_000
 
 export const logRoutes: readonly Route[] = [
@@ -157,8 +157,8 @@ async function* streamLogs(
 }
 
 /**
- * Follows logs until the requested time. The nodes leave out later lines but do not end their
- * streams. The timer runs only while no line is waiting, so that a slow client gets all lines.
+ * Follows logs up to the `until` time. The nodes never end their streams, so a timer ends the read.
+ * The timer is off while a line is being sent, so that a slow client gets all lines.
  */
 async function* followUntil(api: Api, request: LogsRequest): AsyncGenerator<LogEvent> {
   const over = new AbortController()

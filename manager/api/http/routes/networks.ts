@@ -108,9 +108,9 @@ async function inspectNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
   const view = await findView(api, ask)
   const scope = ask.query.get('scope') ?? ''
   const network = findNetwork(api, view, ask.params['id'] ?? '')
-  // As in Docker, a lookup with `scope=swarm` also finds the local networks `host` and `bridge`.
-  // Clients do this lookup before they create a service on a network. Services cannot use `bridge`,
-  // but that is reported only when the client tries to create the service.
+  // Clients look up a network with `scope=swarm` before they create a service on it. As in Docker,
+  // this lookup also finds `host` and `bridge`, although they are local. A service on `bridge` is
+  // refused later, at creation.
   if (scope === 'swarm' && [HOST_NETWORK, 'bridge'].includes(network.id))
     return json({ ...toJson(api, network), Scope: scope })
   if (scope !== '' && scope !== scopeOf(network))

@@ -37,7 +37,7 @@ export const nodeRoutes: readonly Route[] = [
   { method: 'GET', path: '/nodes', answer: listNodes },
   { method: 'GET', path: '/nodes/:id', answer: inspectNode },
   { method: 'POST', path: '/nodes/:id/update', answer: updateNode },
-  // Removing a node has no timeout, because its tasks are first moved to other nodes.
+  // This request has no timeout, because moving the node's tasks away can take long.
   { method: 'DELETE', path: '/nodes/:id', answer: removeNode, isPatient: true },
 ]
 

@@ -14,9 +14,9 @@ import { newTaskErrors } from './tasks.ts'
 const PAUSE_MS_MIN = 200
 const PAUSE_MS_MAX = 700
 /**
- * Caps the CPU usage of the dashboard stream. After each update, the stream pauses. The pause is
- * the time spent computing the update, multiplied by this factor. The pause stays between
- * `PAUSE_MS_MIN` and `PAUSE_MS_MAX`.
+ * The ratio of idle time to computing time in the dashboard stream, which caps the stream's CPU
+ * usage. The stream pauses after each update, for at least `PAUSE_MS_MIN` and at most
+ * `PAUSE_MS_MAX`.
  */
 const PAUSE_FACTOR = 40
 
@@ -76,8 +76,8 @@ export const overviewRoutes: readonly Route[] = [
 ]
 
 async function showOverview(api: Api, ask: ApiRequest): Promise<Answer> {
-  // Only managers can serve the overview. Reading the cluster state throws on a worker, so the
-  // client gets an HTTP error before the streaming reply starts.
+  // Only managers can serve the overview. Read the cluster state now, so that a worker fails with
+  // an HTTP error before the streaming reply starts.
   await api.backend.read('stale')
   const isPacked = acceptsGzip(ask)
   return {

@@ -90,8 +90,8 @@ test('a loaded image is pinned only if other nodes can get it from this node', a
   }
 
   expect(await ask(2_377)).toMatchObject({ status: 200, body: { Descriptor: { digest } } })
-  // Port 0 means that the node does not serve its images to other nodes. The port stays 0 while any
-  // manager in the cluster runs a version that cannot store the port.
+  // An `imagePort` of 0 means that the node does not serve its images to other nodes. This is the
+  // case while any manager is too old to know that field.
   expect(await ask(0)).toMatchObject({ status: 409 })
 })
 

@@ -57,14 +57,14 @@ const HUB_ADDRESSES = ['', 'index.docker.io', 'registry-1.docker.io', HUB]
  */
 const PINNING_VERSION = 130
 /**
- * An image that was just loaded on this node takes a moment to appear in the cluster state. A
- * request waits for at most this many milliseconds.
+ * How long an image lookup waits for an image that was just loaded on this node to appear in the
+ * cluster state, in milliseconds.
  */
 const ADVERTISE_WAIT_MS = 3_000
 
 export const registryRoutes: readonly Route[] = [
-  // Resolving an image's digest has no time limit. If the node is set up to use the images of a
-  // Docker Engine on the same host, the node might have to copy the whole image before answering.
+  // This request has no timeout, because the node might first have to copy the whole image from a
+  // Docker Engine on the same host.
   { method: 'GET', path: '/distribution/*', answer: resolveImage, isPatient: true },
   { method: 'POST', path: '/auth', answer: checkLogin },
 ]
@@ -100,9 +100,8 @@ export async function withDigest({ backend }: Api, spec: ServiceSpec): Promise<P
     return { spec: { ...spec, task: { ...task, container } }, warnings: [] }
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error
-    // The code `already-exists` means that the image came from `docker load` and is available only
-    // on this node. Other nodes could not fetch it by digest, so do not pin the service to a
-    // digest.
+    // This error code means that the image came from `docker load` and this node cannot share it.
+    // Do not add a digest, because other nodes could not fetch that exact image.
     if (error.code === 'already-exists') return { spec, warnings: [] }
     const warning = `image ${image} could not be accessed on a registry to record its digest`
     const outcome = `each node will access ${image} independently, possibly leading to different nodes running different versions of the image`
@@ -139,12 +138,11 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
     if (image.isLoaded === true) await untilAdvertised(backend, request.image, image.digest)
     return image
   } catch (error) {
-    // The code `already-exists` means that the image was loaded onto this node and cannot be
-    // shared. Rethrow this error, so that the caller does not pin a service to a digest that other
-    // nodes cannot fetch.
+    // This error code means that this node has the image but cannot share it. Rethrow, so that the
+    // caller does not pin a service to a digest that other nodes cannot fetch.
     if (error instanceof SwarmError && error.code === 'already-exists') throw error
-    // The cluster state lists the images that were loaded onto other nodes. A worker cannot read
-    // the cluster state, so `view` is undefined there.
+    // Look for the image among those loaded onto other nodes. A worker skips this step, because it
+    // cannot read the cluster state.
     const view = await backend.read('stale').catch(() => undefined)
     const found = view && findLoadedImage(view, request.image)
     if (found === undefined) throw error
@@ -162,8 +160,8 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
 
 /**
  * Waits until the cluster state shows that this node has the image, so that other nodes can fetch
- * the image from this node. Throws a SwarmError if image sharing is unavailable, for example while
- * a manager runs an older version. Callers recognize this case by the code `already-exists`.
+ * the image from here. Throws SwarmError `already-exists` if the image exists only here and this
+ * node cannot serve it, for example while a manager runs an older version.
  */
 async function untilAdvertised(backend: Backend, name: string, digest: string): Promise<void> {
   const view = await backend.read('stale').catch(() => undefined)

@@ -125,9 +125,9 @@ async function removeFile(
 }
 
 /**
- * Returns whether the client sent new data for a secret or config. Docker rejects such updates,
- * which makes `docker stack deploy` fail. tsswarm instead creates a new version and updates the
- * services that use it.
+ * Returns whether an update changes the data of a secret or config. Unlike Docker, tsswarm accepts
+ * such an update, and switches the services to the new data. `docker stack deploy` therefore
+ * succeeds.
  */
 function hasNewData(present: SecretSpec | undefined, asked: SecretSpec): boolean {
   return asked.data.length > 0 && !equalBytes(asked.data, present?.data ?? asked.data)

@@ -158,8 +158,8 @@ async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
 }
 
 /**
- * Returns the spec from the request, filling in the fields that the client's API version lacks.
- * Their values come from `read`, the stored spec that the client based its update on.
+ * Returns the spec in an update request. An old client omits the fields that its API version lacks.
+ * These fields are copied from the stored spec, given in the parameter `read`.
  */
 function withUnknown(ask: ApiRequest, read: ServiceSpec): unknown {
   const body = ask.body ?? {}

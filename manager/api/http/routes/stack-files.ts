@@ -173,8 +173,8 @@ async function withFile<T>(
 }
 
 /**
- * Looks up digests only for the images that the user changed in the Compose file. Other services
- * keep their current digests, so that editing one service does not restart the others.
+ * Looks up digests only for the images that the user changed in the Compose file. Other images keep
+ * their digests, so that editing one service does not restart the others.
  */
 async function pinNewImages(
   api: Api,

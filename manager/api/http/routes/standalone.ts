@@ -186,7 +186,7 @@ async function removeLink(api: Api, name: string): Promise<Answer> {
   if (container === undefined || links.length === options.links.length)
     throw new SwarmError('not-found', `No such container: ${name}`)
   await standalone.update(container.id, {
-    // Replies list the remaining links from the options, so the request's own list is obsolete.
+    // Clear the outdated `HostConfig.Links`. `docker inspect` shows `options.links` instead.
     hostConfig: JSON.stringify({ ...JSON.parse(container.hostConfig), Links: null }),
     resources: container.task?.spec?.resources ?? emptyResourceRequirements,
     options: { ...options, links },
@@ -239,8 +239,8 @@ async function connectContainer(api: Api, { params, body }: ApiRequest): Promise
 }
 
 async function disconnectContainer(api: Api, { params, body }: ApiRequest): Promise<Answer> {
-  // As in Docker, a disconnect request fails with "not found" if standalone containers cannot use
-  // the network.
+  // As in Docker, search only the networks that standalone containers can join. Any other one is
+  // "not found".
   const networks = (await listKnownNetworks(api)).filter(
     ({ id, spec }) => isStandaloneId(id) || spec?.attachable === true,
   )

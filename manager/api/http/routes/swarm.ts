@@ -105,8 +105,8 @@ async function findNextRoot(
       : api.backend.newNextRoot(rootCa, undefined)
   const present = signingRoot(rootCa)
   const isSame = certificatePem.trim() === present.certificatePem.trim()
-  // Resending the current root certificate normally changes nothing. But if the request adds a
-  // private key that the managers lack, it starts a root rotation.
+  // Resending the current root certificate changes nothing, unless the request adds a private key
+  // that the managers lack. That starts a root rotation.
   if (isSame && (present.keyPem !== '' || keyPem === '')) return undefined
   if (keyPem !== '' || listSigners(wanted, given).length > 0)
     return api.backend.newNextRoot(rootCa, given)

@@ -146,8 +146,8 @@ export function newTaskErrors(view: View): (task: Task) => Task {
 }
 
 /**
- * If the task cannot start because its service is waiting for other services, explains this in the
- * task's error message.
+ * Sets the task's error message to an explanation if the task's service is still waiting for other
+ * services.
  */
 function explainWait(view: View, task: Task): Task {
   const service = view.services.get(task.serviceId)
@@ -172,8 +172,8 @@ function attachmentsOf(view: View, task: Task): JsonObject {
 }
 
 /**
- * Returns the tasks to test against the filters, sorted by ID. If the filters name exactly one
- * service or one node, only its tasks are returned, which saves time.
+ * Preselects the tasks that might match the filters, sorted by ID. To save time, uses an index if
+ * the filters name exactly one service or one node.
  */
 function candidates(
   view: View,

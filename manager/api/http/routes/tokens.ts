@@ -188,11 +188,11 @@ async function createToken(api: Api, ask: ApiRequest): Promise<Answer> {
   const nowMs = api.wallMs()
   const expiresMs = lifetimeSeconds === 0 ? 0 : nowMs + lifetimeSeconds * 1_000
   const ca = await getApiCa(api)
-  // A client that uses the token verifies the server's certificate against the API CA. That CA
-  // might be brand new, so wait until the server has a certificate from it.
+  // `getApiCa` might have just created the CA that signs the API server's certificate. Wait until
+  // the server has such a certificate, so that clients can verify it.
   await api.refreshCertificates()
-  // The client certificate outlives its token, so that the TLS handshake still succeeds and the
-  // server can report that the token has expired.
+  // The client certificate outlives the API token. TLS then still succeeds, so the server can
+  // report that the token has expired.
   const client = hasCertificate
     ? await api.signer.issue(
         { usage: 'client', commonName: wanted.name, hosts: [], nowMs, notAfterMs: undefined },

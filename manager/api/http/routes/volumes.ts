@@ -83,8 +83,8 @@ async function removeVolume(api: Api, ask: ApiRequest): Promise<Answer> {
 }
 
 /**
- * Removes unused volumes. As in Docker, volumes with driver options are kept. Their data may be
- * stored elsewhere, so removing them might not free any space on this node.
+ * Removes unused volumes. As in Docker, volumes with driver options are kept. Such a volume might
+ * store its data elsewhere, so its removal might free no space here.
  */
 async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
   const { backend } = api

@@ -34,9 +34,9 @@ export async function authenticate(gate: Gate, request: IncomingMessage): Promis
   const { socket } = request
   const refusal = findAdmissionError(socket)
   if (refusal !== undefined) throw refusal
-  // The same-origin check is skipped on the local Unix socket: browsers cannot connect to it, and a
-  // proxy in front of it makes its own checks. WebSockets are checked there too, because a plain
-  // port forwarder would otherwise give every web page a way into the containers.
+  // On the local Unix socket, only WebSockets get the same-origin check. Browsers reach this socket
+  // only through a proxy, which must check other requests itself. A plain port forwarder checks
+  // nothing, and must not give web pages a WebSocket into a container.
   if (socket instanceof TLSSocket || !isTrusted(socket) || isWebSocket(request))
     checkSameOrigin(request)
   const secret = findSessionSecret(request.headers)
@@ -45,8 +45,8 @@ export async function authenticate(gate: Gate, request: IncomingMessage): Promis
   if (session !== undefined) return getCaller(await readState(gate), session, gate.wallMs())
   const bearer = /^bearer +(\S+)$/i.exec(request.headers.authorization ?? '')?.[1]
   // Clients on the local socket or with mutual TLS need no token. If such a client sends a bearer
-  // token in a format other than tsswarm's, ignore the token. The client could be a proxy that
-  // passes on the token with which its own user logged in.
+  // token that is not in tsswarm's format, ignore the token. The client could be a proxy, and the
+  // token could be meant for the proxy's own login.
   if (isTrusted(socket) && bearer?.startsWith(TOKEN_PREFIX) !== true)
     return findForwarded(request)?.caller ?? nameAdmin(socket)
   const certificateHash = bearer === undefined ? findCertificateHash(socket) : undefined

@@ -1,7 +1,7 @@
 /**
  * Protects against cross-site request forgery (CSRF) by refusing requests from pages of other
- * sites. Such a page cannot obtain the dashboard's session secret. The page's requests could still
- * be authenticated, though, because the browser might send a client certificate automatically.
+ * sites. The dashboard's login alone is not enough protection, because a browser might
+ * automatically authenticate such a request with a client certificate.
  */
 import type { IncomingMessage } from 'node:http'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -16,8 +16,8 @@ export function checkSameOrigin(
 }
 
 /**
- * Returns whether the request opens a WebSocket. A browser lets any page open one to any site, and
- * read its messages.
+ * Returns whether the request opens a WebSocket. Browsers do not apply the same-origin policy to
+ * WebSockets.
  */
 export function isWebSocket({ headers }: Pick<IncomingMessage, 'headers'>): boolean {
   return /websocket/i.test(headers.upgrade ?? '')
@@ -33,10 +33,9 @@ function isCrossOrigin({
   // Allow links from other sites to the dashboard page. This is safe because the page itself
   // contains no cluster data.
   if (site !== undefined) return !(method === 'GET' && /^\/ui\/?(?:\?|$)/.test(url))
-  // Browsers omit Sec-Fetch-Site for WebSockets and non-TLS pages, so compare Origin with Host
-  // instead. Do this only for WebSockets and for requests from a signed-in dashboard user. Other
-  // requests could fail the comparison by mistake, because proxies such as Portainer forward Origin
-  // but rewrite Host.
+  // Without Sec-Fetch-Site, detect a cross-site request by comparing Origin with Host. Do this only
+  // for WebSockets and signed-in dashboard users. Other requests can come through proxies such as
+  // Portainer, which rewrite Host and would be refused by mistake.
   if (headers.origin === undefined) return false
   if (!isWebSocket({ headers }) && findSessionSecret(headers) === undefined) return false
   return URL.parse(headers.origin)?.host !== headers.host

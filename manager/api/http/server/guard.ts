@@ -146,9 +146,9 @@ async function checkExecAccess(api: Api, route: Guarded, ask: ApiRequest): Promi
   if (caller.isAdmin || findPermission(route) !== 'container:exec') return ask
   if (!route.path.includes('/containers/:id')) return ask
   const task = await findContainer(api, params['id'] ?? '')
-  // To enter a task's container, the caller needs the same permissions as for deploying the task. A
-  // worker lacks the cluster state to work those out, so it plays safe and requires the
-  // `privileged` permission. Standalone containers always require `privileged`.
+  // Access to a task's container requires the same permissions as deploying the task. Only a
+  // manager has the cluster state to compute these permissions. On a worker, and for standalone
+  // containers, the caller needs the `privileged` permission.
   const isKnown = findStandalone(api, task) === undefined && api.backend.local().isManager
   const needed = isKnown
     ? listNeededGrants(await api.backend.read('stale'), caller, task.spec)

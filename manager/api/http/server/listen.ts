@@ -2,11 +2,11 @@
  * Opens the HTTP API's listeners. Each is either a Unix socket restricted to one group, or a TCP
  * port with TLS.
  *
- * TCP clients need a token or a certificate from a CA other than the swarm's. Node certificates are
- * rejected, because they would let the owner of a worker control the cluster.
+ * TCP clients authenticate with a token or an API client certificate. The swarm's node certificates
+ * are rejected, because they would let the owner of a worker control the cluster.
  *
- * A stale socket file from a crashed daemon is replaced. If another daemon is still using the
- * socket, an error is thrown.
+ * A stale socket file from a crashed daemon is replaced. If another daemon still uses the socket,
+ * an error is thrown.
  */
 import { chmodSync, chownSync, mkdirSync, readFileSync } from 'node:fs'
 import { rm, stat } from 'node:fs/promises'
@@ -27,8 +27,8 @@ export type ServerTls = { readonly ca: string; readonly cert: string; readonly k
 /** A handle for the background job that renews the API server's TLS certificate. */
 export type TlsWatch = {
   /**
-   * Checks now, instead of at the next interval, if the server's certificate needs renewal. If so,
-   * gives the server a new certificate.
+   * Renews the server's certificate if a renewal is due, without waiting for the next periodic
+   * check.
    */
   readonly refresh: () => Promise<void>
   readonly stop: () => void
@@ -88,9 +88,9 @@ const NODE_UNITS = ['swarm-manager', 'swarm-worker', 'swarm-ca']
 const CLOSE_GRACE_MS = 1_000
 
 /**
- * Records whether each connection is trusted. A client on a trusted connection is an administrator
- * and needs no token. A connection that is not in this map is trusted only if it does not use TLS,
- * because such connections come from the local Unix socket.
+ * Records which connections are trusted. A client on a trusted connection is an administrator and
+ * needs no token. Without an entry here, a connection on the local Unix socket is trusted, and a
+ * TLS connection is untrusted.
  */
 const trust = new WeakMap<object, boolean>()
 

@@ -23,8 +23,8 @@ const HEADER = 'tsswarm-node'
  */
 const OWN_HEADERS = [HEADER, CALLER_HEADER, 'expect', 'authorization', 'cookie']
 /**
- * The first version whose nodes enforce the caller's rights on forwarded requests. Older nodes
- * would treat every forwarded request as an administrator's.
+ * A node checks the caller's rights on forwarded requests only if it supports this cluster version.
+ * Older nodes treat every caller as an administrator.
  */
 const CALLER_VERSION = 3
 
@@ -92,9 +92,9 @@ export async function forwardConnection(
   let headers: readonly string[]
   try {
     const admission = await guard.admit(request, undefined)
-    // An HTTP upgrade is forwarded only for administrators. The client's raw bytes go unchecked to
-    // the target node's local socket, which grants administrator rights. If the upgrade failed, the
-    // client could send any request over that connection.
+    // Only administrators can have an HTTP upgrade forwarded, because the client's bytes go
+    // unchecked to the target node's admin socket. If that node declines the upgrade, it reads the
+    // following bytes as new requests with admin rights.
     checkAdmin(admission.caller, 'open a two-way stream through another node')
     guard.watch(request, connection, admission.caller)
     headers = listSent(api, request, admission.caller)

@@ -1,7 +1,7 @@
 /**
  * Serves a browser's HTTP requests through the tunnel that `tsswarm ui` opens to the API. The
- * browser must not inherit the access rights of the user who opened the tunnel. The server
- * therefore sees the browser's traffic as a separate, untrusted connection.
+ * tunnel's contents are handed to the API server as a new, untrusted connection, so that the
+ * browser does not inherit the rights of the user who opened the tunnel.
  */
 import type { Server } from 'node:http'
 import { Socket } from 'node:net'
@@ -13,11 +13,11 @@ import { distrust } from './listen.ts'
 export async function serveTunnel(server: Server, outer: Duplex): Promise<void> {
   const [inner, bridge] = duplexPair()
   distrust(inner)
-  // Avoid a Node.js warning about too many event listeners. If `outer` is a TLS socket, the server
-  // and the two `pipeline` calls below add more than ten listeners to it.
+  // Raise the limit to avoid a Node.js warning. A tunnel over TLS gets more than ten event
+  // listeners from the HTTP server and the pipelines below.
   outer.setMaxListeners(20)
-  // The inner socket has no network address of its own. Give it the address of the client that
-  // opened the outer connection, so that the audit log can show where a request came from.
+  // The in-memory socket that carries the tunnelled requests has no address. Give it the address of
+  // the tunnel's client, so that the audit log can show where a request came from.
   Object.assign(inner, { remoteAddress: outer instanceof Socket ? outer.remoteAddress : undefined })
   const closed = new Promise((resolve) => inner.once('close', resolve))
   server.emit('connection', inner)

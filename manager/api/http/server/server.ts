@@ -298,8 +298,8 @@ function newApiRequest(request: FastifyRequest, caller: ApiCaller, versionMin: n
 }
 
 /**
- * Sends a route's reply. JSON is passed to Fastify as bytes. For a string, Fastify would add a
- * charset to the Content-Type header. The Docker CLI would then print the JSON without line breaks.
+ * Sends a route's reply. Passes JSON to Fastify as bytes, so that Fastify adds no charset to the
+ * Content-Type. If the header has a charset, the Docker CLI prints the JSON without line breaks.
  */
 function send(api: Api, reply: FastifyReply, answer: Answer): FastifyReply {
   switch (answer.kind) {

@@ -30,8 +30,8 @@ test('the stream flows after a body that has arrived later than its headers', as
   await new Promise((resolve) =>
     socket.write(`POST /tsswarm/v1/ui/connection HTTP/1.1\r\n${HEAD}`, resolve),
   )
-  // Make sure that the server has read the headers before sending the body. To do so, wait for it
-  // to answer a ping on a second connection.
+  // The server must read the headers before the body arrives. Give it time to do so by completing a
+  // ping on a second connection.
   const other = connect(path)
   other.write(PING)
   await once(other, 'data')

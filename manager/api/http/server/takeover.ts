@@ -173,8 +173,7 @@ async function readBody(
   head: Buffer,
   headers: IncomingMessage['headers'],
 ): Promise<Buffer> {
-  // When the client library dockerode opens a build session, it sends an empty body with chunked
-  // encoding.
+  // The client library dockerode sends an empty chunked body when it opens a build session (`h2c`).
   const isChunked = headers['transfer-encoding'] !== undefined
   const unsized = new SwarmError(
     'invalid-argument',

@@ -14,7 +14,7 @@ const MESSAGE_BYTES_MAX = 1_048_576
 /** The WebSocket close codes for a normal end and for a lost connection. */
 const CLOSED = 1_000
 const LOST = 1_006
-/** How long a route can still read the last input of a closed WebSocket, in milliseconds. */
+/** How long buffered input stays readable after a WebSocket closes, in milliseconds. */
 const LINGER_MS = 2_000
 
 const server = new WebSocketServer({
@@ -42,8 +42,8 @@ export async function runOverWebSocket(
 }
 
 function toStream(socket: WebSocket, { isText, endsInput }: Takeover): Duplex {
-  // Clients reject a text message that is not valid UTF-8, and the output can be split in the
-  // middle of a character.
+  // A text message must be valid UTF-8, but an output chunk might end mid-character. The decoder
+  // buffers that part.
   const decoder = isText === true ? new StringDecoder() : undefined
   const stream = new Duplex({
     read: () => socket.resume(),
@@ -55,7 +55,7 @@ function toStream(socket: WebSocket, { isText, endsInput }: Takeover): Duplex {
       else done()
     },
     final: (done) => {
-      // Discard unread input, because the client's answer to the close message comes after it.
+      // Read and discard all input, so that the client's closing frame can get through.
       socket.removeAllListeners('message').resume()
       socket.close(CLOSED)
       done()

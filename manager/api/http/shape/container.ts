@@ -64,9 +64,9 @@ export type ContainerFacts = {
 }
 
 export type ContainerLink = {
-  /** The ID of the container that has the link. */
+  /** The ID of the container that declared the link with `docker run --link`. */
   readonly ownerId: string
-  /** The link's name, such as `/web/db`. */
+  /** The name of the `docker run --link` link, as `/CONTAINER/ALIAS`, such as `/web/db`. */
   readonly name: string
   readonly targetId: string
   /** The name of the linked container, or its ID if it was removed. */

@@ -16,16 +16,16 @@ const PATHS = [
   ),
 ] as const
 /**
- * The JSON path of the restart window. If a client sets this duration to 0, replies must show the
- * 0, as Docker's replies do. Other durations are omitted if they are 0.
+ * The JSON path of the only duration that replies show even if the client set it to 0, as Docker
+ * does. All other durations of 0 are omitted.
  */
 const SHOWN_ZERO = 'TaskTemplate.RestartPolicy.Window'
 const MS_NANOSECONDS = 1e6
 
 /**
- * Returns the spec's durations that the cluster state cannot store exactly, in nanoseconds, keyed
- * by field path. These are the durations that are not a whole number of milliseconds. An explicit 0
- * for `RestartPolicy.Window` is included too, because replies would otherwise omit the field.
+ * Returns the spec's durations that API replies would lose, in nanoseconds, keyed by field path:
+ * - durations with a fraction of a millisecond, because the cluster state stores whole milliseconds
+ * - an explicit 0 for `RestartPolicy.Window`, because replies omit that value
  */
 export function readExactDurations(json: unknown): ReadonlyMap<string, number> {
   const exact = new Map<string, number>()

@@ -14,8 +14,7 @@ import { healthcheck } from './healthcheck.ts'
 import { formatTime, type JsonObject } from './objects.ts'
 
 /**
- * The first API version (1.44) that reports an image's size in a single field. Older clients expect
- * two fields.
+ * The first API version (1.44) whose images lack `VirtualSize`, an obsolete duplicate of `Size`.
  */
 const API_VERSION_ONE_SIZE = 144
 /** The ID that Docker shows for build steps that did not create an image of their own. */
@@ -38,8 +37,8 @@ function listDigests({ names }: NodeImage): readonly string[] {
 }
 
 /**
- * Returns an image's summary for lists. As in Docker, values that were not requested are -1. Only
- * `docker system df` requests the container count.
+ * Returns an image's entry in the image list. As in Docker, the shared size and the container count
+ * are -1 unless the client asked for them.
  */
 export function imageSummaryToJson(
   image: NodeImage,
@@ -93,9 +92,9 @@ export function imageToJson(image: NodeImage, details: ImageDetails, version: nu
 }
 
 /**
- * Returns the history of an image in Docker's JSON format. As in Docker, the last build step comes
- * first. `all` lists the node's images. If the node still has the image that a step produced, the
- * step shows that image's ID.
+ * Returns the history of an image in Docker's JSON format, last build step first. If the node still
+ * has the image that a step produced, the step shows that image's ID. The parameter `all` holds the
+ * node's images.
  */
 export function historyToJson(
   image: NodeImage,

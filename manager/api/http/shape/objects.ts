@@ -133,9 +133,9 @@ function shownSlot(task: Task): number {
 }
 
 /**
- * Returns the desired state shown to clients. Internally, a job's task has the desired state
- * `running`, and `shutdown` after it has completed. In both cases clients see `complete`, as in
- * Docker Swarm.
+ * Returns the desired state shown to clients. As in Docker Swarm, the goal of a job's task is shown
+ * as `complete`. Internally, the desired state is `running` at first, and `shutdown` after
+ * completion.
  */
 export function shownDesiredState(task: Task): TaskState {
   if (!isJobTask(task)) return task.desiredState

@@ -315,8 +315,8 @@ const limits: Shape<Limits> = object(
 )
 
 /**
- * The process limit. Docker's JSON nests it under the resource limits, but tsswarm stores it as a
- * separate field.
+ * The limit on the number of processes. Docker's JSON nests it under `Limits`, but tsswarm stores
+ * it separately.
  */
 const limitsField: Field<ResourceRequirements> = {
   read: (value, json, path) => {

@@ -19,8 +19,8 @@ import { isObject } from '../../../../lib/json.ts'
 export type Keep = (json: unknown, before: unknown, version: number) => unknown
 
 /**
- * A special API version that marks a field as a tsswarm extension. It is higher than every real
- * version, because no Docker client knows these fields.
+ * The minimum API version of fields that are tsswarm extensions. It is infinite, so that every
+ * Docker client counts as too old to know them.
  */
 export const OWN: number = Number.POSITIVE_INFINITY
 
@@ -34,8 +34,8 @@ export type Shape<T> = {
   /** Returns whether a field with this value can be omitted in JSON. */
   readonly isEmpty: (value: T) => boolean
   /**
-   * Fills in the fields that an old client left out of an update because its API version lacks
-   * them. The values come from the stored object. Undefined if all clients know all of the fields.
+   * A function that restores the fields that an old client omitted from an update, by copying them
+   * from the stored object. This function is absent if every API version has all the fields.
    */
   readonly keep?: Keep | undefined
 }
@@ -56,8 +56,8 @@ export type Field<T> = {
 export type Fields<T> = Readonly<Record<string, Field<T>>>
 
 /**
- * The recursion limit for checking whether a JSON value is empty. A more deeply nested value never
- * counts as empty.
+ * The recursion limit for checking if a JSON value is empty. A more deeply nested value counts as
+ * not empty.
  */
 const DEPTH_MAX = 16
 
@@ -135,9 +135,8 @@ export function group<T>(
 }
 
 /**
- * Returns two functions, `some` and `always`, that each build the JSON codec for one field of an
- * object. `some` omits the field from the JSON when the field is empty. `always` never omits the
- * field.
+ * Returns two helpers that define a JSON field of the type `T`. A field defined with `some` is
+ * omitted from the JSON when it is empty. A field defined with `always` is never omitted.
  */
 export function fieldsOf<T>(): {
   readonly some: <K extends keyof T>(key: K, shape: Shape<T[K]>) => Field<T>
@@ -283,10 +282,7 @@ export const labels: Shape<ReadonlyMap<string, string>> = {
 export function choice<const V extends string>(
   words: readonly V[],
   options: {
-    /**
-     * The value that an empty JSON string is parsed as. If this option is not set, an empty string
-     * is rejected.
-     */
+    /** The value to use if the JSON contains `""`. Without this option, `""` is rejected. */
     readonly fallback?: NoInfer<V>
     /** Values that Docker accepts but tsswarm rejects as "not supported yet". */
     readonly unsupported?: readonly string[]
@@ -322,9 +318,10 @@ export function either(no: string, yes: string, others: readonly string[]): Shap
 
 /**
  * Builds the JSON codec for a list from the codec of its items. `keys` names the fields that
- * identify an item. An old client's update lacks the fields that are newer than its API version.
- * The codec then uses `keys` to find each item's stored version, and copies the missing fields from
- * there.
+ * identify an item.
+ *
+ * The keys are needed for updates from old clients, which omit newer fields. The omitted fields are
+ * copied from the stored item that has the same keys.
  */
 export function list<T>(shape: Shape<T>, keys: readonly string[] = []): Shape<readonly T[]> {
   const keyOf = (item: unknown): string =>

@@ -12,7 +12,7 @@ import { list, type Shape, text } from './shape.ts'
  * addresses in a Linux interface alias, a short text label with room for only a few of them.
  */
 const LINK_LOCAL_MAX = 4
-/** Matches the addresses of 169.254.0.0/16 and fe80::/10 in their shortest notation. */
+/** Matches a link-local address (169.254.0.0/16 or fe80::/10) in its shortest form. */
 const LINK_LOCAL = /^(?:169\.254\.|fe[89ab][0-9a-f]:)/
 /**
  * Matches the MAC addresses that an interface cannot have: the all-zero address and multicast

@@ -85,13 +85,13 @@ function parseTmpfsOption(target: string, option: string): Partial<Mount> {
       return { readOnly: true }
     case 'exec':
       return { tmpfsExec: true }
-    // These options are the defaults for every tmpfs mount, so nothing needs to be stored.
+    // `rw`, `noexec`, `nosuid` and `nodev` are the tmpfs defaults, so they are ignored.
     case 'rw':
     case 'noexec':
     case 'nosuid':
     case 'nodev':
       return {}
-    // Skip `uid` and `gid` here. `findTmpfsOwner` parses them separately.
+    // The tmpfs options `uid` and `gid` are parsed separately, by `findTmpfsOwner`.
     case 'uid':
     case 'gid':
       return {}

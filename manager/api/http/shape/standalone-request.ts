@@ -138,8 +138,8 @@ const ofDns = fieldsOf<DnsConfig>()
 const ofLog = fieldsOf<LogDriver>()
 
 /**
- * Wraps a field's JSON codec, so that the parsed value goes into a nested object of the resulting
- * `ContainerRequest`. `key` selects the nested object, such as `container`.
+ * Wraps a JSON field's parser, so that the parsed value is stored in `request[key]`, such as
+ * `request.container`.
  */
 function into<
   K extends 'container' | 'requirements' | 'limits' | 'reservations' | 'options' | 'own' | 'dns',
@@ -333,10 +333,9 @@ const logConfig: Shape<LogDriver> = object<LogDriver>(
 )
 
 /**
- * Returns the JSON codec for `PidMode` or `IpcMode`. A value such as `container:db` names another
- * container. The codec stores that name in `options[key]`, and `standalone-spec.ts` later replaces
- * the name with the container's ID. Any other value, such as `host`, is passed to the codec
- * `others`.
+ * Returns the parser for `PidMode` or `IpcMode`. For a value such as `container:db`, the name `db`
+ * is stored in the container option that `key` names. `standalone-spec.ts` later resolves the name
+ * to an ID. The parameter `others` parses all other values, such as `host`.
  */
 function namespaceMode(
   key: 'pidContainer' | 'ipcContainer',

@@ -1,7 +1,7 @@
 /**
- * Merges a standalone container request with its image's settings, as Docker does. The image
- * supplies the command and any other settings that the request omits. The result holds what the
- * node needs to create the container, plus the client's original settings for `docker inspect`.
+ * Merges a standalone container request with its image's settings, as Docker does. If the request
+ * omits a setting, such as the command, the image supplies it. The result holds what the node needs
+ * to create the container, plus the client's original settings for `docker inspect`.
  */
 import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { isObject } from '../../../../lib/json.ts'
@@ -323,8 +323,7 @@ function newSharedNamespaces(
   )
   if (pid !== undefined && container.init)
     throw refusal('conflicting options: init and the container type PID mode')
-  // The default size of /dev/shm counts as not set, because some clients send the default
-  // explicitly.
+  // Treat the default /dev/shm size as unset, because some clients always send it.
   if (ipc !== undefined && ![0, SHM_BYTES].includes(container.shmSizeBytes))
     throw refusal('conflicting options: the size of /dev/shm and the container type IPC mode')
   if (options.ipcNone && ![0, SHM_BYTES].includes(container.shmSizeBytes))
