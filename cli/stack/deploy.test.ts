@@ -191,7 +191,7 @@ describe('stack', () => {
     const fresh = await deploy('--atomic')
     expect([fresh.code, fresh.err]).toEqual([
       1,
-      expect.stringContaining('new stack shop is removed'),
+      expect.stringContaining('new stack shop is being removed'),
     ])
     expect([...swarm.backend.store.view().services.list()]).toEqual([])
 

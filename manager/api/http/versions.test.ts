@@ -24,8 +24,7 @@ const VERSIONS = [
  * swarm. Those two cannot succeed with an ordinary request, and are tested in `statuses.test.ts`.
  */
 const OPERATIONS = Object.entries(CALLS).filter(
-  ([operation]) =>
-    !/ \/tsswarm\/|^POST (?:\/containers\/\{id\}\/attach|\/swarm\/unlock)$/.test(operation),
+  ([operation]) => !/ \/(?:tsswarm\/|containers\/\{id\}\/attach|swarm\/unlock$)/.test(operation),
 )
 
 test.each(VERSIONS)('version %s has every operation', { timeout: 60_000 }, async (version) => {
