@@ -54,6 +54,8 @@ const READERS = 4
 
 type Link = {
   readonly name: string
+  /** The kernel gives each new interface a higher index. */
+  readonly index: number
   readonly alias: string
   readonly mtu: number
   readonly group: string
@@ -103,12 +105,13 @@ export async function readKernel(client: KeeperClient, hash: string): Promise<Ke
   ])
   const taskIds = new Set(namespaces.flatMap((name) => findTaskOfNamespace(hash, name) ?? []))
   const networkIds = namespaces.flatMap((name) => findNetworkOfNamespace(hash, name) ?? [])
-  const segments = await Promise.all(
-    networkIds.map((networkId) => readSegment(keeper, { hash, networkId, taskIds })),
-  )
   const own = links.filter((link) => isTaskLink(hash, link.name))
+  const superseded = listSuperseded(own)
+  const segments = await Promise.all(
+    networkIds.map((networkId) => readSegment(keeper, { hash, networkId, taskIds, superseded })),
+  )
   const uplink = routes.find((route) => route.destination === '0.0.0.0/0')?.link
-  const taskLinks = findTaskLinks(hash, { own, routes, taskIds }, segments)
+  const taskLinks = findTaskLinks(hash, { own, routes, taskIds, superseded }, segments)
   return {
     ...taskLinks,
     lostLans: await readLostLans(keeper, hash, taskLinks.segmentLinks),
@@ -169,12 +172,25 @@ export async function readTaskTables(
   return new Map(taskIds.map((taskId, at) => [taskId, versions[at] ?? '']))
 }
 
+/**
+ * Returns the names of the links whose container also has a newer link. A deleted namespace keeps
+ * its links until its last socket closes. A restarted container can therefore appear twice.
+ */
+function listSuperseded(links: readonly Link[]): ReadonlySet<string> {
+  const byTask = Map.groupBy(
+    links.toSorted((a, b) => b.index - a.index),
+    ({ alias }) => parseMark(alias).taskId,
+  )
+  return new Set([...byTask.values()].flatMap((own) => own.slice(1).map(({ name }) => name)))
+}
+
 function findTaskLinks(
   hash: string,
   host: {
     readonly own: readonly Link[]
     readonly routes: readonly Route[]
     readonly taskIds: ReadonlySet<string>
+    readonly superseded: ReadonlySet<string>
   },
   segments: readonly (FoundSegment | { readonly remains: readonly NetworkChange[] })[],
 ): Pick<KernelView, 'links' | 'segmentLinks' | 'remains'> {
@@ -185,7 +201,7 @@ function findTaskLinks(
     const address = host.routes.find((route) => route.link === link.name)?.destination.split('/')[0]
     const { lans, ...mark } = parseMark(link.alias)
     const { taskId } = mark
-    if (address !== undefined && host.taskIds.has(taskId)) {
+    if (address !== undefined && host.taskIds.has(taskId) && !host.superseded.has(link.name)) {
       whole.push({ ...mark, address, mtu: link.mtu })
       lanLinks.push(...lans.map((lan) => ({ ...lan, taskId })))
     } else remains.push({ kind: 'remove-link', link: link.name, namespace: '' })
@@ -231,10 +247,12 @@ async function readSegment(
     hash,
     networkId,
     taskIds,
+    superseded,
   }: {
     readonly hash: string
     readonly networkId: string
     readonly taskIds: ReadonlySet<string>
+    readonly superseded: ReadonlySet<string>
   },
 ): Promise<FoundSegment | { readonly remains: readonly NetworkChange[] }> {
   const namespace = segmentName(hash, networkId)
@@ -251,7 +269,9 @@ async function readSegment(
   const own = links.filter((link) => link.name.startsWith(linkPrefix(hash)))
   const whole = own.flatMap((link) => {
     const mark = findSegmentMark(link.alias)
-    return mark !== undefined && link.isOn && taskIds.has(mark.taskId) ? { ...mark, link } : []
+    // A task's links to the host and to its networks all have the same name.
+    const isCurrent = link.isOn && !superseded.has(link.name)
+    return mark !== undefined && isCurrent && taskIds.has(mark.taskId) ? { ...mark, link } : []
   })
   return {
     segment: {
@@ -314,6 +334,7 @@ async function listLinks(keeper: Runner, argv: readonly string[]): Promise<reado
     const addresses = found.filter((each) => each.has('local'))
     return {
       name: fields.text('ifname'),
+      index: fields.integer('ifindex'),
       alias: fields.has('ifalias') ? fields.text('ifalias') : '',
       mtu: fields.integer('mtu'),
       group: fields.has('group') ? fields.text('group') : '',

@@ -272,6 +272,25 @@ test('a new daemon adopts existing networks, and restores deleted parts', async 
   expect(await call(first, '10.9.0.3', 80)).toBe('10.9.0.2')
 })
 
+test('a container that is attached again keeps its network while its old namespace lingers', async () => {
+  const host = defined(hosts[0], 'there are hosts')
+  addNetwork('front')
+  const [old = '', server = ''] = await addTasks('front', [
+    [0, 2],
+    [1, 3],
+  ])
+  await serve(server, 80)
+  // This process keeps the old namespace and its links alive after the namespace is deleted.
+  await serve(old, 80)
+  await host.host.detachNetwork('t2')
+  told.members = told.members.filter(({ endpoint }) => endpoint.id !== 't2')
+  const [task = ''] = await addTasks('front', [[0, 2]])
+
+  await host.host.repairNetwork()
+
+  expect(await call(task, '10.9.0.3', 80)).toBe('10.9.0.2')
+})
+
 test('an ingress port leads to tasks on all nodes, from any node', async () => {
   addNetwork('ingress', { ingress: true })
   told.ports = [{ ...emptyPortConfig, publishedPort: 8_080, targetPort: 80 }]
