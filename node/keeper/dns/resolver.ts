@@ -84,7 +84,7 @@ export class Resolver {
       thread.postMessage('load')
     })
     if (error !== undefined)
-      throw new SwarmError('invalid-argument', `the name server could not be loaded: ${error}`)
+      throw new SwarmError('invalid-argument', `the name server could not load its records: ${error}`)
   }
 
   /**

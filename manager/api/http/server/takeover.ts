@@ -177,7 +177,7 @@ async function readBody(
   const isChunked = headers['transfer-encoding'] !== undefined
   const unsized = new SwarmError(
     'invalid-argument',
-    'a request to upgrade the connection must have a Content-Length',
+    'a request to upgrade the connection must not have a chunked body',
   )
   if (isChunked && headers.upgrade !== 'h2c') throw unsized
   const length = isChunked ? NO_CHUNKS.length : Number(headers['content-length'] ?? 0)
