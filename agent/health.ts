@@ -130,7 +130,7 @@ export function cancelProbe(watch: HealthMonitor): HealthMonitor {
   return probe === undefined ? watch : { ...watch, probe: { ...probe, isCancelled: true } }
 }
 
-/** Evaluates the result of the running check and schedules the next one. */
+/** Records the result of a finished health check and schedules the next one. */
 export function endProbe(watch: HealthMonitor, result: ProbeResult, now: Now): HealthMonitor {
   const { probe, check, health } = watch
   const idle: HealthMonitor = { ...watch, probe: undefined }

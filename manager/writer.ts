@@ -119,8 +119,8 @@ export class Writer {
   #waiting: Waiting[] = []
   #inFlight: InFlight[] = []
   /**
-   * The delayed replies to writes that changed nothing. A deposed leader's state could be stale, so
-   * the replies wait for a leadership check (ReadIndex). The key is the id of that check.
+   * The replies to writes that changed nothing, by the id of a leadership check (ReadIndex). Such a
+   * write commits no log entry, so only this check proves that the leader's state was current.
    */
   #confirming = new Map<number, Confirming>()
   /** The sequence number of the last committed proposal, or 0 if there is none. */

@@ -8,10 +8,8 @@ import type { InterfaceSettings } from './gen/standalone.ts'
 export const DEFAULT_NETWORK = 'bridge'
 
 /**
- * A container's interface on one network. Only standalone containers have `settings`.
- *
- * For the default network, which links the container to the host, only `settings` is used. The
- * address list is empty.
+ * A container's interface on one network. `settings` holds options such as a MAC address, which
+ * only standalone containers have. On the default network, the address list is empty.
  */
 export type ContainerInterface = NetworkAddress & { readonly settings?: InterfaceSettings }
 

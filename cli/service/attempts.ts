@@ -124,8 +124,8 @@ export function describeFailures({ failures }: Attempts, place: string): string 
 }
 
 /**
- * Returns the latest error among the tasks that cannot start, or else among the failed tasks.
- * Example: ` on h2: task: non-zero exit (1)`, where h2 is the node.
+ * Returns the latest task error and its node, to be appended to a message. Tasks that cannot start
+ * take precedence over tasks that have failed.
  */
 export function findLastError(tasks: readonly Json[], nodes: readonly Json[]): string | undefined {
   const told = tasks.filter((task) => errorOf(task) !== '')

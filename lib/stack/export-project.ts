@@ -11,7 +11,9 @@ import { STACK_LABEL, unlessEmpty } from './mapping.ts'
 
 const PROJECT_NAME = /^[a-z0-9][a-z0-9_-]*$/
 
-/** Returns the text of the Compose file. `objects` is in the API's deployment format. */
+/**
+ * Returns a Compose file for a stack. `objects` lists its services, networks, secrets and configs.
+ */
 export function exportProject(stack: string, objects: Json): string {
   return `${formatModel(toModel(stack, objects), 'yaml')}\n`
 }

@@ -41,8 +41,8 @@ export class AssignmentSet {
   readonly #networks: SessionNetworks
 
   /**
-   * Starts tracking what one node was sent. `book` is the table of all networks' addresses, shared
-   * by all nodes. The caller must update `book` before each call of `next()`.
+   * Starts tracking the assignments of one node. `book` holds the addresses in all networks, and
+   * the caller must keep it up to date.
    */
   constructor(nodeId: string, book: NetworkBook) {
     this.#nodeId = nodeId

@@ -52,7 +52,7 @@ const PHASE_TIMEOUT_MS = 10_000
  */
 const SILENT_PERIODS = 5
 /**
- * This manager refuses new agent sessions once no leader has been known for this long: the maximum
+ * After this long without a leader, a manager refuses new agent sessions. The value is the maximum
  * election timeout.
  */
 const LEADERLESS_MS = 1_000

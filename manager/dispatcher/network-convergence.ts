@@ -26,9 +26,8 @@ export class NetworkConvergence {
   /** The index of the last log entry that changed a network. */
   #changedIndex = 0
   /**
-   * The log index that this manager last reported to the leader, or 0 if the leader has no report
-   * yet. The report says that all nodes connected to this manager have applied the network changes
-   * up to that index.
+   * Each manager reports to the leader up to which log index its agents have applied the network
+   * changes. This is the index in the last report, or 0 if the leader has no report yet.
    */
   #reportedIndex = 0
 

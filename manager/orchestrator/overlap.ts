@@ -32,8 +32,8 @@ function isOnHostNetwork({ spec }: Task): boolean {
 }
 
 /**
- * Returns whether the new task `after` needs the resources of the old task `before`. This is the
- * case if `after` cannot be scheduled now, but would fit on the old task's node once `before` ends.
+ * Returns whether a new task needs the resources of the task that it replaces. This is the case if
+ * the new task fits on no node now, but would fit on the old task's node once the old task ends.
  */
 export function needsRoomOf(view: View, before: Task, after: Task): boolean {
   const node = view.nodes.get(before.nodeId)

@@ -86,8 +86,8 @@ type Failure = {
   readonly atMs: number
   /**
    * The weight of this failure, normally 1. The scheduler avoids a node if a service's failures
-   * there reach a total weight of 5 within five minutes. At the maximum restart backoff, tasks fail
-   * too rarely to reach that total. So such a failure has the weight 5.
+   * there add up to 5 within five minutes. A task at the maximum restart backoff fails too rarely
+   * for that, so each of its failures has the weight 5.
    */
   readonly weight: number
 }

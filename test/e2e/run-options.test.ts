@@ -99,7 +99,7 @@ test('a container has limits for a single disk, and passes annotations to runc',
     'read-iops': 30,
     'write-iops': 40,
   }).map(([name, rate]) => `--device-${name}=${disk}:${rate}`)
-  // The first file exists with cgroup v2, and the others with cgroup v1.
+  // cgroup v2 shows the limits in `io.max`, and cgroup v1 in the `blkio` folder.
   const look = 'cd /sys/fs/cgroup; cat io.max || cat blkio/*_bps_device blkio/*_iops_device'
 
   await mustTsswarm(

@@ -49,8 +49,8 @@ export function isFenced(task: Task): boolean {
 }
 
 /**
- * Returns the longest node outage, in milliseconds, after which the managers still keep the task
- * and discard its replacement. Returns 0 if they always keep the replacement.
+ * If a task's node goes down, the managers start a replacement. Returns how soon the node must come
+ * back for the original task to be kept, in milliseconds. 0 means that it is never kept.
  */
 export function keepMsOf({ spec, jobIteration }: Task): number {
   const { disconnect } = spec ?? {}
