@@ -74,7 +74,7 @@ export class TestStandaloneRuntime implements StandaloneRuntime {
 
   async resume(): Promise<void> {}
 
-  async removeVariables(): Promise<void> {}
+  async changeEnvironment(): Promise<void> {}
 
   async setNetworks(): Promise<void> {}
 

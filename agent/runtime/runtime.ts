@@ -158,11 +158,11 @@ export interface StandaloneRuntime {
   connect(task: Task, options: StandaloneOptions): Promise<void>
   /** Applies the new resource limits. This also works for a running container. */
   update(task: Task, options: StandaloneOptions): Promise<void>
-  /**
-   * Removes the container's environment variables that `isRemoved` selects. Running processes keep
-   * them.
-   */
-  removeVariables(id: string, isRemoved: (entry: string) => boolean): Promise<void>
+  /** Changes the container's environment variables. Running processes keep the old ones. */
+  changeEnvironment(
+    id: string,
+    change: (env: readonly string[]) => readonly string[],
+  ): Promise<void>
   /**
    * Registers `onExit`, which is called for each standalone container that exits. `Runtime.watch`
    * reports only task exits.

@@ -73,6 +73,8 @@ function toRow(
     Ports: listAt(container, 'Ports').map(formatPort).join(', '),
     Names: textsAt(container, 'Names')
       .map((name) => name.replace(/^\//, ''))
+      // A name with another slash belongs to a link. Docker shows it only with --no-trunc.
+      .filter((name) => isWhole || !name.includes('/'))
       .join(','),
     Size: total === 0 ? written : `${written} (virtual ${formatDiskSize(total)})`,
     ...labelFields(labelsAt(container, 'Labels')),

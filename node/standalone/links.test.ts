@@ -9,7 +9,7 @@ import {
   type StandaloneContainer,
   type StandaloneState,
 } from '../../proto/gen/standalone.ts'
-import { inStartOrder, withLinks, withLiveLinks } from './links.ts'
+import { inStartOrder, withLinks, withLiveLinks, withoutLinkVariables } from './links.ts'
 
 const ID = 'ab'.repeat(32)
 const spec = { ...emptyTaskSpec, container: { ...emptyContainerSpec, hosts: ['10.0.0.1\told'] } }
@@ -72,4 +72,13 @@ test.each(['pidContainer', 'ipcContainer'])('a container starts after its %s', (
   ]
 
   expect(inStartOrder(all).map(({ id }) => id)).toEqual(['b', 'a'])
+})
+
+test('removing a link removes its variables, and restores those that it had overridden', () => {
+  const container = { ...web, config: JSON.stringify({ Env: ['A=1', 'DB_PORT=5432'] }) }
+  const env = ['A=1', 'DB_PORT=tcp://172.28.0.3:5432', 'DB_NAME=/web/db']
+
+  const left = withoutLinkVariables(env, web.options?.links ?? [], container)
+
+  expect(left).toEqual(['A=1', 'DB_PORT=5432'])
 })

@@ -103,8 +103,24 @@ function listVariables(
   ]
 }
 
-/** Returns whether an entry (`NAME=VALUE`) of the container's environment comes from this link. */
-export function isLinkVariable(
+/**
+ * Returns the environment without the variables of these links. If a link had overridden one of the
+ * container's own variables, that variable is restored.
+ */
+export function withoutLinkVariables(
+  env: readonly string[],
+  links: readonly StandaloneLink[],
+  container: StandaloneContainer,
+): readonly string[] {
+  const own = textsAt(parseJson(container.config), 'Env')
+  return env.flatMap((entry) => {
+    if (!links.some((link) => isLinkVariable(entry, link, container))) return [entry]
+    const prefix = entry.slice(0, entry.indexOf('=') + 1)
+    return own.filter((each) => each.startsWith(prefix))
+  })
+}
+
+function isLinkVariable(
   entry: string,
   { alias }: StandaloneLink,
   container: StandaloneContainer,

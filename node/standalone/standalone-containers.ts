@@ -74,7 +74,7 @@ import {
   type WantedConnection,
   withSettings,
 } from './interfaces.ts'
-import { inStartOrder, isLinkVariable, withLinks, withLiveLinks } from './links.ts'
+import { inStartOrder, withLinks, withLiveLinks, withoutLinkVariables } from './links.ts'
 import { newContainer } from './new-container.ts'
 import type { RecordFiles } from './record-files.ts'
 import { newStartFailure } from './start-failure.ts'
@@ -521,8 +521,8 @@ export class NodeStandalone implements StandaloneContainers {
     const { container } = held
     const { id, options = emptyStandaloneOptions } = container
     const links = options.links.filter((link) => !removed.includes(link))
-    await this.#options.runtime.standalone.removeVariables(id, (entry) =>
-      removed.some((link) => isLinkVariable(entry, link, container)),
+    await this.#options.runtime.standalone.changeEnvironment(id, (env) =>
+      withoutLinkVariables(env, removed, container),
     )
     await this.#reconnect(held, { ...container, hostConfig, options: { ...options, links } })
   }

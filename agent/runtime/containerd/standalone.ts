@@ -171,9 +171,12 @@ export class ContainerdStandalone implements StandaloneRuntime {
     await client.tasks.update({ containerId: task.id, resources }, inNamespace())
   }
 
-  async removeVariables(id: string, isRemoved: (entry: string) => boolean): Promise<void> {
+  async changeEnvironment(
+    id: string,
+    change: (env: readonly string[]) => readonly string[],
+  ): Promise<void> {
     await this.#changeSpec(id, (spec) => {
-      const env = spec.process.env.filter((entry) => !isRemoved(entry))
+      const env = change(spec.process.env)
       return { ...spec, process: { ...spec.process, env } }
     })
   }

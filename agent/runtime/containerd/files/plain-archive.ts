@@ -1,15 +1,22 @@
 /**
- * Decompresses an archive that a client copies to a container, so that `unpack.ts` can read it. A
- * compressed archive is stored on disk first, because the programs in `../image/compression.ts`
- * read files. A plain archive is passed on as a stream.
+ * Decompresses an archive that a client copies to a container, so that `unpack.ts` can read it.
+ * Plain, gzip and zstd archives are streamed. xz and bzip2 archives are stored on disk first,
+ * because the programs in `../image/compression.ts` read files.
  */
 import { createReadStream, createWriteStream } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { Transform } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { messageOf, SwarmError } from '../../../../lib/errors.ts'
 import { systemCodeOf } from '../../../../lib/system-error.ts'
-import { type DecompressOptions, decompress, isCompressed } from '../image/compression.ts'
+import {
+  type DecompressOptions,
+  decompress,
+  findDecompressor,
+  isCompressed,
+  limitBytes,
+} from '../image/compression.ts'
 import { toRefusal } from './open-in-root.ts'
 import { joined } from './unpack.ts'
 
@@ -17,6 +24,8 @@ import { joined } from './unpack.ts'
 const TAR_MARK = 'ustar'
 const TAR_MARK_AT = 257
 const HEAD_BYTES = TAR_MARK_AT + TAR_MARK.length
+/** Limits the temporary files, so that a small archive cannot fill the node's disk. */
+const STORED_BYTES_MAX: number = 1024 ** 3
 const FOREVER: AbortSignal = new AbortController().signal
 
 /** Passes the uncompressed archive to `use`. Temporary files are kept in `folder`. */
@@ -37,18 +46,34 @@ export async function usingPlainArchive(
   // Check for tar first, because a tar archive's first file name can look like compression magic.
   const isPlain = head.toString('latin1', TAR_MARK_AT, HEAD_BYTES) === TAR_MARK
   if (isPlain || !isCompressed(head)) return use(archive)
+  const decompressor = findDecompressor(head.toString('hex'))
+  if (decompressor !== undefined) return use(decompressStream(archive, decompressor))
   const own = await mkdtemp(join(folder, 'upload-'))
   try {
     const [packed, plain] = [join(own, 'packed'), join(own, 'plain')]
     try {
-      await pipeline(archive, createWriteStream(packed))
-      await decompress(packed, plain, { host, signal: FOREVER })
+      await pipeline(limitBytes(archive, STORED_BYTES_MAX), createWriteStream(packed))
+      await decompress(packed, plain, { host, signal: FOREVER, bytesMax: STORED_BYTES_MAX })
     } catch (error) {
       throw toFailure(error)
     }
-    await use(createReadStream(plain))
+    const file = createReadStream(plain)
+    await use(file).finally(() => file.destroy())
   } finally {
     await rm(own, { recursive: true, force: true })
+  }
+}
+
+async function* decompressStream(
+  archive: AsyncIterable<Uint8Array>,
+  decompressor: Transform,
+): AsyncGenerator<Uint8Array> {
+  // A failed pipeline destroys the decompressor, so the error is thrown below.
+  pipeline(archive, decompressor).catch(() => undefined)
+  try {
+    yield* decompressor
+  } catch (error) {
+    throw toFailure(error)
   }
 }
 

@@ -215,6 +215,18 @@ test('an archive is decompressed, unless only its first name looks compressed', 
   expect(readdirSync(outside)).toEqual(['a'])
 })
 
+test('a gzip archive is unpacked as a stream, without temporary files', async () => {
+  const host = { run: () => Promise.reject(new Error('no program is needed')) }
+  const packed = gzipSync(await buffer(archive({ name: 'b', data: 'packed' })))
+
+  await usingPlainArchive(Readable.from([packed]), { host, folder: outside }, async (plain) => {
+    expect(readdirSync(outside)).toEqual(['a'])
+    await unpack(root, '/', plain)
+  })
+
+  expect(readFileSync(join(root, 'b'), 'utf8')).toBe('packed')
+})
+
 test('a truncated archive is refused', async () => {
   async function* half(): AsyncGenerator<Uint8Array> {
     for await (const piece of archive({ name: 'b', data: 'some' })) {

@@ -81,3 +81,13 @@ test('an aborted import ends the program', async () => {
   await expect(unpack(packed, { signal: AbortSignal.abort() })).rejects.toThrow('aborted')
   expect(readdirSync(folder).filter((name) => name.startsWith('plain.'))).toEqual([])
 })
+
+test('xz is stopped when its output exceeds the limit', async () => {
+  const path = join(folder, 'packed')
+  writeFileSync(path, execFileSync('xz', ['-c'], { input: ARCHIVE }))
+  const options = { host: { run }, signal: new AbortController().signal, bytesMax: 1_000 }
+
+  await expect(decompress(path, join(folder, 'plain'), options)).rejects.toMatchObject({
+    code: 'resource-exhausted',
+  })
+})

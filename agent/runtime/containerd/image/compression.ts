@@ -8,6 +8,7 @@ import { randomUUID } from 'node:crypto'
 import { constants, createReadStream, createWriteStream, openSync } from 'node:fs'
 import { type FileHandle, open, rm } from 'node:fs/promises'
 import { Socket } from 'node:net'
+import type { Transform } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip, createZstdDecompress } from 'node:zlib'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -16,6 +17,8 @@ import type { Host, RunResult } from '../host.ts'
 export type DecompressOptions = {
   readonly host: Pick<Host, 'run'>
   readonly signal: AbortSignal
+  /** The maximum output of `xz` or `bzip2`. By default, there is no limit. */
+  readonly bytesMax?: number
 }
 
 type Program = {
@@ -65,12 +68,34 @@ export async function decompress(
     await runProgram(program, { path, target, ...unpacking })
     return true
   }
-  const isGzip = head.startsWith(GZIP)
-  if (!isGzip && !head.startsWith(ZSTD)) return false
-  const decompressor = isGzip ? createGunzip() : createZstdDecompress()
+  const decompressor = findDecompressor(head)
+  if (decompressor === undefined) return false
   const { signal } = unpacking
   await pipeline(createReadStream(path), decompressor, createWriteStream(target), { signal })
   return true
+}
+
+/** Returns a stream that decompresses gzip or zstd. `head` is the archive's first bytes, in hex. */
+export function findDecompressor(head: string): Transform | undefined {
+  if (head.startsWith(GZIP)) return createGunzip()
+  return head.startsWith(ZSTD) ? createZstdDecompress() : undefined
+}
+
+/** Passes the data on. Throws SwarmError `resource-exhausted` after more than `bytesMax` bytes. */
+export async function* limitBytes(
+  pieces: AsyncIterable<Uint8Array>,
+  bytesMax: number,
+): AsyncGenerator<Uint8Array> {
+  let sizeBytes = 0
+  for await (const piece of pieces) {
+    sizeBytes += piece.length
+    if (sizeBytes > bytesMax)
+      throw new SwarmError(
+        'resource-exhausted',
+        `the archive is larger than ${bytesMax} bytes: send it uncompressed, or use gzip or zstd`,
+      )
+    yield piece
+  }
 }
 
 /** Returns whether an archive that begins with these bytes is compressed in a known format. */
@@ -86,6 +111,7 @@ async function runProgram(
     target,
     host,
     signal,
+    bytesMax = Infinity,
   }: DecompressOptions & { readonly path: string; readonly target: string },
 ): Promise<void> {
   const fifo = `${target}.${randomUUID().slice(0, 8)}`
@@ -100,13 +126,16 @@ async function runProgram(
     const ending = host
       .run(command, { timeoutMs: PROGRAM_TIMEOUT_MS })
       .finally(() => holder.close())
+    const limit = (pieces: AsyncIterable<Uint8Array>) => limitBytes(pieces, bytesMax)
     const [copied, ended] = await Promise.allSettled([
-      pipeline(output, createWriteStream(target), { signal }).catch(async (error: unknown) => {
-        // Storing the output failed. Close the decompression program's output pipe to make the
-        // program exit.
-        await holder.close()
-        throw error
-      }),
+      pipeline(output, limit, createWriteStream(target), { signal }).catch(
+        async (error: unknown) => {
+          // Storing the output failed. Close the decompression program's output pipe to make the
+          // program exit.
+          await holder.close()
+          throw error
+        },
+      ),
       ending,
     ])
     if (copied.status === 'rejected') throw copied.reason

@@ -126,6 +126,7 @@ describe('files', () => {
   test.each([
     ['&noOverwriteDirNonDir=true', 'docker', 400],
     ['', 'tsswarm', 400],
+    ['', '', 400],
     ['&noOverwriteDirNonDir=false', 'tsswarm', 200],
     ['', 'docker', 200],
   ])('replace a folder with "%s" from %s: %i', async (query, agent, code) => {

@@ -139,10 +139,12 @@ async function writeFiles(api: Api, ask: ApiRequest): Promise<Answer> {
 /**
  * Returns whether a copy can overwrite a folder with a file, or the reverse. The default is true,
  * as in Docker. For the `tsswarm` command it is false, so that a typo cannot delete a folder.
+ * Older versions of that command send no `User-Agent` header.
  */
 function mayReplaceKinds({ query, headers }: ApiRequest): boolean {
   const name = 'noOverwriteDirNonDir'
-  return query.has(name) ? !isSet(query, name) : headers['user-agent'] !== 'tsswarm'
+  const isOwnClient = (headers['user-agent'] || 'tsswarm') === 'tsswarm'
+  return query.has(name) ? !isSet(query, name) : !isOwnClient
 }
 
 /**

@@ -82,7 +82,12 @@ async function attachReader(api: Api, ask: ApiRequest): Promise<Answer> {
     open: (signal) => {
       const output = new PassThrough()
       signal.addEventListener('abort', () => output.destroy(), { once: true })
-      void run(output).then(() => output.end())
+      // The client might be gone before an error occurs. Nobody else handles the error then.
+      output.on('error', () => undefined)
+      run(output).then(
+        () => output.end(),
+        (error: Error) => output.destroy(error),
+      )
       return output
     },
   }

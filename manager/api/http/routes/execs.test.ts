@@ -8,6 +8,7 @@ import { connect, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { SwarmError } from '../../../../lib/errors.ts'
 import { silentLog } from '../../../../lib/log.ts'
 import { emptyLogLine } from '../../../../proto/gen/logs.ts'
 import { emptyMount } from '../../../../proto/gen/specs.ts'
@@ -538,4 +539,17 @@ describe('containers', () => {
       text: expect.stringContaining('No such container: there'),
     })
   })
+})
+
+test('a plain attach request ends if the past output cannot be read', async () => {
+  backend.logs = () => {
+    throw new SwarmError('unavailable', 'this node is not a swarm manager')
+  }
+  const socket = connect(path).resume()
+
+  socket.write(
+    'POST /containers/ended/attach?logs=1&stdout=1 HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n',
+  )
+
+  await expect.poll(() => socket.closed, { timeout: 5_000 }).toBe(true)
 })
