@@ -12,7 +12,7 @@
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTaskDirty } from '../model/dirty.ts'
 import { isHeldBack, versionFor } from '../model/start-order.ts'
-import { getState, newTask } from '../model/task.ts'
+import { newTask } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
@@ -33,6 +33,7 @@ import {
   getPlaceDeadlineMs,
   isPrepared,
   isUnplaced,
+  isUp,
   listBestFirst,
   listSlots,
   listWanted,
@@ -158,10 +159,8 @@ function migrateSlot(
   const [best, ...others] = listBestFirst(leaving)
   if (best === undefined) return []
   const changes = [...endTasks(others, 'shutdown', round.now)]
-  const isUp = staying.some((task) => getState(task) === 'running')
-  if (isUp) return [...changes, ...endTasks([best], 'shutdown', round.now)]
-  const runs = best.desiredState === 'running' && getState(best) === 'running'
-  if (runs && !isDrainOver(round.view, best, round.now)) {
+  if (staying.some(isUp)) return [...changes, ...endTasks([best], 'shutdown', round.now)]
+  if (isUp(best) && !isDrainOver(round.view, best, round.now)) {
     const [successor] = listBestFirst(staying)
     if (successor === undefined) return [...changes, prepareSuccessor(drain, slot, best)]
     if (!mustStopFirst(drain, best, successor)) return changes

@@ -151,6 +151,14 @@ export function isPrepared(task: Task): boolean {
 }
 
 /**
+ * Returns whether the task runs and gets traffic. After `--force-new-cluster`, a task can run while
+ * its desired state is still `ready`. Such a task gets no traffic yet.
+ */
+export function isUp(task: Task | undefined): boolean {
+  return task?.desiredState === 'running' && getState(task) === 'running'
+}
+
+/**
  * Returns whether the scheduler tried and failed to find a node for the task. The task's status
  * gives the reason.
  */

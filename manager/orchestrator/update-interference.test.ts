@@ -178,6 +178,32 @@ test('a scale-down keeps a task that still serves on a drained node over one on 
 })
 
 /** Simulates 100 seconds in which every task with the current spec fails as soon as it starts. */
+test.each([
+  ['an update', (world: Orchestration) => editContainer(world, { image: 'web:2' })],
+  ['a drain', (world: Orchestration) => drain(world, findInSlot(world, 1).nodeId)],
+])(
+  'after a recovery, %s does not stop the old task for a successor that gets no traffic',
+  (_, begin) => {
+    const { world } = new UpdateStory(
+      { update: { order: 'start-first' }, isPreparing: false },
+      false,
+    )
+    const old = findInSlot(world, 1)
+    begin(world)
+    const successor = defined(
+      world.wantedOf('web').find(({ id }) => id !== old.id),
+      'a new task',
+    )
+    expect(successor.desiredState).toBe('ready')
+
+    // The recovery has discarded the log entry that started the successor.
+    world.report(successor.id, 'running')
+
+    const running = world.wantedOf('web').filter(({ status }) => status?.state === 'running')
+    expect(running.map(({ desiredState }) => desiredState)).toEqual(['running'])
+  },
+)
+
 function failNewTasks(story: UpdateStory): void {
   for (let step = 0; step < 10; step++) {
     const started = story.tasks('new').filter(({ desiredState }) => desiredState === 'running')

@@ -41,6 +41,7 @@ import {
   getPlaceDeadlineMs,
   isPrepared,
   isUnplaced,
+  isUp,
   listBestFirst,
   listWanted,
   PLACE_WAIT_MS,
@@ -143,7 +144,7 @@ function describeTasks(
   { service, round: { view }, isDirty }: SlotContext,
   { keep, old }: Pick<SlotTasks, 'keep' | 'old'>,
 ): SlotTasks {
-  const isOldUp = (keep === undefined || getState(keep) !== 'running') && isAnyUp(view, old)
+  const isOldUp = !isUp(keep) && isAnyUp(view, old)
   const isMakingRoom =
     isOldUp &&
     keep !== undefined &&
@@ -170,7 +171,7 @@ function describeTasks(
  * task still runs, the result is false.
  */
 function isReplaced({ keep, old }: SlotTasks, { view, now }: Round): boolean {
-  if (keep === undefined || getState(keep) !== 'running') return false
+  if (keep === undefined || !isUp(keep)) return false
   return !isLost(view, keep, now) || !old.some((task) => isServing(view, task))
 }
 
@@ -262,10 +263,9 @@ function isAnyDisconnected(tasks: readonly Task[], view: View): boolean {
  */
 function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
   const { slot, made, old, keep } = tasks
-  const isUp = keep !== undefined && getState(keep) === 'running'
   const before = slot.tasks.filter(
     (task) =>
-      !made.includes(task) && (!isWanted(task.desiredState) || (isUp && old.includes(task))),
+      !made.includes(task) && (!isWanted(task.desiredState) || (isUp(keep) && old.includes(task))),
   )
   const isBeside = config.order === 'start-first' && made.length > 0
   const freeMs = isBeside ? (getFreeMs(round.view, before) ?? Number.POSITIVE_INFINITY) : 0

@@ -63,8 +63,8 @@ export const orchestrationMutants: readonly Mutant[] = [
   {
     name: 'drained-before-its-successor-runs',
     file: 'manager/orchestrator/drain.ts',
-    search: "const isUp = staying.some((task) => getState(task) === 'running')",
-    replacement: 'const isUp = staying.length > 0',
+    search: 'if (staying.some(isUp))',
+    replacement: 'if (staying.length > 0)',
     caughtBy: 'T8',
     why: 'a start-first service is interrupted by a drain',
   },
