@@ -84,7 +84,10 @@ export class Resolver {
       thread.postMessage('load')
     })
     if (error !== undefined)
-      throw new SwarmError('invalid-argument', `the name server could not load its records: ${error}`)
+      throw new SwarmError(
+        'invalid-argument',
+        `the name server could not load its records: ${error}`,
+      )
   }
 
   /**
