@@ -63,7 +63,10 @@ export class Manager {
   readonly #memberRequests: MemberRequests = new MemberRequests()
   readonly #digestWatch: DigestWatch
   readonly #reachability: Reachability
-  /** Whether a quorum can connect to this manager's control port. Raft is told of changes. */
+  /**
+   * Whether a quorum can connect to this manager's control port. Raft receives each change of this
+   * value.
+   */
   #isReachable = true
   #outputs: ManagerOutput[] = []
 

@@ -76,8 +76,6 @@ const STATUSES_BESIDE: Readonly<Record<string, readonly number[]>> = {
   'GET /tasks': [404],
   'POST /containers/{id}/attach': [409],
   'POST /containers/{id}/pause': [409],
-  'POST /networks/{id}/connect': [409],
-  'POST /containers/{id}/update': [409],
   'POST /containers/{id}/resize': [409],
   'POST /containers/{id}/start': [409],
   'POST /containers/{id}/wait': [409],

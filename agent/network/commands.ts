@@ -133,7 +133,7 @@ export function formatHostSides(changes: readonly LinkChange[]): RunCommand {
 /**
  * Step 2 of creating the veth pair between a task and the host. Configures the task's end, and
  * makes the host reject spoofed source addresses. Also adds a route that sends packets for
- * 127.0.0.11 to the host, where the DNS resolver runs.
+ * 127.0.0.11 to the host's DNS resolver.
  */
 export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
   const { link, namespace, place, address, gateway, lans } = change

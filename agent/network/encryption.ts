@@ -139,9 +139,9 @@ export function formatPathsRemoval(hash: string): readonly NetworkCommand[] {
 
 /**
  * Returns commands that configure a new WireGuard interface and move it to a dedicated namespace.
- * Its UDP socket stays in the host's namespace, where the interface was created. The last command
- * stores the key rotation counter in the interface's alias (ifalias). So a missing alias shows that
- * the setup did not finish.
+ * The interface's UDP socket stays in the host's namespace. The last command stores the key
+ * rotation counter in the interface's alias (ifalias). So a missing alias shows that the setup did
+ * not finish.
  */
 export function formatPathLink(
   hash: string,

@@ -4,10 +4,9 @@
  * a task. The sandbox then forwards the connection to a task. The host itself has no route to the
  * ingress subnet, because such a route could hide a LAN with overlapping addresses.
  *
- * The sandbox applies source NAT, so that replies return through it. A client's address may lie
- * inside the ingress subnet, where normal routing would misdirect the reply. So replies are routed
- * by packet mark. If tasks must see the client's address, the host bypasses the sandbox and
- * forwards the port only to local tasks.
+ * The sandbox applies source NAT, so that replies return through it. Replies are routed by packet
+ * mark, because a client's address can lie inside the ingress subnet. If tasks must see the
+ * client's address, the host bypasses the sandbox and forwards the port only to local tasks.
  */
 import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'

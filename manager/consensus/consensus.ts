@@ -204,7 +204,7 @@ export class Consensus {
    * Returns whether this manager is fit to lead. It is unfit in these cases:
    * - Its main thread is stalled.
    * - Its disk is full.
-   * - The other managers cannot reach its control port, where they forward writes and heartbeats.
+   * - The other managers cannot forward writes and heartbeats to its control port.
    *
    * The last case is ignored after a long time without a leader. By then, probably no manager has a
    * reachable control port. Raft has its own port, so it can still elect a leader.

@@ -2,7 +2,8 @@
  * The `Dependencies` class tracks the secrets and configs that an agent has received for its tasks
  * (docs/secrets.md). A secret or config is sent with the first task that needs it. The agent writes
  * the data into the container's files at the start, and a container never starts twice. Once all
- * tasks that use the data have started, the agent is told to forget the data. The files remain.
+ * tasks that use the data have started, the manager withdraws the data from the agent. The files
+ * remain.
  */
 import type { Dependency } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'

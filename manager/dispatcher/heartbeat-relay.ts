@@ -48,8 +48,8 @@ export class HeartbeatRelay {
   #waiting = new Map<Session, number>()
   /**
    * The agents that have not heard back about their newest heartbeat, with that heartbeat's
-   * sequence number. An agent is removed when the leader answers, or when the agent is told that
-   * the leader is slow.
+   * sequence number. An agent is removed when the leader answers, or when this manager reports to
+   * the agent that the leader is slow.
    */
   #unreported = new Map<Session, number>()
   /**

@@ -38,7 +38,7 @@ export function withSettings(
     const isChanged = settings.macAddress !== interfaces.get(networkId)?.macAddress
     if (isChanged && isAlive(statusOf(container)))
       throw new SwarmError(
-        'already-exists',
+        'invalid-argument',
         'a running container cannot get another MAC address on the default network: stop it first',
       )
   }

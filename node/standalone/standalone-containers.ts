@@ -367,7 +367,8 @@ export class NodeStandalone implements StandaloneContainers {
       // runc cannot change the per-device I/O limits of a running container. It applies them only
       // at startup.
       if (isAlive(held.status) && !isEqual(before, options.resources?.blockLimits))
-        throw conflict(
+        throw new SwarmError(
+          'invalid-argument',
           'the block device limits of a running container cannot change: stop it first',
         )
       const task = { ...emptyTask, ...held.container.task, spec: { ...spec, resources } }

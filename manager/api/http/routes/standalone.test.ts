@@ -272,7 +272,7 @@ describe('a standalone container', () => {
 
     expect(await update({ BlkioDeviceReadBps: rate(5) })).toBe(200)
     await client.ask('POST /containers/web/start')
-    expect(await update({ BlkioDeviceReadBps: rate(6) })).toBe(409)
+    expect(await update({ BlkioDeviceReadBps: rate(6) })).toBe(400)
     expect(await update({ BlkioDeviceReadBps: rate(5), CpuShares: 2 })).toBe(200)
 
     const limit = (value: number) => [{ path: '/dev/sda', value }]
@@ -411,7 +411,7 @@ describe('an interface of a container', () => {
     await client.ask('POST /containers/web/start')
     await change('bridge/disconnect')
 
-    expect(await change('bridge/connect', { MacAddress: '02:00:00:00:00:0b' })).toBe(409)
+    expect(await change('bridge/connect', { MacAddress: '02:00:00:00:00:0b' })).toBe(400)
     expect(await change('bridge/connect')).toBe(200)
     expect(await show('web')).toMatchObject({ MacAddress: MAC })
   })

@@ -3,9 +3,9 @@
  * (`node-forward.ts`). The manager adds a header with the caller's rights, and the target node
  * enforces them.
  *
- * The target node passes forwarded requests to its own Unix socket, where every client is an
- * administrator by default. Without the header, every caller would get those rights. Forwarding the
- * token would not help, because workers cannot look up tokens.
+ * The target node passes forwarded requests to its own Unix socket. By default, every client of
+ * that socket is an administrator. Without the header, every caller would get those rights.
+ * Forwarding the token would not help, because workers cannot look up tokens.
  */
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
