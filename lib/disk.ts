@@ -79,7 +79,7 @@ const REASON_BY_KIND: Readonly<Record<DiskErrorKind, string>> = {
   enospc: 'no space left on the disk',
   eio: 'the disk failed',
   'not-found': 'no such file or directory',
-  exists: 'it exists already',
+  exists: 'it already exists',
   denied: 'permission denied',
 }
 

@@ -124,7 +124,7 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
     case 'memberJoin':
       throw new SwarmError('internal', 'membership is changed through Raft, not through the store')
     case undefined:
-      throw new SwarmError('invalid-argument', 'the request has no body that this version knows')
+      throw new SwarmError('invalid-argument', 'this version does not know the type of the request')
     default:
       return body satisfies never
   }

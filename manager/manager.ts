@@ -446,11 +446,11 @@ export class Manager {
     if (isReached === this.#isReachable) return
     this.#isReachable = isReached
     this.#toConsensus({ kind: 'reached', isReached })
-    if (isReached) this.#config.log.info({}, 'the other managers reach this one again')
+    if (isReached) this.#config.log.info({}, 'the other managers can reach this manager again')
     else
       this.#config.log.warn(
         {},
-        'the other managers do not reach this one, so it does not lead: compare the clocks and open its control port',
+        'the other managers cannot reach this manager, so it will not become the leader: compare the clocks and open its control port',
       )
   }
 

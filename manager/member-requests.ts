@@ -139,7 +139,7 @@ export class MemberRequests {
 }
 
 function newJoinUnderWay(nodeId: string): SwarmError {
-  const message = `node ${nodeId} is being made a manager already: try again in a few seconds`
+  const message = `node ${nodeId} is already being promoted: try again in a few seconds`
   return new SwarmError('unavailable', message, { retriable: true })
 }
 

@@ -17,7 +17,7 @@ export function newNoLeader(): SwarmError {
   return new SwarmError(
     'unavailable',
     'The swarm does not have a leader. It is possible that too few managers are online. Make sure more than half of the managers are online. ' +
-      'Until then reads with consistency=stale are answered; if managers are gone for good, "tsswarm init --force-new-cluster" goes on with one of those left.',
+      'Reads with consistency=stale still work. If the managers are lost permanently, run "tsswarm init --force-new-cluster" on a remaining manager.',
     { retriable: true },
   )
 }
@@ -38,7 +38,7 @@ export function newLeaderChanged(): SwarmError {
  * demoted to a worker. The request is safe to retry.
  */
 export function newStopping(): SwarmError {
-  return new SwarmError('unavailable', 'this node stops being a manager', { retriable: true })
+  return new SwarmError('unavailable', 'this node is being demoted', { retriable: true })
 }
 
 /**
@@ -61,7 +61,7 @@ export function newTooMany(what: 'requests' | 'reads'): SwarmError {
 export function newDiskFull(): SwarmError {
   return new SwarmError(
     'resource-exhausted',
-    'the disk under the log of the leading manager is full: free some space and try again',
+    'the disk that holds the leader’s Raft log is full: free some space and try again',
     { retriable: true },
   )
 }

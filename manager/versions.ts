@@ -35,7 +35,7 @@ export function refuseOldVersion(view: View, nodeId: string): void {
   if (version < cluster.clusterVersion)
     throw new SwarmError(
       'failed-precondition',
-      `node ${nodeId} speaks version ${version} and the cluster ${cluster.clusterVersion}: upgrade it first`,
+      `node ${nodeId} supports version ${version}, but the cluster needs version ${cluster.clusterVersion}: upgrade it first`,
     )
 }
 
@@ -48,8 +48,8 @@ export function findDowngrade(view: View, version: number = CLUSTER_VERSION): st
   const [cluster] = view.clusters.list()
   if (cluster === undefined || cluster.clusterVersion <= version) return undefined
   return (
-    `this program speaks version ${version} and the cluster version ${cluster.clusterVersion}: ` +
-    'upgrade it, a manager cannot go back once all of them were of a newer version'
+    `this program supports version ${version}, but the cluster needs version ${cluster.clusterVersion}: ` +
+    'upgrade it, because a manager cannot be downgraded after all managers were upgraded'
   )
 }
 

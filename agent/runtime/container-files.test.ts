@@ -81,6 +81,6 @@ test('a template may be saved as UTF-16, and keeps its line ends', () => {
 
 test('the error names a secret that was removed from the swarm', () => {
   expect(() => listFiles(task(), spec, host, new Map([['s1', holding('a')]]))).toThrow(
-    'config "motd" is not in the swarm any more',
+    'config "motd" no longer exists in the swarm',
   )
 })

@@ -56,7 +56,7 @@ export function listFiles(
     const { id, name, uid, gid, mode } = reference
     const content = contents.get(id)
     if (content === undefined)
-      throw new SwarmError('failed-precondition', `${kind} "${name}" is not in the swarm any more`)
+      throw new SwarmError('failed-precondition', `${kind} "${name}" no longer exists in the swarm`)
     const { data, isTemplate } = content
     if (!isTemplate) return { target, uid, gid, mode, data }
     const text = withErrorContext(`${kind} "${name}"`, () =>

@@ -149,7 +149,7 @@ function showStatus(isJson: boolean): void {
     process.stdout.write(`${JSON.stringify({ hosts })}\n`)
     return
   }
-  if (hosts.length === 0) say('no cluster: make one with ./quickstart')
+  if (hosts.length === 0) say('no cluster: create one with ./quickstart')
   for (const host of hosts)
     say(
       `${host.name.padEnd(5)} ${host.state.padEnd(8)} ${host.address.padEnd(15)} pid ${String(host.pid).padEnd(7)} ${host.socket}`,

@@ -275,7 +275,7 @@ test.each<[string, Part<Task>, string]>([
   [
     'no ingress network',
     { endpoint: { ports: [ingressPort()] } },
-    'the swarm has no ingress network: make one with "network create --ingress"',
+    'the swarm has no ingress network: create one with "network create --ingress"',
   ],
 ])('a task that waits for an address has the reason: %s', (_what, part, error) => {
   const ipam = [{ ...emptyIpamConfig, subnet: '10.9.0.0/30', gateway: '10.9.0.1' }]

@@ -280,9 +280,9 @@ function takeAddresses(
   )
   if (isIngressPublished(task.endpoint)) {
     if (ingress === undefined)
-      return 'the swarm has no ingress network: make one with "network create --ingress"'
+      return 'the swarm has no ingress network: create one with "network create --ingress"'
     if (ports.isRefused(task.serviceId))
-      return 'all ports from 30000 to 32767 are published already'
+      return 'all ports from 30000 to 32767 are already published'
     attachments.push([ingress.id, []])
   }
   const holder = { table: 'tasks', id: task.id } as const

@@ -103,7 +103,7 @@ export const handleNetworkRotateKeys: Handle<NetworkRotateKeys> = (view, _, { no
   const rotated = rotateKeys(view.networks.list(), now)
   const [first] = [...view.networks.list()].filter(({ keyGeneration }) => keyGeneration > 0)
   if (first === undefined)
-    throw refusal('there is no encrypted network: make one with --opt encrypted', 'not-found')
+    throw refusal('there is no encrypted network: create one with --opt encrypted', 'not-found')
   const waitMs = first.keySinceMs + ROTATION_MS - now
   if (first.keyGeneration > 1 && waitMs > 0)
     throw refusal(

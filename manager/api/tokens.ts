@@ -40,7 +40,8 @@ export const handleTokenCreate: Handle<TokenCreate> = (view, request, { random }
   checkToken(view, token)
   if ([...view.tokens.by('name', nameKey(token.name))].length > 0)
     throw new SwarmError('already-exists', `token ${token.name} already exists: remove it first`)
-  if (view.tokens.size >= TOKENS_MAX) throw refusal(`there are ${TOKENS_MAX} tokens already`)
+  if (view.tokens.size >= TOKENS_MAX)
+    throw refusal(`there are ${TOKENS_MAX} tokens, which is the limit`)
   return { changes: [{ kind: 'create', table: 'tokens', object: token }], reply: { id: token.id } }
 }
 
@@ -75,7 +76,7 @@ export const handleRolePut: Handle<RolePut> = (view, request, { random }) => {
   if (!isUpdate && known !== undefined)
     throw new SwarmError('already-exists', `role ${name} already exists: update it instead`)
   if (!isUpdate && view.roles.size >= ROLES_MAX)
-    throw refusal(`there are ${ROLES_MAX} roles already`)
+    throw refusal(`there are ${ROLES_MAX} roles, which is the limit`)
   const wanted = request.permissions.flatMap(expandPermission)
   if (wanted.length === 0) throw refusal('a role needs a permission, such as service:read')
   const permissions = PERMISSIONS.filter((permission) => wanted.includes(permission))

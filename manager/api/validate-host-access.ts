@@ -22,7 +22,7 @@ export function checkHostAccess(container: ContainerSpec): void {
   if (privileged && container.capabilityDrop.length > 0)
     throw refusal('Privileged', 'such a container has all capabilities, leave out CapabilityDrop')
   if (pidHost && container.init)
-    throw refusal('Init', 'with PidMode "host" the node has an init already')
+    throw refusal('Init', 'with PidMode "host" the container uses the node’s init process')
   if (ipcHost && shmSizeBytes > 0)
     throw refusal(
       'ShmSize',

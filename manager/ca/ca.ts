@@ -171,9 +171,13 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
   const isJoin = request.token !== ''
   const allowed = isJoin ? planJoin(view, request.token) : planRenewal(view, nodeId)
   if (allowed !== role)
-    throw new SwarmError('aborted', 'the role changed while the certificate was made, try again', {
-      retriable: true,
-    })
+    throw new SwarmError(
+      'aborted',
+      'the role changed while the certificate was being signed, try again',
+      {
+        retriable: true,
+      },
+    )
   if (!isJoin && context.caller.nodeId !== nodeId)
     throw new SwarmError('permission-denied', 'a node may renew only its own certificate')
   if (expiresMs <= context.wallMs)
@@ -184,16 +188,20 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
       { retriable: true, facts: { node: nodeId, expiresMs } },
     )
   if (request.rootDigest !== '' && !maySign(getRootCa(view), request.rootDigest, isJoin))
-    throw new SwarmError('aborted', 'the root changed while the certificate was made, try again', {
-      retriable: true,
-    })
+    throw new SwarmError(
+      'aborted',
+      'the root changed while the certificate was being signed, try again',
+      {
+        retriable: true,
+      },
+    )
   const node = view.nodes.get(nodeId)
   if (isJoin) {
-    if (node !== undefined) throw new SwarmError('already-exists', `node ${nodeId} exists already`)
+    if (node !== undefined) throw new SwarmError('already-exists', `node ${nodeId} already exists`)
     // Do not recreate a node that was removed from the cluster. This could happen if its original
     // join request is replayed.
     if (getCluster(view).revoked.has(nodeId))
-      throw new SwarmError('already-exists', `node ${nodeId} was removed from the cluster already`)
+      throw new SwarmError('already-exists', `node ${nodeId} was already removed from the cluster`)
     const created = newNode(nodeId, role, {
       availability: request.availability,
       certificatePem,

@@ -27,8 +27,8 @@ export function refuseRestoredCopy(
   throw new SwarmError(
     'data-loss',
     `this manager has acknowledged entry ${commit}, and its log ends at entry ${lastIndex}: raft/ was reverted ` +
-      'to an older copy and cannot be trusted: start the daemon once with --rebuild, which gets it ' +
-      'again from the other managers',
+      'to an older copy and cannot be trusted: start the daemon once with --rebuild, which downloads ' +
+      'the log from the other managers',
     { facts: { kind: 'old-copy', commit, lastIndex } },
   )
 }

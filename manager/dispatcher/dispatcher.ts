@@ -310,7 +310,7 @@ export class Dispatcher {
     if (this.#sessions.size < SESSIONS_MAX) return undefined
     return new SwarmError(
       'resource-exhausted',
-      `this manager holds ${SESSIONS_MAX} sessions already: try another one`,
+      `this manager has reached its limit of ${SESSIONS_MAX} sessions: try another manager`,
       { retriable: true },
     )
   }
@@ -323,7 +323,11 @@ export class Dispatcher {
     // Ignore unknown message types, which a newer agent may send.
     if (body === undefined) return
     if ((body.kind === 'hello') !== (session.phase === 'opened')) {
-      this.#close(session, 'invalid-argument', 'a session begins with one hello, and only one')
+      this.#close(
+        session,
+        'invalid-argument',
+        'a session must start with exactly one hello message',
+      )
       return
     }
     switch (body.kind) {

@@ -202,9 +202,9 @@ test('a node can write only for itself, and only while it is in the swarm', () =
   const leave = { nodeId: 'n2', announceReturn: false, returnMs: 0 }
 
   expect(() => handleNodeRegister(view, { ...REGISTER, nodeId: 'n2' }, CONTEXT)).toThrow(
-    'node n1 may not speak for n2',
+    'node n1 may not act for n2',
   )
-  expect(() => handleNodeLeave(view, leave, CONTEXT)).toThrow('may not speak')
+  expect(() => handleNodeLeave(view, leave, CONTEXT)).toThrow('may not act')
   expect(() => handleNodeRegister(storeWith().view(), REGISTER, CONTEXT)).toThrow(
     'node n1 is not part of the swarm',
   )

@@ -206,7 +206,7 @@ function shortenReason(port: ClosedPort): ClosedPort {
  */
 function getCallersNode(view: View, nodeId: string, { caller }: HandlerContext): Node {
   if (caller.nodeId !== nodeId)
-    throw new SwarmError('permission-denied', `node ${caller.nodeId} may not speak for ${nodeId}`)
+    throw new SwarmError('permission-denied', `node ${caller.nodeId} may not act for ${nodeId}`)
   const node = view.nodes.get(nodeId)
   if (node === undefined)
     throw new SwarmError('not-found', `node ${nodeId} is not part of the swarm`)

@@ -295,7 +295,7 @@ test('the accepted instance must register again once, because the stored data is
   }
 
   const refusals = answers.filter((answer) => answer !== undefined)
-  expect(refusals).toEqual(['another host, clone, registered as this node: register anew'])
+  expect(refusals).toEqual(['another host, clone, registered as this node: register again'])
 })
 
 test('a refused instance is accepted when the other one has died, and the status is cleared', () => {

@@ -211,7 +211,7 @@ export class NodeStatus {
       // A second host with the same node ID has overwritten the node's stored address and
       // description. Refuse this one heartbeat from the original host. A refusal makes an agent
       // register again, which restores the data.
-      return `another host, ${refused}, registered as this node: register anew`
+      return `another host, ${refused}, registered as this node: register again`
     }
     return reason
   }

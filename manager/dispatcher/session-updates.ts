@@ -155,7 +155,11 @@ export class SessionUpdates {
     if (nowMs - session.assignedMs < INTERVAL_MS && assignments.touched < CHANGES_MAX) return
     if (assignments.isBehind(this.#view)) {
       this.#due.delete(session)
-      this.#close(session, 'unavailable', 'the store of this manager went back: try another one')
+      this.#close(
+        session,
+        'unavailable',
+        'the store of this manager was reset: try another manager',
+      )
       return
     }
     if (!this.#tryReserve(session)) return

@@ -168,12 +168,12 @@ export class SessionWrites {
     if (leave !== undefined) return { kind: 'leave', session: leave.session, leave }
     const registering = this.#registrations.take(nowMs)
     if (registering !== undefined) {
-      const description = defined(registering.description, 'a session that registers is described')
+      const description = defined(registering.description, 'a registration has a node description')
       return { kind: 'register', session: registering, description }
     }
     const reporting = this.#reports.take(nowMs)
     if (reporting === undefined) return undefined
-    const batch = defined(reporting.reporting, 'a session that reports has a batch')
+    const batch = defined(reporting.reporting, 'a status report has a batch')
     return { kind: 'report', session: reporting, batch }
   }
 

@@ -56,6 +56,6 @@ export function planRotation(cluster: Cluster, { spec, nextRoot }: ClusterUpdate
   if (spec?.forceRotate === cluster.spec?.forceRotate) return root
   throw new SwarmError(
     'failed-precondition',
-    'the manager that was asked cannot rotate the root: ask one of the newest version',
+    'this manager cannot rotate the root: send the request to an upgraded manager',
   )
 }

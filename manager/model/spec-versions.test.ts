@@ -55,7 +55,7 @@ test.each<[string | undefined, Parameters<typeof specOf>[0]]>([
   [undefined, {}],
   [undefined, { disruptionBudget: { maxUnavailable: 1 } }],
   ['Networks', { networksBesideTask: true }],
-  ['a duration with a part of a millisecond', { exactDurations: new Map([['a', 1]]) }],
+  ['a duration with a fraction of a millisecond', { exactDurations: new Map([['a', 1]]) }],
   [
     'ContainerSpec.Privileges.SELinuxContext',
     { task: { container: { selinux: { type: 'container_t' } } } },
@@ -80,7 +80,7 @@ test('the refusal names the field, both versions, and the managers to upgrade', 
 
   expect(refusal?.code).toBe('failed-precondition')
   expect(refusal?.message).toBe(
-    'Networks needs cluster version 3, and this cluster speaks 2 until all managers are upgraded: ' +
+    'Networks needs cluster version 3, and this cluster stays at version 2 until all managers are upgraded: ' +
       'upgrade the managers old first, or leave it out',
   )
 })

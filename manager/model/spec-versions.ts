@@ -28,7 +28,7 @@ function since(version: number, name: string): SpecFeature {
  * applies to every item of the list. A key of the form `path=value` marks a new enum value.
  */
 export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
-  'ServiceSpec.exactDurations': since(3, 'a duration with a part of a millisecond'),
+  'ServiceSpec.exactDurations': since(3, 'a duration with a fraction of a millisecond'),
   'ServiceSpec.dependencies': since(3, 'Dependencies'),
   'ServiceSpec.networksBesideTask': since(3, 'Networks'),
   'ServiceSpec.task.container.selinux': since(3, 'ContainerSpec.Privileges.SELinuxContext'),
@@ -71,7 +71,7 @@ export function refuseNewFeature(view: View, { name, since }: SpecFeature): Swar
   const who = behind.length > 0 ? `managers ${behind.join(', ')}` : 'last manager'
   return new SwarmError(
     'failed-precondition',
-    `${name} needs cluster version ${since}, and this cluster speaks ` +
+    `${name} needs cluster version ${since}, and this cluster stays at version ` +
       `${cluster.clusterVersion} until all managers are upgraded: upgrade the ${who} first, or leave it out`,
     { facts: { field: name, since } },
   )

@@ -93,7 +93,7 @@ class Budgets {
    * tasks (the disruption budget). If so, the task is counted towards that limit.
    */
   take(service: Service, task: Task): boolean {
-    const round = defined(this.#round, 'a round was begun')
+    const round = defined(this.#round, 'a round is in progress')
     const others = [...round.view.tasks.by('service', service.id)].filter(
       (other) => !this.#taken.has(other.id),
     )

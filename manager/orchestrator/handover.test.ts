@@ -110,7 +110,7 @@ test.each([1, 2])(
     expect(statusOf(world)).toContain('in progress')
     world.advance(60_000)
     expect(statusOf(world)).toBe(
-      `update paused because task ${old.id} does not stop on node ${old.nodeId}, and its successor needs its room`,
+      `update paused because task ${old.id} does not stop on node ${old.nodeId}, and its replacement needs its resources`,
     )
 
     report(world, old, 'shutdown')

@@ -30,7 +30,7 @@ import type { SlotWork } from './update-slot.ts'
  * new task too early.
  */
 const HANDOVER_SINCE = 3
-const MESSAGE = 'assigned to the node of the old task, which has to end first'
+const MESSAGE = 'assigned to the node of the old task, which has to stop first'
 
 /**
  * Returns whether the new task fits on no node until the old task releases its ports or resources.

@@ -388,7 +388,7 @@ describe.each([
 
     expect(story.status()).toMatchObject({
       state: 'paused',
-      message: expect.stringContaining('publishes port 9000/tcp, which service "other" has by now'),
+      message: expect.stringContaining('publishes port 9000/tcp, which service "other" now uses'),
     })
   })
 
@@ -406,7 +406,9 @@ describe.each([
 
     expect(story.status()).toMatchObject({
       state: 'paused',
-      message: expect.stringContaining('the previous spec refers to secret "key", which is gone'),
+      message: expect.stringContaining(
+        'the previous spec refers to secret "key", which no longer exists',
+      ),
     })
   })
 

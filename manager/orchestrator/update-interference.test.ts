@@ -120,7 +120,7 @@ test.each([
 
     failNewTasks(story)
 
-    expect(story.status()?.message).toContain('update completed, but 1 old task goes on')
+    expect(story.status()?.message).toContain('update completed, but 1 old task keeps running')
     expect(story.status()?.failedTaskIds).toHaveLength(tries)
     expect(story.get(old).desiredState).toBe('running')
   },

@@ -89,7 +89,7 @@ export function findStuckStop({ view }: Round, { status, works }: Update): Stall
     .map((task) => ({
       atMs:
         Math.max(task.desiredClusterMs + getStopWaitMs(task), status.startedClusterMs) + STALL_MS,
-      reason: `task ${task.id} does not stop on node ${task.nodeId}, and its successor needs its room`,
+      reason: `task ${task.id} does not stop on node ${task.nodeId}, and its replacement needs its resources`,
     }))
     .sort((left, right) => left.atMs - right.atMs)
   return first

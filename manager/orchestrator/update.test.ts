@@ -54,7 +54,7 @@ describe.each([
   test.each<[UpdateConfig['failureAction'], string, string]>([
     ['pause', 'paused', 'update paused due to'],
     ['rollback', 'rollback-completed', 'rollback completed'],
-    ['continue', 'completed', 'update completed, but 3 old tasks go on: no such image'],
+    ['continue', 'completed', 'update completed, but 3 old tasks keep running: no such image'],
   ])('what cannot be prepared ends no task that runs: %s', (failureAction, state, message) => {
     const story = begin({ replicas: 3, update: { failureAction }, isPreparing: false })
     const before = story.tasks('old')

@@ -343,8 +343,8 @@ function describeUnreplaced(works: readonly SlotWork[]): string {
   const last = left.at(-1)
   if (last === undefined) return ''
   const reason = last.keep?.status?.error || last.made.at(-1)?.status?.error || 'the new one failed'
-  const tasks = left.length === 1 ? '1 old task goes' : `${left.length} old tasks go`
-  return `, but ${tasks} on: ${reason}`
+  const tasks = left.length === 1 ? '1 old task keeps' : `${left.length} old tasks keep`
+  return `, but ${tasks} running: ${reason}`
 }
 
 function abortForTask(round: Round, update: Update, { status, taskId }: EarlyEnd): KeyOutcome {
@@ -407,12 +407,12 @@ function findRollbackBlocker(
   const missing = (['secret', 'config'] as const).flatMap((kind) =>
     listMissingReferences(view, kind, previousSpec).map((name) => `${kind} "${name}"`),
   )
-  if (missing.length > 0) return `refers to ${missing.join(', ')}, which is gone`
+  if (missing.length > 0) return `refers to ${missing.join(', ')}, which no longer exists`
   const taken = findTakenPort(view, previousSpec.endpoint, id)
   if (taken === undefined) return undefined
   const { protocol, publishedPort } = taken.port
   const name = taken.service.spec?.annotations?.name ?? ''
-  return `publishes port ${publishedPort}/${protocol}, which service "${name}" has by now`
+  return `publishes port ${publishedPort}/${protocol}, which service "${name}" now uses`
 }
 
 function statusChanges(service: Service, status: UpdateStatus): readonly Change[] {

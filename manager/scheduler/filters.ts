@@ -159,7 +159,7 @@ function reasonText(reason: Reason, count: number): string {
     case 'encryption':
       return `encrypted networks need WireGuard, which is missing on ${nodes}: install wireguard-tools`
     case 'mtu':
-      return `links too small for the MTU of the network on ${nodes}: make it with --opt com.docker.network.driver.mtu=…`
+      return `the network MTU is too large for the interfaces on ${nodes}: create the network with --opt com.docker.network.driver.mtu=…`
     case 'platform':
       return `unsupported platform on ${nodes}`
     case 'host-port':

@@ -154,7 +154,7 @@ describe('scheduler says why a task fits nowhere', () => {
       'a network whose packets are too long for the link of the node',
       [ready('n1')],
       { networks: [{ networkId: 'wide', addresses: ['10.0.1.2/24'] }] },
-      'no suitable node (links too small for the MTU of the network on 1 node: make it with --opt com.docker.network.driver.mtu=…)',
+      'no suitable node (the network MTU is too large for the interfaces on 1 node: create the network with --opt com.docker.network.driver.mtu=…)',
     ],
     [
       'several reasons, the most frequent first',

@@ -131,7 +131,7 @@ export class Digest {
   bytes(find: FindBody): Uint8Array {
     const now = this.request(find)
     this.settle(Number.POSITIVE_INFINITY)
-    return defined(now.digest, 'nothing is left to be counted')
+    return defined(now.digest, 'all changes have been counted')
   }
 
   /**

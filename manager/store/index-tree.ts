@@ -104,7 +104,11 @@ export function treeOf(index: LazyIndex): IndexTree {
   if (index.tree !== undefined) return index.tree
   const late: LazyIndex[] = []
   let known = index
-  for (; known.tree === undefined; known = defined(known.before, 'the first one has a tree'))
+  for (
+    ;
+    known.tree === undefined;
+    known = defined(known.before, 'the first index entry has a tree')
+  )
     late.push(known)
   const byKey = new Map<string, Link[]>()
   for (const { links } of late.toReversed()) {

@@ -242,7 +242,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   *#walk(rows: Node<Tables[K]>, ids: Ids): Generator<Tables[K], undefined> {
     for (const id of typeof ids === 'string' ? [ids] : walkTexts(ids)) {
       const object = rows === this.#rows ? this.get(id) : findValue(rows, orderedKey(id))
-      yield defined(object, 'an index names only objects that are there')
+      yield defined(object, 'an index lists only existing objects')
     }
   }
 

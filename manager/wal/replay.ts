@@ -117,7 +117,7 @@ class ReplayState {
     const { hardState, snapshot } = head.metadata
     if (isOldest) this.#snapshot = snapshot
     if (snapshot?.index !== this.#snapshot?.index) {
-      const reason = `it goes on from snapshot ${snapshot?.index}, not ${this.#snapshot?.index}`
+      const reason = `it continues from snapshot ${snapshot?.index}, not ${this.#snapshot?.index}`
       throw newDamageError(head.path, 0, reason)
     }
     this.#hardState = hardState ?? this.#hardState

@@ -58,7 +58,7 @@ export function newDamageError(file: string, offset: number, reason: string): Sw
   return new SwarmError(
     'data-loss',
     `"${file}" is damaged at byte ${offset}: ${reason}; this manager's log cannot be trusted: ` +
-      'start the daemon once with --rebuild, which gets it again from the other managers',
+      'start the daemon once with --rebuild, which downloads the log from the other managers',
     { facts: { kind: 'damage', file, offset, reason } },
   )
 }

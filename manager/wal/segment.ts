@@ -116,7 +116,7 @@ export function checkIdentity(file: string, found: WalIdentity, expected: WalIde
   throw new SwarmError(
     'failed-precondition',
     `"${file}" belongs to member ${found.raftId} of cluster "${found.clusterId}", not to member ` +
-      `${expected.raftId} of cluster "${expected.clusterId}": give this node its own directory back`,
+      `${expected.raftId} of cluster "${expected.clusterId}": restore this node’s own directory`,
     { facts: { kind: 'foreign', file, clusterId: found.clusterId, raftId: found.raftId } },
   )
 }

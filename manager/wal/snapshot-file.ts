@@ -159,12 +159,13 @@ export function* readSnapshotFile(
     at = record.end
     if (record.type === 'end') {
       if (decodeSnapshotEnd(record.plaintext).sizeBytes === sizeBytes) break
-      throw newDamageError(file.path, at, `it says that its length is not ${sizeBytes}`)
+      throw newDamageError(file.path, at, `the stored length is not ${sizeBytes}`)
     }
     sizeBytes += record.plaintext.length
     yield record.plaintext
   }
-  if (at !== disk.size(file.path)) throw newDamageError(file.path, at, 'something follows its end')
+  if (at !== disk.size(file.path))
+    throw newDamageError(file.path, at, 'it has extra data at the end')
 }
 
 type SnapshotFile = {

@@ -408,7 +408,7 @@ export class Wal {
     const metadata = {
       ...this.#options.identity,
       number: this.#number,
-      sizeBytes: defined(this.#spareBytes, 'the spare file is there'),
+      sizeBytes: defined(this.#spareBytes, 'the spare file exists'),
       hardState: this.#hardState,
       snapshot: this.#snapshot,
       replacesRaftId: this.#replacesRaftId,
@@ -478,7 +478,7 @@ export class Wal {
     const index = batch.entries?.at(-1)?.index
     if (index === undefined) return
     this.#lastIndex = index
-    const segment = defined(this.#segments.pop(), 'a segment is written to')
+    const segment = defined(this.#segments.pop(), 'a segment is open for writing')
     this.#segments.push({ ...segment, lastIndex: Math.max(segment.lastIndex, index) })
   }
 

@@ -111,7 +111,7 @@ export class StreamBroker {
     this.#open.delete(opened)
   }
 
-  /** Closes all streams. Called when this node stops being a manager. */
+  /** Closes all streams. Called when this node is being demoted. */
   close(): void {
     for (const stream of this.#open) stream.close()
   }

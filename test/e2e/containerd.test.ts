@@ -1034,7 +1034,7 @@ test('a container does not start if a secret is missing', async () => {
   await runtime.prepare(task, forever)
 
   await expect(runtime.start(task, new Map())).rejects.toThrow(
-    'secret "key" is not in the swarm any more',
+    'secret "key" no longer exists in the swarm',
   )
 
   expect(await runtime.list()).toMatchObject([{ taskId: task.id, state: 'exited' }])

@@ -102,7 +102,7 @@ test('a manager that is downgraded refuses to start and says why', async () => {
   const { exitCode, said } = await cluster.startRefused(third)
   expect(exitCode).toBe(1)
   expect(said).toContain(
-    `speaks version ${CLUSTER_VERSION} and the cluster version ${CLUSTER_VERSION + 1}`,
+    `supports version ${CLUSTER_VERSION}, but the cluster needs version ${CLUSTER_VERSION + 1}`,
   )
 
   await change(third, newer)

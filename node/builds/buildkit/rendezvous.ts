@@ -20,7 +20,7 @@ export class Rendezvous<T> {
   /** Keeps `value` in the map under `key` while `work` runs. */
   async offer<Result>(key: string, value: T, work: () => Promise<Result>): Promise<Result> {
     if (this.#values.has(key))
-      throw new SwarmError('already-exists', `${this.#noun} ${key} exists already`)
+      throw new SwarmError('already-exists', `${this.#noun} ${key} already exists`)
     this.#values.set(key, value)
     this.#added.emit('added')
     try {
