@@ -209,22 +209,15 @@ function describeAffinities(task: Task, isAnti: boolean): string {
 }
 
 function describeUnavailable(nodes: readonly Node[]): string {
-  const byState = new Map<string, Node[]>()
-  for (const node of nodes) {
-    const availability = node.spec?.availability ?? 'active'
-    const state =
-      node.status?.state !== 'ready'
-        ? 'down'
-        : availability === 'drain'
-          ? 'drained'
-          : availability === 'pause'
-            ? 'paused'
-            : 'not ready'
-    byState.set(state, [...(byState.get(state) ?? []), node])
-  }
-  return [...byState]
+  return [...Map.groupBy(nodes, describeState)]
     .map(([state, these]) => `${listNames(these)} ${these.length === 1 ? 'is' : 'are'} ${state}`)
     .join('; ')
+}
+
+function describeState({ spec, status }: Node): string {
+  if (status?.state !== 'ready') return 'down'
+  if (spec?.availability === 'drain') return 'drained'
+  return spec?.availability === 'pause' ? 'paused' : 'not ready'
 }
 
 function listNames(nodes: readonly Node[]): string {

@@ -286,8 +286,8 @@ async function issue(host: RpcHost, csrPem: string, wanted: Issue): Promise<Cert
       kind: 'certificateIssue',
       certificateIssue: {
         token: wanted.token,
-        nodeId: wanted.nodeId,
-        role: wanted.role,
+        nodeId,
+        role,
         certificatePem,
         expiresMs,
         availability: wanted.availability,
@@ -296,9 +296,9 @@ async function issue(host: RpcHost, csrPem: string, wanted: Issue): Promise<Cert
     },
   })
   return {
-    nodeId: wanted.nodeId,
+    nodeId,
     clusterId: cluster.id,
-    role: wanted.role,
+    role,
     certificatePem,
     rootCertificatePem: trustedRoots(root),
     expiresMs,

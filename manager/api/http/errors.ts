@@ -3,7 +3,7 @@
  * maps errors to statuses. For an unexpected error, the client gets a generic message and the
  * details are logged.
  */
-import { type Code, SwarmError } from '../../../lib/errors.ts'
+import { type Code, isCode, SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 
 const STATUS: Readonly<Record<Code, number>> = {
@@ -57,6 +57,11 @@ function translate({ statusCode, message }: FrameworkError): HttpError {
   return statusCode === 415
     ? { status: 400, message: "malformed Content-Type header: must be 'application/json'" }
     : { status: statusCode, message }
+}
+
+/** A `catch` handler that ignores SwarmError `not-found`, and rethrows all other errors. */
+export function ignoreNotFound(error: unknown): undefined {
+  if (!isCode(error, 'not-found')) throw error
 }
 
 export function errorBody(message: string): string {

@@ -3,10 +3,12 @@
  * on their own, but that takes several seconds. The routes must be current, because the network's
  * subnet must not overlap them and cannot be changed later.
  */
+
 import { isEqual } from '../../../lib/equal.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import type { View } from '../../store/view.ts'
+import { untilState } from './await-state.ts'
 import { nextMessage } from './container/container-messages.ts'
 import { withNodeStream } from './container/node-stream.ts'
 import type { Api } from './route.ts'
@@ -38,20 +40,7 @@ export async function untilRoutesKnown(api: Api): Promise<void> {
     present.every(({ nodeId, routes }) =>
       isEqual(now.nodes.get(nodeId)?.description?.routes, routes),
     )
-  if (isStored(view)) return
-  const { promise, resolve } = Promise.withResolvers<void>()
-  const look = (now: View): void => {
-    if (isStored(now)) resolve()
-  }
-  const stopWatching = api.backend.watch((_deliveries, now) => look(now))
-  const timer = setTimeout(resolve, STORE_TIMEOUT_MS)
-  try {
-    look(await api.backend.read('stale'))
-    await promise
-  } finally {
-    clearTimeout(timer)
-    stopWatching()
-  }
+  if (!isStored(view)) await untilState(api.backend, isStored, STORE_TIMEOUT_MS)
 }
 
 async function readRoutes(api: Api, { id }: Node): Promise<readonly NodeRoutes[]> {

@@ -2,7 +2,9 @@
  * Parses query parameters in Docker's formats: booleans, object versions, filters and terminal
  * sizes. Also looks up objects by name, ID or ID prefix.
  */
+
 import { refusal, SwarmError } from '../../../lib/errors.ts'
+import { isObject } from '../../../lib/json.ts'
 import { compileLinear, type LinearRegExp } from '../../../lib/linear-regexp.ts'
 import type { ApiRequest } from './route.ts'
 import { OWN } from './shape/shape.ts'
@@ -176,6 +178,18 @@ export function passesLabels(
   })
 }
 
+/**
+ * Returns whether a prune may remove an object with these labels. They must match the `label`
+ * filter, and must not match the `label!` filter.
+ */
+export function passesPruneLabels(
+  filters: Filters,
+  labels: ReadonlyMap<string, string> | undefined,
+): boolean {
+  const isExcluded = filters.has('label!') && passesLabels(filters, 'label!', labels)
+  return !isExcluded && passesLabels(filters, 'label', labels)
+}
+
 export type Lookup<T> = {
   /** The object kind to use in error messages, such as `service`. */
   readonly kind: string
@@ -215,7 +229,7 @@ function parseObject(given: string): Readonly<Record<string, unknown>> {
       cause: error,
     })
   }
-  if (typeof parsed === 'object' && parsed !== null && !Array.isArray(parsed)) return { ...parsed }
+  if (isObject(parsed)) return parsed
   throw refusal('invalid filter: filters must be a JSON object')
 }
 

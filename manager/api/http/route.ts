@@ -140,7 +140,7 @@ export type Route = {
   readonly isPatient?: boolean
   /**
    * If true, the request body is a stream of bytes of any length, such as an uploaded archive, and
-   * `Ask.body` is an AsyncIterable. Otherwise, the body is JSON.
+   * its `body` is an AsyncIterable. Otherwise, the body is JSON.
    */
   readonly isStreamed?: boolean
 }
@@ -221,4 +221,9 @@ export function streamed(
       return open()
     },
   }
+}
+
+/** Encodes one line of a streamed JSON reply. */
+export function encodeJsonLine(value: JsonObject): Uint8Array {
+  return Buffer.from(`${JSON.stringify(value)}\n`)
 }

@@ -1,6 +1,6 @@
 /**
- * The `Visitor` class represents a client that is connected to a process in a container, for
- * example through `docker exec` or `docker attach`. The process's output is sent to the client with
+ * AttachedClient represents a client that is connected to a process in a container, for example
+ * through `docker exec` or `docker attach`. The process's output is sent to the client with
  * backpressure. The client's input goes to the process until the input ends or the user types the
  * detach key sequence.
  */
@@ -139,10 +139,10 @@ export class AttachedClient {
 export async function follow(
   stream: ContainerStream,
   {
-    visitor,
+    client,
     onStarted,
   }: {
-    readonly visitor: AttachedClient | undefined
+    readonly client: AttachedClient | undefined
     readonly onStarted: (pid: number) => void
   },
 ): Promise<number> {
@@ -150,10 +150,10 @@ export async function follow(
     switch (body?.kind) {
       case 'started':
         onStarted(body.started.pid)
-        void visitor?.forwardInput(stream)
+        void client?.forwardInput(stream)
         break
       case 'output':
-        await visitor?.writeOutput(body.output.kind, body.output.data)
+        await client?.writeOutput(body.output.kind, body.output.data)
         break
       case 'exit':
         return body.exit.exitCode

@@ -24,13 +24,14 @@ import { requestOnce } from '../container/container-messages.ts'
 import { emitContainerEvent } from '../container/emit-event.ts'
 import { streamType } from '../container/frame.ts'
 import { findStandalone } from '../container/standalone-task.ts'
-import { toHttpError } from '../errors.ts'
+import { ignoreNotFound, toHttpError } from '../errors.ts'
 import { getSize, isSet } from '../query.ts'
 import {
   type Answer,
   type Api,
   type ApiRequest,
   done,
+  encodeJsonLine,
   type Route,
   type Takeover,
   type TakeoverRoute,
@@ -179,20 +180,20 @@ function newTakeover(api: Api, ask: ApiRequest, task: Task, wanted: Wanted): Tak
     run: async (connection) => {
       emitContainerEvent(api, task.id, 'attach')
       const keys = hasInput && tty ? new DetachKeys(detachKeys) : undefined
-      const visitor = new AttachedClient(connection, { isFramed, keys })
-      const following = { attach, visitor, signal: visitor.gone }
+      const client = new AttachedClient(connection, { isFramed, keys })
+      const following = { attach, client, signal: client.gone }
       const show = async (): Promise<unknown> => {
         if (standalone === undefined) return followTask(api, task, following)
-        if (hasPast && hasRun) await showAll(visitor, readPastOutput(api, task, wanted))
+        if (hasPast && hasRun) await showAll(client, readPastOutput(api, task, wanted))
         return followStandalone(api, task, { ...following, standalone })
       }
       const ended = show().catch((error: unknown) => {
-        if (visitor.gone.aborted) return undefined
+        if (client.gone.aborted) return undefined
         const { message } = toHttpError(error, api.log)
-        return visitor.writeOutput('stderr', Buffer.from(`${message}\r\n`))
+        return client.writeOutput('stderr', Buffer.from(`${message}\r\n`))
       })
-      await Promise.race([ended, visitor.left])
-      if (visitor.isDetached) emitContainerEvent(api, task.id, 'detach')
+      await Promise.race([ended, client.left])
+      if (client.isDetached) emitContainerEvent(api, task.id, 'detach')
     },
   }
 }
@@ -210,13 +211,13 @@ function checkAttachable({ name, status = emptyStandaloneStatus }: StandaloneCon
     )
 }
 
-async function showAll(visitor: AttachedClient, output: PastOutput | undefined): Promise<void> {
-  for await (const data of output?.(visitor.gone) ?? []) await visitor.showFormatted(data)
+async function showAll(client: AttachedClient, output: PastOutput | undefined): Promise<void> {
+  for await (const data of output?.(client.gone) ?? []) await client.showFormatted(data)
 }
 
 type FollowOptions = {
   readonly attach: ContainerAttach
-  readonly visitor: AttachedClient | undefined
+  readonly client: AttachedClient | undefined
   /** This signal is aborted when the client no longer needs the result. */
   readonly signal: AbortSignal
 }
@@ -235,7 +236,7 @@ async function followStandalone(
   const { standalone: containers } = api.backend
   const visit = await containers
     .waitForStart(task.id, isOn ? runs - 1 : runs, following.signal)
-    .catch(ignoreMissing)
+    .catch(ignoreNotFound)
   // The container was removed before it started. The client's separate request to start it will
   // fail and explain why, so no error is needed here.
   if (visit === undefined) return 0
@@ -249,10 +250,6 @@ async function followStandalone(
   }
 }
 
-function ignoreMissing(error: unknown): undefined {
-  if (!(error instanceof SwarmError && error.code === 'not-found')) throw error
-}
-
 /**
  * Attaches the client to a container's process, waits for the process to exit, and returns its exit
  * code.
@@ -260,7 +257,7 @@ function ignoreMissing(error: unknown): undefined {
 async function followTask(
   api: Api,
   task: Task,
-  { attach, visitor, signal }: FollowOptions,
+  { attach, client, signal }: FollowOptions,
 ): Promise<number> {
   const stream = await api.backend.openContainer(task.nodeId)
   const onGone = (): void => stream.close()
@@ -268,7 +265,7 @@ async function followTask(
   try {
     if (signal.aborted) onGone()
     await stream.send({ body: { kind: 'attach', attach } })
-    return await follow(stream, { visitor, onStarted: () => undefined })
+    return await follow(stream, { client, onStarted: () => undefined })
   } finally {
     signal.removeEventListener('abort', onGone)
     stream.close()
@@ -302,18 +299,18 @@ async function waitForContainer(api: Api, ask: ApiRequest): Promise<Answer> {
     contentType: 'application/json',
     open: async function* (signal) {
       const exitCode = isRunning
-        ? await followTask(api, task, { attach, visitor: undefined, signal }).catch(
+        ? await followTask(api, task, { attach, client: undefined, signal }).catch(
             (error: unknown) => findExitCode(api, task.id, { error, signal }),
           )
         : (task.status?.container?.exitCode ?? 0)
       if (condition === 'removed') await untilRemoved(api, task.id, signal)
-      yield Buffer.from(`${JSON.stringify({ StatusCode: exitCode })}\n`)
+      yield encodeJsonLine({ StatusCode: exitCode })
     },
   }
 }
 
 async function untilRemoved(api: Api, taskId: string, signal: AbortSignal): Promise<void> {
-  while ((await findContainer(api, taskId).catch(ignoreMissing)) !== undefined)
+  while ((await findContainer(api, taskId).catch(ignoreNotFound)) !== undefined)
     await delay(REMOVAL_POLL_MS, undefined, { signal })
 }
 
@@ -338,7 +335,7 @@ function waitForStandalone(api: Api, id: string, condition: StandaloneWait): Ans
     open: async function* (signal) {
       signal.addEventListener('abort', () => over.abort(), { once: true })
       const { exitCode } = await ended
-      yield Buffer.from(`${JSON.stringify({ StatusCode: exitCode })}\n`)
+      yield encodeJsonLine({ StatusCode: exitCode })
     },
   }
 }

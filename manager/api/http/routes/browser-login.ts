@@ -3,7 +3,9 @@
  * single-use login link, and relays the browser's connections to this manager. The browser
  * exchanges the link for a session. `browser-sessions.ts` keeps the links and the sessions.
  */
+
 import { SwarmError } from '../../../../lib/errors.ts'
+import { isObject, textAt } from '../../../../lib/json.ts'
 import { narrow } from '../../../model/access.ts'
 import { findSessionSecret } from '../browser-sessions.ts'
 import {
@@ -104,8 +106,8 @@ async function createLink(api: Api, { caller, headers, query }: ApiRequest): Pro
 }
 
 async function signIn({ sessions }: Api, { body }: ApiRequest): Promise<Answer> {
-  const code = typeof body === 'object' && body !== null && 'Code' in body ? body.Code : ''
-  return json({ Session: sessions.redeem(typeof code === 'string' ? code : '') }, 201)
+  const code = isObject(body) ? textAt(body, 'Code') : ''
+  return json({ Session: sessions.redeem(code) }, 201)
 }
 
 /**

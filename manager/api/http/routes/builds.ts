@@ -318,7 +318,7 @@ function readRequest({ query, headers, body }: ApiRequest): BuildRequest {
     target: query.get('target') ?? '',
     platform,
     usesCache: !isSet(query, 'nocache'),
-    cacheSources: textsAt({ all: parseJson(query.get('cachefrom') ?? '') }, 'all'),
+    cacheSources: textsAt(parseJson(query.get('cachefrom') ?? '')),
     pulls: isSet(query, 'pull'),
     removal: isSet(query, 'forcerm')
       ? 'always'
@@ -334,12 +334,8 @@ function readRequest({ query, headers, body }: ApiRequest): BuildRequest {
 /** Parses a parameter that holds a JSON object with string values. Skips null values. */
 function readTexts(query: URLSearchParams, name: string): ReadonlyMap<string, string> {
   const given = query.get(name) ?? ''
-  if (given === '') return new Map()
+  if (given === '' || given.trim() === 'null') return new Map()
   const value = parseJson(given)
-  if (value === undefined || value === null) {
-    if (given.trim() === 'null') return new Map()
-    throw new SwarmError('invalid-argument', `${name}: must be a JSON object`)
-  }
   if (!isObject(value)) throw new SwarmError('invalid-argument', `${name}: must be a JSON object`)
   return new Map(
     Object.entries(value).flatMap(([key, text]) => {

@@ -7,6 +7,7 @@
  * container, a manager searches the whole cluster. A worker searches only its own containers
  * (docs/exec.md).
  */
+
 import { json as readJson } from 'node:stream/consumers'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { isObject } from '../../../../lib/json.ts'
@@ -18,6 +19,7 @@ import type { View } from '../../../store/view.ts'
 import { findImage, readFacts } from '../container/container-facts.ts'
 import { CONTAINER_FILTERS, filterContainers } from '../container/container-filters.ts'
 import { asTask } from '../container/standalone-task.ts'
+import { ignoreNotFound } from '../errors.ts'
 import { getFromNode } from '../node-connection.ts'
 import { findObject, getFilters, isSet } from '../query.ts'
 import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
@@ -89,8 +91,7 @@ function find(tasks: readonly Task[], reference: string): Task | undefined {
     const get = (id: string): Task | undefined => tasks.find((task) => task.id === id)
     return findObject({ kind: 'container', get, list: () => tasks, hasName }, reference)
   } catch (error) {
-    if (error instanceof SwarmError && error.code === 'not-found') return undefined
-    throw error
+    return ignoreNotFound(error)
   }
 }
 

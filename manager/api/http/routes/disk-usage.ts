@@ -2,11 +2,13 @@
  * Reports this node's disk usage (`docker system df`) for images, containers' writable data, and
  * volumes. Only the requested types are measured, because measuring can mean reading many files.
  */
+
 import { SwarmError } from '../../../../lib/errors.ts'
 import { isBuildStep } from '../../../../proto/image-removal.ts'
 import { type ImageLayer, type NodeImage, sizeOf } from '../../../../proto/node-image.ts'
 import { listCache } from '../build-cache.ts'
 import { readFacts } from '../container/container-facts.ts'
+import { ignoreNotFound } from '../errors.ts'
 import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
 import { cacheToJson, sizeOfCache } from '../shape/build-cache.ts'
 import { imageSummaryToJson } from '../shape/image.ts'
@@ -89,11 +91,8 @@ async function showContainers(
 async function showVolumes({ backend }: Api): Promise<readonly JsonObject[]> {
   const shown: JsonObject[] = []
   for (const volume of await backend.volumes.list()) {
-    const size = await backend.volumes.measure(volume.name).catch((error: unknown) => {
-      // Skip the volume, because it was removed after it was listed.
-      if (error instanceof SwarmError && error.code === 'not-found') return undefined
-      throw error
-    })
+    const size = await backend.volumes.measure(volume.name).catch(ignoreNotFound)
+    // Skip the volume, because it was removed after it was listed.
     if (size === undefined) continue
     const UsageData = { Size: size, RefCount: volume.taskIds.length }
     shown.push({ ...volumeToJson(volume), UsageData })

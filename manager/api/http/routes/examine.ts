@@ -5,6 +5,7 @@
  * manager checks which other managers it can reach. `manager/api/findings.ts` decides what counts
  * as a problem.
  */
+
 import { SwarmError } from '../../../../lib/errors.ts'
 import type {
   HostReport,
@@ -37,6 +38,7 @@ import { nextMessage } from '../container/container-messages.ts'
 import { type Timeouts, withNodeStream } from '../container/node-stream.ts'
 import { readHeldNetworks } from '../held-networks.ts'
 import type { Answer, Api, Route } from '../route.ts'
+import { encodeJsonLine } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
 
 const HOST_TIMEOUT_MS = 8_000
@@ -412,21 +414,17 @@ async function* asCompleted<T>(promises: readonly Promise<T>[]): AsyncGenerator<
 }
 
 function formatNodes(nodes: readonly Examined[]): Uint8Array {
-  return formatLine({
+  return encodeJsonLine({
     Nodes: nodes.map(({ id, name, role }) => ({ ID: id, Name: name, Role: role })),
   })
 }
 
 function formatFindings({ id, findings }: Findings): Uint8Array {
-  return formatLine({
+  return encodeJsonLine({
     ID: id,
     Findings: findings.map(({ check, result, message, advice, causeId = '' }) => ({
       ...{ Check: check, Result: result, Message: message, Advice: advice },
       ...(causeId === '' ? {} : { CauseID: causeId }),
     })),
   })
-}
-
-function formatLine(object: JsonObject): Uint8Array {
-  return Buffer.from(`${JSON.stringify(object)}\n`)
 }

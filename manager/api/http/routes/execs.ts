@@ -123,8 +123,8 @@ async function startExec(api: Api, ask: ApiRequest): Promise<Answer> {
     open: (signal) => {
       const output = new PassThrough()
       signal.addEventListener('abort', () => output.destroy(), { once: true })
-      const visitor = new AttachedClient(output, { isFramed, keys: undefined })
-      void runAttached(api, exec, { start, visitor }).then(() => output.end())
+      const client = new AttachedClient(output, { isFramed, keys: undefined })
+      void runAttached(api, exec, { start, client }).then(() => output.end())
       return output
     },
   }
@@ -144,7 +144,7 @@ async function upgradeExec(api: Api, ask: ApiRequest): Promise<Takeover> {
     run: (connection) =>
       runAttached(api, exec, {
         start,
-        visitor: new AttachedClient(connection, { isFramed, keys }),
+        client: new AttachedClient(connection, { isFramed, keys }),
       }),
   }
 }
@@ -196,7 +196,7 @@ async function inspectExec(api: Api, ask: ApiRequest): Promise<Answer> {
 
 type Run = {
   readonly start: ExecStart
-  readonly visitor?: AttachedClient
+  readonly client?: AttachedClient
   readonly onStarted?: () => void
 }
 
@@ -207,34 +207,30 @@ type Run = {
 async function runAttached(
   api: Api,
   exec: ExecInstance,
-  { start, visitor }: Required<Omit<Run, 'onStarted'>>,
+  { start, client }: Required<Omit<Run, 'onStarted'>>,
 ): Promise<void> {
-  const ended = run(api, exec, { start, visitor }).catch((error: unknown) => {
-    if (visitor.gone.aborted) return undefined
-    return visitor.writeOutput('stderr', Buffer.from(`${toHttpError(error, api.log).message}\r\n`))
+  const ended = run(api, exec, { start, client }).catch((error: unknown) => {
+    if (client.gone.aborted) return undefined
+    return client.writeOutput('stderr', Buffer.from(`${toHttpError(error, api.log).message}\r\n`))
   })
   // Wait until the command ends or the user detaches. Detaching closes the connection but leaves
   // the command running.
-  await Promise.race([ended, visitor.left])
+  await Promise.race([ended, client.left])
 }
 
 /**
  * Runs the command to completion and stores its exit code. Throws if the command fails to start.
  */
-async function run(
-  api: Api,
-  exec: ExecInstance,
-  { start, visitor, onStarted }: Run,
-): Promise<void> {
+async function run(api: Api, exec: ExecInstance, { start, client, onStarted }: Run): Promise<void> {
   let stream: ContainerStream | undefined
   let exitCode = FAILED_EXIT_CODE
   try {
     stream = await api.backend.openContainer(exec.nodeId)
     exec.stream = stream
-    visitor?.closeOnDisconnect(stream)
+    client?.closeOnDisconnect(stream)
     await stream.send({ body: { kind: 'exec', exec: toContainerExec(exec, start) } })
     exitCode = await follow(stream, {
-      visitor,
+      client,
       onStarted: (pid) => {
         exec.pid = pid
         const command = exec.config.args.join(' ')

@@ -45,7 +45,7 @@ async function pullImage(api: Api, ask: ApiRequest): Promise<Answer> {
   const events = api.backend.images.pull({ image, registryAuth }, leaving.signal)
   const pulling = events[Symbol.asyncIterator]()
   const first = await pulling.next().catch(refuseMissing)
-  return streamed(leaving, () => reportPull(api, new PullReport(image), { image, first, pulling }))
+  return streamed(leaving, () => reportPull(api, image, first, pulling))
 }
 
 async function pullAll(api: Api, repository: string, registryAuth: string): Promise<Answer> {
@@ -193,17 +193,11 @@ async function searchImages({ backend }: Api, ask: ApiRequest): Promise<Answer> 
 
 async function* reportPull(
   api: Api,
-  report: PullReport,
-  {
-    image,
-    first,
-    pulling,
-  }: {
-    readonly image: string
-    readonly first: IteratorResult<PullEvent>
-    readonly pulling: AsyncIterator<PullEvent>
-  },
+  image: string,
+  first: IteratorResult<PullEvent>,
+  pulling: AsyncIterator<PullEvent>,
 ): AsyncGenerator<Uint8Array, void> {
+  const report = new PullReport(image)
   const lines = async function* (): AsyncGenerator<readonly JsonObject[], void> {
     for (let next = first; next.done !== true; next = await pulling.next()) {
       if (next.value.kind === 'done') emitTransferEvent(api, 'pull', image)

@@ -20,7 +20,7 @@ import { isBytes } from '../body.ts'
 import { emitObjectEvent } from '../container/emit-event.ts'
 import { matchesPattern } from '../name-pattern.ts'
 import { newNoRouteError } from '../no-route.ts'
-import { findFlag, getFilters, isSet, passes, passesLabels } from '../query.ts'
+import { findFlag, getFilters, isSet, passes, passesLabels, passesPruneLabels } from '../query.ts'
 import {
   type Answer,
   type Api,
@@ -33,7 +33,7 @@ import {
 import { historyToJson, imageSummaryToJson, imageToJson, listTags } from '../shape/image.ts'
 import type { JsonObject } from '../shape/objects.ts'
 import { newUntilTest } from '../time.ts'
-import { pushImage, withTag } from './image-transfers.ts'
+import { lineOf, pushImage, withTag } from './image-transfers.ts'
 
 const FILTERS = ['reference', 'dangling', 'label', 'before', 'since', 'until']
 /**
@@ -166,8 +166,7 @@ async function pruneImages(api: Api, ask: ApiRequest): Promise<Answer> {
       !image.isKept &&
       (isAnyUnused || listTags(image).length === 0) &&
       isOld(image.createdMs) &&
-      passesLabels(filters, 'label', image.labels) &&
-      !(filters.has('label!') && passesLabels(filters, 'label!', image.labels)),
+      passesPruneLabels(filters, image.labels),
   )
   const removed: NodeImage[] = []
   const deleted: JsonObject[] = []
@@ -266,10 +265,9 @@ async function loadImages(api: Api, ask: ApiRequest): Promise<Answer> {
       throw isDamaged ? new SwarmError('invalid-argument', error.message, { cause: error }) : error
     })
   await emitNamedEvents(api, 'load', names)
-  const lines = names.map((name) => {
-    const stream = `Loaded image: ${formatFamiliar(parseReference(name))}\n`
-    return `${JSON.stringify({ stream })}\r\n`
-  })
+  const lines = names.map((name) =>
+    lineOf({ stream: `Loaded image: ${formatFamiliar(parseReference(name))}\n` }),
+  )
   return { kind: 'text', status: 200, contentType: 'application/json', text: lines.join('') }
 }
 

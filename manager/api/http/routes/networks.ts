@@ -35,6 +35,7 @@ import {
   passes,
   passesLabels,
   passesPattern,
+  passesPruneLabels,
 } from '../query.ts'
 import {
   type Answer,
@@ -243,16 +244,7 @@ async function pruneNetworks(api: Api, ask: ApiRequest): Promise<Answer> {
     ...(view?.networks.list() ?? []),
   ]) {
     const { annotations, ingress } = network.spec ?? emptyNetworkSpec
-    const isLabelled =
-      passesLabels(filters, 'label', annotations?.labels) &&
-      !(
-        filters.has('label!') &&
-        passesLabels(
-          new Map([['label', filters.get('label!') ?? []]]),
-          'label',
-          annotations?.labels,
-        )
-      )
+    const isLabelled = passesPruneLabels(filters, annotations?.labels)
     const isWanted = !ingress && isLabelled && isOld(network.meta?.createdMs ?? 0)
     if (!isWanted || isInUse(api, view, network)) continue
     if (isNodeLocal(network)) await removeLocal(api, network)
@@ -324,7 +316,7 @@ function isWanted(api: Api, filters: Filters, network: Network, view: View | und
 
 function isInUse(api: Api, view: View | undefined, network: Network): boolean {
   if (isNodeLocal(network)) return Object.keys(standaloneOn(api, network)).length > 0
-  return view === undefined || isUsed(view, network.id)
+  return view === undefined || isUsed(view, network)
 }
 
 /** Returns whether this is a user-created local network for standalone containers. */
@@ -351,12 +343,10 @@ function standaloneOn({ backend }: Api, { id }: Network): JsonObject {
   return Object.fromEntries(shown)
 }
 
-function isUsed(view: View, id: string): boolean {
+function isUsed(view: View, network: Network): boolean {
   for (const { spec } of view.services.list())
-    if (listAttachments(spec?.task).some(({ target }) => target === id)) return true
-  for (const task of view.tasks.list())
-    if (!hasLeftNetworks(task) && task.networks.some(({ networkId }) => networkId === id))
-      return true
+    if (listAttachments(spec?.task).some(({ target }) => target === network.id)) return true
+  for (const task of view.tasks.list()) if (isOn(task, network)) return true
   return false
 }
 

@@ -64,7 +64,8 @@ function describePaths(routes: readonly Route[]): JsonObject {
   for (const { method, path, operation } of routes) {
     const isOwn = path.startsWith(OWN_PATH)
     assert(isOwn === (operation !== undefined), 'a route describes itself if Docker has none', {
-      ...{ method, path },
+      method,
+      path,
     })
     if (operation === undefined) continue
     const known = path.replaceAll(/:(\w+)/g, '{$1}')
@@ -81,7 +82,11 @@ function describe({ id, summary, params = {}, query = {}, ...replies }: Operatio
     summary,
     parameters: [
       ...Object.entries(params).map(([name, description]) => ({
-        ...{ name, in: 'path', required: true, description, schema: { type: 'string' } },
+        name,
+        in: 'path',
+        required: true,
+        description,
+        schema: { type: 'string' },
       })),
       ...Object.entries(query).map(([name, parameter]) => ({ name, in: 'query', ...parameter })),
     ],

@@ -113,7 +113,8 @@ async function resolveImage({ backend }: Api, ask: ApiRequest): Promise<Answer> 
   const image = (ask.params['*'] ?? '').replace(/\/json$/, '')
   const registryAuth = String(ask.headers['x-registry-auth'] ?? '')
   const { mediaType, digest, sizeBytes, platforms } = await resolveName(backend, {
-    ...{ image, registryAuth },
+    image,
+    registryAuth,
   }).catch((error: unknown) => {
     if (error instanceof SwarmError && error.code === 'permission-denied')
       throw new SwarmError('unauthenticated', error.message, { cause: error })

@@ -2,6 +2,7 @@
  * `GET /tsswarm/v1/reservations` lists each service's resource reservations on each node. This
  * helps users find out why a task is waiting for resources.
  */
+
 import type { Node } from '../../../../proto/gen/objects.ts'
 import { emptyResources, type Resources } from '../../../../proto/gen/types.ts'
 import { nameOfNode } from '../../../model/node.ts'
@@ -9,7 +10,7 @@ import { listReservations, sumReservations } from '../../../model/reservations.t
 import type { View } from '../../../store/view.ts'
 import { type Answer, type Api, type ApiRequest, json, type Route, readView } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
-import { genericResources } from '../shape/placement.ts'
+import { genericResourcesToJson } from '../shape/objects.ts'
 
 const text = { type: 'string' }
 const RESOURCES_SCHEMA: JsonObject = {
@@ -83,6 +84,6 @@ function describeNode(view: View, node: Node): JsonObject {
 function toJson({ nanoCpus, memoryBytes, generic }: Resources): JsonObject {
   return {
     ...{ NanoCPUs: nanoCpus, MemoryBytes: memoryBytes },
-    GenericResources: generic.length === 0 ? undefined : genericResources.write(generic),
+    GenericResources: genericResourcesToJson(generic),
   }
 }

@@ -17,10 +17,10 @@ import type { NodeImage } from '../../../../proto/node-image.ts'
 import { isStandaloneId } from '../../../../proto/standalone-id.ts'
 import { listKnownNetworks } from '../container/container-facts.ts'
 import { findStandalone } from '../container/standalone-task.ts'
-import { getFilters, isSet, passesLabels } from '../query.ts'
+import { getFilters, isSet, passesPruneLabels } from '../query.ts'
 import { type Answer, type Api, type ApiRequest, done, json, type Route } from '../route.ts'
+import { HOSTNAME_LENGTH } from '../shape/container.ts'
 import { fieldsOf, findMember, object, type Shape, text, unsupported } from '../shape/shape.ts'
-import { HOSTNAME_LENGTH } from '../shape/standalone.ts'
 import {
   containerRequest,
   type EndpointRequest,
@@ -206,8 +206,7 @@ async function pruneContainers(api: Api, ask: ApiRequest): Promise<Answer> {
     const isWanted =
       (status.state === 'created' || status.state === 'exited') &&
       isOld(createdMs) &&
-      passesLabels(filters, 'label', labels) &&
-      !(filters.has('label!') && passesLabels(filters, 'label!', labels))
+      passesPruneLabels(filters, labels)
     if (!isWanted) continue
     const bytes = await images.measure(id).catch(() => 0)
     try {

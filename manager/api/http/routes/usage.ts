@@ -13,7 +13,14 @@ import type { Task } from '../../../../proto/gen/objects.ts'
 import { nextMessage, requestOnce } from '../container/container-messages.ts'
 import { emitContainerEvent } from '../container/emit-event.ts'
 import { isSet } from '../query.ts'
-import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
+import {
+  type Answer,
+  type Api,
+  type ApiRequest,
+  encodeJsonLine,
+  json,
+  type Route,
+} from '../route.ts'
 import { containerState } from '../shape/container.ts'
 import { usageToJson } from '../shape/usage.ts'
 import { findContainer, getRunning } from './containers.ts'
@@ -46,7 +53,7 @@ async function showUsage(api: Api, ask: ApiRequest): Promise<Answer> {
 async function* streamUsage(api: Api, task: Task, signal: AbortSignal): AsyncGenerator<Uint8Array> {
   let before: ContainerUsage | undefined
   for await (const usage of measure(api, task, signal)) {
-    yield Buffer.from(`${JSON.stringify(usageToJson(task, usage, before))}\n`)
+    yield encodeJsonLine(usageToJson(task, usage, before))
     before = usage
   }
 }

@@ -9,7 +9,15 @@ import { randomBytes } from 'node:crypto'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { ANONYMOUS_LABEL, type VolumeRequest } from '../../../../proto/volume-options.ts'
 import { emitObjectEvent } from '../container/emit-event.ts'
-import { findFlag, getFilters, isSet, passes, passesLabels, passesPattern } from '../query.ts'
+import {
+  findFlag,
+  getFilters,
+  isSet,
+  passes,
+  passesLabels,
+  passesPattern,
+  passesPruneLabels,
+} from '../query.ts'
 import { type Answer, type Api, type ApiRequest, done, json, type Route } from '../route.ts'
 import { fieldsOf, labels, object, type Shape, text, unsupported } from '../shape/shape.ts'
 import { volumeToJson } from '../shape/volume.ts'
@@ -95,8 +103,7 @@ async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
       taskIds.length === 0 &&
       options.size === 0 &&
       (isAll || own.has(ANONYMOUS_LABEL)) &&
-      passesLabels(filters, 'label', own) &&
-      !(filters.has('label!') && passesLabels(filters, 'label!', own)),
+      passesPruneLabels(filters, own),
   )
   const deleted: string[] = []
   let reclaimed = 0

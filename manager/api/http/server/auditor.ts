@@ -5,7 +5,6 @@
  * data.
  */
 import type { IncomingMessage } from 'node:http'
-import { isObject } from '../../../../lib/json.ts'
 import { type ApiCaller, NOBODY } from '../../../model/access.ts'
 import { formatTaskName } from '../../../model/naming.ts'
 import { nameOfNode } from '../../../model/node.ts'
@@ -72,7 +71,7 @@ export class Auditor {
     const reference = path.includes('/exec/:id') ? (api.execs.find(given)?.taskId ?? given) : given
     const view =
       reference === '' ? undefined : await api.backend.read('stale').catch(() => undefined)
-    const command = path.endsWith('/exec') ? readMember(ask.body, 'Cmd') : undefined
+    const command = path.endsWith('/exec') ? findMember(ask.body, 'Cmd') : undefined
     const [program] = Array.isArray(command) ? command : []
     attempt.subject = {
       Object: (view && findName(view, reference)) || reference || findNewName(ask),
@@ -142,12 +141,8 @@ function referenceOf(params: ApiRequest['params']): string {
 }
 
 function findNewName({ body, query }: ApiRequest): string {
-  const names = [readMember(body, 'Name'), ...NAME_PARAMETERS.map((name) => query.get(name))]
+  const names = [findMember(body, 'Name'), ...NAME_PARAMETERS.map((name) => query.get(name))]
   return names.find((name) => typeof name === 'string') ?? ''
-}
-
-function readMember(body: unknown, name: string): unknown {
-  return isObject(body) ? findMember(body, name) : undefined
 }
 
 function findName(view: View, id: string): string | undefined {

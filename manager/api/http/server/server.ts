@@ -102,20 +102,19 @@ export function newApi({
   const headers = commonHeaders(backend)
   let tokenPort: { readonly host: string; readonly port: number } | undefined
   const api: Api = {
-    ...{
-      backend,
-      log,
-      events,
-      localEvents,
-      specs,
-      execs: new ExecTable(wallMs),
-      sessions: new BrowserSessions(wallMs),
-      serveUntrusted: (connection) => serveTunnel(relayed, connection),
-      wallMs,
-      headers,
-      versionMin,
-    },
-    ...{ audit, signer },
+    backend,
+    log,
+    events,
+    localEvents,
+    specs,
+    execs: new ExecTable(wallMs),
+    sessions: new BrowserSessions(wallMs),
+    serveUntrusted: (connection) => serveTunnel(relayed, connection),
+    wallMs,
+    headers,
+    versionMin,
+    audit,
+    signer,
     findTokenAddress: () => tokenPort && formatTokenAddress(tokenPort, backend.local().addr),
     refreshCertificates: async () => {
       await Promise.all(servers.map((server) => server.refresh?.()))
@@ -343,21 +342,11 @@ function sendMessage(api: Api, reply: FastifyReply, { status, message }: HttpErr
  * effect after the timeout.
  */
 async function withTimeout(answering: Promise<Answer>): Promise<Answer> {
-  let timer: NodeJS.Timeout | undefined
-  const late = new Promise<never>((_resolve, reject) => {
-    timer = setTimeout(
-      () =>
-        reject(
-          new SwarmError(
-            'unavailable',
-            `the managers did not answer within ${ANSWER_MAX_MS / 1_000} s, outcome unknown: make sure more than half of the managers are online`,
-          ),
-        ),
-      ANSWER_MAX_MS,
-    )
-  })
+  const late = Promise.withResolvers<never>()
+  const message = `the managers did not answer within ${ANSWER_MAX_MS / 1_000} s, outcome unknown: make sure more than half of the managers are online`
+  const timer = setTimeout(() => late.reject(new SwarmError('unavailable', message)), ANSWER_MAX_MS)
   try {
-    return await Promise.race([answering, late])
+    return await Promise.race([answering, late.promise])
   } finally {
     clearTimeout(timer)
   }

@@ -17,9 +17,10 @@ import { formatTaskName } from '../../../model/naming.ts'
 import type { StandaloneContainers } from '../../backend.ts'
 import { healthcheck, healthToJson } from './healthcheck.ts'
 import { hostSettingsToJson } from './host-config.ts'
+import { setOf } from './image.ts'
 import { formatTime, type JsonObject, ZERO_TIME } from './objects.ts'
 
-const HOSTNAME_LENGTH = 12
+export const HOSTNAME_LENGTH = 12
 const STEPS = [
   ['second', 1_000],
   ['minute', 60_000],
@@ -130,7 +131,11 @@ function programOf(
   }
 }
 
-function environmentOf(spec: ContainerSpec, image: ImageDetails | undefined): readonly string[] {
+/** Returns the container's environment variables, followed by those that only the image sets. */
+export function environmentOf(
+  spec: ContainerSpec,
+  image: ImageDetails | undefined,
+): readonly string[] {
   const nameOf = (entry: string): string => entry.split('=', 1)[0] ?? ''
   const own = new Set(spec.env.map(nameOf))
   return [...spec.env, ...(image?.env ?? []).filter((entry) => !own.has(nameOf(entry)))]
@@ -208,9 +213,7 @@ export function containerToJson(
       Env: environmentOf(spec, imageConfig),
       Cmd: command.length === 0 ? null : command,
       Entrypoint: entrypoint.length === 0 ? null : entrypoint,
-      ...(exposed.length === 0
-        ? {}
-        : { ExposedPorts: Object.fromEntries(exposed.map((port) => [port, {}])) }),
+      ...setOf('ExposedPorts', exposed),
       ...(stopSignal ? { StopSignal: stopSignal } : {}),
       ...(check === undefined ? {} : { Healthcheck: healthcheck.write(check) }),
       Image: spec.image,

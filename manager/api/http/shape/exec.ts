@@ -3,7 +3,7 @@
  * Older clients send some fields in both.
  */
 import type { ExecConfig } from '../container/exec-table.ts'
-import { count, fieldsOf, flag, list, object, type Shape, text } from './shape.ts'
+import { count, fieldsOf, flag, ignored, list, object, type Shape, text } from './shape.ts'
 
 /** The height and width of the terminal. If there is no terminal, some clients send zeros. */
 const size: Shape<readonly number[]> = list(count)
@@ -29,7 +29,7 @@ export const execConfig: Shape<ExecConfig> = object<ExecConfig>(
     ConsoleSize: ofConfig.always('size', size),
     // A client can send `Detach` in the request that creates the command, but there it has no
     // effect. Only the value in the start request counts.
-    Detach: { read: (value) => value, write: () => undefined },
+    Detach: ignored(),
   },
 )
 

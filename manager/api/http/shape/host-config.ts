@@ -13,7 +13,7 @@ import {
 import { emptyResources } from '../../../../proto/gen/types.ts'
 import type { JsonObject } from './objects.ts'
 
-const SHM_BYTES = 64 * 1024 * 1024
+export const SHM_BYTES: number = 64 * 1024 * 1024
 /** The log driver shown to clients if neither the service nor the swarm sets one (docs/logs.md). */
 const LOG_DRIVER = 'json-file'
 

@@ -11,7 +11,7 @@ import {
   type IpamConfig,
   type NetworkSpec,
 } from '../../../../proto/gen/specs.ts'
-import { formatTime, type JsonObject } from './objects.ts'
+import { formatTime, headOf, type JsonObject } from './objects.ts'
 import { annotationFields } from './service-spec.ts'
 import {
   fieldsOf,
@@ -126,10 +126,7 @@ export function attachmentToJson(
   const { id, meta, spec = emptyNetworkSpec, vni, ipam } = network ?? emptyNetwork
   return {
     Network: {
-      ID: id,
-      Version: { Index: meta?.version ?? 0 },
-      CreatedAt: formatTime(meta?.createdMs ?? 0),
-      UpdatedAt: formatTime(meta?.updatedMs ?? 0),
+      ...headOf({ id, meta }),
       Spec: {
         Name: spec.annotations?.name ?? '',
         Labels: Object.fromEntries(spec.annotations?.labels ?? []),

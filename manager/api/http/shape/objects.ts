@@ -184,7 +184,7 @@ export function nodeToJson(node: Node): JsonObject {
   }
 }
 
-function genericResourcesToJson(resources: readonly GenericResource[]): unknown {
+export function genericResourcesToJson(resources: readonly GenericResource[]): unknown {
   return resources.length === 0 ? undefined : genericResources.write(resources)
 }
 
@@ -233,7 +233,10 @@ export function swarmToJson(cluster: Cluster): JsonObject {
   }
 }
 
-function headOf(object: { readonly id: string; readonly meta: Meta | undefined }): JsonObject {
+export function headOf(object: {
+  readonly id: string
+  readonly meta: Meta | undefined
+}): JsonObject {
   return {
     ID: object.id,
     Version: { Index: object.meta?.version ?? 0 },

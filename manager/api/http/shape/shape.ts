@@ -171,6 +171,11 @@ export function unsupported<T>(...harmless: readonly unknown[]): Field<T> {
   }
 }
 
+/** Returns the JSON codec for a field that accepts any value. Replies never contain the field. */
+export function ignored<T>(): Field<T> {
+  return { read: (value) => value, write: () => undefined }
+}
+
 /**
  * Returns the JSON codec for a field that is not configurable. Replies always contain `value`. In a
  * request, the field must be empty or equal to `value`.

@@ -36,6 +36,7 @@ import {
   fixed,
   flag,
   group,
+  ignored,
   integer,
   list,
   maybe,
@@ -137,8 +138,8 @@ const clusterFields = {
       // `SigningCACert` and `SigningCAKey` contain a new root certificate and its key. They must
       // not become part of the swarm's spec, which all clients can read. They are therefore skipped
       // here, and `readSigningRoot` reads them separately.
-      SigningCACert: { read: (value) => value, write: () => undefined },
-      SigningCAKey: { read: (value) => value, write: () => undefined },
+      SigningCACert: ignored(),
+      SigningCAKey: ignored(),
       ForceRotate: ofCluster.some('forceRotate', count),
     },
     { isAlways: true },

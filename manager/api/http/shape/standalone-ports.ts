@@ -36,7 +36,8 @@ export function parsePorts(given: string): readonly Pick<PortConfig, 'targetPort
     throw refusal(`invalid port specification: "${given}"`)
   const known = (['tcp', 'udp', 'sctp'] as const).find((each) => each === protocol) ?? 'tcp'
   return Array.from({ length: to - from + 1 }, (_, at) => ({
-    ...{ targetPort: from + at, protocol: known },
+    targetPort: from + at,
+    protocol: known,
   }))
 }
 

@@ -43,6 +43,7 @@ import {
   fieldsOf,
   flag,
   group,
+  ignored,
   integer,
   labels,
   list,
@@ -166,18 +167,21 @@ const words: Shape<readonly string[]> = {
   read: (json, path) => (typeof json === 'string' ? [json] : list(text).read(json, path)),
 }
 
-const boundPorts: Shape<ReadonlyMap<string, readonly Binding[]>> = {
-  read: (json, path) =>
-    new Map(
-      names
-        .read(json, path)
-        .map((name) => [
-          name,
-          isObject(json) && json[name] ? bindings.read(json[name], `${path}.${name}`) : [],
-        ]),
-    ),
-  write: (value) => Object.fromEntries(value),
-  isEmpty: (value) => value.size === 0,
+/** Returns the codec for a JSON object as a map. A key without a value is read as `absent`. */
+function mapOf<T>(shape: Shape<T>, absent: T): Shape<ReadonlyMap<string, T>> {
+  return {
+    read: (json, path) =>
+      new Map(
+        names
+          .read(json, path)
+          .map((name) => [
+            name,
+            isObject(json) && json[name] ? shape.read(json[name], `${path}.${name}`) : absent,
+          ]),
+      ),
+    write: (value) => Object.fromEntries(value),
+    isEmpty: (value) => value.size === 0,
+  }
 }
 
 const configFields: Fields<ContainerRequest> = {
@@ -374,10 +378,10 @@ const hostFields: Fields<ContainerRequest> = {
   Binds: of.some('binds', list(text)),
   // The field `ContainerIDFile` has no effect here, because it names a file that the client writes
   // itself.
-  ContainerIDFile: { read: (value) => value, write: () => undefined },
+  ContainerIDFile: ignored(),
   LogConfig: unlessBlank(of.some('logDriver', maybe(logConfig))),
   NetworkMode: of.some('networkMode', text),
-  PortBindings: of.some('bound', boundPorts),
+  PortBindings: of.some('bound', mapOf(bindings, [])),
   AutoRemove: into('options', ofOptions.some('autoRemove', flag)),
   VolumeDriver: unsupported('local'),
   VolumesFrom: of.some('volumesFrom', list(text)),
@@ -449,24 +453,12 @@ export const endpointRequest: Shape<EndpointRequest> = object<EndpointRequest>(N
   GwPriority: unsupported(),
 })
 
-const endpoints: Shape<ReadonlyMap<string, EndpointRequest>> = {
-  read: (json, path) =>
-    new Map(
-      names
-        .read(json, path)
-        .map((name) => [
-          name,
-          endpointRequest.read((isObject(json) && json[name]) || {}, `${path}.${name}`),
-        ]),
-    ),
-  write: (value) => Object.fromEntries(value),
-  isEmpty: (value) => value.size === 0,
-}
-
 export const containerRequest: Shape<ContainerRequest> = object(NO_REQUEST, {
   ...configFields,
   HostConfig: group(hostFields),
-  NetworkingConfig: group({ EndpointsConfig: of.some('endpoints', endpoints) }),
+  NetworkingConfig: group({
+    EndpointsConfig: of.some('endpoints', mapOf(endpointRequest, NO_ENDPOINT)),
+  }),
 })
 
 /** The body of a request that changes a container (`POST /containers/{id}/update`). */

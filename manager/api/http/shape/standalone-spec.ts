@@ -3,6 +3,7 @@
  * omits a setting, such as the command, the image supplies it. The result holds what the node needs
  * to create the container, plus the client's original settings for `docker inspect`.
  */
+
 import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { isObject } from '../../../../lib/json.ts'
 import { DEFAULT_NETWORK } from '../../../../proto/container-interface.ts'
@@ -22,7 +23,9 @@ import type { ImageDetails, NodeImage } from '../../../../proto/node-image.ts'
 import type { WantedEndpoint, WantedStandalone } from '../../backend.ts'
 import { checkTask } from '../../validate.ts'
 import { checkPort } from '../../validate-port.ts'
+import { environmentOf } from './container.ts'
 import { healthcheck } from './healthcheck.ts'
+import { SHM_BYTES } from './host-config.ts'
 import { setOf } from './image.ts'
 import type { JsonObject } from './objects.ts'
 import { findMember, isBlank } from './shape.ts'
@@ -68,7 +71,6 @@ export type StandaloneSources = {
 const BRIDGE = ['', 'default', 'bridge']
 const HOST_GATEWAY = 'host-gateway'
 const NO_LIMIT = -1
-const SHM_BYTES = 67_108_864
 
 const CONFIG: JsonObject = {
   ...{ Hostname: '', Domainname: '', User: '' },
@@ -162,13 +164,9 @@ export function newWantedStandalone(
     checkTask(spec)
     for (const port of ports) checkPort(port)
   })
-  const env = [
-    ...request.container.env,
-    ...details.env.filter((entry) => !hasVariable(request.container.env, entry)),
-  ]
   const config = {
     ...pick(json, CONFIG, CONFIG_OPTIONS),
-    ...{ Env: env, Labels: Object.fromEntries(labels) },
+    ...{ Env: environmentOf(request.container, details), Labels: Object.fromEntries(labels) },
     Cmd: command.words.length === 0 ? null : command.words,
     Entrypoint: command.entrypoint.length === 0 ? null : command.entrypoint,
     User: request.container.user || details.user,
@@ -226,11 +224,7 @@ export function newWantedStandalone(
 export function mergeHostConfig(hostConfig: string, json: unknown): string {
   const before: unknown = JSON.parse(hostConfig)
   const known = isObject(before) ? before : {}
-  const given = Object.keys(HOST_CONFIG).flatMap((name) => {
-    const value = findMember(json, name)
-    return isBlank(value) ? [] : [[name, value] as const]
-  })
-  return JSON.stringify({ ...known, ...Object.fromEntries(given) })
+  return JSON.stringify({ ...known, ...pick(json, {}, Object.keys(HOST_CONFIG)) })
 }
 
 export function newOptions(request: ContainerRequest): StandaloneOptions {
@@ -474,11 +468,6 @@ function newHostLine(given: string, gateway: string): string {
 function toGraceMs(seconds: number | undefined): number | undefined {
   if (seconds === undefined) return undefined
   return seconds < 0 ? Number.MAX_SAFE_INTEGER : seconds * 1_000
-}
-
-function hasVariable(env: readonly string[], entry: string): boolean {
-  const nameOf = (each: string): string => each.split('=', 1)[0] ?? ''
-  return env.some((each) => nameOf(each) === nameOf(entry))
 }
 
 function withProtocol(port: string): string {

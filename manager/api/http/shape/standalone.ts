@@ -18,14 +18,13 @@ import {
   type ContainerFacts,
   type ContainerNetwork,
   formatAge,
+  HOSTNAME_LENGTH,
   mountToJson,
   pathsToJson,
   quote,
 } from './container.ts'
 import { healthToJson } from './healthcheck.ts'
 import { formatTime, type JsonObject, ZERO_TIME } from './objects.ts'
-
-export const HOSTNAME_LENGTH = 12
 
 export function standaloneSummaryToJson(
   container: StandaloneContainer,
