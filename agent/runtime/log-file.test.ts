@@ -1,7 +1,4 @@
-/**
- * Tests the format of log records: encoding, incomplete records, reading backwards from the end,
- * and records written by older versions of tsswarm.
- */
+/** Tests the format of log records: encoding, incomplete records and reading backwards. */
 import { expect, test } from 'vitest'
 import {
   encodeLogPiece,
@@ -61,16 +58,6 @@ test('a record with two different lengths is ignored', () => {
   bytes[bytes.length - 1] = 1
 
   expect(readLogPiece(bytes, 0)).toBeUndefined()
-})
-
-test('records of older keepers contain lines or parts of lines', () => {
-  // Returns a log record as hex digits: length, flags (1 for stderr, 2 for a partial line),
-  // milliseconds, nanoseconds, data, and length again.
-  const line = (flags: string): string => `01000000${flags}0000000000408f40070000006101000000`
-  const read = (flags: string) => readLogPiece(Buffer.from(line(flags), 'hex'), 0)?.piece
-
-  expect(plain(read('00'))).toEqual(plain(piece('a\n', { timestampMs: 1_000, timestampNs: 7 })))
-  expect(plain(read('03'))).toMatchObject({ stream: 'stderr', text: 'a' })
 })
 
 test('parseLogFileName reverses logFileName', () => {

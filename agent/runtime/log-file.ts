@@ -7,11 +7,9 @@
  *
  * All numbers are little endian. The length of the data is stored at both ends, so that a file can
  * be read backwards to find its last lines. A record holds a chunk of output as it was read from
- * the pipe, and readers split it into lines. In files from older versions, a record holds one line
- * without its newline, or a part of a line.
+ * the pipe, and readers split it into lines.
  */
 import { assert } from '../../lib/assert.ts'
-import { LINE_BYTES_MAX, NEWLINE } from '../../lib/lines.ts'
 
 /** The maximum size of a log record's data in bytes, which equals the capacity of a pipe. */
 export const LOG_PIECE_BYTES: number = 64 * 1024
@@ -23,13 +21,8 @@ export const LOG_TAIL_BYTES = 4
 
 const STDERR_FLAG = 1
 /**
- * This flag marks a record that holds a partial line. The line continues in the next record of the
- * same stream (stdout or stderr).
- */
-const PARTIAL_FLAG = 2
-/**
- * The flag for a log record that holds a chunk of output exactly as it was read from the pipe. A
- * record without this flag was written by an older tsswarm version, and holds a single line.
+ * This flag marks a record that holds a chunk of output. Every record has it, because released
+ * versions add a newline to a record without it.
  */
 const PIECE_FLAG = 4
 
@@ -104,12 +97,11 @@ export function readLogPiece(bytes: Uint8Array, offset: number): ReadPiece | und
   const end = recordEnd(view, offset)
   if (end === undefined) return undefined
   const flags = view.getUint8(offset + 4)
-  const data = bytes.subarray(offset + LOG_HEAD_BYTES, end - LOG_TAIL_BYTES)
   const piece: LogPiece = {
     stream: (flags & STDERR_FLAG) === 0 ? 'stdout' : 'stderr',
     timestampMs: view.getFloat64(offset + 5, true),
     timestampNs: view.getUint32(offset + 13, true),
-    text: (flags & (PIECE_FLAG | PARTIAL_FLAG)) === 0 ? withNewline(data) : data,
+    text: bytes.subarray(offset + LOG_HEAD_BYTES, end - LOG_TAIL_BYTES),
   }
   return { piece, end }
 }
@@ -139,16 +131,7 @@ export function readLogPieceBefore(
 function recordEnd(view: DataView, offset: number): number | undefined {
   if (offset + LOG_HEAD_BYTES + LOG_TAIL_BYTES > view.byteLength) return undefined
   const length = view.getUint32(offset, true)
-  const isPiece = (view.getUint8(offset + 4) & PIECE_FLAG) !== 0
   const end = offset + LOG_HEAD_BYTES + length + LOG_TAIL_BYTES
-  if (length > (isPiece ? LOG_PIECE_BYTES : LINE_BYTES_MAX) || end > view.byteLength)
-    return undefined
+  if (length > LOG_PIECE_BYTES || end > view.byteLength) return undefined
   return view.getUint32(end - LOG_TAIL_BYTES, true) === length ? end : undefined
-}
-
-function withNewline(line: Uint8Array): Uint8Array {
-  const text = new Uint8Array(line.length + 1)
-  text.set(line)
-  text[line.length] = NEWLINE
-  return text
 }
