@@ -205,9 +205,8 @@ function findOwnFirst(
   name: string,
   kind: 'addresses' | 'services',
 ): Found | undefined {
-  const find = (part: string): Found | undefined =>
-    findIn(networks, part, (network, each) => network[kind].has(each))
-  return (stack === '' ? undefined : find(inStack(stack, name))) ?? find(name)
+  const own = stack === '' ? undefined : findIn(networks, inStack(stack, name), kind)
+  return own ?? findIn(networks, name, kind)
 }
 
 /**
@@ -226,16 +225,14 @@ function inStack(stack: string, name: string): string {
 function findIn(
   networks: readonly NamedNetwork[],
   name: string,
-  has: (network: NamedNetwork, name: string) => boolean,
+  kind: 'addresses' | 'services',
 ): Found | undefined {
-  const network = networks.find((each) => has(each, name))
+  const network = networks.find((each) => each[kind].has(name))
   if (network !== undefined) return { network, name }
   const dot = name.lastIndexOf('.')
   const [host, suffix] = [name.slice(0, dot), name.slice(dot + 1)]
   const named = networks.find((each) => each.name.toLowerCase() === suffix)
-  return dot > 0 && named !== undefined && has(named, host)
-    ? { network: named, name: host }
-    : undefined
+  return dot > 0 && named?.[kind].has(host) ? { network: named, name: host } : undefined
 }
 
 function indexNetwork({ name, subnets, services, tasks }: NetworkNames): NamedNetwork {

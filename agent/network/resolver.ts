@@ -8,7 +8,7 @@
  * remains, tasks use systemd-resolved's upstream servers, with public servers as the last resort.
  * The host's search domains and options are kept.
  */
-import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
+import { findAddress, getSubnet, isInSubnet } from '../../lib/cidr.ts'
 
 /**
  * The DNS server address that tasks on overlay networks use. Packets to this address are redirected
@@ -20,6 +20,7 @@ export const RESOLVER_ADDRESS = '127.0.0.11'
  * has the same defaults.
  */
 const PUBLIC_SERVERS = ['8.8.8.8', '8.8.4.4']
+const LOOPBACK = getSubnet('127.0.0.0/8')
 
 /**
  * Returns the resolv.conf for tasks that query the host's DNS servers directly. `resolvConf` is the
@@ -78,7 +79,5 @@ function reachableServers(text: string): readonly string[] {
 
 function isReachable(server: string): boolean {
   const address = findAddress(server)
-  const loopback = findSubnet('127.0.0.0/8')
-  if (address === undefined || loopback === undefined) return false
-  return address.bits === 32 && !isInSubnet(address, loopback)
+  return address?.bits === 32 && !isInSubnet(address, LOOPBACK)
 }

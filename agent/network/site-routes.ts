@@ -4,14 +4,14 @@
  * swarm network overlapped a physical one, tasks could not reach the outside machines in the
  * overlapping range.
  */
-import { findSubnet, formatSubnet, isInSubnet, type Subnet } from '../../lib/cidr.ts'
+import { findSubnet, formatSubnet, getSubnet, isInSubnet, type Subnet } from '../../lib/cidr.ts'
 
 const ROUTES_MAX = 256
 /**
  * Subnets that every host has and that are therefore not reported to the managers: loopback,
  * link-local and multicast.
  */
-const IGNORED_SUBNETS = ['127.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3'].map(findSubnet)
+const IGNORED_SUBNETS = ['127.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3'].map(getSubnet)
 
 /**
  * Returns the routes' IPv4 destination subnets, largest first. It leaves out the default route,
@@ -21,9 +21,7 @@ export function listSiteRoutes(routes: readonly string[]): readonly string[] {
   const subnets = [...new Set(routes)]
     .flatMap((route) => findSubnet(route) ?? [])
     .filter(({ address, prefixLength }) => address.bits === 32 && prefixLength > 0)
-    .filter(
-      (subnet) => !IGNORED_SUBNETS.some((other) => other !== undefined && isWithin(subnet, other)),
-    )
+    .filter((subnet) => !IGNORED_SUBNETS.some((other) => isWithin(subnet, other)))
     .sort((a, b) => a.prefixLength - b.prefixLength || (a.address.value < b.address.value ? -1 : 1))
   const found: Subnet[] = []
   for (const subnet of subnets) {
