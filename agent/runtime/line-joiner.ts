@@ -3,6 +3,8 @@
  * stderr. An unfinished line is buffered until the rest arrives, or until it reaches the maximum
  * line length (`lib/lines.ts`).
  */
+
+import { joinBytes } from '../../lib/bytes.ts'
 import { LINE_BYTES_MAX, NEWLINE } from '../../lib/lines.ts'
 import type { LogPiece } from './log-file.ts'
 
@@ -20,7 +22,7 @@ export class LineJoiner {
    */
   add(piece: LogPiece): LogPiece | undefined {
     const begun = this.#partialLines.get(piece.stream)
-    const text = begun === undefined ? piece.text : concatenate(begun.text, piece.text)
+    const text = begun === undefined ? piece.text : joinBytes([begun.text, piece.text])
     const unfinished = text.length - (text.lastIndexOf(NEWLINE) + 1)
     const rest = unfinished % LINE_BYTES_MAX
     if (rest === 0) this.#partialLines.delete(piece.stream)
@@ -36,11 +38,4 @@ export class LineJoiner {
     this.#partialLines.clear()
     return begun
   }
-}
-
-function concatenate(first: Uint8Array, second: Uint8Array): Uint8Array {
-  const both = new Uint8Array(first.length + second.length)
-  both.set(first)
-  both.set(second, first.length)
-  return both
 }

@@ -8,7 +8,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../lib/errors.ts'
-import { isObject, textAt } from '../../../lib/json.ts'
+import { systemCodeOf } from '../../../lib/system-error.ts'
 import { SIGKILL } from '../../../proto/signal.ts'
 import { readText } from './read-text.ts'
 
@@ -149,11 +149,7 @@ export class Cgroups {
    */
   async killSession(taskId: string, sessionId: number, timeoutMs: number): Promise<void> {
     for (let waitedMs = 0; waitedMs <= timeoutMs; waitedMs += ROUND_MS) {
-      // With cgroup v1, the container has one folder per controller. All of them list the same
-      // processes, so reading the first one is enough.
-      const [folder] = this.#folders(taskId)
-      const pids = folder === undefined ? [] : listPids(folder)
-      const members = pids.filter((pid) => sessionOf(pid) === sessionId)
+      const members = this.listPids(taskId).filter((pid) => sessionOf(pid) === sessionId)
       if (members.length === 0) return
       for (const pid of members) kill(pid)
       await delay(ROUND_MS)
@@ -166,6 +162,8 @@ export class Cgroups {
    * commands.
    */
   listPids(taskId: string): readonly number[] {
+    // With cgroup v1, the container has one folder per controller. All of them list the same
+    // processes, so reading the first one is enough.
     const [folder] = this.#folders(taskId)
     return folder === undefined ? [] : listPids(folder)
   }
@@ -227,6 +225,6 @@ function kill(pid: number): void {
   try {
     process.kill(pid, SIGKILL)
   } catch (error) {
-    if (!isObject(error) || textAt(error, 'code') !== 'ESRCH') throw error
+    if (systemCodeOf(error) !== 'ESRCH') throw error
   }
 }

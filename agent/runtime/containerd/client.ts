@@ -4,6 +4,7 @@
  * host, each has its own containerd, and all use the same namespace name.
  */
 
+import { isCode } from '../../../lib/errors.ts'
 import { containersService } from '../../../proto/gen/containerd/containers.ts'
 import { contentService } from '../../../proto/gen/containerd/content.ts'
 import { diffService } from '../../../proto/gen/containerd/diff.ts'
@@ -86,4 +87,14 @@ export function inNamespace(call: ContainerdCall = {}): CallOptions {
     ...(signal === undefined ? {} : { signal }),
     ...(deadlineMs === Infinity ? {} : { deadlineMs }),
   }
+}
+
+/** Returns undefined if the error means that an object does not exist. Throws any other error. */
+export function ignoreNotFound(error: unknown): undefined {
+  if (!isCode(error, 'not-found')) throw error
+}
+
+/** Returns undefined if the error means that an object already exists. Throws any other error. */
+export function ignoreExisting(error: unknown): undefined {
+  if (!isCode(error, 'already-exists')) throw error
 }

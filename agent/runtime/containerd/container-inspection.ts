@@ -26,7 +26,8 @@ import type {
 } from '../runtime.ts'
 import { Attachment, inputOf } from './attachment.ts'
 import type { Cgroups } from './cgroup.ts'
-import { type ContainerdClient, inNamespace } from './client.ts'
+import { type ContainerdClient, ignoreNotFound, inNamespace } from './client.ts'
+import { getRecord, specOf } from './container-records.ts'
 import type { ContainerRoot } from './container-root.ts'
 import { EndedMounts } from './ended-mounts.ts'
 import type { ExecProcesses } from './exec-processes.ts'
@@ -41,14 +42,13 @@ import { pack } from './files/pack.ts'
 import { usingPlainArchive } from './files/plain-archive.ts'
 import { type UnpackRules, unpack } from './files/unpack.ts'
 import type { Host } from './host.ts'
-import { ignoreNotFound } from './image/content.ts'
 import { EXIT_LABEL } from './labels.ts'
 import { isAlive, type Lifecycle, notRunning } from './lifecycle.ts'
 import type { LimitedRoots } from './limited-roots.ts'
 import { parseProcessTable } from './process-table.ts'
 import type { Processes } from './processes.ts'
 import type { Rootfs } from './rootfs.ts'
-import { decodeMounts, decodeSpec } from './spec/oci.ts'
+import { decodeSpec } from './spec/oci.ts'
 import { parseCounters, parseUsage } from './usage.ts'
 import { isWithin } from './volume/mount-table.ts'
 import type { VolumeStore } from './volume/volume-store.ts'
@@ -176,11 +176,11 @@ export class ContainerdInspection implements ContainerInspection {
     if (!isStandaloneId(taskId)) throw notRunning(taskId)
     const { processes, lifecycle, rootfs, roots, store, taskDirectory } = this.#options
     await lifecycle.settle(taskId)
-    const { spec, snapshotKey: key } = await processes.getRecord(taskId)
-    const planned = decodeMounts(spec?.value ?? new Uint8Array())
+    const record = await processes.getRecord(taskId)
+    const planned = specOf(record).mounts
     const mounts = new EndedMounts({ store, taskDirectory })
     try {
-      await rootfs.withWritableRoot({ taskId, key, roots }, async (root) => {
+      await rootfs.withWritableRoot({ taskId, key: record.snapshotKey, roots }, async (root) => {
         await mounts.register(root, planned)
         const rules = { isLastFollowed: true, findMounted: mounts.find }
         const found = await openInRoot(root, folder, rules)
@@ -242,18 +242,11 @@ export class ContainerdInspection implements ContainerInspection {
     path: string,
     use: (found: OpenedFile, findMounted?: FindMounted) => Promise<T>,
   ): Promise<T> {
-    const running = await this.#openRunning(taskId)
-    if (running !== undefined) {
-      try {
-        return await withOpenFile(fdPathOf(running), path, { use })
-      } finally {
-        await running.close()
-      }
-    }
-    const { processes, lifecycle, rootfs, roots, store, taskDirectory } = this.#options
+    await using running = await this.#openRunning(taskId)
+    if (running !== undefined) return await withOpenFile(fdPathOf(running), path, { use })
+    const { client, lifecycle, rootfs, roots, store, taskDirectory } = this.#options
     await lifecycle.settle(taskId)
-    const record = await processes.getRecord(taskId).catch(ignoreNotFound)
-    if (record === undefined) throw new SwarmError('not-found', `No such container: ${taskId}`)
+    const record = await getRecord(client, taskId)
     // If a service container has never run, its file system is incomplete. Do not let clients
     // access it.
     if (!record.labels.has(EXIT_LABEL) && !isStandaloneId(taskId)) throw notRunning(taskId)
@@ -263,7 +256,7 @@ export class ContainerdInspection implements ContainerInspection {
       return await rootfs.withReadOnlyRoot(
         { taskId, key: record.snapshotKey, roots },
         async (root) => {
-          await mounts.register(root, decodeMounts(record.spec?.value ?? new Uint8Array()))
+          await mounts.register(root, specOf(record).mounts)
           const useKept = (found: OpenedFile): Promise<T> => {
             mounts.requireAvailable(found.path)
             return use(found, findMounted)

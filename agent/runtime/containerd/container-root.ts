@@ -3,25 +3,22 @@
  * `docker diff`. A running container's root is read from its containerd mount point on the host.
  */
 import { constants } from 'node:fs'
-import { open, readFile } from 'node:fs/promises'
-import { SwarmError } from '../../../lib/errors.ts'
+import { open } from 'node:fs/promises'
 import type { FileChange } from '../../../proto/gen/container-streams.ts'
 import { type ContainerdClient, inNamespace, NAMESPACE } from './client.ts'
-import type { ExecProcesses } from './exec-processes.ts'
+import { getRecord } from './container-records.ts'
 import { listChanges } from './files/changes.ts'
 import { O_PATH } from './files/open-in-root.ts'
 import { packContents } from './files/pack.ts'
 import type { Host } from './host.ts'
-import { ignoreNotFound } from './image/content.ts'
 import { isAlive, type Lifecycle } from './lifecycle.ts'
 import type { LimitedRoots } from './limited-roots.ts'
 import { findUpperDir, type Rootfs } from './rootfs.ts'
-import { parseMountTable } from './volume/mount-table.ts'
+import { readMountTable } from './volume/mount-table.ts'
 
 export type ContainerRootOptions = {
   readonly client: ContainerdClient
   readonly host: Host
-  readonly processes: ExecProcesses
   readonly lifecycle: Lifecycle
   readonly rootfs: Rootfs
   readonly roots: LimitedRoots
@@ -35,7 +32,8 @@ export class ContainerRoot {
   }
 
   async export(taskId: string, take: (data: Uint8Array) => Promise<void>): Promise<void> {
-    await this.#withRoot(taskId, await this.#getKey(taskId), async (root) => {
+    const { snapshotKey } = await getRecord(this.#options.client, taskId)
+    await this.#withRoot(taskId, snapshotKey, async (root) => {
       await using folder = await open(root, O_PATH | constants.O_DIRECTORY)
       for await (const data of packContents(folder)) await take(data)
     })
@@ -43,7 +41,7 @@ export class ContainerRoot {
 
   async listChanges(taskId: string): Promise<readonly FileChange[]> {
     const { client, host, rootfs, roots } = this.#options
-    const key = await this.#getKey(taskId)
+    const { snapshotKey: key } = await getRecord(client, taskId)
     const request = { snapshotter: host.facts.snapshotter, key }
     const { info } = await client.snapshots.stat(request, inNamespace())
     const { mounts } = await client.snapshots.mounts(request, inNamespace())
@@ -54,12 +52,6 @@ export class ContainerRoot {
     return this.#withRoot(taskId, key, (whole) =>
       rootfs.withImageRoot(info?.parent ?? '', (image) => listChanges({ whole, image, written })),
     )
-  }
-
-  async #getKey(taskId: string): Promise<string> {
-    const record = await this.#options.processes.getRecord(taskId).catch(ignoreNotFound)
-    if (record !== undefined) return record.snapshotKey
-    throw new SwarmError('not-found', `No such container: ${taskId}`)
   }
 
   async #withRoot<T>(taskId: string, key: string, use: (root: string) => Promise<T>): Promise<T> {
@@ -75,6 +67,6 @@ export class ContainerRoot {
 
 /** Returns the host mount point of a running container's root file system. */
 async function findLiveRoot(taskId: string): Promise<string | undefined> {
-  const table = parseMountTable(await readFile('/proc/self/mountinfo', 'utf8'))
+  const table = await readMountTable()
   return table.find(({ point }) => point.endsWith(`/${NAMESPACE}/${taskId}/rootfs`))?.point
 }

@@ -106,7 +106,6 @@ export type ContainerdOptions = {
   readonly imageRetention?: Partial<Retention>
   /** Sends logs to log servers. If absent, logs are only written to files. */
   readonly logShipping?: LogShipping
-  readonly cgroupRoot?: string
 }
 
 const IMAGE_LIMITS: ImageLimits = {
@@ -158,8 +157,7 @@ export class ContainerdRuntime implements Runtime {
   ) {
     const { host, stateDirectory, log, logShipping } = options
     const { snapshotter, cgroupDriver: driver, cgroupParent: parent } = host.facts
-    const root = options.cgroupRoot ?? '/sys/fs/cgroup'
-    const cgroups = new Cgroups({ root, driver, parent })
+    const cgroups = new Cgroups({ root: '/sys/fs/cgroup', driver, parent })
     const machine = readMachine(cgroups, apparmor.profile)
     const limits = { ...IMAGE_LIMITS, ...options.imageLimits }
     const unpacker = new Unpacker(client, { snapshotter, limits })
@@ -264,7 +262,7 @@ export class ContainerdRuntime implements Runtime {
     this.inspection = new ContainerdInspection({
       ...{ client, processes, lifecycle, cgroups, host, rootfs, roots, taskDirectory, store },
       stopper: this.#processes,
-      root: new ContainerRoot({ client, host, processes, lifecycle, rootfs, roots }),
+      root: new ContainerRoot({ client, host, lifecycle, rootfs, roots }),
     })
     const folder = options.imagesDirectory
     this.#airgap =

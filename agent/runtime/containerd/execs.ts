@@ -12,14 +12,14 @@ import { isCode, SwarmError } from '../../../lib/errors.ts'
 import type { Container as ContainerRecord } from '../../../proto/gen/containerd/containers.ts'
 import type { Exec, OutputPiece, Session, TerminalSize } from '../runtime.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'
+import { getRecord, specOf } from './container-records.ts'
 import { type ExecNames, type ExecProcesses, newExecRequest } from './exec-processes.ts'
 import type { Host } from './host.ts'
-import { ignoreNotFound } from './image/content.ts'
 import { type Lifecycle, NO_EXIT_CODE, notRunning } from './lifecycle.ts'
 import { findLiveUser } from './live-user.ts'
 import { openSessionPipes, type SessionPipes } from './session-pipes.ts'
 import { newCapabilitySets } from './spec/capabilities.ts'
-import { decodeProcess, type OciProcess } from './spec/oci.ts'
+import type { OciProcess } from './spec/oci.ts'
 
 export type ExecsOptions = {
   readonly client: ContainerdClient
@@ -49,9 +49,8 @@ export class Execs {
   }
 
   async start(taskId: string, exec: Exec): Promise<Session> {
-    const { processes, lifecycle, host, taskDirectory } = this.#options
-    const record = await processes.getRecord(taskId).catch(ignoreNotFound)
-    if (record === undefined) throw new SwarmError('not-found', `No such container: ${taskId}`)
+    const { client, processes, lifecycle, host, taskDirectory } = this.#options
+    const record = await getRecord(client, taskId)
     const running = await lifecycle.findProcess(taskId)
     if (running?.status !== 'running') throw notRunning(taskId)
     const process = newProcess(await this.#baseOf(record, exec, running.pid), exec)
@@ -92,7 +91,7 @@ export class Execs {
    * The request can override the user and the capabilities.
    */
   async #baseOf(record: ContainerRecord, exec: Exec, pid: number): Promise<OciProcess> {
-    const first = decodeProcess(record.spec?.value ?? new Uint8Array())
+    const first = specOf(record).process
     const user =
       exec.user === ''
         ? first.user

@@ -66,6 +66,8 @@ export const PUSHED_LABEL = 'io.tsswarm.pushed'
 /** Marks an image imported from a Docker Engine. The value is the Engine's ID for the image. */
 export const ENGINE_LABEL = 'io.tsswarm.engine'
 
+export const NO_LABELS: ReadonlyMap<string, string> = new Map()
+
 export type LabelledImage = { readonly name: string; readonly labels: ReadonlyMap<string, string> }
 
 /** Whether the image was built or loaded on this node rather than pulled from a registry. */

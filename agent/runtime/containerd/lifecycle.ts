@@ -10,10 +10,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { isCode, SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
-import {
-  type Container as ContainerRecord,
-  emptyContainer,
-} from '../../../proto/gen/containerd/containers.ts'
+import type { Container as ContainerRecord } from '../../../proto/gen/containerd/containers.ts'
 import type { Process } from '../../../proto/gen/containerd/process.ts'
 import { decodeTaskExit } from '../../../proto/gen/containerd/task-events.ts'
 import type { Timestamp } from '../../../proto/gen/google/protobuf/timestamp.ts'
@@ -21,10 +18,9 @@ import { isStandaloneId } from '../../../proto/standalone-id.ts'
 import type { LogShipping } from '../log-shipping.ts'
 import type { Container, Exit } from '../runtime.ts'
 import type { Cgroups } from './cgroup.ts'
-import { type ContainerdClient, inNamespace } from './client.ts'
-import { listRecords } from './container-records.ts'
+import { type ContainerdClient, ignoreNotFound, inNamespace } from './client.ts'
+import { findRecord, listRecords, setLabels } from './container-records.ts'
 import type { Host } from './host.ts'
-import { ignoreNotFound } from './image/content.ts'
 import { parseImageCheck } from './image-check.ts'
 import {
   CONTAINER_FILTERS,
@@ -58,7 +54,7 @@ export type LifecycleOptions = {
  * this value.
  */
 export const NO_EXIT_CODE = -1
-const SIGKILL_EXIT_CODE = 137
+export const SIGKILL_EXIT_CODE = 137
 const RESUBSCRIBE_MIN_MS = 100
 const RESUBSCRIBE_MAX_MS = 2_000
 /**
@@ -176,13 +172,9 @@ export class Lifecycle {
    * no process.
    */
   async findProcess(taskId: string): Promise<Process | undefined> {
-    try {
-      const request = { containerId: taskId, execId: '' }
-      return (await this.#options.client.tasks.get(request, inNamespace())).process
-    } catch (error) {
-      ignoreNotFound(error)
-      return undefined
-    }
+    const request = { containerId: taskId, execId: '' }
+    const found = await this.#options.client.tasks.get(request, inNamespace()).catch(ignoreNotFound)
+    return found?.process
   }
 
   /**
@@ -284,7 +276,7 @@ export class Lifecycle {
    * is running or was never started.
    */
   async #cleanUpOnce(taskId: string): Promise<Exit | undefined> {
-    const record = await this.#findRecord(taskId)
+    const record = await findRecord(this.#options.client, taskId)
     if (record === undefined || !record.labels.has(STARTED_LABEL)) return undefined
     const known = findExit(taskId, record.labels)
     const process = await this.#findSettledProcess(taskId)
@@ -304,10 +296,7 @@ export class Lifecycle {
   }
 
   async storeExit(exit: Exit): Promise<void> {
-    const labels = new Map([[EXIT_LABEL, formatExit(exit)]])
-    const container = { ...emptyContainer, id: exit.taskId, labels }
-    const updateMask = { paths: [`labels.${EXIT_LABEL}`] }
-    await this.#options.client.containers.update({ container, updateMask }, inNamespace())
+    await setLabels(this.#options.client, exit.taskId, new Map([[EXIT_LABEL, formatExit(exit)]]))
   }
 
   async #readExit(taskId: string, process: Process): Promise<Exit> {
@@ -340,15 +329,6 @@ export class Lifecycle {
       // Log the cleanup error instead of throwing it. Removing the container retries the cleanup,
       // and throws if it fails again.
       this.#options.log.warn({ task: taskId, error }, 'ended container could not be released')
-    }
-  }
-
-  async #findRecord(taskId: string): Promise<ContainerRecord | undefined> {
-    try {
-      return (await this.#options.client.containers.get({ id: taskId }, inNamespace())).container
-    } catch (error) {
-      ignoreNotFound(error)
-      return undefined
     }
   }
 

@@ -5,7 +5,7 @@
  * the host's files.
  */
 import { constants } from 'node:fs'
-import { type FileHandle, open } from 'node:fs/promises'
+import { open } from 'node:fs/promises'
 import { fdPathOf, openInRoot } from './files/open-in-root.ts'
 import { type ContainerUser, resolveUser } from './spec/user.ts'
 
@@ -26,18 +26,11 @@ export async function findLiveUser(root: string, user: string): Promise<Containe
  * file or is too large.
  */
 async function readIn(root: string, path: string): Promise<string> {
-  let handle: FileHandle
-  try {
-    ;({ handle } = await openInRoot(root, path, { isLastFollowed: true }))
-  } catch {
-    return ''
-  }
-  try {
-    const stat = await handle.stat()
-    if (!stat.isFile() || stat.size > FILE_BYTES_MAX) return ''
-    await using file = await open(fdPathOf(handle), constants.O_RDONLY)
-    return await file.readFile('utf8')
-  } finally {
-    await handle.close()
-  }
+  const found = await openInRoot(root, path, { isLastFollowed: true }).catch(() => undefined)
+  if (found === undefined) return ''
+  await using handle = found.handle
+  const stat = await handle.stat()
+  if (!stat.isFile() || stat.size > FILE_BYTES_MAX) return ''
+  await using file = await open(fdPathOf(handle), constants.O_RDONLY)
+  return await file.readFile('utf8')
 }

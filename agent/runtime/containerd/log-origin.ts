@@ -8,8 +8,8 @@ import { labelsAt, parseJsonObject } from '../../../lib/json.ts'
 import type { Container as ContainerRecord } from '../../../proto/gen/containerd/containers.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { LogOrigin } from '../../../proto/log-attributes.ts'
+import { specOf } from './container-records.ts'
 import { LABELS_EXTENSION } from './labels.ts'
-import { decodeProcess } from './spec/oci.ts'
 
 const TASK_NAME_LABEL = 'com.docker.swarm.task.name'
 /**
@@ -23,7 +23,7 @@ export function readLogOrigin(
   record: ContainerRecord,
   imageId: string,
 ): LogOrigin {
-  const { args, env } = decodeProcess(record.spec?.value ?? new Uint8Array())
+  const { args, env } = specOf(record).process
   const stored = record.extensions.get(LABELS_EXTENSION)?.value
   const labels =
     stored === undefined

@@ -22,7 +22,8 @@ import { listFileTargets } from '../container-files.ts'
 import type { PullProgress } from '../runtime.ts'
 import { type ContainerHost, containerOf } from '../task-container.ts'
 import type { Cgroups } from './cgroup.ts'
-import { type ContainerdClient, inNamespace } from './client.ts'
+import { type ContainerdClient, ignoreExisting, inNamespace } from './client.ts'
+import { findRecord } from './container-records.ts'
 import { readDevices } from './devices.ts'
 import type { Host, NetworkAttachment, NetworkOptions } from './host.ts'
 import type { Image, Images } from './image/images.ts'
@@ -34,7 +35,7 @@ import type { LimitedRoots } from './limited-roots.ts'
 import type { Rootfs } from './rootfs.ts'
 import { findUpperDir } from './rootfs.ts'
 import type { SecretFiles } from './secret-files.ts'
-import { type PlannedMount, planMounts, rootPropagation } from './spec/mounts.ts'
+import { listVolumeNames, type PlannedMount, planMounts, rootPropagation } from './spec/mounts.ts'
 import { encodeSpec, type OciSpec } from './spec/oci.ts'
 import { newSpec, type SpecHost } from './spec/spec.ts'
 import { writeTaskFiles } from './task-files.ts'
@@ -92,7 +93,7 @@ export class Preparation {
   ): Promise<void> {
     const container = containerOf(task, this.#options.templateHost)
     const spec = task.spec ?? emptyTaskSpec
-    if (await this.#isPrepared(task.id)) return
+    if ((await findRecord(this.#options.client, task.id)) !== undefined) return
     const network = newNetworkOptions(task, container, standalone)
     const { images } = this.#options
     const isStored = standalone !== undefined
@@ -201,14 +202,11 @@ export class Preparation {
     const { runtimeRoot: root, runtimeProgram = '', cgroupDriver, snapshotter } = host.facts
     const systemdCgroup = cgroupDriver === 'systemd'
     const runc = { ...emptyOptions, root, binaryName: runtimeProgram, systemdCgroup }
-    const volumes = parts.mounts.flatMap((mount) =>
-      mount.kind === 'volume' && mount.name !== undefined ? [mount.name] : [],
-    )
     const labels = newLabels(task, {
       stopSignal: parts.stopSignal,
       address: parts.network.address,
       networks: parts.network.networks,
-      volumes,
+      volumes: listVolumeNames(parts.mounts),
     })
     const container = {
       ...emptyContainer,
@@ -227,21 +225,7 @@ export class Preparation {
       snapshotter,
       snapshotKey: task.id,
     }
-    try {
-      await client.containers.create({ container }, inNamespace())
-    } catch (error) {
-      if (!isCode(error, 'already-exists')) throw error
-    }
-  }
-
-  async #isPrepared(taskId: string): Promise<boolean> {
-    try {
-      await this.#options.client.containers.get({ id: taskId }, inNamespace())
-      return true
-    } catch (error) {
-      if (!isCode(error, 'not-found')) throw error
-      return false
-    }
+    await client.containers.create({ container }, inNamespace()).catch(ignoreExisting)
   }
 }
 

@@ -11,12 +11,12 @@ import { isCode, SwarmError } from '../../../lib/errors.ts'
 import type { Container as ContainerRecord } from '../../../proto/gen/containerd/containers.ts'
 import type { ExecProcessRequest } from '../../../proto/gen/containerd/tasks.ts'
 import type { Probe, ProbeOutcome } from '../runtime.ts'
+import { specOf } from './container-records.ts'
 import { type ExecProcesses, newExecRequest } from './exec-processes.ts'
 import type { Host } from './host.ts'
 import { parseImageCheck } from './image-check.ts'
-import type { Lifecycle } from './lifecycle.ts'
+import { type Lifecycle, SIGKILL_EXIT_CODE } from './lifecycle.ts'
 import { openProbeOutput } from './probe-output.ts'
-import { decodeProcess } from './spec/oci.ts'
 
 export type ProbesOptions = {
   readonly processes: ExecProcesses
@@ -37,8 +37,7 @@ const FIFO = 'health'
  * count towards the check's own timeout.
  */
 const START_TIMEOUT_MS = 30_000
-const SIGKILL_EXIT_CODE = 137
-const EXIT_POLL_ATTEMPTS = 50
+const EXIT_POLL_ATTEMPTS = 10
 const EXIT_POLL_MS = 100
 
 export class Probes {
@@ -69,7 +68,7 @@ export class Probes {
    * several times.
    */
   async #throwIfExited(taskId: string, exitCode: number | undefined): Promise<void> {
-    const attempts = exitCode === SIGKILL_EXIT_CODE ? EXIT_POLL_ATTEMPTS / 5 : 1
+    const attempts = exitCode === SIGKILL_EXIT_CODE ? EXIT_POLL_ATTEMPTS : 1
     for (let attempt = 1; ; attempt++) {
       const process = await this.#options.lifecycle.findProcess(taskId)
       if (process === undefined || process.status === 'stopped') {
@@ -157,7 +156,7 @@ export class Probes {
 function newRequest(record: ContainerRecord, { test }: Probe, fifo: string): ExecProcessRequest {
   const [kind, ...words] = test
   const args = kind === 'CMD-SHELL' ? [...parseImageCheck(record).shell, ...words] : words
-  const process = { ...decodeProcess(record.spec?.value ?? new Uint8Array()), args }
+  const process = { ...specOf(record).process, args }
   const names = { containerId: record.id, execId: EXEC_ID }
   return newExecRequest(names, process, { stdout: fifo, stderr: fifo })
 }

@@ -6,11 +6,8 @@
 
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isCode, SwarmError } from '../../../lib/errors.ts'
-import {
-  type Container as ContainerRecord,
-  emptyContainer,
-} from '../../../proto/gen/containerd/containers.ts'
+import { SwarmError } from '../../../lib/errors.ts'
+import type { Container as ContainerRecord } from '../../../proto/gen/containerd/containers.ts'
 import { emptyCreateTaskRequest } from '../../../proto/gen/containerd/tasks.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { LogDriver } from '../../../proto/gen/specs.ts'
@@ -25,9 +22,9 @@ import type { Contents, Started, Stop } from '../runtime.ts'
 import { type ContainerHost, containerOf } from '../task-container.ts'
 import { makeInput } from './attachment.ts'
 import type { Cgroups } from './cgroup.ts'
-import { type ContainerdClient, inNamespace } from './client.ts'
+import { type ContainerdClient, ignoreNotFound, inNamespace } from './client.ts'
+import { findRecord, setLabels } from './container-records.ts'
 import type { Host } from './host.ts'
-import { ignoreNotFound } from './image/content.ts'
 import { parseImageCheck } from './image-check.ts'
 import {
   ADDRESS_LABEL,
@@ -41,7 +38,6 @@ import { failedExit, type Lifecycle } from './lifecycle.ts'
 import type { LimitedRoots } from './limited-roots.ts'
 import { readLogOrigin } from './log-origin.ts'
 import type { SecretFiles } from './secret-files.ts'
-import { removeTaskFiles } from './task-files.ts'
 import type { ContainerVolumes } from './volumes.ts'
 
 export type ProcessesOptions = {
@@ -86,7 +82,7 @@ export class Processes {
     lastPorts: readonly number[] = [],
   ): Promise<Started> {
     const { client, lifecycle } = this.#options
-    const record = await this.#findRecord(task.id)
+    const record = await findRecord(client, task.id)
     if (record === undefined) {
       throw new SwarmError('failed-precondition', `task ${task.id} is not prepared`)
     }
@@ -120,7 +116,7 @@ export class Processes {
 
   /** Stops the container. Resolves when all of its processes have exited. */
   async stop(id: string, stop: Stop): Promise<void> {
-    const record = await this.#findRecord(id)
+    const record = await findRecord(this.#options.client, id)
     if (record === undefined || !(await this.#isRunning(id))) return
     const signal = stop.signal ?? parseSignal(record.labels.get(STOP_SIGNAL_LABEL) ?? '')
     await this.#kill(id, { signal, all: false })
@@ -146,7 +142,7 @@ export class Processes {
     await client.snapshots.remove(snapshot, inNamespace()).catch(ignoreNotFound)
     await roots.remove(taskId)
     await rm(join(host.facts.logDirectory, taskId), { recursive: true, force: true })
-    await removeTaskFiles(join(taskDirectory, taskId))
+    await rm(join(taskDirectory, taskId), { recursive: true, force: true })
     await volumes.remove(taskId)
   }
 
@@ -169,9 +165,7 @@ export class Processes {
       [STARTED_LABEL, new Date().toISOString()],
       [PORTS_LABEL, formatPorts(hostPorts)],
     ])
-    const container = { ...emptyContainer, id: taskId, labels }
-    const updateMask = { paths: [...labels.keys()].map((key) => `labels.${key}`) }
-    await this.#options.client.containers.update({ container, updateMask }, inNamespace())
+    await setLabels(this.#options.client, taskId, labels)
   }
 
   async #create(task: Task, record: ContainerRecord): Promise<void> {
@@ -231,21 +225,8 @@ export class Processes {
     { signal, all }: { readonly signal: number; readonly all: boolean },
   ): Promise<void> {
     const request = { containerId: taskId, execId: '', signal, all }
-    try {
-      await this.#options.client.tasks.kill(request, inNamespace())
-    } catch (error) {
-      // Ignore `not-found`: the container had already exited when the signal was sent.
-      if (!isCode(error, 'not-found')) throw error
-    }
-  }
-
-  async #findRecord(taskId: string): Promise<ContainerRecord | undefined> {
-    try {
-      return (await this.#options.client.containers.get({ id: taskId }, inNamespace())).container
-    } catch (error) {
-      ignoreNotFound(error)
-      return undefined
-    }
+    // Ignore `not-found`: the container had already exited when the signal was sent.
+    await this.#options.client.tasks.kill(request, inNamespace()).catch(ignoreNotFound)
   }
 }
 

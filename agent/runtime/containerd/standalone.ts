@@ -26,8 +26,8 @@ import type {
 import { inputOf } from './attachment.ts'
 import { readBlockLimits } from './block-limits.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'
+import { setLabels } from './container-records.ts'
 import type { Host } from './host.ts'
-import { ignoreNotFound } from './image/content.ts'
 import { ADDRESS_LABEL, EXIT_LABEL, PORTS_LABEL, STARTED_LABEL } from './labels.ts'
 import type { Lifecycle } from './lifecycle.ts'
 import type { Preparation } from './preparation.ts'
@@ -149,7 +149,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
     } catch (cause) {
       // Ask containerd about the process directly, because the daemon may not have noticed a very
       // recent exit yet.
-      const found = await lifecycle.findProcess(id).catch(ignoreNotFound)
+      const found = await lifecycle.findProcess(id)
       if (found !== undefined && found.status !== 'stopped') throw cause
       throw new SwarmError('already-exists', `container ${id} is not running`, { cause })
     }
@@ -200,9 +200,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
       // Setting a label to an empty value makes containerd remove it.
       ...[STARTED_LABEL, EXIT_LABEL, PORTS_LABEL].map((label): [string, string] => [label, '']),
     ])
-    const container = { ...emptyContainer, id: task.id, labels }
-    const updateMask = { paths: [...labels.keys()].map((label) => `labels.${label}`) }
-    await client.containers.update({ container, updateMask }, inNamespace())
+    await setLabels(client, task.id, labels)
   }
 
   /**
@@ -262,7 +260,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
 
   /** Puts the container into a namespace of another container, which must be running. */
   async #join(id: string, otherId: string, type: keyof typeof NAMESPACE_FILES): Promise<void> {
-    const other = await this.#options.lifecycle.findProcess(otherId).catch(ignoreNotFound)
+    const other = await this.#options.lifecycle.findProcess(otherId)
     if (other === undefined || other.pid === 0 || other.status === 'stopped')
       throw new SwarmError(
         'already-exists',

@@ -3,7 +3,7 @@
  * Docker. Each task's files are in its own folder under `tasks/` and are mounted into the
  * container.
  */
-import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { ContainerSpec } from '../../../proto/gen/specs.ts'
 import type { NetworkAttachment } from './host.ts'
@@ -49,10 +49,6 @@ export async function writeTaskFiles(
   await writeFile(paths.hostname, `${hostname}\n`, { mode: 0o644 })
   await writeFile(paths.resolvConf, withDns(network.resolvConf, spec.dns), { mode: 0o644 })
   return paths
-}
-
-export async function removeTaskFiles(folder: string): Promise<void> {
-  await rm(folder, { recursive: true, force: true })
 }
 
 /**

@@ -9,7 +9,13 @@ import { isCode, SwarmError } from '../../../lib/errors.ts'
 import type { Mount } from '../../../proto/gen/specs.ts'
 import type { Host } from './host.ts'
 import { findInRoot, type Rootfs } from './rootfs.ts'
-import { type MountHost, newOciMount, type PlannedMount, planMounts } from './spec/mounts.ts'
+import {
+  listVolumeNames,
+  type MountHost,
+  newOciMount,
+  type PlannedMount,
+  planMounts,
+} from './spec/mounts.ts'
 import type { OciMount } from './spec/oci.ts'
 import { copyInto } from './volume/copy-into.ts'
 import { readMountOf } from './volume/mount-table.ts'
@@ -48,7 +54,7 @@ export class ContainerVolumes {
     chainId: string,
   ): Promise<readonly OciMount[]> {
     const { store, mountHost } = this.#options
-    store.reserve(taskId, listNames(mounts))
+    store.reserve(taskId, listVolumeNames(mounts))
     const parts = listSubpathMounts(mounts)
     const prepared: OciMount[] = []
     for (const [at, mount] of mounts.entries()) {
@@ -84,7 +90,7 @@ export class ContainerVolumes {
     for (const mount of planned)
       if (mount.kind === 'bind' && mount.createSource && !mount.source.endsWith('.sock'))
         await prepareBindSource(mount)
-    await store.mountFor(taskId, listNames(planned))
+    await store.mountFor(taskId, listVolumeNames(planned))
     for (const [at, { name, subpath }] of listSubpathMounts(planned).entries()) {
       const volume = join(store.folderOf(name), '_data')
       await subpaths.open(taskId, { at, volume, subpath })
@@ -211,12 +217,6 @@ type MountId = {
   readonly at: number
   readonly chainId: string
   readonly part: number
-}
-
-function listNames(mounts: readonly PlannedMount[]): readonly string[] {
-  return mounts.flatMap((mount) =>
-    mount.kind === 'volume' && mount.name !== undefined ? [mount.name] : [],
-  )
 }
 
 /**

@@ -54,14 +54,10 @@ export async function unpack(
   try {
     for await (const { entry: given, data } of readTar(joined(first.value, pieces))) {
       const entry = { ...given, ...owner }
-      const file = await make(root, folder, entry, replacesKinds)
+      await using file = await make(root, folder, entry, replacesKinds)
       if (file === undefined) continue
-      try {
-        for await (const piece of data) await file.appendFile(piece)
-        await setAttributes(file, entry)
-      } finally {
-        await file.close()
-      }
+      for await (const piece of data) await file.appendFile(piece)
+      await setAttributes(file, entry)
     }
   } catch (error) {
     throw toRefusal(error, folder)
@@ -78,16 +74,11 @@ async function make(
   entry: TarEntry,
   replacesKinds: boolean,
 ): Promise<FileHandle | undefined> {
-  const names = namesOf(entry.name)
+  const names = splitArchivePath(entry.name)
   const name = names.at(-1)
   // Skip an archive entry for the destination folder itself, which must stay unchanged.
   if (name === undefined) return undefined
-  if (names.includes('..'))
-    throw new SwarmError(
-      'invalid-argument',
-      `the archive has a path outside the destination: ${entry.name}`,
-    )
-  const parent = await openFolder(root, [folder, ...names.slice(0, -1)])
+  await using parent = await openFolder(root, [folder, ...names.slice(0, -1)])
   try {
     const path = entryOf(parent, name)
     if (replacesKinds) await removeOtherKind(parent, name, entry)
@@ -113,8 +104,6 @@ async function make(
     }
   } catch (error) {
     throw toRefusal(error, entry.name)
-  } finally {
-    await parent.close()
   }
 }
 
@@ -188,18 +177,19 @@ async function makeHardLink(
   folder: string,
   { path, target }: { readonly path: string; readonly target: string },
 ): Promise<void> {
-  const names = namesOf(target)
-  if (names.includes('..'))
-    throw new SwarmError(
-      'invalid-argument',
-      `the archive has a path outside the destination: ${target}`,
-    )
-  const parent = await openFolder(root, [folder, ...names.slice(0, -1)])
-  try {
-    await link(entryOf(parent, names.at(-1) ?? ''), path)
-  } finally {
-    await parent.close()
-  }
+  const names = splitArchivePath(target)
+  await using parent = await openFolder(root, [folder, ...names.slice(0, -1)])
+  await link(entryOf(parent, names.at(-1) ?? ''), path)
+}
+
+/** Splits a path from the archive into its names. Throws if one of them is `..`. */
+function splitArchivePath(path: string): readonly string[] {
+  const names = namesOf(path)
+  if (!names.includes('..')) return names
+  throw new SwarmError(
+    'invalid-argument',
+    `the archive has a path outside the destination: ${path}`,
+  )
 }
 
 /**

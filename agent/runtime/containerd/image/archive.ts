@@ -11,6 +11,7 @@ import { basename, join } from 'node:path'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { formatReference, parseReference } from '../../../../lib/image-reference.ts'
 import { parseJson, textAt, textsAt } from '../../../../lib/json.ts'
+import { NO_LABELS } from '../labels.ts'
 import { type DecompressOptions, decompress } from './compression.ts'
 import { DOCUMENT_BYTES_MAX } from './document.ts'
 import type { Images } from './images.ts'
@@ -52,7 +53,6 @@ export const ARCHIVE_EXTENSION: RegExp = /\.(?:tar(?:\.(?:gz|zst|xz|bz2))?|tgz|t
 const PIECE_BYTES: number = 1024 * 1024
 const CONTAINERD_NAME = 'io.containerd.image.name'
 const OCI_NAME = 'org.opencontainers.image.ref.name'
-const NO_LABELS: ReadonlyMap<string, string> = new Map()
 
 /** Imports the archive, unpacks its images and returns their names. */
 export async function importArchive(

@@ -12,14 +12,13 @@ import { type JsonObject, parseJsonObject, textsAt } from '../../../../lib/json.
 import type { Mount } from '../../../../proto/gen/containerd/types.ts'
 import { type ImagePlatform, UNNAMED } from '../../../../proto/node-image.ts'
 import type { BuildImage, BuildStep, ImageBuild, ImageBuilding } from '../../image-building.ts'
-import { type ContainerdClient, inNamespace } from '../client.ts'
+import { type ContainerdClient, ignoreNotFound, inNamespace } from '../client.ts'
 import type { Host } from '../host.ts'
 import type { Lifecycle } from '../lifecycle.ts'
 import { removeMountTraces } from '../mount-traces.ts'
-import type { Rootfs } from '../rootfs.ts'
+import { findUpperDir, type Rootfs } from '../rootfs.ts'
 import { decodeSpec } from '../spec/oci.ts'
 import { compareWithParent } from './commit.ts'
-import { ignoreNotFound } from './content.ts'
 import { DOCUMENT_BYTES_MAX } from './document.ts'
 import { type Images, manifestReferences } from './images.ts'
 import { findDiskFullError, type ImageLimits, runWithLimitCheck } from './limits.ts'
@@ -267,7 +266,7 @@ class Build implements ImageBuild {
   }
 
   async #removeTraces(snapshot: Snapshot): Promise<void> {
-    const written = findUpperDir(snapshot)
+    const written = findWrittenFolder(snapshot)
     if (written === undefined) return
     const { client } = this.#options
     const { container } = await client.containers.get({ id: snapshot.key }, inNamespace())
@@ -288,7 +287,7 @@ class Build implements ImageBuild {
   ): Promise<NewLayer | undefined> {
     const { client, snapshotter } = this.#options
     const isWhole = snapshot.parent === '' || (await isWholeInUpper())
-    const upper = isWhole ? findUpperDir(snapshot) : undefined
+    const upper = isWhole ? findWrittenFolder(snapshot) : undefined
     const layer =
       upper === undefined
         ? await compareWithParent({ client, snapshotter }, snapshot, work)
@@ -377,12 +376,10 @@ function chainOf(image: Contents | undefined): string {
 }
 
 /**
- * Returns the overlayfs upper directory of a snapshot, which holds only the files written to it.
- * Returns undefined if the snapshot does not use overlayfs.
+ * Returns the folder that holds only the files written to a snapshot. This is the overlayfs upper
+ * directory, or the whole snapshot if it has no parent. Returns undefined if there is no such
+ * folder.
  */
-function findUpperDir({ mounts, parent }: Snapshot): string | undefined {
-  const [mount] = mounts
-  const upper = mount?.options.find((option) => option.startsWith('upperdir='))
-  if (upper !== undefined) return upper.slice('upperdir='.length)
-  return parent === '' ? mount?.source : undefined
+function findWrittenFolder({ mounts, parent }: Snapshot): string | undefined {
+  return findUpperDir(mounts) ?? (parent === '' ? mounts[0]?.source : undefined)
 }

@@ -12,7 +12,7 @@ import {
   type WriteContentResponse,
 } from '../../../../proto/gen/containerd/content.ts'
 import type { ClientStream } from '../../../../proto/rpc.ts'
-import { type ContainerdClient, inNamespace } from '../client.ts'
+import { type ContainerdClient, ignoreNotFound, inNamespace } from '../client.ts'
 import type { Descriptor } from './manifest.ts'
 import type { BlobStream } from './registry.ts'
 
@@ -131,9 +131,8 @@ export class Content {
       if (!isCode(error, 'already-exists')) throw error
       const digest = /sha256:[0-9a-f]{64}/.exec(error.message)?.[0]
       if (digest === undefined) throw error
-      const id = leaseId
       const resource = { id: digest, type: 'content' }
-      await this.#client.leases.addResource({ id, resource }, inNamespace({ signal }))
+      await this.#client.leases.addResource({ id: leaseId, resource }, inNamespace({ signal }))
       return digest
     }
   }
@@ -197,13 +196,8 @@ export class Content {
   }
 
   async #findSize(digest: string): Promise<number | undefined> {
-    try {
-      const { info } = await this.#client.content.info({ digest }, inNamespace())
-      return info?.size
-    } catch (error) {
-      ignoreNotFound(error)
-      return undefined
-    }
+    const found = await this.#client.content.info({ digest }, inNamespace()).catch(ignoreNotFound)
+    return found?.info?.size
   }
 }
 
@@ -365,10 +359,6 @@ function wrongSize(
 ): SwarmError {
   const message = `blob ${digest} has ${found} bytes, not the ${sizeBytes} that its image declares`
   return new SwarmError('data-loss', message, { retriable: true, facts: { digest } })
-}
-
-export function ignoreNotFound(error: unknown): void {
-  if (!isCode(error, 'not-found')) throw error
 }
 
 function isRetriable(error: unknown): boolean {

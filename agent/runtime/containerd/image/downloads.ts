@@ -6,6 +6,7 @@
 import { isCode } from '../../../../lib/errors.ts'
 import type { PullProgress } from '../../runtime.ts'
 import { type ContainerdClient, inNamespace } from '../client.ts'
+import { NO_LABELS } from '../labels.ts'
 import type { Content } from './content.ts'
 import type { Descriptor } from './manifest.ts'
 import { RunningBlob } from './running-blob.ts'
@@ -31,7 +32,6 @@ export type LayerDownloads = {
 export type LayerDownload = PullProgress & { readonly digest: string }
 
 const LAYERS_AT_ONCE = 3
-const NO_LABELS: ReadonlyMap<string, string> = new Map()
 
 export class Downloads {
   readonly #client: ContainerdClient

@@ -6,7 +6,7 @@
 import { formatFamiliar, parseReference } from '../../../../lib/image-reference.ts'
 import { type TarEntry, type TarWriter, writeTar } from '../../../../lib/tar.ts'
 import type { Content } from './content.ts'
-import { type Descriptor, digestOf, type Manifest } from './manifest.ts'
+import { type Descriptor, digestOf, type Manifest, MEDIA_TYPES } from './manifest.ts'
 
 export type ExportedImage = {
   readonly manifest: Manifest
@@ -52,8 +52,7 @@ function newIndex(images: readonly ExportedImage[]): unknown {
     }))
     return named.length === 0 ? [descriptor] : named
   })
-  const mediaType = 'application/vnd.oci.image.index.v1+json'
-  return { schemaVersion: 2, mediaType, manifests }
+  return { schemaVersion: 2, mediaType: MEDIA_TYPES.ociIndex, manifests }
 }
 
 function newLegacyImage({ manifest, names }: ExportedImage): unknown {

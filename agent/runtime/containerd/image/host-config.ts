@@ -85,7 +85,7 @@ export async function readHostConfig(
   folders: readonly string[] = FOLDERS,
 ): Promise<HostConfig> {
   for (const folder of folders.flatMap((root) => listFolders(root, registry))) {
-    const names = await listFiles(folder)
+    const names = (await readdir(folder).catch(() => undefined))?.sort()
     if (names === undefined) continue
     try {
       if (!names.includes(FILE))
@@ -113,14 +113,6 @@ export async function readHostConfig(
 function listFolders(root: string, registry: string): readonly string[] {
   const names = [registry.replace(/:(\d+)$/, '_$1_'), registry, '_default']
   return [...new Set(names)].map((name) => join(root, name))
-}
-
-async function listFiles(folder: string): Promise<readonly string[] | undefined> {
-  try {
-    return (await readdir(folder)).sort()
-  } catch {
-    return undefined
-  }
 }
 
 async function readCertificates(folder: string, names: readonly string[]): Promise<Certificates> {

@@ -33,7 +33,7 @@ import {
   type SearchRequest,
 } from '../../../../proto/node-image.ts'
 import type { LocalImages } from '../../../../proto/node-stores.ts'
-import { type ContainerdClient, inNamespace } from '../client.ts'
+import { type ContainerdClient, ignoreNotFound, inNamespace } from '../client.ts'
 import { listRecords } from '../container-records.ts'
 import { measureFiles } from '../files/measure.ts'
 import type { Host } from '../host.ts'
@@ -42,7 +42,6 @@ import { findUpperDir } from '../rootfs.ts'
 import { importArchive } from './archive.ts'
 import { PARENT_LABEL } from './build-images.ts'
 import { commitContainer } from './commit.ts'
-import { ignoreNotFound } from './content.ts'
 import { parseImageDetails } from './details.ts'
 import { DOCUMENT_BYTES_MAX } from './document.ts'
 import { downloadFile } from './download.ts'
@@ -364,12 +363,8 @@ export class ContainerdImageStore implements LocalImages {
 
   async #findParent(key: string): Promise<string> {
     const request = { snapshotter: this.#options.snapshotter, key }
-    try {
-      return (await this.#client.snapshots.stat(request, inNamespace())).info?.parent ?? ''
-    } catch (error) {
-      ignoreNotFound(error)
-      return ''
-    }
+    const found = await this.#client.snapshots.stat(request, inNamespace()).catch(ignoreNotFound)
+    return found?.info?.parent ?? ''
   }
 
   /**
@@ -422,13 +417,8 @@ export class ContainerdImageStore implements LocalImages {
    */
   async #sizeOf(key: string): Promise<number> {
     const request = { snapshotter: this.#options.snapshotter, key }
-    try {
-      return (await this.#client.snapshots.usage(request, inNamespace({ deadlineMs: Infinity })))
-        .size
-    } catch (error) {
-      ignoreNotFound(error)
-      return 0
-    }
+    const call = inNamespace({ deadlineMs: Infinity })
+    return (await this.#client.snapshots.usage(request, call).catch(ignoreNotFound))?.size ?? 0
   }
 }
 

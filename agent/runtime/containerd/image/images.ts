@@ -28,17 +28,18 @@ import {
 } from '../../../../proto/node-image.ts'
 import type { ImagePeers } from '../../image-sharing.ts'
 import type { PullProgress } from '../../runtime.ts'
-import { type ContainerdClient, inNamespace } from '../client.ts'
+import { type ContainerdClient, ignoreExisting, ignoreNotFound, inNamespace } from '../client.ts'
 import {
   AIRGAP_LABEL,
   BUILT_LABEL,
   isLoadedImage,
   isOwnImage,
   isPublicImage,
+  NO_LABELS,
   PUBLIC_LABEL,
   PUSHED_LABEL,
 } from '../labels.ts'
-import { Content, ignoreNotFound } from './content.ts'
+import { Content } from './content.ts'
 import { DOCUMENT_BYTES_MAX, readDocument } from './document.ts'
 import { type Download, Downloads } from './downloads.ts'
 import { findDiskFullError, type ImageLimits, runWithLimitCheck } from './limits.ts'
@@ -123,7 +124,6 @@ const ENGINE_TIMEOUT_MS: number = 30 * 60_000
 /** How often a task's image pull progress is reported, in milliseconds. */
 const PROGRESS_MS = 2_000
 const LEASE_LIFE_MS: number = 24 * 3_600_000
-const NO_LABELS: ReadonlyMap<string, string> = new Map()
 
 /**
  * The label that marks an image as pulled without credentials. The label's value is arbitrary, but
@@ -341,11 +341,7 @@ export class Images {
     const id = `tsswarm-${key}-${period}`
     const expires = new Date(Date.now() + LEASE_LIFE_MS).toISOString()
     const labels = new Map([['containerd.io/gc.expire', expires]])
-    try {
-      await this.#client.leases.create({ id, labels }, inNamespace())
-    } catch (error) {
-      if (!isCode(error, 'already-exists')) throw error
-    }
+    await this.#client.leases.create({ id, labels }, inNamespace()).catch(ignoreExisting)
     return id
   }
 
@@ -380,7 +376,7 @@ export class Images {
       throw new SwarmError('data-loss', `image ${name} is incomplete: parts of it are missing`)
     }
     const image = await this.#unpack(name, pulled, options)
-    await this.#record(name, target, options.labels)
+    await this.addRecord(name, target, options.labels)
     return image
   }
 
@@ -404,7 +400,7 @@ export class Images {
       labels.set(AIRGAP_LABEL, to)
       if (!same.some(isLoadedImage)) labels.set(BUILT_LABEL, 'yes')
     }
-    await this.#record(name, record.target, labels)
+    await this.addRecord(name, record.target, labels)
   }
 
   /**
@@ -449,18 +445,6 @@ export class Images {
     return (await this.#findRecord(name)) !== undefined
   }
 
-  /**
-   * Creates an image record in containerd that points this name at a stored manifest. Nothing is
-   * validated.
-   */
-  async addRecord(
-    name: string,
-    target: Descriptor,
-    labels: ReadonlyMap<string, string>,
-  ): Promise<void> {
-    await this.#record(name, target, labels)
-  }
-
   get content(): Content {
     return this.#content
   }
@@ -501,7 +485,7 @@ export class Images {
     const { mediaType, size: sizeBytes } = target
     const image = await this.#findUnpacked(name, { mediaType, digest, sizeBytes })
     const labels = isPublic ? PUBLIC : NO_LABELS
-    if (image !== undefined) await this.#record(name, { mediaType, digest, sizeBytes }, labels)
+    if (image !== undefined) await this.addRecord(name, { mediaType, digest, sizeBytes }, labels)
     return image
   }
 
@@ -539,7 +523,7 @@ export class Images {
       // The registry did not require credentials for this image, but the local copy is not labeled
       // as public. Add the label, so that other nodes can fetch the image without credentials too.
       if (fetch.credentials === undefined && known?.isPublic === false)
-        await this.#record(name, known.target, PUBLIC)
+        await this.addRecord(name, known.target, PUBLIC)
       return unchanged
     }
     pull.documents.push(top)
@@ -570,7 +554,7 @@ export class Images {
       const labels = new Map([['containerd.io/gc.ref.content.m.0', chosen.digest]])
       await this.#content.writeBytes(target, top.bytes, { leaseId, signal, labels })
     }
-    await this.#record(name, target, fetch.credentials === undefined ? PUBLIC : NO_LABELS)
+    await this.addRecord(name, target, fetch.credentials === undefined ? PUBLIC : NO_LABELS)
     this.#options.log.info({ image: name, digest: target.digest }, 'image pulled')
     return image
   }
@@ -728,19 +712,15 @@ export class Images {
   }
 
   async #findRecord(name: string): Promise<ImageRecord | undefined> {
-    try {
-      const { image } = await this.#client.images.get({ name }, inNamespace())
-      if (image?.target === undefined) return undefined
-      const { mediaType, digest, size } = image.target
-      return {
-        target: { mediaType, digest, sizeBytes: size },
-        isAirgap: image.labels.has(AIRGAP_LABEL),
-        isPublic: isPublicImage(image),
-        isPushed: image.labels.has(PUSHED_LABEL),
-      }
-    } catch (error) {
-      ignoreNotFound(error)
-      return undefined
+    const found = await this.#client.images.get({ name }, inNamespace()).catch(ignoreNotFound)
+    const image = found?.image
+    if (image?.target === undefined) return undefined
+    const { mediaType, digest, size } = image.target
+    return {
+      target: { mediaType, digest, sizeBytes: size },
+      isAirgap: image.labels.has(AIRGAP_LABEL),
+      isPublic: isPublicImage(image),
+      isPushed: image.labels.has(PUSHED_LABEL),
     }
   }
 
@@ -759,11 +739,15 @@ export class Images {
     if ((await this.#listByDigest(target.digest)).length > 1) return
     const labels = isPublic ? PUBLIC : NO_LABELS
     const kept = `${repositoryOf}@${target.digest}`
-    await this.#record(kept, target, labels)
+    await this.addRecord(kept, target, labels)
     await this.#options.pruner.markUnused(kept)
   }
 
-  async #record(
+  /**
+   * Creates an image record in containerd that points this name at a stored manifest. Nothing is
+   * validated.
+   */
+  async addRecord(
     name: string,
     descriptor: Descriptor,
     labels: ReadonlyMap<string, string>,

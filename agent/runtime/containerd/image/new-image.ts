@@ -13,7 +13,7 @@ import { constants, createGzip } from 'node:zlib'
 import { isCode, SwarmError } from '../../../../lib/errors.ts'
 import type { JsonObject } from '../../../../lib/json.ts'
 import { type ImportRequest, UNNAMED } from '../../../../proto/node-image.ts'
-import { AIRGAP_LABEL, BUILT_LABEL } from '../labels.ts'
+import { AIRGAP_LABEL, BUILT_LABEL, NO_LABELS } from '../labels.ts'
 import { type DecompressOptions, decompress } from './compression.ts'
 import { applyChanges } from './config-changes.ts'
 import { type Images, manifestReferences } from './images.ts'
@@ -30,8 +30,6 @@ export type NewLayer = Descriptor & {
  * containerd's garbage collector until the image record exists.
  */
 export type ImageContext = { readonly leaseId: string; readonly signal: AbortSignal }
-
-const NO_LABELS: ReadonlyMap<string, string> = new Map()
 
 /**
  * Creates an image with a single layer from the archive, which may be compressed. Returns the

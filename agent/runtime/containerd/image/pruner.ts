@@ -10,10 +10,9 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { integerAt, objectAt, parseJsonObject } from '../../../../lib/json.ts'
 import type { Log } from '../../../../lib/log.ts'
-import { type ContainerdClient, inNamespace } from '../client.ts'
+import { type ContainerdClient, ignoreNotFound, inNamespace } from '../client.ts'
 import { listRecords } from '../container-records.ts'
 import { AIRGAP_LABEL, isLoadedImage, type LabelledImage, SERVICE_ID_LABEL } from '../labels.ts'
-import { ignoreNotFound } from './content.ts'
 import { type ImageUse, type ImageUser, listRemovable } from './retention.ts'
 
 export type Retention = {

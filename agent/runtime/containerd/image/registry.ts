@@ -186,25 +186,17 @@ export class Registry {
     path: string,
     { credentials, signal }: Pick<Fetch, 'credentials' | 'signal'>,
   ): Promise<Uint8Array> {
-    const endpoints = await this.#findEndpoints(registry)
-    let last: unknown
-    for (const endpoint of endpoints.filter(({ isOrigin }) => isOrigin)) {
+    return this.#tryOrigins(registry, signal, async (endpoint) => {
       const url = new URL(path, registry === 'docker.io' ? DOCKER_INDEX : endpoint.base)
       const value = credentials === undefined ? '' : basicAuthorization(credentials)
-      try {
-        const response = await this.#fetch(endpoint, {
-          ...{ url, method: 'GET', headers: {}, body: '', signal, limits: undefined },
-          authorization: (to) => (isOwnHost(endpoint, to) ? value : ''),
-        })
-        if (response.status === 200) return await readBody(response)
-        response.body.destroy()
-        throw new SwarmError('failed-precondition', `unexpected status code ${response.status}`)
-      } catch (error) {
-        if (signal.aborted || !isUnreachable(error)) throw error
-        last ??= error
-      }
-    }
-    throw last
+      const response = await this.#fetch(endpoint, {
+        ...{ url, method: 'GET', headers: {}, body: '', signal, limits: undefined },
+        authorization: (to) => (isOwnHost(endpoint, to) ? value : ''),
+      })
+      if (response.status === 200) return readBody(response)
+      response.body.destroy()
+      throw new SwarmError('failed-precondition', `unexpected status code ${response.status}`)
+    })
   }
 
   /**
@@ -212,21 +204,36 @@ export class Registry {
    * 403 or 5xx. All other responses are returned for the caller to check.
    */
   async write(fetch: Fetch, { to, ...request }: RegistryWrite): Promise<HttpResponse> {
-    let last: unknown
-    const endpoints = await this.#findEndpoints(fetch.reference.registry)
+    const { registry } = fetch.reference
+    return this.#tryOrigins(registry, fetch.signal, async (endpoint) => {
+      const response = await this.#sendWithBackoff(endpoint, fetch, { ...request, path: to })
+      const { status } = response
+      if (status === 401 || status === 403 || status >= 500) throw await refusal(response, fetch)
+      this.#lastEndpoints.set(registry, endpoint.base.href)
+      return response
+    })
+  }
+
+  /**
+   * Calls `send` with each endpoint of the registry itself, never with a mirror, until one is
+   * reachable. If none is, throws the error of the first one.
+   */
+  async #tryOrigins<T>(
+    registry: string,
+    signal: AbortSignal,
+    send: (endpoint: Endpoint) => Promise<T>,
+  ): Promise<T> {
+    let firstError: unknown
+    const endpoints = await this.#findEndpoints(registry)
     for (const endpoint of endpoints.filter(({ isOrigin }) => isOrigin)) {
       try {
-        const response = await this.#sendWithBackoff(endpoint, fetch, { ...request, path: to })
-        const { status } = response
-        if (status === 401 || status === 403 || status >= 500) throw await refusal(response, fetch)
-        this.#lastEndpoints.set(fetch.reference.registry, endpoint.base.href)
-        return response
+        return await send(endpoint)
       } catch (error) {
-        if (fetch.signal.aborted || !isUnreachable(error)) throw error
-        last ??= error
+        if (signal.aborted || !isUnreachable(error)) throw error
+        firstError ??= error
       }
     }
-    throw last
+    throw firstError
   }
 
   /**
@@ -250,17 +257,9 @@ export class Registry {
   /** Checks credentials. Throws SwarmError `unauthenticated` if the registry refuses them. */
   async login(registry: string, credentials: Credentials, signal: AbortSignal): Promise<void> {
     const reference = { registry, repository: '', tag: undefined, digest: undefined }
-    let last: unknown
-    const endpoints = await this.#findEndpoints(registry)
-    for (const endpoint of endpoints.filter(({ isOrigin }) => isOrigin)) {
-      try {
-        return await this.#login(endpoint, { reference, credentials, signal })
-      } catch (error) {
-        if (signal.aborted || !isUnreachable(error)) throw error
-        last ??= error
-      }
-    }
-    throw last
+    await this.#tryOrigins(registry, signal, (endpoint) =>
+      this.#login(endpoint, { reference, credentials, signal }),
+    )
   }
 
   async #login(endpoint: Endpoint, fetch: Fetch): Promise<void> {

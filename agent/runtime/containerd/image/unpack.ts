@@ -11,8 +11,8 @@ import { randomUUID } from 'node:crypto'
 import { isCode, SwarmError } from '../../../../lib/errors.ts'
 import { emptyDescriptor, type Mount } from '../../../../proto/gen/containerd/types.ts'
 import type { ImageConfig } from '../../../../proto/node-image.ts'
-import { type ContainerdClient, inNamespace } from '../client.ts'
-import { ignoreNotFound } from './content.ts'
+import { type ContainerdClient, ignoreNotFound, inNamespace } from '../client.ts'
+import { findUpperDir } from '../rootfs.ts'
 import { findDiskFullError, type ImageLimits, runWithLimitCheck } from './limits.ts'
 import type { Descriptor } from './manifest.ts'
 
@@ -93,13 +93,9 @@ export class Unpacker {
 
   async has(chainId: string): Promise<boolean> {
     const { snapshotter } = this.#options
-    try {
-      await this.#client.snapshots.stat({ snapshotter, key: chainId }, inNamespace())
-      return true
-    } catch (error) {
-      ignoreNotFound(error)
-      return false
-    }
+    const request = { snapshotter, key: chainId }
+    const found = await this.#client.snapshots.stat(request, inNamespace()).catch(ignoreNotFound)
+    return found !== undefined
   }
 
   async #unpackLayer(step: Step, below: Usage, { leaseId, signal }: UnpackOptions): Promise<void> {
@@ -212,7 +208,5 @@ function add(left: Usage, right: Usage): Usage {
  * there.
  */
 function folderOf(mounts: readonly Mount[]): string {
-  const [mount] = mounts
-  const upper = mount?.options.find((option) => option.startsWith('upperdir='))
-  return upper === undefined ? (mount?.source ?? '/') : upper.slice('upperdir='.length)
+  return findUpperDir(mounts) ?? mounts[0]?.source ?? '/'
 }

@@ -89,6 +89,13 @@ export function planMounts(
   return [...planned.values()].sort((a, b) => depth(a) - depth(b) || (a.target < b.target ? -1 : 1))
 }
 
+/** Returns the names of the named volumes among the mounts. */
+export function listVolumeNames(mounts: readonly PlannedMount[]): readonly string[] {
+  return mounts.flatMap((mount) =>
+    mount.kind === 'volume' && mount.name !== undefined ? [mount.name] : [],
+  )
+}
+
 /**
  * Converts a mount to OCI runtime spec format. `source` is the host path of the folder or volume,
  * and is ignored for a tmpfs.

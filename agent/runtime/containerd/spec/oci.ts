@@ -170,23 +170,12 @@ export function encodeProcess(process: OciProcess): Uint8Array {
   return encodeJson(process)
 }
 
-/** Extracts the main process's settings from an OCI spec encoded by `encodeSpec`. */
-export function decodeProcess(spec: Uint8Array): OciProcess {
-  return decodeSpec(spec).process
-}
-
 export function decodeSpec(spec: Uint8Array): OciSpec {
   return JSON.parse(new TextDecoder().decode(spec), (key, value) =>
     (key === 'soft' || key === 'hard') && typeof value === 'number' && value >= LIMIT_INFINITY
       ? Infinity
       : value,
   )
-}
-
-/** Extracts the mounts from an OCI spec encoded by `encodeSpec`. */
-export function decodeMounts(spec: Uint8Array): readonly OciMount[] {
-  const read: Pick<OciSpec, 'mounts'> = JSON.parse(new TextDecoder().decode(spec))
-  return read.mounts
 }
 
 /**

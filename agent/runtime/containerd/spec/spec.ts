@@ -180,7 +180,7 @@ export function newSpec(input: SpecInput): OciSpec {
         ...listArguments(container, input.image),
       ],
       env: listEnvironment(input),
-      cwd: firstOf(container.dir, input.image.directory, '/'),
+      cwd: container.dir || input.image.directory || '/',
       capabilities: newCapabilitySets(capabilities, input.user.uid),
       rlimits: listRlimits(host.rlimitCeilings, container.ulimits),
       noNewPrivileges: container.noNewPrivileges,
@@ -223,11 +223,8 @@ function newSelinuxLabel(
 ): { readonly selinuxLabel?: string } {
   if (selinux === undefined || selinux.disable || privileged || !hasSelinux) return {}
   const { user, role, type, level } = selinux
-  return {
-    selinuxLabel: [
-      ...[user || 'system_u', role || 'system_r', type || 'container_t', level || 's0'],
-    ].join(':'),
-  }
+  const parts = [user || 'system_u', role || 'system_r', type || 'container_t', level || 's0']
+  return { selinuxLabel: parts.join(':') }
 }
 
 /**
@@ -411,10 +408,6 @@ function newCpuQuota(nanoCpus: number): { readonly quota: number; readonly perio
   if (usual >= CPU_QUOTA_MIN_US) return { quota: usual, period: CPU_PERIOD_US }
   const long = Math.max(CPU_QUOTA_MIN_US, quotaIn(CPU_PERIOD_MAX_US))
   return { quota: long, period: CPU_PERIOD_MAX_US }
-}
-
-function firstOf(...values: readonly string[]): string {
-  return values.find((value) => value !== '') ?? ''
 }
 
 function inProc(name: string): string {

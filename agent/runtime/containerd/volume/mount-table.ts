@@ -17,16 +17,18 @@ export type MountPoint = {
   readonly sharing: MountSharing
 }
 
-const TABLE = '/proc/self/mountinfo'
+export async function readMountTable(): Promise<readonly MountPoint[]> {
+  return parseMountTable(await readFile('/proc/self/mountinfo', 'utf8'))
+}
 
 /** Returns the mount points at or below `directory`. The deepest ones come first. */
 export async function listMountPoints(directory: string): Promise<readonly string[]> {
   const [table, root] = await Promise.all([
-    readFile(TABLE, 'utf8'),
+    readMountTable(),
     realpath(directory).catch(() => undefined),
   ])
   if (root === undefined) return []
-  return parseMountTable(table)
+  return table
     .map(({ point }) => point)
     .filter((point) => isWithin(point, root))
     .map((point) => join(directory, relative(root, point)))
@@ -35,7 +37,7 @@ export async function listMountPoints(directory: string): Promise<readonly strin
 
 /** Returns the mount that contains `path`. Symbolic links in the path are followed. */
 export async function readMountOf(path: string): Promise<MountPoint | undefined> {
-  return findMountOf(await realpath(path), parseMountTable(await readFile(TABLE, 'utf8')))
+  return findMountOf(await realpath(path), await readMountTable())
 }
 
 /**

@@ -12,6 +12,7 @@ import { lookup } from 'node:dns/promises'
 import { type FileHandle, mkdir, open, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { sha256 } from '../../../../lib/crypto.ts'
+import { isEqual } from '../../../../lib/equal.ts'
 import { messageOf, SwarmError } from '../../../../lib/errors.ts'
 import { ignoreMissing } from '../../../../lib/system-error.ts'
 import type { LocalVolumes } from '../../../../proto/node-stores.ts'
@@ -290,7 +291,7 @@ export class VolumeStore implements LocalVolumes {
   async #ensure(folder: string, { labels, options }: NewVolume): Promise<VolumeRecord> {
     const known = await findRecord(folder)
     if (known !== undefined) {
-      if (options.size === 0 || isSame(options, known.options)) return known
+      if (options.size === 0 || isEqual(options, known.options)) return known
       const name = basename(folder)
       throw new SwarmError(
         'already-exists',
@@ -419,10 +420,6 @@ export class VolumeStore implements LocalVolumes {
 /** Returns an anonymous volume's name in Docker's format: a long hex string. */
 function nameAnonymous(taskId: string, at: string): string {
   return Buffer.from(sha256(new TextEncoder().encode(`${taskId}/${at}`))).toString('hex')
-}
-
-function isSame(a: ReadonlyMap<string, string>, b: ReadonlyMap<string, string>): boolean {
-  return a.size === b.size && [...a].every(([key, value]) => b.get(key) === value)
 }
 
 async function readFolders(directory: string): Promise<readonly string[]> {
