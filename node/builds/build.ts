@@ -30,7 +30,7 @@ import { newHexId } from '../standalone/new-container.ts'
 import { BuildArgs } from './build-args.ts'
 import type { Files } from './client-files.ts'
 import type { Context, HostPrograms } from './context.ts'
-import { makeFolder } from './copy.ts'
+import { makeFolder, ROOT } from './copy.ts'
 import { findOwner, type Origin, planCopy } from './copy-step.ts'
 import {
   countSteps,
@@ -59,7 +59,6 @@ export type BuildTools = RunTools & {
 type Report = (event: BuildEvent) => Promise<void>
 
 const SHORT_ID_LENGTH = 12
-const ROOT = { uid: 0, gid: 0 }
 
 export type BuildParts = {
   readonly request: BuildRequest

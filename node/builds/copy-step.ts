@@ -18,6 +18,7 @@ import {
   isFolderPath,
   newSource,
   type Owner,
+  ROOT,
   type Source,
 } from './copy.ts'
 
@@ -53,7 +54,6 @@ export type PlannedCopy = {
 }
 
 const FLAGS = ['chown', 'chmod', 'link']
-const ROOT = { uid: 0, gid: 0 }
 /** Matches strings that are not valid as a file's base name. */
 const NO_NAME = /^\.{0,2}$|[/\0]/
 

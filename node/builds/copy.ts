@@ -60,7 +60,7 @@ export type CopyTarget = {
   readonly isOfImage?: boolean
 }
 
-const ROOT: Owner = { uid: 0, gid: 0 }
+export const ROOT: Owner = { uid: 0, gid: 0 }
 const EXECUTABLE = 0o111
 
 /**

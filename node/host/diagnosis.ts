@@ -22,7 +22,7 @@ import { emptyEndpoint } from '../../proto/gen/dispatcher.ts'
 import { emptyNetwork } from '../../proto/gen/objects.ts'
 import { emptyIpamConfig, emptyNetworkSpec } from '../../proto/gen/specs.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
-import { newCommandFailure } from './command-failure.ts'
+import { runOrThrow } from './command-failure.ts'
 import { type HostNetwork, VXLAN_PORT } from './host-network.ts'
 import type { KeeperClient } from './keeper-client.ts'
 import { applyCommands } from './kernel.ts'
@@ -92,8 +92,7 @@ export class HostDiagnosis implements Diagnosis {
   async listBarriers(): Promise<readonly Barrier[]> {
     const { keeper, network, hash } = this.#options
     const argv = ['nft', '--json', '--terse', 'list', 'ruleset']
-    const { exitCode, stdout, stderr } = await keeper.run(argv)
-    if (exitCode !== 0) throw newCommandFailure(argv, stderr)
+    const stdout = await runOrThrow(keeper, argv)
     const chains = readChains(stdout, (table) => table === tableName(hash))
     const { tables } = await network.observe()
     const vxlanPort = tables[0]?.network.dataPathPort || VXLAN_PORT
@@ -130,8 +129,7 @@ export class HostDiagnosis implements Diagnosis {
       String(mtu),
       ...addresses,
     ]
-    const { exitCode, stdout, stderr } = await this.#options.keeper.run(argv)
-    if (exitCode !== 0) throw newCommandFailure(argv, stderr)
+    const stdout = await runOrThrow(this.#options.keeper, argv)
     const longest = stdout.split('\n').map(Number)
     return peers.map(({ nodeId }, at) => ({ nodeId, largest: longest[at] ?? 0 }))
   }

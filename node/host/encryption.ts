@@ -34,7 +34,7 @@ import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { PathKey } from '../../proto/gen/objects.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
-import { newCommandFailure } from './command-failure.ts'
+import { runOrThrow } from './command-failure.ts'
 import type { KeeperClient } from './keeper-client.ts'
 import { applyCommands } from './kernel.ts'
 import { readJson } from './kernel-lists.ts'
@@ -272,9 +272,7 @@ export class Encryption {
 
   async #run(argv: readonly string[]): Promise<string> {
     try {
-      const { exitCode, stdout, stderr } = await this.#options.keeper.run(argv)
-      if (exitCode !== 0) throw newCommandFailure(argv, stderr)
-      return stdout
+      return await runOrThrow(this.#options.keeper, argv)
     } catch (error) {
       if (isCode(error, 'not-found'))
         throw new SwarmError(

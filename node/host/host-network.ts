@@ -188,13 +188,8 @@ export class HostNetwork {
     if (this.#lacksParent(networks)) await this.#kernel.refresh()
     const link = this.#links.get(taskId) ?? withBridge(this.#newLink(taskId, networks), isOnBridge)
     this.#links.set(taskId, link)
-    const { hash } = this.#options
-    const namespace = namespaceName(hash, taskId)
-    const segments = link.networks.map((network) => segmentName(hash, network.networkId))
     try {
-      // Fail only on errors that affect this task. These are errors in the host's namespace, the
-      // task's namespace or the task's networks. Errors in other tasks' namespaces are ignored.
-      throwFirst(await this.reconcile(), ['', namespace, ...segments])
+      await this.#reconcileTask(link)
     } catch (error) {
       this.#links.delete(taskId)
       throw error
@@ -228,15 +223,23 @@ export class HostNetwork {
       networks: [...kept, ...added.map((network, at) => ({ ...network, place: place + at }))],
     }
     this.#links.set(taskId, link)
-    const { hash } = this.#options
-    const segments = link.networks.map((network) => segmentName(hash, network.networkId))
     try {
-      throwFirst(await this.reconcile(), ['', namespaceName(hash, taskId), ...segments])
+      await this.#reconcileTask(link)
     } catch (error) {
       if (this.#links.get(taskId) === link) this.#links.set(taskId, before)
       throw error
     }
     return this.#describe(link)
+  }
+
+  /**
+   * Applies all pending network changes, and fails only on errors that affect this task. These are
+   * errors in the host's namespace, the task's namespace or the task's networks.
+   */
+  async #reconcileTask({ taskId, networks }: TaskLink): Promise<void> {
+    const { hash } = this.#options
+    const segments = networks.map(({ networkId }) => segmentName(hash, networkId))
+    throwFirst(await this.reconcile(), ['', namespaceName(hash, taskId), ...segments])
   }
 
   listAddresses(taskId: string): readonly NetworkAddress[] {

@@ -11,7 +11,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { isIngressPortId } from '../../agent/network/ingress.ts'
 import type { PublishedPort } from '../../agent/network/published.ts'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { TaskPorts } from '../keeper/protocol.ts'
 import type { HostNetwork } from './host-network.ts'
@@ -210,11 +210,7 @@ function nameOf({ publishedPort, protocol }: PublishedPort): string {
 }
 
 function isInUse(error: unknown, port: PublishedPort): boolean {
-  return (
-    error instanceof SwarmError &&
-    error.code === 'already-exists' &&
-    error.message.startsWith(`port ${nameOf(port)} `)
-  )
+  return isCode(error, 'already-exists') && error.message.startsWith(`port ${nameOf(port)} `)
 }
 
 function collides(left: PublishedPort, right: PublishedPort): boolean {

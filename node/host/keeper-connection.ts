@@ -8,6 +8,7 @@
  * `unavailable`. They can be retried, because all requests are idempotent.
  */
 import type { Socket } from 'node:net'
+import { setTimeout as delay } from 'node:timers/promises'
 import type { ProcessStatus } from '../../agent/runtime/process.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Fields } from '../../lib/json-fields.ts'
@@ -155,9 +156,7 @@ export class KeeperConnection {
         launch(this.#options.paths)
         launchAfterMs = performance.now() + LAUNCH_TIMEOUT_MS
       }
-      await new Promise((resolve) => {
-        setTimeout(resolve, ATTEMPT_MS)
-      })
+      await delay(ATTEMPT_MS)
     }
   }
 

@@ -18,8 +18,8 @@ import {
   formatSegmentSide,
   formatSegmentTaskSide,
 } from '../../agent/network/segment-commands.ts'
-import { SwarmError } from '../../lib/errors.ts'
-import { newCommandFailure } from './command-failure.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
+import { newCommandFailure, runOrThrow } from './command-failure.ts'
 import type { KeeperClient } from './keeper-client.ts'
 import { readKernel, readSiteRoutes, readTaskTables } from './kernel-view.ts'
 
@@ -173,29 +173,21 @@ async function applyCommand(keeper: KeeperClient, command: NetworkCommand): Prom
       return keeper.writeSysctl(command.path, command.value)
     case 'ensure': {
       const check = await keeper.run(command.check)
-      if (check.exitCode === 0) return
-      return runOrThrow(keeper, command.argv, '')
+      if (check.exitCode !== 0) await runOrThrow(keeper, command.argv)
+      return
     }
     case 'run':
-      if (!command.mayFail) return runOrThrow(keeper, command.argv, command.input)
       // Ignore a missing `conntrack` program. The host feature check has already warned the user
       // about it.
-      await keeper.run(command.argv, { input: command.input }).catch(ignoreMissingProgram)
+      if (command.mayFail)
+        await keeper.run(command.argv, { input: command.input }).catch(ignoreMissingProgram)
+      else await runOrThrow(keeper, command.argv, { input: command.input })
       return
     default:
       command satisfies never
   }
 }
 
-async function runOrThrow(
-  keeper: KeeperClient,
-  argv: readonly string[],
-  input: string,
-): Promise<void> {
-  const result = await keeper.run(argv, { input })
-  if (result.exitCode !== 0) throw newCommandFailure(argv, result.stderr)
-}
-
 function ignoreMissingProgram(error: unknown): void {
-  if (!(error instanceof SwarmError) || error.code !== 'not-found') throw error
+  if (!isCode(error, 'not-found')) throw error
 }

@@ -4,7 +4,7 @@
  * socket.
  */
 import type { PublishedPort } from '../../agent/network/published.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { ClosedPort } from '../../proto/gen/objects.ts'
 import type { KeeperClient } from './keeper-client.ts'
 
@@ -47,7 +47,7 @@ export async function withPortUser(
   error: unknown,
   ports: readonly Port[],
 ): Promise<unknown> {
-  if (!(error instanceof SwarmError) || error.code !== 'already-exists') return error
+  if (!isCode(error, 'already-exists')) return error
   const port = ports.find(({ protocol, publishedPort }) =>
     error.message.startsWith(`port ${publishedPort}/${protocol} `),
   )
@@ -75,14 +75,11 @@ async function findUsers(
     return { stdout: '' }
   })
   const sockets = stdout.split('\n').flatMap((line) => parseSocket(line) ?? [])
-  const [bound, others] = [true, false].map((isBound) =>
-    sockets.filter((socket) => socket.isBound === isBound),
-  )
+  const bound = sockets.filter(({ isBound }) => isBound)
+  const others = sockets.filter(({ isBound }) => !isBound)
   // If several sockets use the same port, report the program with the listening socket. A Map keeps
   // the last value for each key, so the listening sockets must come last.
-  return new Map(
-    [...(bound ?? []), ...(others ?? [])].toReversed().map(({ port, user }) => [port, user]),
-  )
+  return new Map([...bound, ...others].toReversed().map(({ port, user }) => [port, user]))
 }
 
 /** Parses a line such as `tcp LISTEN 0 9 *:80 *:* users:(("nginx",pid=7,fd=3))`. */

@@ -17,12 +17,18 @@ import {
 } from 'node:fs'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../lib/errors.ts'
 import { Fields } from '../../lib/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import { enterCgroup } from './cgroup.ts'
 import type { HostPaths } from './host-paths.ts'
-import { identityOf, isAlive, type ProcessIdentity } from './process-identity.ts'
+import {
+  identityOf,
+  isAlive,
+  type ProcessIdentity,
+  readProcessIdentity,
+} from './process-identity.ts'
 import { resume, rotateLog } from './rotate-log.ts'
 import { tryConnect } from './try-connect.ts'
 
@@ -94,7 +100,7 @@ export class Containerd {
     if (identity === undefined) return
     if (isAlive(identity)) process.kill(identity.pid, 'SIGTERM')
     const deadline = performance.now() + STOP_TIMEOUT_MS
-    while (isAlive(identity) && performance.now() < deadline) await pause()
+    while (isAlive(identity) && performance.now() < deadline) await delay(ATTEMPT_MS)
     if (isAlive(identity)) process.kill(identity.pid, 'SIGKILL')
     rmSync(this.#pidFile(), { force: true })
   }
@@ -104,7 +110,7 @@ export class Containerd {
     let socket = await tryConnect(this.#paths.containerdSocket)
     if (socket === undefined) this.#spawnUnlessAlive()
     while (socket === undefined && performance.now() < deadline) {
-      await pause()
+      await delay(ATTEMPT_MS)
       socket = await tryConnect(this.#paths.containerdSocket)
       // Stop waiting for the socket if containerd crashed during startup. Its log has the reason.
       const identity = this.#readIdentity()
@@ -157,12 +163,7 @@ export class Containerd {
 
   #readIdentity(): ProcessIdentity | undefined {
     if (!existsSync(this.#pidFile())) return undefined
-    const fields = new Fields(JSON.parse(readFileSync(this.#pidFile(), 'utf8')))
-    return {
-      pid: fields.integer('pid'),
-      startTime: fields.text('startTime'),
-      bootId: fields.text('bootId'),
-    }
+    return readProcessIdentity(new Fields(JSON.parse(readFileSync(this.#pidFile(), 'utf8'))))
   }
 
   #newFailure(): SwarmError {
@@ -192,12 +193,6 @@ export class Containerd {
   #pidFile(): string {
     return join(this.#paths.runDirectory, 'containerd.json')
   }
-}
-
-function pause(): Promise<void> {
-  return new Promise((resolve) => {
-    setTimeout(resolve, ATTEMPT_MS)
-  })
 }
 
 /**

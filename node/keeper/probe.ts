@@ -29,14 +29,14 @@ export type ProbeResult = {
   readonly warnings: readonly string[]
 }
 
-type Attempt = {
-  readonly argv: readonly string[]
-  readonly input?: string
+type Command = { readonly argv: readonly string[]; readonly input?: string }
+
+type Attempt = Command & {
   /** The warning shown if the host lacks the feature, including how to fix it. */
   readonly remedy: string
 }
 
-type Attempts = (attempt: Attempt) => Promise<CommandResult>
+type Attempts = (command: Command) => Promise<CommandResult>
 
 /**
  * Probes which container and network features the host supports. This takes about half a second. A
@@ -88,7 +88,7 @@ async function tryOverlay(attempt: Attempts, paths: HostPaths): Promise<CommandR
     'mount -t overlay overlay -o lowerdir=lower2:lower1,upperdir=upper,workdir=work merged && ' +
     'echo x >merged/made && rm merged/below && ! test -e merged/below'
   const argv = ['unshare', '--mount', '--', 'sh', '-c', `cd "$1" && ${script}`, 'probe', folder]
-  const result = await attempt({ argv, remedy: '' })
+  const result = await attempt({ argv })
   rmSync(folder, { recursive: true, force: true })
   return result
 }
@@ -99,22 +99,20 @@ async function tryOverlay(attempt: Attempts, paths: HostPaths): Promise<CommandR
  * reports which nodes lack it.
  */
 async function tryWireGuard(attempt: Attempts, paths: HostPaths): Promise<boolean> {
-  const tools = await attempt({ argv: ['wg', '--version'], remedy: '' })
+  const tools = await attempt({ argv: ['wg', '--version'] })
   if (tools.exitCode !== 0) return false
-  const program = await attempt({ argv: ['wireguard-go', '--version'], remedy: '' })
+  const program = await attempt({ argv: ['wireguard-go', '--version'] })
   if (program.exitCode === 0) return true
   const link = `ts${paths.hash}wp`
-  const made = await attempt({
-    ...{ argv: ['ip', 'link', 'add', link, 'type', 'wireguard'], remedy: '' },
-  })
-  if (made.exitCode === 0) await attempt({ argv: ['ip', 'link', 'delete', link], remedy: '' })
+  const made = await attempt({ argv: ['ip', 'link', 'add', link, 'type', 'wireguard'] })
+  if (made.exitCode === 0) await attempt({ argv: ['ip', 'link', 'delete', link] })
   return made.exitCode === 0
 }
 
 async function tryNetwork(attempt: Attempts, paths: HostPaths): Promise<readonly string[]> {
   const namespace = `ts-probe-${paths.hash}`
   const warnings: string[] = []
-  const made = await attempt({ argv: ['ip', 'netns', 'add', namespace], remedy: '' })
+  const made = await attempt({ argv: ['ip', 'netns', 'add', namespace] })
   if (made.exitCode !== 0) {
     return [`network namespaces cannot be made (${firstLine(made.stderr)}): install iproute2`]
   }
@@ -122,7 +120,7 @@ async function tryNetwork(attempt: Attempts, paths: HostPaths): Promise<readonly
     const result = await attempt(each)
     if (result.exitCode !== 0) warnings.push(`${each.remedy} (${firstLine(result.stderr)})`)
   }
-  await attempt({ argv: ['ip', 'netns', 'delete', namespace], remedy: '' })
+  await attempt({ argv: ['ip', 'netns', 'delete', namespace] })
   return warnings
 }
 
@@ -170,9 +168,7 @@ table inet probe {
 function newAttempts(commands: CommandRunner): Attempts {
   return async ({ argv, input = '' }) => {
     try {
-      return await commands.run({
-        ...{ kind: 'run', key: 'probe', argv, input, timeoutMs: TIMEOUT_MS },
-      })
+      return await commands.run({ kind: 'run', key: 'probe', argv, input, timeoutMs: TIMEOUT_MS })
     } catch (error) {
       const stderr = error instanceof Error ? error.message : 'failed'
       return { exitCode: 127, stdout: '', stderr }

@@ -4,6 +4,7 @@
  * /proc, only the PID is compared.
  */
 import { existsSync, readFileSync } from 'node:fs'
+import type { Fields } from '../../lib/json-fields.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 
 export type ProcessIdentity = {
@@ -15,6 +16,15 @@ export type ProcessIdentity = {
 
 export function identityOf(pid: number): ProcessIdentity {
   return { pid, startTime: readStat(pid)?.startTime ?? '', bootId: readBootId() }
+}
+
+/** Parses a process identity that was saved as JSON. */
+export function readProcessIdentity(fields: Fields): ProcessIdentity {
+  return {
+    pid: fields.integer('pid'),
+    startTime: fields.text('startTime'),
+    bootId: fields.text('bootId'),
+  }
 }
 
 /**

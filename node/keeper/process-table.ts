@@ -29,7 +29,12 @@ import { SwarmError } from '../../lib/errors.ts'
 import { Fields } from '../../lib/json-fields.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import { replaceFile } from '../io/safe-file.ts'
-import { identityOf, isAlive, type ProcessIdentity } from './process-identity.ts'
+import {
+  identityOf,
+  isAlive,
+  type ProcessIdentity,
+  readProcessIdentity,
+} from './process-identity.ts'
 import type { StartProcessRequest } from './protocol.ts'
 
 /** How often the keeper polls for the exit of tasks that a previous keeper process started. */
@@ -247,12 +252,7 @@ export class ProcessTable {
     const path = this.#path(taskId, 'process.json')
     if (!existsSync(path)) return { pid: 0, startTime: '', bootId: 'none', label: '' }
     const fields = new Fields(JSON.parse(readFileSync(path, 'utf8')))
-    return {
-      pid: fields.integer('pid'),
-      startTime: fields.text('startTime'),
-      bootId: fields.text('bootId'),
-      label: fields.text('label'),
-    }
+    return { ...readProcessIdentity(fields), label: fields.text('label') }
   }
 
   #path(taskId: string, file = ''): string {

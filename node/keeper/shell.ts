@@ -92,7 +92,7 @@ export class Shell {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => this.#kill(newTimeout(argv, timeoutMs)), timeoutMs)
       const [stdout, stderr] = [newOutput(), newOutput()]
-      this.#running = { ...{ argv, timer, resolve, reject, stdout, stderr }, sizeBytes: 0 }
+      this.#running = { argv, timer, resolve, reject, stdout, stderr, sizeBytes: 0 }
       this.#child.stdin.write(text)
     })
   }
@@ -200,6 +200,7 @@ function newOutputTooLong(argv: readonly string[]): SwarmError {
 
 function newShellEnded(cause?: Error): SwarmError {
   return new SwarmError('internal', 'the shell that starts programs has ended: try again', {
-    ...{ retriable: true, cause },
+    retriable: true,
+    cause,
   })
 }
