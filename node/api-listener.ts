@@ -8,7 +8,7 @@ import type { Log } from '../lib/log.ts'
 import { decodePem } from '../lib/text-file.ts'
 import type { Issuer } from '../manager/api/http/api-ca.ts'
 import type { ApiListener } from '../manager/api/http/server/server.ts'
-import { parseAddress } from './address.ts'
+import { isUnspecified, parseAddress } from './address.ts'
 import { watchCertificate } from './api-certificate.ts'
 import type { Config } from './config.ts'
 import { readNamedFile } from './io/named-file.ts'
@@ -32,7 +32,7 @@ export function listenerOf(
     new TlsGate({ server, names: undefined, turnMs: HANDSHAKE_SLOT_MS, log })
   const files = config.apiTls
   if (files === undefined || address.startsWith('https://')) {
-    const names = [...config.apiNames, ...(['0.0.0.0', '::'].includes(host) ? [] : [host])]
+    const names = [...config.apiNames, ...(isUnspecified(host) ? [] : [host])]
     return {
       ...{ kind: 'tokens', host, port, newGate },
       watchTls: (onTls) => watchCertificate({ ...issuer, names }, onTls),

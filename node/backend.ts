@@ -113,11 +113,13 @@ const noImages: LocalImages = {
   measure: async () => 0,
 }
 
+function refuseNetwork(): never {
+  throw new SwarmError('unimplemented', 'there are no networks with the runtime "process"')
+}
+
 const noNetworks: LocalNetworks = {
   list: () => [],
-  create: () => {
-    throw new SwarmError('unimplemented', 'there are no networks with the runtime "process"')
-  },
+  create: refuseNetwork,
   remove: (id) => {
     throw new SwarmError('not-found', `network ${id} not found`)
   },
@@ -146,9 +148,7 @@ const noStandalone: StandaloneContainers = {
   wait: refuseStandalone,
   waitForStart: refuseStandalone,
   listNetworks: () => [],
-  createNetwork: () => {
-    throw new SwarmError('unimplemented', 'there are no networks with the runtime "process"')
-  },
+  createNetwork: refuseNetwork,
   removeNetwork: refuseStandalone,
   connect: refuseStandalone,
   disconnect: refuseStandalone,
@@ -166,7 +166,7 @@ export class NodeBackend implements Backend {
   readonly standalone: StandaloneContainers
   readonly builds: LocalBuilds
   #options: BackendOptions
-  #system: { readonly operatingSystem: string } = { operatingSystem: readOsName() }
+  readonly #osName = readOsName()
 
   constructor(options: BackendOptions) {
     this.#options = options
@@ -195,7 +195,7 @@ export class NodeBackend implements Backend {
       platform: { architecture: kernelArchitecture(), os: process.platform },
       kernelVersion: release(),
       cgroupVersion: isUnified() ? '2' : '1',
-      operatingSystem: this.#system.operatingSystem,
+      operatingSystem: this.#osName,
       nanoCpus: own?.description?.resources?.nanoCpus ?? machine.nanoCpus,
       memoryBytes: own?.description?.resources?.memoryBytes ?? machine.memoryBytes,
       engineLabels: config.labels,
@@ -341,17 +341,13 @@ export class NodeBackend implements Backend {
     const reachable = managers.filter((manager) => manager.isReachable).length
     const start =
       'You are attempting to leave the swarm on a node that is participating as a manager. '
-    const isLast = managers.length <= 1
+    if (managers.length <= 1)
+      return `${start}Removing the last manager erases all current state of the swarm. Use \`--force\` to ignore this message.`
     const losesQuorum = (reachable - 1) * 2 <= managers.length
-    const middle = isLast
-      ? 'Removing the last manager erases all current state of the swarm. Use `--force` to ignore this message. '
-      : losesQuorum
-        ? `Removing this node leaves ${reachable - 1} managers out of ${managers.length}. Without a Raft quorum your swarm will be inaccessible. `
-        : ''
-    const end = isLast
-      ? ''
-      : 'The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. Use `--force` to suppress this message.'
-    return `${start}${middle}${end}`.trim()
+    const quorum = losesQuorum
+      ? `Removing this node leaves ${reachable - 1} managers out of ${managers.length}. Without a Raft quorum your swarm will be inaccessible. `
+      : ''
+    return `${start}${quorum}The only way to restore a swarm that has lost consensus is to reinitialize it with \`--force-new-cluster\`. Use \`--force\` to suppress this message.`
   }
 }
 

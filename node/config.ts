@@ -7,9 +7,11 @@ import { isIP } from 'node:net'
 import { parseArgs } from 'node:util'
 import { PATH_PORT_FIRST, PATH_PORTS } from '../agent/network/encryption.ts'
 import { findBytes, findNanoCpus } from '../lib/amount.ts'
-import { messageOf, SwarmError } from '../lib/errors.ts'
+import { messageOf, refusal, SwarmError } from '../lib/errors.ts'
+import { isObject } from '../lib/json.ts'
 import { parseJsonText } from '../lib/json-text.ts'
 import { decodeText } from '../lib/text-file.ts'
+import { splitVariable } from '../lib/variable.ts'
 import {
   API_VERSION_MAX,
   API_VERSION_MIN,
@@ -155,7 +157,7 @@ export function parseConfig(args: readonly string[]): Config {
     listen: addressOf(values, 'listen', CONTROL_PORT) ?? DEFAULTS.listen,
     raftListen: addressOf(values, 'raft-listen', RAFT_PORT) ?? DEFAULTS['raft-listen'],
     advertiseAddr: textOf(values, 'advertise-addr') ?? '',
-    managerAddrs: listOf(values, 'manager-addr').map((text) => checkManager(text)),
+    managerAddrs: listOf(values, 'manager-addr').map(checkManager),
     runtime: choiceOf(
       values,
       'runtime',
@@ -181,6 +183,16 @@ export function parseConfig(args: readonly string[]): Config {
   }
 }
 
+/** Returns the settings from the command line. If one is invalid, prints the error and exits. */
+export function readConfigOrExit(): Config {
+  try {
+    return parseConfig(process.argv.slice(2))
+  } catch (error) {
+    process.stderr.write(`${error instanceof SwarmError ? error.message : String(error)}\n`)
+    process.exit(125)
+  }
+}
+
 function parseFlags(args: readonly string[]): Values {
   try {
     return parseArgs({ args: [...args], options: OPTIONS, strict: true }).values
@@ -196,22 +208,19 @@ function parseFlags(args: readonly string[]): Values {
 function readConfigFile(path: string): Values {
   const name = `--config ${path}`
   const parsed = parseJsonText(decodeText(readNamedFile(path, name), name), name)
-  if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed))
-    throw new SwarmError('invalid-argument', `--config ${path} must hold a JSON object`)
+  if (!isObject(parsed)) throw refusal(`--config ${path} must hold a JSON object`)
   const values: Record<string, string | readonly string[]> = {}
   for (const [key, value] of Object.entries(parsed)) {
     const option = Object.entries(OPTIONS).find(
       ([name]) => name === key && !FLAGS_ONLY.includes(name),
     )
-    if (option === undefined)
-      throw new SwarmError('invalid-argument', `--config ${path}: "${key}" is not a known setting`)
+    if (option === undefined) throw refusal(`--config ${path}: "${key}" is not a known setting`)
     const isList = 'multiple' in option[1]
     if (isList && Array.isArray(value) && value.every((item) => typeof item === 'string'))
       values[key] = value
     else if (typeof value === 'string') values[key] = isList ? [value] : value
     else
-      throw new SwarmError(
-        'invalid-argument',
+      throw refusal(
         `--config ${path}: "${key}" must be ${isList ? 'a list of strings' : 'a string'}`,
       )
   }
@@ -236,9 +245,7 @@ function addressOf(values: Values, name: string, portDefault?: number): string |
     throw new SwarmError(
       'invalid-argument',
       `--${name} "${text}" is not a valid address: write HOST:PORT`,
-      {
-        cause,
-      },
+      { cause },
     )
   }
 }
@@ -270,19 +277,13 @@ function choiceOf<T extends string>(
   if (value === undefined) return otherwise
   const found = choices.find((choice) => choice === value)
   if (found === undefined)
-    throw new SwarmError(
-      'invalid-argument',
-      `--${name} "${value}" must be one of ${choices.join(', ')}`,
-    )
+    throw refusal(`--${name} "${value}" must be one of ${choices.join(', ')}`)
   return found
 }
 
 function checkApi(address: string): string {
   if (/^unix:\/\/\/.|^(?:tcp|https):\/\/./.test(address)) return address
-  throw new SwarmError(
-    'invalid-argument',
-    `--api "${address}" is neither unix:///PATH nor tcp://HOST:PORT`,
-  )
+  throw refusal(`--api "${address}" is neither unix:///PATH nor tcp://HOST:PORT`)
 }
 
 function engineSocketOf(values: Values): string | undefined {
@@ -290,24 +291,19 @@ function engineSocketOf(values: Values): string | undefined {
   if (address === undefined) return undefined
   const path = /^unix:\/\/(\/.+)$/.exec(address)?.[1]
   if (path !== undefined && !listOf(values, 'api').includes(address)) return path
-  throw new SwarmError(
-    'invalid-argument',
+  throw refusal(
     `--docker-engine "${address}" is not the socket of a Docker Engine, such as unix:///var/run/docker.sock`,
   )
 }
 
 function checkApiName(name: string): string {
   if (isIP(name) !== 0 || /^[a-z0-9][a-z0-9.-]{0,252}$/i.test(name)) return name
-  throw new SwarmError(
-    'invalid-argument',
-    `--api-name "${name}" is not a valid host name or IP address`,
-  )
+  throw refusal(`--api-name "${name}" is not a valid host name or IP address`)
 }
 
 function checkMirror(address: string): string {
   if (/^https?:\/\/[^/]/.test(address)) return address
-  throw new SwarmError(
-    'invalid-argument',
+  throw refusal(
     `--registry-mirror "${address}" is not a valid URL: write https://HOST or http://HOST`,
   )
 }
@@ -321,8 +317,7 @@ function checkRegistry(text: string): string {
   const bits = isIP(address) === 6 ? 128 : 32
   const isNetwork = isIP(address) !== 0 && /^\d{1,3}$/.test(prefix ?? '') && Number(prefix) <= bits
   if (rest.length === 0 && address !== '' && (prefix === undefined || isNetwork)) return text
-  throw new SwarmError(
-    'invalid-argument',
+  throw refusal(
     `--insecure-registry "${text}" is neither HOST, HOST:PORT nor a network like 10.0.0.0/8`,
   )
 }
@@ -333,10 +328,7 @@ function tlsOf(values: Values): Config['apiTls'] {
   const key = textOf(values, 'api-tls-key')
   if (ca === undefined && cert === undefined && key === undefined) return undefined
   if (ca === undefined || cert === undefined || key === undefined)
-    throw new SwarmError(
-      'invalid-argument',
-      '--api-tls-ca, --api-tls-cert and --api-tls-key must be used together',
-    )
+    throw refusal('--api-tls-ca, --api-tls-cert and --api-tls-key must be used together')
   return { ca, cert, key }
 }
 
@@ -348,7 +340,7 @@ function apiVersionOf(values: Values): number {
     if (version >= API_VERSION_MIN && version <= API_VERSION_MAX) return version
   }
   const range = `${formatApiVersion(API_VERSION_MIN)} to ${formatApiVersion(API_VERSION_MAX)}`
-  throw new SwarmError('invalid-argument', `--min-api-version "${text}" must be one of ${range}`)
+  throw refusal(`--min-api-version "${text}" must be one of ${range}`)
 }
 
 function wireguardPortOf(values: Values): number {
@@ -357,10 +349,7 @@ function wireguardPortOf(values: Values): number {
   const port = Number(text)
   const last = 65_536 - PATH_PORTS
   if (/^\d+$/.test(text) && port > 0 && port <= last) return port
-  throw new SwarmError(
-    'invalid-argument',
-    `--wireguard-port "${text}" is not a UDP port from 1 to ${last}`,
-  )
+  throw refusal(`--wireguard-port "${text}" is not a UDP port from 1 to ${last}`)
 }
 
 function genericResourcesOf(values: Values): readonly GenericResource[] {
@@ -382,17 +371,12 @@ function amountOf(
   if (text === undefined) return 0
   const amount = find(text)
   if (amount !== undefined) return amount
-  throw new SwarmError(
-    'invalid-argument',
-    `--${name} "${text}" is not a valid amount: write a number ${example}`,
-  )
+  throw refusal(`--${name} "${text}" is not a valid amount: write a number ${example}`)
 }
 
 function parseLabel(text: string): [string, string] {
-  const at = text.indexOf('=')
-  const key = at < 0 ? text : text.slice(0, at)
-  if (key === '') throw new SwarmError('invalid-argument', `--label "${text}" has no key`)
-  if (/[\0\r\n]/.test(text))
-    throw new SwarmError('invalid-argument', `--label "${key}" has a line break or NUL`)
-  return [key, at < 0 ? '' : text.slice(at + 1)]
+  const [key, value] = splitVariable(text)
+  if (key === '') throw refusal(`--label "${text}" has no key`)
+  if (/[\0\r\n]/.test(text)) throw refusal(`--label "${key}" has a line break or NUL`)
+  return [key, value]
 }

@@ -4,11 +4,12 @@
  * does, using each container's stop signal and grace period. `deploy/systemd/tsswarm.slice` keeps
  * systemd from stopping the containers before the daemon does.
  */
-import { existsSync } from 'node:fs'
 import type { Runtime } from '../agent/runtime/runtime.ts'
 import type { Log } from '../lib/log.ts'
 import type { Task } from '../proto/gen/objects.ts'
 import type { KeeperClient } from './host/keeper-client.ts'
+import { raceTimeout } from './io/timeout.ts'
+import { hasSystemd } from './keeper/cgroup.ts'
 
 const ANSWER_MS = 2_000
 /** Docker's default grace period, for services that define none. */
@@ -26,7 +27,7 @@ export const STOP_MAX_MS = 570_000
  * cannot be read.
  */
 export async function isHostShuttingDown(keeper: Pick<KeeperClient, 'run'>): Promise<boolean> {
-  if (!existsSync('/run/systemd/system')) return false
+  if (!hasSystemd()) return false
   try {
     // `systemctl is-system-running` exits nonzero for every state except `running`, so read the
     // state from its output.
@@ -63,8 +64,5 @@ export async function stopContainers(
       log.warn({ task: task.id, error: String(error) }, 'could not stop a container')
     }),
   )
-  const { promise: timeout, resolve } = Promise.withResolvers<void>()
-  const timer = setTimeout(resolve, withinMs)
-  await Promise.race([Promise.all(stops), timeout])
-  clearTimeout(timer)
+  await raceTimeout(Promise.all(stops), withinMs)
 }

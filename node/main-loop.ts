@@ -7,7 +7,6 @@
  * blocked main thread.
  */
 import type { Clock } from '../lib/clock.ts'
-import type { Log } from '../lib/log.ts'
 
 export const ROUND_MS = 50
 /**
@@ -32,7 +31,6 @@ export interface LoopPart {
 
 export class MainLoop {
   #clock: Clock
-  #log: Log
   #parts: LoopPart[] = []
   #progress: Int32Array
   #timer: NodeJS.Timeout | undefined
@@ -42,15 +40,13 @@ export class MainLoop {
 
   constructor(options: {
     readonly clock: Clock
-    readonly log: Log
     readonly progress: SharedArrayBuffer
-    /** Called when an assertion or a background task fails. The daemon must then exit. */
+    /** Called when an iteration throws, as after a failed assertion. The daemon must then exit. */
     readonly onFatal: (error: unknown) => void
     /** How often the main loop runs when there is no input, in milliseconds. */
     readonly roundMs?: number
   }) {
     this.#clock = options.clock
-    this.#log = options.log
     this.#progress = new Int32Array(options.progress)
     this.#onFatal = options.onFatal
     this.#roundMs = options.roundMs ?? ROUND_MS
@@ -92,17 +88,6 @@ export class MainLoop {
     setImmediate(() => {
       this.#isScheduled = false
       this.#round()
-    })
-  }
-
-  /** Watches a background task. If the task fails, the daemon exits. */
-  run(name: string, work: Promise<unknown>): void {
-    work.catch((error: unknown) => {
-      this.#log.error(
-        { task: name, error: String(error) },
-        'a background task of the daemon failed',
-      )
-      this.#onFatal(error)
     })
   }
 

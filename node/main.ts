@@ -16,7 +16,7 @@ import { listenerOf } from './api-listener.ts'
 import { AuditFiles } from './audit/audit-files.ts'
 import { NodeBackend } from './backend.ts'
 import { openBuilds } from './builds/open.ts'
-import { type Config, parseConfig } from './config.ts'
+import { type Config, readConfigOrExit } from './config.ts'
 import { isHostShuttingDown } from './host-shutdown.ts'
 import type { Identity } from './identity/identity.ts'
 import { watchIdleMemory } from './idle-memory.ts'
@@ -46,7 +46,7 @@ async function main(config: Config, log: Log): Promise<void> {
   }
   process.on('uncaughtException', fatal)
   process.on('unhandledRejection', fatal)
-  const loop = new MainLoop({ clock: systemClock, log, progress, onFatal: fatal })
+  const loop = new MainLoop({ clock: systemClock, progress, onFatal: fatal })
   let lastRoundMs = systemClock.monotonicMs()
   let loopDelayMs = 0
   loop.add({
@@ -199,16 +199,7 @@ function listenMetrics(address: string, backend: NodeBackend, log: Log): void {
   server.listen(port, host)
 }
 
-function readConfig(): Config {
-  try {
-    return parseConfig(process.argv.slice(2))
-  } catch (error) {
-    process.stderr.write(`${error instanceof SwarmError ? error.message : String(error)}\n`)
-    process.exit(125)
-  }
-}
-
-const config = readConfig()
+const config = readConfigOrExit()
 const log = newLog({ level: config.logLevel })
 main(config, log).catch((error: unknown) => {
   // A SwarmError is an expected failure, such as an invalid setting. Its message tells the user

@@ -21,7 +21,7 @@ import { KeeperClient } from './host/keeper-client.ts'
 import type { Identity } from './identity/identity.ts'
 import { issuerFirst } from './io/certificate.ts'
 import { isDiskFull } from './io/disk-space.ts'
-import { type HostPaths, openHostPaths } from './keeper/host-paths.ts'
+import { openHostPaths } from './keeper/host-paths.ts'
 import { NodeLogShipping } from './log-shipping/log-shipping.ts'
 import { VERSION } from './version.ts'
 
@@ -33,7 +33,6 @@ export type OpenedRuntime = {
    */
   readonly networks: LocalNetworks | undefined
   readonly keeper: KeeperClient
-  readonly paths: HostPaths
   readonly logShipping: NodeLogShipping
   /** Removes the networks of all tasks from the host after the node has left its cluster. */
   readonly clean: () => Promise<void>
@@ -60,7 +59,7 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
       runtime: await openProcessRuntime({ keeper, paths, log, logShipping }),
       networks: undefined,
       keeper,
-      ...{ paths, logShipping },
+      logShipping,
       clean: () => Promise.resolve(),
     }
   const host = await openKeeperHost({
@@ -100,7 +99,7 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
     const ids = (await runtime.list()).map(({ taskId }) => taskId)
     await host.removeNetwork(new Set(ids.filter(isStandaloneId)))
   }
-  return { runtime, networks, keeper, paths, logShipping, clean }
+  return { runtime, networks, keeper, logShipping, clean }
 }
 
 export async function describeNode(

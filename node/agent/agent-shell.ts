@@ -3,7 +3,7 @@
  * manager, starts and stops tasks through a Runtime, stores the agent's encrypted state on disk,
  * and reads log files on request. All decisions are made by the state machine (in `agent/`).
  */
-import { Agent, type AgentOutput } from '../../agent/agent.ts'
+import { Agent, type AgentInput, type AgentOutput } from '../../agent/agent.ts'
 import type { ProbeResult } from '../../agent/health.ts'
 import type { NetworkUpdate } from '../../agent/networks.ts'
 import { readText } from '../../agent/runtime/containerd/read-text.ts'
@@ -22,11 +22,12 @@ import {
   type SessionMessage,
 } from '../../proto/gen/dispatcher.ts'
 import type { Health, Network, NodeDescription, Task } from '../../proto/gen/objects.ts'
-import { type Channel, type ChannelCredentials, newChannel, newClient } from '../../proto/grpc.ts'
+import { type Channel, newChannel, newClient } from '../../proto/grpc.ts'
 import type { ClientStream } from '../../proto/rpc.ts'
 import { isStandaloneId } from '../../proto/standalone-id.ts'
 import { readBootMs } from '../io/clock.ts'
 import { isNoSpace } from '../io/disk-space.ts'
+import { credentialsOf, MANAGER_SERVER_NAME, type TlsCredentials } from '../io/node-tls.ts'
 import type { TransportIdentity } from '../io/raft-transport.ts'
 import { systemRandom } from '../io/random.ts'
 import type { StateFile } from '../io/state-file.ts'
@@ -54,7 +55,6 @@ export type AgentShellOptions = {
   readonly onRemoved: () => void
 }
 
-type Credentials = Extract<ChannelCredentials, { readonly kind: 'tls' }>
 type SessionStream = ClientStream<SessionMessage, AgentMessage>
 type Connection = { readonly channel: Channel; readonly stream: SessionStream }
 
@@ -66,7 +66,7 @@ export class AgentShell implements LoopPart {
   #operations = new Map<number, AbortController>()
   #logs: LogPublisher
   readonly streams: ContainerStreams
-  #credentials: Credentials | undefined
+  #credentials: TlsCredentials | undefined
   #done: (() => void) | undefined
   #isEnded = false
 
@@ -101,10 +101,7 @@ export class AgentShell implements LoopPart {
   /** Discovers the tasks that are already running on this node, and then connects to a manager. */
   async start(description: NodeDescription): Promise<void> {
     const { runtime, loop } = this.#options
-    runtime.watch((exit) => {
-      this.#agent.step({ kind: 'exited', exit })
-      loop.wake()
-    })
+    runtime.watch((exit) => this.#step({ kind: 'exited', exit }))
     const list = (await runtime.list()).filter(({ taskId }) => !isStandaloneId(taskId))
     this.#agent.step({ kind: 'managers', managers: this.#options.managers })
     this.#agent.step({ kind: 'containers', list })
@@ -114,13 +111,11 @@ export class AgentShell implements LoopPart {
   }
 
   describe(description: NodeDescription): void {
-    this.#agent.step({ kind: 'described', description })
-    this.#options.loop.wake()
+    this.#step({ kind: 'described', description })
   }
 
   setManagers(managers: readonly ManagerAddress[]): void {
-    this.#agent.step({ kind: 'managers', managers })
-    this.#options.loop.wake()
+    this.#step({ kind: 'managers', managers })
   }
 
   listManagers(): readonly ManagerAddress[] {
@@ -175,8 +170,7 @@ export class AgentShell implements LoopPart {
     const done = new Promise<void>((resolve) => {
       this.#done = resolve
     })
-    this.#agent.step(input)
-    this.#options.loop.wake()
+    this.#step(input)
     await done
     this.#isEnded = true
     this.#options.loop.remove(this)
@@ -184,6 +178,12 @@ export class AgentShell implements LoopPart {
     this.streams.close()
     for (const { channel } of this.#connections.values()) channel.close()
     this.#connections = new Map()
+  }
+
+  /** Passes an input to the agent, and wakes the main loop to carry out the result. */
+  #step(input: AgentInput): void {
+    this.#agent.step(input)
+    this.#options.loop.wake()
   }
 
   #apply(output: AgentOutput): void {
@@ -242,8 +242,7 @@ export class AgentShell implements LoopPart {
     // Acknowledge the network update to the managers even if it failed. Before they stop a task,
     // they wait for all nodes to acknowledge the task's removal from load balancing. Silence would
     // delay the stop.
-    this.#agent.step({ kind: 'networks-held', mark })
-    this.#options.loop.wake()
+    this.#step({ kind: 'networks-held', mark })
   }
 
   /**
@@ -259,13 +258,11 @@ export class AgentShell implements LoopPart {
       if (!isNoSpace(error)) throw error
       log.warn({ path: stateFile.path }, 'could not save the agent state because the disk is full')
       const reason = `no space left on the disk of ${this.#options.stateDirectory}`
-      this.#agent.step({ kind: 'not-persisted', error: `${reason}: free some on this node` })
-      this.#options.loop.wake()
+      this.#step({ kind: 'not-persisted', error: `${reason}: free some on this node` })
       setTimeout(() => this.#persist(output), PERSIST_RETRY_MS).unref()
       return
     }
-    this.#agent.step({ kind: 'persisted', version: output.version })
-    this.#options.loop.wake()
+    this.#step({ kind: 'persisted', version: output.version })
   }
 
   #dialChannel(addr: string): Channel {
@@ -280,15 +277,15 @@ export class AgentShell implements LoopPart {
    * Returns the TLS credentials for connecting to managers. The same object is returned until the
    * node's certificate changes, so that gRPC can reuse connections.
    */
-  #findCredentials(): Credentials {
-    const { certificatePem: cert, keyPem: key, rootPem: ca } = this.#options.identity()
+  #findCredentials(): TlsCredentials {
+    const identity = this.#options.identity()
     const known = this.#credentials
-    if (known?.identity?.cert === cert && known.ca === ca) return known
+    if (known?.identity?.cert === identity.certificatePem && known.ca === identity.rootPem)
+      return known
     // The agent may connect to any manager, so check the server's certificate for the name that all
     // managers share.
-    const made = { kind: 'tls', ca, identity: { cert, key }, serverName: 'swarm-manager' } as const
-    this.#credentials = made
-    return made
+    this.#credentials = credentialsOf(identity, MANAGER_SERVER_NAME)
+    return this.#credentials
   }
 
   #dial(session: number, addr: string): void {
@@ -296,10 +293,7 @@ export class AgentShell implements LoopPart {
     const stream = newClient(channel, dispatcherService).session()
     this.#connections.set(session, { channel, stream })
     channel.whenConnected().then(
-      () => {
-        this.#agent.step({ kind: 'connected', session })
-        this.#options.loop.wake()
-      },
+      () => this.#step({ kind: 'connected', session }),
       // Ignore a connection error here. The same error makes `#receive` below fail, and is handled
       // there.
       () => undefined,
@@ -311,10 +305,7 @@ export class AgentShell implements LoopPart {
   }
 
   async #receive(session: number, stream: SessionStream): Promise<void> {
-    for await (const message of stream) {
-      this.#agent.step({ kind: 'received', session, message })
-      this.#options.loop.wake()
-    }
+    for await (const message of stream) this.#step({ kind: 'received', session, message })
   }
 
   #disconnected(session: number, error: unknown): void {
@@ -327,8 +318,7 @@ export class AgentShell implements LoopPart {
         ? error
         : new SwarmError('unavailable', 'the session broke', { cause: error })
     if (isRemovalRefusal(reason)) this.#options.onRemoved()
-    this.#agent.step({ kind: 'disconnected', session, error: reason })
-    this.#options.loop.wake()
+    this.#step({ kind: 'disconnected', session, error: reason })
   }
 
   #send(session: number, message: AgentMessage): void {
@@ -352,13 +342,10 @@ export class AgentShell implements LoopPart {
     this.#operations.set(id, abort)
     const done = (result: OperationResult): void => {
       this.#operations.delete(id)
-      this.#agent.step({ kind: 'operation-done', id, result })
-      this.#options.loop.wake()
+      this.#step({ kind: 'operation-done', id, result })
     }
-    const onPull = (progress: PullProgress): void => {
-      this.#agent.step({ kind: 'pull-progress', id, progress })
-      this.#options.loop.wake()
-    }
+    const onPull = (progress: PullProgress): void =>
+      this.#step({ kind: 'pull-progress', id, progress })
     this.#run(operation, { signal: abort.signal, onPull }).then(done, (error: unknown) => {
       if (!(error instanceof SwarmError))
         this.#options.log.error(
@@ -375,8 +362,7 @@ export class AgentShell implements LoopPart {
     const done = (result: ProbeResult): void => {
       this.#operations.delete(id)
       if (this.#isEnded) return
-      this.#agent.step({ kind: 'probe-done', id, result })
-      this.#options.loop.wake()
+      this.#step({ kind: 'probe-done', id, result })
     }
     this.#options.runtime.probe(task, probe, abort.signal).then(done, (error: unknown) => {
       const refusal = toSwarmError(error)
@@ -433,9 +419,7 @@ export class AgentShell implements LoopPart {
 
 function toSwarmError(error: unknown): SwarmError {
   if (error instanceof SwarmError) return error
-  return new SwarmError('internal', messageOf(error), {
-    cause: error,
-  })
+  return new SwarmError('internal', messageOf(error), { cause: error })
 }
 
 /** Returns an id that changes with each boot, or an empty string if the kernel has none. */

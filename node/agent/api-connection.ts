@@ -15,7 +15,7 @@ import type { BidiStream } from '../../proto/rpc.ts'
 export async function connectApi(
   socketPath: string | undefined,
   stream: BidiStream<ToContainer, FromContainer>,
-  orders: AsyncIterator<ToContainer>,
+  messages: AsyncIterator<ToContainer>,
 ): Promise<void> {
   if (socketPath === undefined)
     throw new SwarmError('unimplemented', 'the API of this node has no unix socket (--api)')
@@ -24,7 +24,7 @@ export async function connectApi(
   stream.signal.addEventListener('abort', end, { once: true })
   try {
     await once(socket, 'connect')
-    const sending = send(orders, socket)
+    const sending = send(messages, socket)
     // If sending to the API fails, close the socket. That also ends the read loop below.
     sending.catch(end)
     for await (const data of socket)
@@ -36,11 +36,11 @@ export async function connectApi(
 }
 
 async function send(
-  orders: AsyncIterator<ToContainer>,
+  messages: AsyncIterator<ToContainer>,
   socket: ReturnType<typeof createConnection>,
 ): Promise<void> {
   for (;;) {
-    const { value, done } = await orders.next()
+    const { value, done } = await messages.next()
     if (done === true) break
     if (value.body?.kind !== 'input') continue
     const { data, end } = value.body.input

@@ -104,11 +104,11 @@ export class ContainerStreams {
   }
 
   async #answer(stream: Stream): Promise<void> {
-    const orders = stream[Symbol.asyncIterator]()
+    const messages = stream[Symbol.asyncIterator]()
     try {
-      const { value, done } = await orders.next()
+      const { value, done } = await messages.next()
       if (done === true) return
-      await this.#runRequest(value.body, stream, orders)
+      await this.#runRequest(value.body, stream, messages)
     } catch (error) {
       if (stream.signal.aborted) return
       if (!(error instanceof SwarmError))
@@ -127,21 +127,23 @@ export class ContainerStreams {
   async #runRequest(
     wanted: ToContainer['body'],
     stream: Stream,
-    orders: ClientMessages,
+    messages: ClientMessages,
   ): Promise<void> {
-    if (wanted?.kind === 'exec') return this.#exec(wanted.exec, stream, orders)
-    if (wanted?.kind === 'connectApi') return connectApi(this.#options.apiSocket, stream, orders)
+    if (wanted?.kind === 'exec') return this.#exec(wanted.exec, stream, messages)
+    if (wanted?.kind === 'connectApi') return connectApi(this.#options.apiSocket, stream, messages)
     if (wanted?.kind === 'followNodeUsage') return this.#reportUsage(stream)
-    if (await examine(wanted, this.#options, { stream, orders })) return
+    if (await examine(wanted, this.#options, { stream, messages })) return
     const { inspection } = this.#options.runtime
     if (inspection === undefined)
       throw new SwarmError(
         'unimplemented',
         'tasks of this node are plain processes: there are no containers to look into (runtime containerd)',
       )
+    const sendData = (data: Uint8Array): Promise<void> =>
+      stream.send({ body: { kind: 'output', output: { kind: 'stdout', data } } })
     switch (wanted?.kind) {
       case 'attach':
-        return this.#attach(inspection, wanted.attach, stream, orders)
+        return this.#attach(inspection, wanted.attach, stream, messages)
       case 'signalContainer': {
         const { taskId, number } = wanted.signalContainer
         await inspection.signal(taskId, number)
@@ -157,15 +159,11 @@ export class ContainerStreams {
         const found = (file: FileStat): Promise<void> =>
           stream.send({ body: { kind: 'file', file } })
         if (onlyLook) return found(await inspection.findFile(taskId, path))
-        const data = (piece: Uint8Array): Promise<void> =>
-          stream.send({ body: { kind: 'output', output: { kind: 'stdout', data: piece } } })
-        await inspection.readFiles(taskId, path, { found, data })
+        await inspection.readFiles(taskId, path, { found, data: sendData })
         return stream.send(DONE)
       }
       case 'exportContainer': {
-        await inspection.exportFiles(wanted.exportContainer.taskId, (data) =>
-          stream.send({ body: { kind: 'output', output: { kind: 'stdout', data } } }),
-        )
+        await inspection.exportFiles(wanted.exportContainer.taskId, sendData)
         return stream.send(DONE)
       }
       case 'readChanges': {
@@ -178,7 +176,7 @@ export class ContainerStreams {
       }
       case 'writeFiles': {
         const { taskId, ...writing } = wanted.writeFiles
-        await inspection.writeFiles(taskId, writing, inputOf(orders))
+        await inspection.writeFiles(taskId, writing, inputOf(messages))
         return stream.send(DONE)
       }
       case 'readUsage':
@@ -200,10 +198,10 @@ export class ContainerStreams {
     }
   }
 
-  async #exec(wanted: ContainerExec, stream: Stream, orders: ClientMessages): Promise<void> {
+  async #exec(wanted: ContainerExec, stream: Stream, messages: ClientMessages): Promise<void> {
     const session = await this.#options.runtime.exec(wanted.taskId, toExec(wanted))
     await this.#bridgeSession(session, stream, {
-      orders,
+      messages,
       isDetached: wanted.detached,
       isKept: true,
     })
@@ -213,7 +211,7 @@ export class ContainerStreams {
     inspection: ContainerInspection,
     wanted: ContainerAttach,
     stream: Stream,
-    orders: ClientMessages,
+    messages: ClientMessages,
   ): Promise<void> {
     const { taskId, hasInput, hasStdout, hasStderr, fromStart: isFromStart, size, sinceMs } = wanted
     const session = await inspection.attach(taskId, {
@@ -221,7 +219,7 @@ export class ContainerStreams {
       ...(sinceMs > 0 && { sinceMs }),
     })
     if (size !== undefined) await session.resize(size)
-    await this.#bridgeSession(session, stream, { orders, isDetached: false, isKept: false })
+    await this.#bridgeSession(session, stream, { messages, isDetached: false, isKept: false })
   }
 
   /**
@@ -232,7 +230,7 @@ export class ContainerStreams {
     session: Session,
     stream: Stream,
     given: {
-      readonly orders: ClientMessages
+      readonly messages: ClientMessages
       readonly isDetached: boolean
       readonly isKept: boolean
     },
@@ -253,7 +251,7 @@ export class ContainerStreams {
       isDetached ? Promise.resolve() : send({ kind: 'output', output: { kind, data } })
     try {
       await send({ kind: 'started', started: { pid: session.pid } })
-      void forwardInput(given.orders, session, () => {
+      void forwardInput(given.messages, session, () => {
         isDetached = true
         if (!given.isKept) this.#kill(session)
       })
@@ -290,9 +288,9 @@ async function measure(
 }
 
 /** Yields the client's input for the process until EOF. Throws if the connection is lost first. */
-async function* inputOf(orders: ClientMessages): AsyncGenerator<Uint8Array> {
+async function* inputOf(messages: ClientMessages): AsyncGenerator<Uint8Array> {
   for (;;) {
-    const { value, done } = await orders.next()
+    const { value, done } = await messages.next()
     if (done === true) throw new SwarmError('cancelled', 'the connection was lost')
     if (value.body?.kind !== 'input') continue
     if (value.body.input.data.length > 0) yield value.body.input.data
@@ -305,13 +303,13 @@ async function* inputOf(orders: ClientMessages): AsyncGenerator<Uint8Array> {
  * stream ends.
  */
 async function forwardInput(
-  orders: ClientMessages,
+  messages: ClientMessages,
   session: Session,
   detach: () => void,
 ): Promise<void> {
   try {
     for (;;) {
-      const { value, done } = await orders.next()
+      const { value, done } = await messages.next()
       if (done === true) return
       const { body } = value
       if (body?.kind === 'input') {

@@ -27,7 +27,7 @@ export type ExamineOptions = {
 
 type DoctorClient = {
   readonly stream: BidiStream<ToContainer, FromContainer>
-  readonly orders: AsyncIterator<ToContainer>
+  readonly messages: AsyncIterator<ToContainer>
 }
 
 const CONNECT_MS = 2_000
@@ -119,13 +119,13 @@ function tryToConnect(addr: string): Promise<Connection> {
 async function serveProbe(
   diagnosis: Diagnosis,
   wanted: OpenProbe,
-  { stream, orders }: DoctorClient,
+  { stream, messages }: DoctorClient,
 ): Promise<void> {
   const end = await diagnosis.openProbe(wanted)
   try {
     await stream.send({ body: { kind: 'probeOpened', probeOpened: {} } })
     for (;;) {
-      const { value, done } = await orders.next()
+      const { value, done } = await messages.next()
       if (done === true) return
       if (value.body?.kind !== 'probePeers') continue
       const peers = await end.reach(value.body.probePeers.nodeIds)

@@ -18,7 +18,9 @@ import {
   imagePeersService,
 } from '../../proto/gen/images.ts'
 import { newChannel, newClient } from '../../proto/grpc.ts'
+import { credentialsOf } from '../io/node-tls.ts'
 import type { TransportIdentity } from '../io/raft-transport.ts'
+import { withTimeout } from '../io/timeout.ts'
 import { askManagers } from '../membership/join.ts'
 
 export type ImageReaderOptions = {
@@ -100,9 +102,8 @@ export class ImageReader implements ImagePeers {
     part: ImagePartRequest,
     signal: AbortSignal,
   ): Promise<ImagePartStream> {
-    const { certificatePem: cert, keyPem: key, rootPem: ca } = this.#options.identity()
     const channel = newChannel(addr, {
-      credentials: { kind: 'tls', ca, identity: { cert, key }, serverName: nodeId },
+      credentials: credentialsOf(this.#options.identity(), nodeId),
       keepaliveTimeMs: KEEPALIVE_MS,
       keepaliveTimeoutMs: KEEPALIVE_MS,
       windowBytes: WINDOW_BYTES,
@@ -174,15 +175,10 @@ async function next(
   messages: AsyncIterator<ImagePart>,
   withinMs: number,
 ): Promise<ImagePart | undefined> {
-  const late = Promise.withResolvers<never>()
-  const timer = setTimeout(
-    () => late.reject(new SwarmError('unavailable', `no data within ${withinMs / 1_000} s`)),
+  const { value, done } = await withTimeout(
+    messages.next(),
     withinMs,
+    () => new SwarmError('unavailable', `no data within ${withinMs / 1_000} s`),
   )
-  try {
-    const { value, done } = await Promise.race([messages.next(), late.promise])
-    return done === true ? undefined : value
-  } finally {
-    clearTimeout(timer)
-  }
+  return done === true ? undefined : value
 }

@@ -30,12 +30,12 @@ test('the address with the most silent connections loses its oldest one', () => 
   const arrivals = new HandshakeQueue<string>(TURN_MS)
   arrivals.add('member', 'a', 0)
 
-  const given = Array.from({ length: 1_100 }, (_, index) =>
+  const evicted = Array.from({ length: 1_100 }, (_, index) =>
     arrivals.add(`idle ${index}`, 'b', 1),
-  ).flatMap((added) => added.given.map(({ connection }) => connection))
+  ).flatMap((added) => added.evicted.map(({ connection }) => connection))
 
-  expect(given).toHaveLength(77)
-  expect(given.slice(0, 2)).toEqual(['idle 0', 'idle 1'])
+  expect(evicted).toHaveLength(77)
+  expect(evicted.slice(0, 2)).toEqual(['idle 0', 'idle 1'])
 })
 
 test('turns are reserved for connections that name a manager', () => {

@@ -77,14 +77,14 @@ export class HandshakeQueue<T> {
 
   /**
    * Registers a new connection. If too many connections have sent nothing yet, one is evicted. The
-   * caller must close the evicted connection, which is returned in `given`.
+   * caller must close the connections in `evicted`.
    */
-  add(connection: T, from: string, nowMs: number): { arrival: Arrival<T>; given: Arrival<T>[] } {
+  add(connection: T, from: string, nowMs: number): { arrival: Arrival<T>; evicted: Arrival<T>[] } {
     const arrival: Arrival<T> = {
       ...{ connection, from, stage: 'silent', sinceMs: nowMs, isNamed: false },
     }
     this.#stages.silent.add(arrival)
-    return { arrival, given: this.#evictOverflow('silent', SILENT_MAX) }
+    return { arrival, evicted: this.#evictOverflow('silent', SILENT_MAX) }
   }
 
   /**
@@ -105,7 +105,7 @@ export class HandshakeQueue<T> {
    * - Those whose client address has the fewest running handshakes.
    * - The newest, because its client is the most likely to still be waiting.
    */
-  next(nowMs: number): { arrival: Arrival<T>; given: Arrival<T>[] } | undefined {
+  next(nowMs: number): { arrival: Arrival<T>; evicted: Arrival<T>[] } | undefined {
     if (this.#slotHolders.size >= HANDSHAKE_SLOTS_MAX) return undefined
     let best: Arrival<T> | undefined
     for (const arrival of this.#stages.waiting) {
@@ -116,7 +116,7 @@ export class HandshakeQueue<T> {
     this.#move(best, 'handshake', nowMs)
     this.#slotHolders.add(best)
     if (!best.isNamed) this.#unnamedSlots++
-    return { arrival: best, given: this.#evictOverflow('handshake', HANDSHAKES_MAX) }
+    return { arrival: best, evicted: this.#evictOverflow('handshake', HANDSHAKES_MAX) }
   }
 
   /** Stops tracking a connection, because it was closed or has finished its handshake. */

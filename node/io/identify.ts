@@ -6,6 +6,7 @@ import { connect, type TLSSocket } from 'node:tls'
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
 import { parseAddress } from '../address.ts'
 import { readClaims } from './certificate.ts'
+import { MANAGER_SERVER_NAME, tlsOptionsOf } from './node-tls.ts'
 import type { TransportIdentity } from './raft-transport.ts'
 
 const ANSWER_MS = 3_000
@@ -16,13 +17,14 @@ const ANSWER_MS = 3_000
  */
 export function identify(
   addr: string,
-  { certificatePem, keyPem, rootPem }: TransportIdentity,
+  identity: TransportIdentity,
 ): Promise<CertificateClaims | undefined> {
   const { promise, resolve } = Promise.withResolvers<CertificateClaims | undefined>()
   const socket = connect({
     ...parseAddress(addr),
-    ...{ cert: certificatePem, key: keyPem, ca: rootPem },
-    ...{ servername: 'swarm-manager', minVersion: 'TLSv1.3', timeout: ANSWER_MS },
+    ...tlsOptionsOf(identity),
+    servername: MANAGER_SERVER_NAME,
+    timeout: ANSWER_MS,
     ALPNProtocols: ['h2'],
   })
   socket.on('secureConnect', () => {

@@ -16,6 +16,7 @@ import type { Message } from '../../manager/raft/message.ts'
 import { decodeMessage, encodeMessage } from '../../proto/gen/raft.ts'
 import type { Member } from '../../proto/gen/types.ts'
 import { formatAddress, parseAddress } from '../address.ts'
+import { MANAGER_SERVER_NAME, tlsOptionsOf } from './node-tls.ts'
 import { TlsGate } from './tls-gate.ts'
 
 /** The maximum length of a frame, except for snapshots. A longer frame ends the connection. */
@@ -37,8 +38,6 @@ const HELLO_BYTES_MAX = 1_024
  * handshakes. The value is small, because the latency between managers is low.
  */
 const HANDSHAKE_SLOT_MS = 250
-/** The TLS server name (SNI) that managers request. Every manager's certificate contains it. */
-const SERVER_NAME = 'swarm-manager'
 /**
  * How long connections to a removed member stay open, so that the member still learns of its
  * removal.
@@ -151,12 +150,12 @@ export class RaftTransport {
 
   /** Starts listening and resolves with the port number. */
   async listen(): Promise<number> {
-    const server = createServer({ ...this.#tlsOptions(), requestCert: true }, (socket) =>
+    const server = createServer({ ...tlsOptionsOf(this.#identity), requestCert: true }, (socket) =>
       this.#accept(socket),
     )
     this.#server = server
     this.#gate = new TlsGate({
-      ...{ server, names: [SERVER_NAME], turnMs: HANDSHAKE_SLOT_MS, log: this.#config.log },
+      ...{ server, names: [MANAGER_SERVER_NAME], turnMs: HANDSHAKE_SLOT_MS, log: this.#config.log },
     })
     const port = await this.#gate.listen(parseAddress(this.#config.listen))
     this.#pingTimer = setInterval(() => this.#ping(), PING_MS)
@@ -225,7 +224,7 @@ export class RaftTransport {
   /** Uses the node's renewed certificate for new connections. Existing connections stay open. */
   setIdentity(identity: TransportIdentity): void {
     this.#identity = identity
-    this.#server?.setSecureContext(this.#tlsOptions())
+    this.#server?.setSecureContext(tlsOptionsOf(this.#identity))
   }
 
   /** Sends the messages. If one has to be dropped, its recipient is reported as unreachable. */
@@ -276,11 +275,6 @@ export class RaftTransport {
         if (this.#removed.has(peer.raftId)) this.#dropPeer(peer)
     }, REMOVAL_GRACE_MS)
     this.#removalTimers.add(timer)
-  }
-
-  #tlsOptions(): { cert: string; key: string; ca: string; minVersion: 'TLSv1.3' } {
-    const { certificatePem, keyPem, rootPem } = this.#identity
-    return { cert: certificatePem, key: keyPem, ca: rootPem, minVersion: 'TLSv1.3' }
   }
 
   #addPeer(raftId: number, addr: string): Peer {
@@ -353,10 +347,10 @@ export class RaftTransport {
   #connect(addr: string): TLSSocket {
     const { host, port } = parseAddress(addr)
     const socket = connect({
-      ...this.#tlsOptions(),
+      ...tlsOptionsOf(this.#identity),
       host,
       port,
-      servername: SERVER_NAME,
+      servername: MANAGER_SERVER_NAME,
       // TLS need not check the server's host name, because `#refusalOf` compares the node id in the
       // certificate with the expected one.
       checkServerIdentity: () => undefined,

@@ -26,7 +26,7 @@ export function writeFileSafely(path: string, content: string | Uint8Array): voi
     fsyncSync(file)
   })
   renameSync(temporary, path)
-  withFile(dirname(path), 'r', fsyncSync)
+  syncFolder(dirname(path))
 }
 
 /** Replaces the file's contents without syncing. A reader never sees a half-written file. */
@@ -39,7 +39,12 @@ export function replaceFile(path: string, text: string): void {
 export function removeFileSafely(path: string): void {
   if (!existsSync(path)) return
   rmSync(path)
-  withFile(dirname(path), 'r', fsyncSync)
+  syncFolder(dirname(path))
+}
+
+/** Makes the creation, renaming and removal of the folder's entries durable. */
+export function syncFolder(path: string): void {
+  withFile(path, 'r', fsyncSync)
 }
 
 function withFile(path: string, flags: string, work: (file: number) => void): void {

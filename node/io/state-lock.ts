@@ -5,9 +5,10 @@
  */
 
 import { rmSync } from 'node:fs'
-import { createConnection, createServer } from 'node:net'
+import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
+import { tryConnect } from '../keeper/try-connect.ts'
 
 /** Locks the state directory for this process. Throws if another daemon is using it. */
 export async function lockStateDirectory(directory: string): Promise<void> {
@@ -26,13 +27,8 @@ export async function lockStateDirectory(directory: string): Promise<void> {
   server.unref()
 }
 
-function isListening(path: string): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = createConnection(path)
-    socket.once('connect', () => {
-      socket.destroy()
-      resolve(true)
-    })
-    socket.once('error', () => resolve(false))
-  })
+async function isListening(path: string): Promise<boolean> {
+  const socket = await tryConnect(path)
+  socket?.destroy()
+  return socket !== undefined
 }

@@ -112,7 +112,7 @@ export class TlsGate {
   #accept(socket: Socket): void {
     const end = remoteAddrOf(socket)
     const now = performance.now()
-    const { arrival, given } = this.#arrivals.add(socket, socket.remoteAddress ?? '', now)
+    const { arrival, evicted } = this.#arrivals.add(socket, socket.remoteAddress ?? '', now)
     this.#byRemoteAddr.set(end, arrival)
     socket.on('error', () => socket.destroy())
     socket.once('close', () => {
@@ -124,7 +124,7 @@ export class TlsGate {
       socket,
       readHello(socket, (hello) => this.#receiveHello(arrival, hello)),
     )
-    this.#drop(given)
+    this.#drop(evicted)
     this.#sweepTimer ??= setInterval(() => this.#sweep(), SWEEP_MS).unref()
   }
 
@@ -139,7 +139,7 @@ export class TlsGate {
     for (;;) {
       const next = this.#arrivals.next(performance.now())
       if (next === undefined) return
-      this.#drop(next.given)
+      this.#drop(next.evicted)
       const { connection } = next.arrival
       if (connection.destroyed) continue
       this.#handovers.get(connection)?.()
@@ -164,8 +164,8 @@ export class TlsGate {
     this.#sweepTimer = undefined
   }
 
-  #drop(given: readonly Waiting[]): void {
-    for (const { connection, from } of given) {
+  #drop(evicted: readonly Waiting[]): void {
+    for (const { connection, from } of evicted) {
       connection.destroy()
       this.#dropped.set(from, (this.#dropped.get(from) ?? 0) + 1)
     }

@@ -9,6 +9,7 @@ import { systemCodeOf } from '../../lib/system-error.ts'
 import { decodePem } from '../../lib/text-file.ts'
 import type { LogTarget } from '../../proto/log-target.ts'
 import { readNamedFile } from '../io/named-file.ts'
+import { withTimeout } from '../io/timeout.ts'
 import type { Batch, LogSender } from './log-sender.ts'
 
 const CONNECT_MS = 10_000
@@ -121,14 +122,9 @@ export class ConnectionSender implements LogSender {
     })
   }
 
-  async #withTimeout<T>(work: Promise<T>, ms: number, complaint: string): Promise<T> {
-    const late = Promise.withResolvers<never>()
-    const timer = setTimeout(() => late.reject(new Error(`the server ${complaint}`)), ms)
-    try {
-      return await Promise.race([work, this.#ended, late.promise])
-    } finally {
-      clearTimeout(timer)
-    }
+  #withTimeout<T>(work: Promise<T>, ms: number, complaint: string): Promise<T> {
+    const newError = (): Error => new Error(`the server ${complaint}`)
+    return withTimeout(Promise.race([work, this.#ended]), ms, newError)
   }
 
   async #untilAcked(acks: readonly string[]): Promise<void> {

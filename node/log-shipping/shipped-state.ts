@@ -37,9 +37,8 @@ const LENGTH = 200
 export function readShipped(folder: string): ShippedState {
   try {
     const words = readFileSync(join(folder, NAME), 'latin1').trim().split(' ')
-    const [index = 0, offset = 0, lines = 0, dropped = 0, done = 0, ...more] = words.map(Number)
-    const isWhole = words.length === 5 && more.length === 0
-    if (!isWhole || !words.every((word) => /^\d+$/.test(word))) return NOTHING_SHIPPED
+    const [index = 0, offset = 0, lines = 0, dropped = 0, done = 0] = words.map(Number)
+    if (words.length !== 5 || !words.every((word) => /^\d+$/.test(word))) return NOTHING_SHIPPED
     return { index, offset, lines, dropped, isDone: done === 1 }
   } catch {
     return NOTHING_SHIPPED

@@ -13,6 +13,7 @@ import type { Log } from '../../lib/log.ts'
 import type { LogSubscription } from '../../proto/gen/dispatcher.ts'
 import { type LogMessage, logsService } from '../../proto/gen/logs.ts'
 import { type Channel, newClient } from '../../proto/grpc.ts'
+import { raceTimeout } from '../io/timeout.ts'
 import { mergeByTime, type Timed } from './log-merge.ts'
 
 const PIECES_MAX = 512
@@ -166,18 +167,6 @@ async function* inBatches(parts: AsyncIterable<Part>): AsyncGenerator<readonly P
   } finally {
     // Stops reading the logs, which closes the log files.
     await iterator.return?.()
-  }
-}
-
-async function raceTimeout<T>(promise: Promise<T>, ms: number): Promise<T | undefined> {
-  let timer: NodeJS.Timeout | undefined
-  const late = new Promise<undefined>((resolve) => {
-    timer = setTimeout(() => resolve(undefined), ms)
-  })
-  try {
-    return await Promise.race([promise, late])
-  } finally {
-    clearTimeout(timer)
   }
 }
 

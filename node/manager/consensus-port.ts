@@ -71,7 +71,6 @@ export type FromThread =
   | { readonly kind: 'metrics'; readonly metrics: ThreadMetrics }
   | { readonly kind: 'shut-out'; readonly epoch: number }
   | { readonly kind: 'fatal'; readonly reason: string }
-  | { readonly kind: 'closed' }
 
 export type ConsensusHandlers = {
   readonly onEvents: (events: readonly MainEvent[]) => void
@@ -136,8 +135,6 @@ export class ConsensusPort {
             break
           case 'fatal':
             fail(new Error(message.reason), message.reason)
-            break
-          case 'closed':
             break
           default:
             message satisfies never

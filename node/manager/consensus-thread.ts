@@ -10,6 +10,7 @@
  * 3. It runs the actions that require this data to be on disk.
  */
 import { writeSync } from 'node:fs'
+import { setTimeout as delay } from 'node:timers/promises'
 import { parentPort, workerData } from 'node:worker_threads'
 import { isDiskError } from '../../lib/disk.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -294,7 +295,6 @@ function close(): void {
   postEvents(notifier.flush(performance.now()))
   opened.wal.sync()
   transport.close()
-  post({ kind: 'closed' })
   port?.close()
 }
 
@@ -382,9 +382,7 @@ async function openWithSpace(): Promise<OpenedWal> {
           { directory: start.directory, reason: error.message },
           'disk full: this manager waits for 32 MB of free space and then starts',
         )
-      await new Promise((resolve) => {
-        setTimeout(resolve, SPACE_CHECK_MS)
-      })
+      await delay(SPACE_CHECK_MS)
     }
   }
 }

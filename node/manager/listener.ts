@@ -14,6 +14,7 @@ import type { CertificateClaims } from '../../manager/ca/signer.ts'
 import type { NodeRole } from '../../proto/gen/types.ts'
 import { newInjectedServer, type RpcServer } from '../../proto/grpc.ts'
 import { parseAddress } from '../address.ts'
+import { MANAGER_SERVER_NAME, tlsOptionsOf } from '../io/node-tls.ts'
 import type { TransportIdentity } from '../io/raft-transport.ts'
 import { TlsGate } from '../io/tls-gate.ts'
 
@@ -31,11 +32,6 @@ const GUEST_BYTES_MAX = 64 * 1024
  * thousands of agents on slow hosts could use up the limit and keep all other clients waiting.
  */
 const HANDSHAKE_SLOT_MS = 1_000
-/**
- * The TLS server name (SNI) that managers and joining nodes send when they connect to a manager.
- * Agents instead send the node id of the manager that they dial.
- */
-const SERVER_NAME = 'swarm-manager'
 /**
  * The maximum number of concurrent gRPC calls on one node's connection. An agent needs one or two,
  * and a manager a few hundred.
@@ -92,7 +88,7 @@ export class Listener {
   async listen(): Promise<number> {
     const server = createServer(
       {
-        ...this.#context(),
+        ...tlsOptionsOf(this.#options.identity()),
         requestCert: true,
         // Accept TLS clients that have no certificate, because joining nodes have none yet. These
         // clients can call only the join methods.
@@ -105,14 +101,15 @@ export class Listener {
     this.#server = server
     this.#gate = new TlsGate({
       ...{ server, turnMs: HANDSHAKE_SLOT_MS, log: this.#options.log },
-      names: [SERVER_NAME, this.#options.nodeId],
+      // Agents and joining nodes send the shared server name. Other managers send the node id.
+      names: [MANAGER_SERVER_NAME, this.#options.nodeId],
     })
     return this.#gate.listen(parseAddress(this.#options.listen))
   }
 
   /** Switches to the node's renewed certificate for new connections. */
   renewed(): void {
-    this.#server?.setSecureContext(this.#context())
+    this.#server?.setSecureContext(tlsOptionsOf(this.#options.identity()))
   }
 
   recheck(nodeIds: Iterable<string> = this.#membersOf.keys()): void {
@@ -131,11 +128,6 @@ export class Listener {
     this.#gate = undefined
     this.#server = undefined
     await gate?.close()
-  }
-
-  #context(): { cert: string; key: string; ca: string; minVersion: 'TLSv1.3' } {
-    const { certificatePem, keyPem, rootPem } = this.#options.identity()
-    return { cert: certificatePem, key: keyPem, ca: rootPem, minVersion: 'TLSv1.3' }
   }
 
   #accept(socket: TLSSocket): void {
@@ -198,14 +190,12 @@ export class Listener {
    * the client sends too much data.
    */
   #acceptGuest(socket: TLSSocket, inject: (socket: TLSSocket) => void): void {
-    const stranger: Guest = {
-      ...{ socket, addr: socket.remoteAddress ?? '', sinceMs: performance.now() },
-    }
-    if (!this.#makeRoomFor(stranger)) {
+    const guest: Guest = { socket, addr: socket.remoteAddress ?? '', sinceMs: performance.now() }
+    if (!this.#makeRoomFor(guest)) {
       socket.destroy()
       return
     }
-    this.#guests.add(stranger)
+    this.#guests.add(guest)
     const timer = setTimeout(() => socket.destroy(), GUEST_TIMEOUT_MS)
     timer.unref()
     const meter = setInterval(() => {
@@ -215,7 +205,7 @@ export class Listener {
     socket.on('close', () => {
       clearTimeout(timer)
       clearInterval(meter)
-      this.#guests.delete(stranger)
+      this.#guests.delete(guest)
     })
     inject(socket)
   }

@@ -92,7 +92,7 @@ export class ManagerRole {
       log,
       identity: options.identity,
       onFatal: options.onFatal,
-      onMembers: (members) => options.onMembers(members),
+      onMembers: options.onMembers,
     })
     this.logs = new LogBroker({
       addr: options.advertise,
@@ -125,7 +125,8 @@ export class ManagerRole {
   }
 
   async start(): Promise<void> {
-    const { options, shell } = { options: this.#options, shell: this.shell }
+    const options = this.#options
+    const { shell } = this
     const port = new ConsensusPort(
       {
         raftId: options.raftId,

@@ -11,7 +11,7 @@ import type { MainEvent, MemberState } from '../../manager/consensus/consensus-i
 import { sliceEvent } from '../../manager/event-slices.ts'
 import { handleWrite, newLoops } from '../../manager/handlers.ts'
 import { Manager } from '../../manager/manager.ts'
-import type { ManagerOutput, SessionInput } from '../../manager/manager-interface.ts'
+import type { ManagerInput, ManagerOutput, SessionInput } from '../../manager/manager-interface.ts'
 import { newStopped, newStopping } from '../../manager/refusals.ts'
 import type { Change } from '../../manager/store/change.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -28,6 +28,7 @@ import type { AgentCommand, AgentMessage, SessionMessage } from '../../proto/gen
 import type { Member } from '../../proto/gen/types.ts'
 import { type Channel, newChannel, newClient } from '../../proto/grpc.ts'
 import type { BidiStream, Client } from '../../proto/rpc.ts'
+import { credentialsOf } from '../io/node-tls.ts'
 import type { TransportIdentity } from '../io/raft-transport.ts'
 import { systemRandom } from '../io/random.ts'
 import type { LoopPart, MainLoop, RoundTime } from '../main-loop.ts'
@@ -64,7 +65,7 @@ export type ManagerShellOptions = {
   readonly log: Log
   readonly identity: () => TransportIdentity
   readonly onFatal: (error: unknown) => void
-  readonly onMembers: (members: readonly MemberState[], leaderId: number) => void
+  readonly onMembers: (members: readonly MemberState[]) => void
 }
 
 type Waiter<T> = { readonly resolve: (value: T) => void; readonly reject: (error: unknown) => void }
@@ -182,7 +183,7 @@ export class ManagerShell implements LoopPart {
 
   #membersChanged(): void {
     const { members, leaderId } = this.#manager.status()
-    this.#options.onMembers(members, leaderId)
+    this.#options.onMembers(members)
     // When the leader changes, cancel the requests that were forwarded to the old leader. If the
     // old leader is partitioned, those requests would otherwise hang until they time out.
     for (const call of this.#forwards)
@@ -202,9 +203,7 @@ export class ManagerShell implements LoopPart {
   }
 
   write(request: WriteRequest, isForwarded = false): Promise<WriteReply> {
-    return this.#ask(this.#writes, (id) =>
-      this.#manager.step({ kind: 'write', id, request, isForwarded }),
-    )
+    return this.#ask(this.#writes, (id) => ({ kind: 'write', id, request, isForwarded }))
   }
 
   /**
@@ -212,11 +211,11 @@ export class ManagerShell implements LoopPart {
    * this call.
    */
   read(): Promise<View> {
-    return this.#ask(this.#reads, (id) => this.#manager.step({ kind: 'read', id }))
+    return this.#ask(this.#reads, (id) => ({ kind: 'read', id }))
   }
 
   relay(request: RelayRequest): Promise<RelayReply> {
-    return this.#ask(this.#relays, (id) => this.#manager.step({ kind: 'relay', id, request }))
+    return this.#ask(this.#relays, (id) => ({ kind: 'relay', id, request }))
   }
 
   /**
@@ -224,7 +223,7 @@ export class ManagerShell implements LoopPart {
    * unknown. Managers compare these hashes to detect divergence.
    */
   digest(index: number): Promise<Uint8Array> {
-    return this.#ask(this.#digests, (id) => this.#manager.step({ kind: 'digest-asked', id, index }))
+    return this.#ask(this.#digests, (id) => ({ kind: 'digest-asked', id, index }))
   }
 
   probed(raftId: number): void {
@@ -233,9 +232,7 @@ export class ManagerShell implements LoopPart {
 
   /** Sends a command to a node's agent. Returns whether the agent received it. */
   command(nodeId: string, command: AgentCommand, hops = 0): Promise<boolean> {
-    return this.#ask(this.#commands, (id) =>
-      this.#manager.step({ kind: 'command', id, nodeId, command, hops }),
-    )
+    return this.#ask(this.#commands, (id) => ({ kind: 'command', id, nodeId, command, hops }))
   }
 
   watch(onChanges: (changes: readonly Change[] | undefined, view: View) => void): () => void {
@@ -253,10 +250,7 @@ export class ManagerShell implements LoopPart {
     const session = ++this.#sequence
     const end = new SessionEnd(stream)
     this.#sessions.set(session, end)
-    const step = (input: SessionInput): void => {
-      this.#manager.step({ kind: 'session', input })
-      this.#options.loop.wake()
-    }
+    const step = (input: SessionInput): void => this.#step({ kind: 'session', input })
     step({ kind: 'opened', session, nodeId, peerAddr })
     end.onBlocked = (isBlocked) => step({ kind: isBlocked ? 'blocked' : 'drained', session })
     try {
@@ -272,8 +266,7 @@ export class ManagerShell implements LoopPart {
    */
   async handOver(): Promise<void> {
     if (!this.#manager.isLeading || this.#manager.status().members.length < 2) return
-    this.#manager.step({ kind: 'stop' })
-    this.#options.loop.wake()
+    this.#step({ kind: 'stop' })
     await this.#untilNotLeading()
   }
 
@@ -314,13 +307,18 @@ export class ManagerShell implements LoopPart {
     for await (const message of stream) step({ kind: 'received', session, message })
   }
 
-  #ask<T>(waiting: Map<number, Waiter<T>>, step: (id: number) => void): Promise<T> {
+  /** Passes an input to the manager, and wakes the main loop to carry out the result. */
+  #step(input: ManagerInput): void {
+    this.#manager.step(input)
+    this.#options.loop.wake()
+  }
+
+  #ask<T>(waiting: Map<number, Waiter<T>>, newInput: (id: number) => ManagerInput): Promise<T> {
     if (this.#isClosed) return Promise.reject(newStopping())
     const id = ++this.#sequence
     return new Promise((resolve, reject) => {
       waiting.set(id, { resolve, reject })
-      step(id)
-      this.#options.loop.wake()
+      this.#step(newInput(id))
     })
   }
 
@@ -405,14 +403,8 @@ export class ManagerShell implements LoopPart {
     const key = linkKeyOf(member)
     const known = this.#channels.get(key)
     if (known !== undefined) return known
-    const { certificatePem, keyPem, rootPem } = this.#options.identity()
     const channel = newChannel(member.addr, {
-      credentials: {
-        kind: 'tls',
-        ca: rootPem,
-        identity: { cert: certificatePem, key: keyPem },
-        serverName: member.nodeId,
-      },
+      credentials: credentialsOf(this.#options.identity(), member.nodeId),
       keepaliveTimeMs: KEEPALIVE_MS,
       keepaliveTimeoutMs: KEEPALIVE_TIMEOUT_MS,
     })
@@ -430,10 +422,7 @@ export class ManagerShell implements LoopPart {
     const call = new ForwardCall({
       to: to.raftId,
       stream: this.#client(to).forward(),
-      onDone: (id, outcome) => {
-        this.#manager.step({ kind: 'forward-done', id, outcome })
-        this.#options.loop.wake()
-      },
+      onDone: (id, outcome) => this.#step({ kind: 'forward-done', id, outcome }),
       onEnd: () => this.#forwards.delete(call),
     })
     this.#forwards.add(call)
@@ -441,10 +430,8 @@ export class ManagerShell implements LoopPart {
   }
 
   #relayTo(id: number, to: Member, request: RelayRequest): void {
-    const done = (reply: RelayReply | undefined): void => {
-      this.#manager.step({ kind: 'relay-done', id, reply })
-      this.#options.loop.wake()
-    }
+    const done = (reply: RelayReply | undefined): void =>
+      this.#step({ kind: 'relay-done', id, reply })
     this.#client(to)
       .relay(request, { deadlineMs: RELAY_DEADLINE_MS })
       .then(done, () => done(undefined))
@@ -452,8 +439,7 @@ export class ManagerShell implements LoopPart {
 
   #askDigest(to: Member, index: number): void {
     const done = (digest: Uint8Array | undefined): void => {
-      this.#manager.step({ kind: 'digest-done', raftId: to.raftId, index, digest })
-      this.#options.loop.wake()
+      this.#step({ kind: 'digest-done', raftId: to.raftId, index, digest })
     }
     this.#client(to)
       .digest({ index }, { deadlineMs: PEER_DEADLINE_MS })
@@ -465,10 +451,7 @@ export class ManagerShell implements LoopPart {
 
   #forwardCommand(output: Extract<ManagerOutput, { readonly kind: 'pass' }>): void {
     const { id, to, nodeId, command, hops } = output
-    const done = (isDelivered: boolean): void => {
-      this.#manager.step({ kind: 'pass-done', id, isDelivered })
-      this.#options.loop.wake()
-    }
+    const done = (isDelivered: boolean): void => this.#step({ kind: 'pass-done', id, isDelivered })
     this.#client(to)
       .command({ nodeId, command, hops }, { deadlineMs: PEER_DEADLINE_MS })
       .then(

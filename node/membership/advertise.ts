@@ -20,8 +20,8 @@ export function resolveAdvertise(
   listen: Address,
   interfaces: Interfaces = networkInterfaces(),
 ): string {
-  const wanted = text === '' ? undefined : parseAddress(text, listen.port)
-  if (wanted !== undefined && text !== '') {
+  if (text !== '') {
+    const wanted = parseAddress(text, listen.port)
     if (isIP(wanted.host) !== 0 && isUnspecified(wanted.host))
       throw new SwarmError('invalid-argument', 'advertise address must be a non-zero IP address')
     const host = isIP(wanted.host) === 0 ? addressOfInterface(wanted.host, interfaces) : wanted.host

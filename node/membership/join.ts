@@ -19,6 +19,7 @@ import type { Availability } from '../../proto/gen/types.ts'
 import { type Channel, newChannel, newClient } from '../../proto/grpc.ts'
 import type { Client } from '../../proto/rpc.ts'
 import { digestOf, isKeyOf, readClaims } from '../io/certificate.ts'
+import { credentialsOf, MANAGER_SERVER_NAME } from '../io/node-tls.ts'
 import type { TransportIdentity } from '../io/raft-transport.ts'
 
 const CALL_MS = 5_000
@@ -28,11 +29,6 @@ const CALL_MS = 5_000
  */
 const ISSUE_MS = 15_000
 const MEMBERS_MS = 20_000
-/**
- * The TLS server name in every manager's certificate. Any manager may answer a join request, so the
- * client checks for this shared name instead of a specific node id.
- */
-const SERVER_NAME = 'swarm-manager'
 
 export type Certified = { readonly keyPem: string; readonly reply: CertificateReply }
 
@@ -49,7 +45,12 @@ export async function requestCertificate(options: {
     const rootPem = await fetchRoot(addr, digest)
     const { keyPem, csrPem } = await options.signer.createRequest()
     const channel = newChannel(addr, {
-      credentials: { kind: 'tls', ca: rootPem, identity: undefined, serverName: SERVER_NAME },
+      credentials: {
+        kind: 'tls',
+        ca: rootPem,
+        identity: undefined,
+        serverName: MANAGER_SERVER_NAME,
+      },
     })
     try {
       const reply = await newClient(channel, bootstrapService).issueCertificate(
@@ -153,7 +154,12 @@ export async function notifyLeave(
 
 async function fetchRoot(addr: string, digest: string): Promise<string> {
   const channel = newChannel(addr, {
-    credentials: { kind: 'tls', ca: undefined, identity: undefined, serverName: SERVER_NAME },
+    credentials: {
+      kind: 'tls',
+      ca: undefined,
+      identity: undefined,
+      serverName: MANAGER_SERVER_NAME,
+    },
   })
   try {
     const { certificatePem } = await newClient(channel, bootstrapService)
@@ -195,12 +201,7 @@ export function askManagers<T>(
     managers,
     async (addr) => {
       const channel = newChannel(addr, {
-        credentials: {
-          kind: 'tls',
-          ca: identity.rootPem,
-          identity: { cert: identity.certificatePem, key: identity.keyPem },
-          serverName: SERVER_NAME,
-        },
+        credentials: credentialsOf(identity, MANAGER_SERVER_NAME),
       })
       try {
         return await call(channel)

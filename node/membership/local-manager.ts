@@ -20,6 +20,7 @@ import { LockFollower } from '../identity/lock-follower.ts'
 import type { OwnIdentity } from '../identity/own-identity.ts'
 import type { ImageExchange } from '../images/image-exchange.ts'
 import { requirePorts } from '../io/ports.ts'
+import { withTimeout } from '../io/timeout.ts'
 import type { MainLoop } from '../main-loop.ts'
 import { ManagerRole } from '../manager/manager-role.ts'
 import type { GroupMember } from './group-member.ts'
@@ -256,14 +257,6 @@ export class LocalManager {
   }
 }
 
-async function withDeadline<T>(work: Promise<T>, ms: number, message: string): Promise<T> {
-  let timer: NodeJS.Timeout | undefined
-  const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new SwarmError('unavailable', message)), ms)
-  })
-  try {
-    return await Promise.race([work, late])
-  } finally {
-    clearTimeout(timer)
-  }
+function withDeadline<T>(work: Promise<T>, ms: number, message: string): Promise<T> {
+  return withTimeout(work, ms, () => new SwarmError('unavailable', message))
 }

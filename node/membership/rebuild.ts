@@ -8,11 +8,12 @@
  * After a crash, the user can rerun the command. `manager/member-join.ts` decides whether the group
  * accepts the new member.
  */
-import { closeSync, existsSync, fsyncSync, openSync, renameSync } from 'node:fs'
+import { existsSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { type Identity, SET_ASIDE_PREFIX } from '../identity/identity.ts'
+import { syncFolder } from '../io/safe-file.ts'
 
 const LOG_FOLDER = 'raft'
 
@@ -66,12 +67,7 @@ export function setLogAside(
   if (!existsSync(from)) return undefined
   const to = findFreePath(stateDirectory, formatTime(options.wallMs))
   renameSync(from, to)
-  const folder = openSync(stateDirectory, 'r')
-  try {
-    fsyncSync(folder)
-  } finally {
-    closeSync(folder)
-  }
+  syncFolder(stateDirectory)
   options.log.warn({ path: to }, 'the old log was set aside, it may be removed')
   return to
 }

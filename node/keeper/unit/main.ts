@@ -7,14 +7,13 @@
  * The daemon can also start a keeper itself. All keepers take the same lock, so only one runs at a
  * time.
  */
-import { SwarmError } from '../../../lib/errors.ts'
-import { parseConfig } from '../../config.ts'
+import { readConfigOrExit } from '../../config.ts'
 import { openHostPaths } from '../host-paths.ts'
 import { KEEPER_ENVIRONMENT, keeperCommand, LOCKED_STATUS } from '../launch.ts'
 
 const FLOCK = '/usr/bin/flock'
 
-const paths = openHostPaths(readStateDirectory())
+const paths = openHostPaths(readConfigOrExit().stateDirectory)
 process.execve?.(
   FLOCK,
   [
@@ -31,12 +30,3 @@ process.execve?.(
 // `execve` replaces this process with another program. The next line is only reached if the system
 // does not support `execve`.
 throw new Error('this system does not support execve: let the daemon start its keeper')
-
-function readStateDirectory(): string {
-  try {
-    return parseConfig(process.argv.slice(2)).stateDirectory
-  } catch (error) {
-    process.stderr.write(`${error instanceof SwarmError ? error.message : String(error)}\n`)
-    process.exit(125)
-  }
-}
