@@ -8,12 +8,13 @@ import type { Duplex } from 'node:stream'
 import { parseApiToken } from '../lib/api-token.ts'
 import { type Code, SwarmError } from '../lib/errors.ts'
 import { type Json, parseJson, textAt } from '../lib/json.ts'
+import { systemCodeOf } from '../lib/system-error.ts'
 import { exchange, type HttpReply, type HttpRequest, upgrade, uploadTo } from './http.ts'
 import { readAllText } from './read-all.ts'
 import { readPem } from './text/read-text.ts'
 import { usageError } from './usage-error.ts'
 
-export const DEFAULT_HOST = 'unix:///run/tsswarm/docker.sock'
+const DEFAULT_HOST = 'unix:///run/tsswarm/docker.sock'
 
 const CODES: ReadonlyMap<number, Code> = new Map([
   [400, 'invalid-argument'],
@@ -168,21 +169,8 @@ export class Client {
    * Streams `body` to the daemon and returns the response text. The daemon may refuse the request
    * before the whole body is sent. The default method is PUT.
    */
-  async upload(
-    path: string,
-    call: Call,
-    body: AsyncIterable<Uint8Array | string>,
-  ): Promise<string> {
-    try {
-      const socket = await this.#connect()
-      const request = { ...this.#request(call.method ?? 'PUT', path, call), body: undefined }
-      const { status, body: said } = await uploadTo(socket, request, body)
-      const text = await readAllText(said)
-      if (status !== 200) throw this.#refusalOf(status, text)
-      return text
-    } catch (error) {
-      throw this.#failureOf(error)
-    }
+  upload(path: string, call: Call, body: AsyncIterable<Uint8Array | string>): Promise<string> {
+    return readAllText(this.uploadForStream(path, call, body))
   }
 
   /** Streams a request body and yields the response as it arrives. The default method is PUT. */
@@ -298,7 +286,7 @@ export class Client {
 
   #failureOf(cause: unknown): unknown {
     if (cause instanceof SwarmError || !(cause instanceof Error)) return cause
-    const code = 'code' in cause ? String(cause.code) : ''
+    const code = systemCodeOf(cause)
     if (code === 'EACCES' || code === 'EPERM')
       return new SwarmError(
         'permission-denied',

@@ -6,6 +6,7 @@
  */
 import { type Command, Option } from 'commander'
 import { assert } from '../lib/assert.ts'
+import { messageOf } from '../lib/errors.ts'
 import type { Client } from './client.ts'
 import { usageError } from './usage-error.ts'
 
@@ -264,10 +265,6 @@ export async function forEachArgument(
   for (const arg of args) await act(arg).catch((error: unknown) => failures.push(error))
   if (failures.length === 1) throw failures[0]
   if (failures.length > 0) throw new Error(failures.map(messageOf).join('\n'))
-}
-
-export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error)
 }
 
 /** A top-level command, or a group of commands. */

@@ -3,7 +3,7 @@
  * command then requires `--force` if the equivalent Docker command prompts. Otherwise it goes
  * ahead, so that scripts written for Docker keep working.
  */
-import { SwarmError } from '../lib/errors.ts'
+import { isCode } from '../lib/errors.ts'
 import type { Client } from './client.ts'
 import type { FlagSpec, Flags, World } from './command.ts'
 
@@ -53,7 +53,7 @@ export async function listPresent(
       await client.get(`${path}/${encodeURIComponent(ref)}`)
       present.push(ref)
     } catch (error) {
-      if (!(error instanceof SwarmError && error.code === 'not-found')) throw error
+      if (!isCode(error, 'not-found')) throw error
     }
   return present
 }

@@ -3,8 +3,9 @@
  * credentials (`service/registry-auth.ts`) and default list formats.
  */
 import { existsSync } from 'node:fs'
+import { messageOf } from '../lib/errors.ts'
 import { type Json, parseJson, textAt } from '../lib/json.ts'
-import { messageOf, type World } from './command.ts'
+import type { World } from './command.ts'
 import { readJsonText } from './text/read-text.ts'
 
 export function findDockerFolder(env: World['env']): string {

@@ -5,6 +5,8 @@
 
 export const STDOUT = 1
 export const STDERR = 2
+/** The stream for the daemon's own errors. */
+export const SYSTEM_ERROR = 3
 
 export type Frame = { readonly stream: number; readonly data: Buffer }
 

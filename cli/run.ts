@@ -3,6 +3,7 @@
  * exit code is 0 for success, 1 for errors and 125 for usage errors.
  */
 import { Command, CommanderError, Option } from 'commander'
+import { messageOf } from '../lib/errors.ts'
 import manifest from '../package.json' with { type: 'json' }
 import { Client, findEndpoint, parseConsistency } from './client.ts'
 import {
@@ -11,7 +12,6 @@ import {
   type CommandSpec,
   type Entry,
   type Loaded,
-  messageOf,
   normalizeSwitches,
   type World,
 } from './command.ts'

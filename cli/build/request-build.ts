@@ -3,6 +3,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { type Json, objectAt, parseJson, textAt } from '../../lib/json.ts'
 import type { Invocation, World } from '../command.ts'
 import { readDockerConfig } from '../docker-config.ts'
+import { readLines } from '../frames.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
 import { escapeLine } from '../text/control-characters.ts'
 
@@ -17,16 +18,10 @@ export async function* requestBuild(
     'X-Registry-Config': newRegistryConfig(world),
   }
   const call = { method: 'POST', headers } as const
-  let rest = ''
-  // A streaming decoder is needed, because a chunk can end in the middle of a UTF-8 character.
-  const decoder = new TextDecoder()
-  for await (const chunk of client.uploadForStream(`/build?${query}`, call, body)) {
-    const texts = `${rest}${decoder.decode(chunk, { stream: true })}`.split('\n')
-    rest = texts.pop() ?? ''
-    for (const line of texts.map((text) => parseJson(text))) {
-      if (textAt(line, 'error') !== '') throw new SwarmError('unknown', textAt(line, 'error'))
-      if (line !== undefined) yield line
-    }
+  for await (const { data } of readLines(client.uploadForStream(`/build?${query}`, call, body))) {
+    const line = parseJson(data.toString())
+    if (textAt(line, 'error') !== '') throw new SwarmError('unknown', textAt(line, 'error'))
+    if (line !== undefined) yield line
   }
 }
 

@@ -5,6 +5,7 @@
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { findBytes } from '../../lib/amount.ts'
+import { splitVariable } from '../../lib/variable.ts'
 import { locateDockerfile, packContext } from '../build/pack-context.ts'
 import { formatBuildLine, requestBuild } from '../build/request-build.ts'
 import type { CommandSpec, Flags, World } from '../command.ts'
@@ -91,10 +92,7 @@ function readOptions(flags: Flags, { env }: World): Readonly<Record<string, stri
     const [name = '', ...value] = text.split('=')
     return [name, value.length === 0 ? env[name] : value.join('=')]
   })
-  const labels = flags.list('label').map((text) => {
-    const [name = '', ...value] = text.split('=')
-    return [name, value.join('=')] as const
-  })
+  const labels = flags.list('label').map(splitVariable)
   const cacheFrom = flags.list('cache-from')
   const all = {
     cachefrom: cacheFrom.length === 0 ? '' : JSON.stringify(cacheFrom),

@@ -53,18 +53,15 @@ async function examine({ flags, world, client }: Invocation): Promise<void> {
     role: textAt(node, 'Role'),
     findings: findings.get(textAt(node, 'ID')) ?? [],
   }))
-  if (flags.has('json'))
-    world.print(
-      JSON.stringify(
-        nodes.map((node, place) => ({
-          ...{ ID: textAt(node, 'ID'), Name: textAt(node, 'Name'), Role: textAt(node, 'Role') },
-          Findings: examined[place]?.findings ?? [],
-        })),
-        undefined,
-        2,
-      ),
-    )
-  else world.write(`${formatExamination(examined, newPaint(world))}\n`)
+  if (flags.has('json')) {
+    const report = examined.map(({ id, name, role, findings }) => ({
+      ID: id,
+      Name: name,
+      Role: role,
+      Findings: findings,
+    }))
+    world.print(JSON.stringify(report, undefined, 2))
+  } else world.write(`${formatExamination(examined, newPaint(world))}\n`)
   if (countProblems(examined) > 0) throw exitWith(1)
 }
 

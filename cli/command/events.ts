@@ -7,7 +7,7 @@
  * explain why a container is missing. `--filter type=…` selects other events.
  */
 import { defined } from '../../lib/assert.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode } from '../../lib/errors.ts'
 import { type Json, labelsAt, listAt, numberAt, parseJson, textAt } from '../../lib/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { CommandSpec, Flags, Invocation } from '../command.ts'
@@ -79,7 +79,7 @@ async function follow({ flags, world, client }: Invocation): Promise<void> {
         if (until !== undefined) return
       } catch (error) {
         if (stop.signal.aborted) return
-        const isLost = error instanceof SwarmError && error.code === 'unavailable'
+        const isLost = isCode(error, 'unavailable')
         if (!isLost || (!hasBegun && world.nowMs() > untilMs)) throw error
       }
       if (hasBegun) untilMs = world.nowMs() + UNAVAILABLE_MAX_MS

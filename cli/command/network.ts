@@ -12,8 +12,8 @@ import { filterFlag, pruneFilterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { parseLabels } from '../service/label.ts'
 import { formatTime } from '../text/ago.ts'
-import { FORMAT_FLAG, labelFields, printListing, QUIET_IDS_FLAG } from '../text/list.ts'
-import { compareNatural, shortId } from '../text/table.ts'
+import { FORMAT_FLAG, labelFields, printListing, QUIET_IDS_FLAG, sortByName } from '../text/list.ts'
+import { shortId } from '../text/table.ts'
 import type { TemplateValue } from '../text/template.ts'
 import { usageError } from '../usage-error.ts'
 
@@ -128,9 +128,7 @@ const lsCommand: CommandSpec = {
   examples: ['tsswarm network ls --filter scope=swarm'],
   run: async ({ flags, world, client }) => {
     const reply = await client.get('/networks', { filters: encodeFilters(readFilters(flags)) })
-    const objects = [...listAt(reply)].sort((a, b) =>
-      compareNatural(textAt(a, 'Name'), textAt(b, 'Name')),
-    )
+    const objects = sortByName(listAt(reply), 'Name')
     printListing(world, flags, {
       rows: objects.map((object) => {
         const id = textAt(object, 'Id')

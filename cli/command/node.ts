@@ -19,8 +19,13 @@ import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { editLabels } from '../service/label.ts'
 import { capitalize, fetchNames, printTasks, TASK_LIST_FLAGS } from '../task-table.ts'
 import type { Colour } from '../text/colour.ts'
-import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_IDS_FLAG } from '../text/list.ts'
-import { compareNatural } from '../text/table.ts'
+import {
+  FORMAT_FLAG,
+  NO_TRUNC_FLAG,
+  printListing,
+  QUIET_IDS_FLAG,
+  sortByName,
+} from '../text/list.ts'
 import type { TemplateObject } from '../text/template.ts'
 import { parseChoice, parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -59,7 +64,7 @@ const lsCommand: CommandSpec = {
       client.get('/nodes', { filters }),
       client.get('/info'),
     ])
-    const nodes = [...listAt(reply)].sort((a, b) => compareNatural(hostname(a), hostname(b)))
+    const nodes = sortByName(listAt(reply), 'Description', 'Hostname')
     printListing(world, flags, {
       rows: nodes.map((node) => rowOf(node, info)),
       headings: HEADINGS,
@@ -92,7 +97,7 @@ function rowOf(node: Json, info: Json): TemplateObject {
   return {
     ID: textAt(node, 'ID'),
     Self: textAt(node, 'ID') === textAt(info, 'Swarm', 'NodeID'),
-    Hostname: hostname(node),
+    Hostname: textAt(node, 'Description', 'Hostname'),
     Status: capitalize(textAt(node, 'Status', 'State')),
     Availability: capitalize(textAt(node, 'Spec', 'Availability')),
     ManagerStatus: flagAt(node, 'ManagerStatus', 'Leader')
@@ -117,10 +122,6 @@ function tlsStatus(node: Json, info: Json): string {
     (name) => textAt(own, name) === textAt(cluster, name),
   )
   return isSame ? 'Ready' : 'Needs Rotation'
-}
-
-function hostname(node: Json): string {
-  return textAt(node, 'Description', 'Hostname')
 }
 
 const inspectCommand: CommandSpec = {

@@ -7,8 +7,13 @@ import { formatBytes } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 import type { CommandSpec } from '../command.ts'
-import { FORMAT_FLAG, type ListColumn, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
-import { compareNatural } from '../text/table.ts'
+import {
+  FORMAT_FLAG,
+  type ListColumn,
+  NO_TRUNC_FLAG,
+  printListing,
+  sortByName,
+} from '../text/list.ts'
 import type { TemplateObject } from '../text/template.ts'
 
 const HEADINGS = {
@@ -36,9 +41,7 @@ export const reservationsCommand: CommandSpec = {
   ],
   examples: ['tsswarm node reservations', 'tsswarm node reservations worker1'],
   run: async ({ args, flags, world, client }) => {
-    const all = [...listAt(await client.get('/tsswarm/v1/reservations'))].sort((a, b) =>
-      compareNatural(textAt(a, 'Name'), textAt(b, 'Name')),
-    )
+    const all = sortByName(listAt(await client.get('/tsswarm/v1/reservations')), 'Name')
     for (const name of args)
       if (!all.some((node) => isNamed(node, name)))
         throw new SwarmError('not-found', `no such node: ${name}`)

@@ -18,9 +18,9 @@ import {
   NO_TRUNC_FLAG,
   printListing,
   QUIET_IDS_FLAG,
+  sortByName,
 } from '../text/list.ts'
 import { readBytes } from '../text/read-text.ts'
-import { compareNatural } from '../text/table.ts'
 import type { TemplateValue } from '../text/template.ts'
 import { usageError } from '../usage-error.ts'
 
@@ -148,9 +148,7 @@ function lsCommand(kind: Kind): CommandSpec {
     examples: [`tsswarm ${kind} ls`, `tsswarm ${kind} ls --filter label=app=web -q`],
     run: async ({ flags, world, client }) => {
       const reply = await client.get(`/${kind}s`, { filters: encodeFilters(readFilters(flags)) })
-      const objects = [...listAt(reply)].sort((a, b) =>
-        compareNatural(textAt(a, 'Spec', 'Name'), textAt(b, 'Spec', 'Name')),
-      )
+      const objects = sortByName(listAt(reply), 'Spec', 'Name')
       const nowMs = world.nowMs()
       const isSecret = kind === 'secret'
       printListing(world, flags, {

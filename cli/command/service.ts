@@ -2,7 +2,7 @@
  * `tsswarm service …`. This file contains each command's API calls and output. The code that builds
  * specs, shows progress and prints logs is in separate files, which are loaded on demand.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json.ts'
 import { type Client, encodeFilters, retryOnConflict } from '../client.ts'
 import {
@@ -33,8 +33,9 @@ import {
   NO_TRUNC_FLAG,
   printListing,
   QUIET_IDS_FLAG,
+  sortByName,
 } from '../text/list.ts'
-import { compareNatural, shortId } from '../text/table.ts'
+import { shortId } from '../text/table.ts'
 import type { TemplateObject, TemplateValue } from '../text/template.ts'
 import { usageError } from '../usage-error.ts'
 import { pauseCommand, resumeCommand } from './service-pause.ts'
@@ -199,9 +200,7 @@ const lsCommand: CommandSpec = {
 }
 
 export function printServices(world: World, flags: Flags, found: readonly Json[]): void {
-  const services = [...found].sort((a, b) =>
-    compareNatural(textAt(a, 'Spec', 'Name'), textAt(b, 'Spec', 'Name')),
-  )
+  const services = sortByName(found, 'Spec', 'Name')
   printListing(world, flags, {
     rows: services.map((service) => rowOf(service, flags.has('no-trunc'), world)),
     headings: HEADINGS,
@@ -447,7 +446,7 @@ async function findService(client: Client, ref: string): Promise<Json> {
   try {
     return await getService(client, ref)
   } catch (error) {
-    if (error instanceof SwarmError && error.code === 'not-found')
+    if (isCode(error, 'not-found'))
       throw new SwarmError('not-found', `no such service: ${ref}`, { cause: error })
     throw error
   }

@@ -15,8 +15,8 @@ import {
   printListing,
   QUIET_IDS_FLAG,
   QUIET_NAMES_FLAG,
+  sortByName,
 } from '../text/list.ts'
-import { compareNatural } from '../text/table.ts'
 import { usageError } from '../usage-error.ts'
 
 const LABEL = 'com.docker.stack.namespace'
@@ -162,9 +162,7 @@ const lsCommand: CommandSpec = {
   flags: [FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG],
   examples: ['tsswarm stack ls', "tsswarm stack ls --format '{{.Name}}: {{.Services}}'"],
   run: async ({ flags, world, client }) => {
-    const stacks = [...listAt(await client.get('/tsswarm/v1/stacks'))].sort((a, b) =>
-      compareNatural(textAt(a, 'Name'), textAt(b, 'Name')),
-    )
+    const stacks = sortByName(listAt(await client.get('/tsswarm/v1/stacks')), 'Name')
     printListing(world, flags, {
       rows: stacks.map((stack) => ({
         Name: textAt(stack, 'Name'),

@@ -9,8 +9,13 @@ import { confirm, FORCE_FLAG } from '../confirm.ts'
 import { checkContextName, writeContext } from '../docker-context.ts'
 import { parseLabels } from '../service/label.ts'
 import { formatAgo, formatElapsed } from '../text/ago.ts'
-import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_NAMES_FLAG } from '../text/list.ts'
-import { compareNatural } from '../text/table.ts'
+import {
+  FORMAT_FLAG,
+  NO_TRUNC_FLAG,
+  printListing,
+  QUIET_NAMES_FLAG,
+  sortByName,
+} from '../text/list.ts'
 import { usageError } from '../usage-error.ts'
 
 const TOKENS = '/tsswarm/v1/tokens'
@@ -159,9 +164,7 @@ function parseLifetime(text: string | undefined): number {
 }
 
 async function listTokens({ flags, world, client }: Invocation): Promise<void> {
-  const tokens = listAt(await client.get(TOKENS)).toSorted((a, b) =>
-    compareNatural(textAt(a, 'Name'), textAt(b, 'Name')),
-  )
+  const tokens = sortByName(listAt(await client.get(TOKENS)), 'Name')
   const nowMs = world.nowMs()
   printListing(world, flags, {
     rows: tokens.map((token) => ({

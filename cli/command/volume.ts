@@ -17,8 +17,8 @@ import {
   NO_TRUNC_FLAG,
   printListing,
   QUIET_NAMES_FLAG,
+  sortByName,
 } from '../text/list.ts'
-import { compareNatural } from '../text/table.ts'
 import type { TemplateValue } from '../text/template.ts'
 
 const HEADINGS = {
@@ -86,9 +86,7 @@ const lsCommand: CommandSpec = {
   examples: ['tsswarm volume ls --filter dangling=true'],
   run: async ({ flags, world, client }) => {
     const reply = await client.get('/volumes', { filters: encodeFilters(readFilters(flags)) })
-    const objects = [...listAt(reply, 'Volumes')].sort((a, b) =>
-      compareNatural(textAt(a, 'Name'), textAt(b, 'Name')),
-    )
+    const objects = sortByName(listAt(reply, 'Volumes'), 'Name')
     printListing(world, flags, {
       rows: objects.map((object) => ({
         Name: textAt(object, 'Name'),

@@ -3,9 +3,9 @@
  * digest, without the tag. The image is therefore first removed by tag, and the untagged copies are
  * then removed by ID.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, messageOf } from '../../lib/errors.ts'
 import { type Json, labelsAt, listAt, textAt } from '../../lib/json.ts'
-import { type Invocation, messageOf } from '../command.ts'
+import type { Invocation } from '../command.ts'
 import { hasTags, type ImageNode } from './swarm-images.ts'
 
 /**
@@ -28,7 +28,7 @@ export async function removeEverywhere(
       else for (const line of formatRemoved(gone)) world.print(`${prefixOf(node)}${line}`)
       return gone
     } catch (error) {
-      if (error instanceof SwarmError && error.code === 'not-found') missing.set(node, error)
+      if (isCode(error, 'not-found')) missing.set(node, error)
       else failures.push(`${prefixOf(node)}${messageOf(error)}`)
       return []
     }
@@ -51,7 +51,7 @@ async function hasCopy({ client }: ImageNode, id: string): Promise<boolean> {
   try {
     return !hasTags(await client.get(`/images/${id}/json`))
   } catch (error) {
-    if (error instanceof SwarmError && error.code === 'not-found') return false
+    if (isCode(error, 'not-found')) return false
     throw error
   }
 }

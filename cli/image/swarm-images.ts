@@ -2,10 +2,10 @@
  * Lists the images on all swarm nodes through one manager. If the connected node is a worker or is
  * not in a swarm, only its own images are listed.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, messageOf } from '../../lib/errors.ts'
 import { type Json, listAt, textAt, textsAt } from '../../lib/json.ts'
 import { type Client, encodeFilters, type Query } from '../client.ts'
-import { messageOf, type World } from '../command.ts'
+import type { World } from '../command.ts'
 
 export type SwarmImage = {
   readonly image: Json
@@ -38,7 +38,7 @@ export async function listImageNodes(client: Client): Promise<readonly ImageNode
       }))
   } catch (error) {
     // The daemon that the CLI called is not a manager, so it cannot list the other nodes.
-    if (error instanceof SwarmError && error.code === 'unavailable') return own
+    if (isCode(error, 'unavailable')) return own
     throw error
   }
 }

@@ -20,7 +20,6 @@ import { formatLines, type Line, labelLines } from './lines.ts'
 export function formatService(service: Json, networks: ReadonlyMap<string, string>): string {
   const spec = at(service, 'Spec')
   const task = at(spec, 'TaskTemplate')
-  const maxUnavailable = numberAt(spec, 'DisruptionBudget', 'MaxUnavailable')
   return formatLines([
     ['ID', textAt(service, 'ID')],
     ['Name', textAt(spec, 'Name')],
@@ -28,7 +27,7 @@ export function formatService(service: Json, networks: ReadonlyMap<string, strin
     ...modeLines(at(spec, 'Mode')),
     ['UpdateStatus', updateStatusLines(at(service, 'UpdateStatus'))],
     ['Placement', placementLines(at(task, 'Placement'))],
-    ['Max Unavailable', maxUnavailable === 0 ? '' : String(maxUnavailable)],
+    ['Max Unavailable', countAt(spec, 'DisruptionBudget', 'MaxUnavailable')],
     ['UpdateConfig', updateConfigLines(at(spec, 'UpdateConfig'), 'Update order')],
     ['RollbackConfig', updateConfigLines(at(spec, 'RollbackConfig'), 'Rollback order')],
     ['ContainerSpec', containerLines(at(task, 'ContainerSpec'))],
@@ -85,14 +84,13 @@ function updateStatusLines(status: Json): readonly Line[] {
 }
 
 function placementLines(placement: Json): readonly Line[] {
-  const max = numberAt(placement, 'MaxReplicas')
   const preferences = listAt(placement, 'Preferences').map((item) =>
     textAt(item, 'Spread', 'SpreadDescriptor'),
   )
   return [
     ['Constraints', textsAt(placement, 'Constraints').join(', ')],
     ['Preferences', preferences.map((item) => `spread=${item}`).join(', ')],
-    ['Max Replicas Per Node', max === 0 ? '' : String(max)],
+    ['Max Replicas Per Node', countAt(placement, 'MaxReplicas')],
     ['Strategy', textAt(placement, 'Strategy')],
     ['Rebalance', flagAt(placement, 'Rebalance') ? 'true' : ''],
     ['Beside', servicesOf(placement, false)],
@@ -178,11 +176,10 @@ function resourceLines(resources: Json): readonly Line[] {
 function amountLines(amount: Json): readonly Line[] {
   const cpus = numberAt(amount, 'NanoCPUs')
   const memory = numberAt(amount, 'MemoryBytes')
-  const pids = numberAt(amount, 'Pids')
   return [
     ['CPU', cpus === 0 ? '' : String(cpus / 1e9)],
     ['Memory', memory === 0 ? '' : formatBytes(memory)],
-    ['Pids', pids === 0 ? '' : String(pids)],
+    ['Pids', countAt(amount, 'Pids')],
     ['Generic', listAt(amount, 'GenericResources').map(genericLine).join(', ')],
   ]
 }
@@ -193,11 +190,10 @@ function genericLine(resource: Json): string {
 }
 
 function restartLines(restart: Json): readonly Line[] {
-  const attempts = numberAt(restart, 'MaxAttempts')
   return [
     ['Condition', textAt(restart, 'Condition')],
     ['Delay', durationAt(restart, 'Delay')],
-    ['Max attempts', attempts === 0 ? '' : String(attempts)],
+    ['Max attempts', countAt(restart, 'MaxAttempts')],
     ['Window', durationAt(restart, 'Window')],
     ['Max delay', durationAt(restart, 'MaxDelay')],
   ]
@@ -212,12 +208,11 @@ function disconnectLines(disconnect: Json): readonly Line[] {
 }
 
 function healthLines(check: Json): readonly Line[] {
-  const retries = numberAt(check, 'Retries')
   return [
     ['Test', textsAt(check, 'Test').join(' ')],
     ['Interval', durationAt(check, 'Interval')],
     ['Timeout', durationAt(check, 'Timeout')],
-    ['Retries', retries === 0 ? '' : String(retries)],
+    ['Retries', countAt(check, 'Retries')],
     ['Start Period', durationAt(check, 'StartPeriod')],
     ['Start Interval', durationAt(check, 'StartInterval')],
   ]
@@ -237,4 +232,10 @@ function portLine(port: Json): Line {
 
 function durationAt(json: Json, name: string): string {
   return at(json, name) === undefined ? '' : formatDuration(numberAt(json, name))
+}
+
+/** Returns a number as text. The text is empty for 0, so that the line is omitted. */
+function countAt(json: Json, ...path: readonly string[]): string {
+  const count = numberAt(json, ...path)
+  return count === 0 ? '' : String(count)
 }

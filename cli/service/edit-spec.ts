@@ -11,12 +11,11 @@ import { parseChoice, parseCount } from '../text/units.ts'
 import { splitWords } from './csv.ts'
 import { applyHostOptions } from './host-options.ts'
 import { type Environment, editEnv, editLabels } from './label.ts'
+import { type ListEdit, readListEdit } from './list-edit.ts'
 import { editMounts } from './mount.ts'
 import { applyPlacement } from './placement.ts'
 import { editPorts } from './publish.ts'
 import { applySettings, setMaxConcurrent, setReplicas } from './settings.ts'
-
-type Edit = { readonly add: readonly string[]; readonly remove: readonly string[] }
 
 const CONTAINER = ['TaskTemplate', 'ContainerSpec']
 
@@ -47,8 +46,12 @@ function setImage(before: Json, image: string): Json {
 
 function editLists(before: Json, flags: Flags, environment: Environment): Json {
   let spec = before
-  const edit = (name: string, path: readonly string[], change: (value: Json, by: Edit) => Json) => {
-    const by = { add: flags.list(`${name}-add`), remove: flags.list(`${name}-rm`) }
+  const edit = (
+    name: string,
+    path: readonly string[],
+    change: (value: Json, by: ListEdit) => Json,
+  ) => {
+    const by = readListEdit(flags, 'update', name)
     if (by.add.length + by.remove.length === 0) return
     spec = setAt(spec, path, change(valueAt(spec, ...path), by))
   }
@@ -69,7 +72,7 @@ function editLists(before: Json, flags: Flags, environment: Environment): Json {
   return editCapabilityLists(applyHostOptions(placed, flags, 'update'), flags)
 }
 
-function editConstraints(constraints: Json, { add, remove }: Edit): Json {
+function editConstraints(constraints: Json, { add, remove }: ListEdit): Json {
   return [...new Set([...textsAt(constraints), ...add])].filter((text) => !remove.includes(text))
 }
 

@@ -4,7 +4,7 @@
  * disables the image's health check and cannot be combined with the other flags.
  */
 
-import { at, type Json, objectAt, setAt, textsAt } from '../../lib/json.ts'
+import { type Json, objectAt, setAt, textsAt } from '../../lib/json.ts'
 import type { Flags } from '../command.ts'
 import { parseCount, parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -33,18 +33,13 @@ export function applyHealthcheck(before: Json, flags: Flags, path: readonly stri
   }
   if (given.length === 0) return before
   let check: Json = { ...objectAt(before, ...path) }
-  if (textsAt(check, 'Test')[0] === 'NONE') check = without(check, 'Test')
+  if (textsAt(check, 'Test')[0] === 'NONE') check = setAt(check, ['Test'], undefined)
   for (const [flag, name, parse] of SETTINGS) {
     const text = flags.text(flag)
     if (text !== undefined) check = setAt(check, [name], parse(text, flag))
   }
   const command = flags.text('health-cmd')
-  if (command === '') check = without(check, 'Test')
+  if (command === '') check = setAt(check, ['Test'], undefined)
   else if (command !== undefined) check = setAt(check, ['Test'], ['CMD-SHELL', command])
   return setAt(before, path, check)
-}
-
-function without(check: Json, name: string): Json {
-  if (at(check, name) === undefined) return check
-  return Object.fromEntries(Object.entries(objectAt(check)).filter(([key]) => key !== name))
 }

@@ -4,10 +4,20 @@
  * same device, limit or name.
  */
 
-import { compact, type Json, labelsAt, listAt, setAt, textAt, textsAt } from '../../lib/json.ts'
+import {
+  compact,
+  type Json,
+  labelsAt,
+  listAt,
+  setAt,
+  textAt,
+  textsAt,
+  at as valueAt,
+} from '../../lib/json.ts'
 import type { Flags } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 import { parseLabels } from './label.ts'
+import { type ListEdit, readListEdit, type Verb } from './list-edit.ts'
 
 const CONTAINER = ['TaskTemplate', 'ContainerSpec']
 const LIST_FLAGS = [
@@ -17,54 +27,50 @@ const LIST_FLAGS = [
   ['group', ['Groups']],
 ] as const
 
-export function applyHostOptions(spec: Json, flags: Flags, how: 'create' | 'update'): Json {
+export function applyHostOptions(spec: Json, flags: Flags, verb: Verb): Json {
   let changed = spec
   const edit = (
     name: string,
     member: readonly string[],
-    change: (path: readonly string[], add: readonly string[], remove: readonly string[]) => Json,
+    change: (before: Json, by: ListEdit) => Json,
   ): void => {
-    const add = flags.list(how === 'create' ? name : `${name}-add`)
-    const remove = how === 'create' ? [] : flags.list(`${name}-rm`)
-    if (add.length + remove.length === 0) return
+    const by = readListEdit(flags, verb, name)
+    if (by.add.length + by.remove.length === 0) return
     const path = [...CONTAINER, ...member]
-    changed = setAt(changed, path, change(path, add, remove))
+    changed = setAt(changed, path, change(valueAt(changed, ...path), by))
   }
   for (const [name, member] of LIST_FLAGS)
-    edit(name, member, (path, add, remove) => [
-      ...new Set([...textsAt(changed, ...path).filter((word) => !remove.includes(word)), ...add]),
+    edit(name, member, (words, { add, remove }) => [
+      ...new Set([...textsAt(words).filter((word) => !remove.includes(word)), ...add]),
     ])
-  edit('host', ['Hosts'], (path, add, remove) => [
+  edit('host', ['Hosts'], (lines, { add, remove }) => [
     ...new Set([
-      ...textsAt(changed, ...path).filter(
-        (line) => !remove.some((host) => matchesHost(line, host)),
-      ),
+      ...textsAt(lines).filter((line) => !remove.some((host) => matchesHost(line, host))),
       ...add.map(parseHost),
     ]),
   ])
-  edit('sysctl', ['Sysctls'], (path, add, remove) => ({
-    ...Object.fromEntries(
-      [...labelsAt(changed, ...path)].filter(([name]) => !remove.includes(name)),
-    ),
+  edit('sysctl', ['Sysctls'], (sysctls, { add, remove }) => ({
+    ...Object.fromEntries([...labelsAt(sysctls)].filter(([name]) => !remove.includes(name))),
     ...parseLabels(add, 'sysctl'),
   }))
-  edit('ulimit', ['Ulimits'], (path, add, remove) => {
-    const added = new Map(add.map(parseUlimit).map((ulimit) => [textAt(ulimit, 'Name'), ulimit]))
-    const kept = listAt(changed, ...path).filter((ulimit) => {
-      const name = textAt(ulimit, 'Name')
-      return !remove.includes(name) && !added.has(name)
-    })
-    return [...kept, ...added.values()]
-  })
-  edit('device', ['Devices'], (path, add, remove) => {
-    const added = new Map(add.map(parseDevice).map((each) => [textAt(each, 'PathOnHost'), each]))
-    const kept = listAt(changed, ...path).filter((device) => {
-      const name = textAt(device, 'PathOnHost')
-      return !remove.includes(name) && !added.has(name)
-    })
-    return [...kept, ...added.values()]
-  })
+  edit('ulimit', ['Ulimits'], (ulimits, by) => editByKey(ulimits, by, 'Name', parseUlimit))
+  edit('device', ['Devices'], (devices, by) => editByKey(devices, by, 'PathOnHost', parseDevice))
   return changed
+}
+
+/** Edits a list of objects that the field `key` identifies. Added objects go to the end. */
+function editByKey(
+  items: Json,
+  { add, remove }: ListEdit,
+  key: string,
+  parse: (text: string) => Json,
+): Json {
+  const added = new Map(add.map(parse).map((item) => [textAt(item, key), item]))
+  const kept = listAt(items).filter((item) => {
+    const name = textAt(item, key)
+    return !remove.includes(name) && !added.has(name)
+  })
+  return [...kept, ...added.values()]
 }
 
 /**

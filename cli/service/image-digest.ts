@@ -29,7 +29,8 @@ export async function pinImage(
 ): Promise<Json> {
   const image = textAt(spec, ...IMAGE)
   if (image.includes('@')) return spec
-  const found = await fetchDistribution(client, image, headers).catch((error: unknown) => {
+  const path = `/distribution/${encodeURI(image)}/json`
+  const found = await client.get(path, {}, headers).catch((error: unknown) => {
     // An error without an HTTP status means that the daemon is unreachable. Creating or updating
     // the service would fail too, so the error is thrown instead of being printed as a warning.
     if (!(error instanceof SwarmError) || error.facts['status'] === undefined) throw error
@@ -52,12 +53,4 @@ export async function pinImage(
     .filter(({ OS }) => OS !== 'unknown')
   const tagged = /:[^/]+$/.test(image) ? image : `${image}:latest`
   return setAt(setAt(spec, IMAGE, `${tagged}@${digest}`), PLATFORMS, platforms)
-}
-
-function fetchDistribution(
-  client: Client,
-  image: string,
-  headers: Readonly<Record<string, string>>,
-): Promise<Json> {
-  return client.get(`/distribution/${encodeURI(image)}/json`, {}, headers)
 }

@@ -6,6 +6,7 @@
 import { type Json, type JsonObject, labelsAt } from '../../lib/json.ts'
 import { readText } from '../text/read-text.ts'
 import { usageError } from '../usage-error.ts'
+import type { ListEdit } from './list-edit.ts'
 
 /** Parses labels such as `key=value`. If there is no `=`, the value is empty, as in Docker. */
 export function parseLabels(texts: readonly string[], flag: string): JsonObject {
@@ -20,10 +21,7 @@ export function parseLabels(texts: readonly string[], flag: string): JsonObject 
   )
 }
 
-export function editLabels(
-  labels: Json,
-  edit: { readonly add: readonly string[]; readonly remove: readonly string[] },
-): JsonObject {
+export function editLabels(labels: Json, edit: ListEdit): JsonObject {
   const kept = [...labelsAt(labels)].filter(([key]) => !edit.remove.includes(key))
   return { ...Object.fromEntries(kept), ...parseLabels(edit.add, 'label-add') }
 }
@@ -83,7 +81,7 @@ function findUnstrippedPart(value: string): string | undefined {
  */
 export function editEnv(
   entries: readonly string[],
-  edit: { readonly add: readonly string[]; readonly remove: readonly string[] },
+  edit: ListEdit,
   environment: Environment,
 ): readonly string[] {
   const kept = entries.filter((entry) => !edit.remove.includes(splitPair(entry)[0]))

@@ -2,20 +2,19 @@
  * Prints the logs of a service or task. Each line is prefixed with its task and node (`web.1.<task
  * id>@node1 | `), and stdout and stderr stay separate.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
-import { readFrames, readLines, STDERR } from '../frames.ts'
+import { readFrames, readLines, STDERR, SYSTEM_ERROR } from '../frames.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { readLogQuery } from '../log-flags.ts'
 import { fetchNames, type Names, taskName } from '../task-table.ts'
 import { escapeControls, escapeLine } from '../text/control-characters.ts'
 import { shortId } from '../text/table.ts'
 
-const SYSTEM_ERROR = 3
-const NODE_KEY = 'com.docker.swarm.node.id'
-const TASK_KEY = 'com.docker.swarm.task.id'
+export const NODE_KEY = 'com.docker.swarm.node.id'
+export const TASK_KEY = 'com.docker.swarm.task.id'
 const SERVICE_KEY = 'com.docker.swarm.service.id'
 
 /** Prints the log lines. Without `--follow` it returns after the last existing line. */
@@ -23,7 +22,7 @@ export async function printLogs({ args, flags, world, client }: Invocation): Pro
   const ref = args[0] ?? ''
   const source = await findSource(client, ref)
   const isRaw = flags.has('raw')
-  const format = isRaw || flags.has('json') ? undefined : await newPrefixer(client, source, flags)
+  const format = isRaw || flags.has('json') ? undefined : newPrefixer(client, source, flags)
   await untilInterrupted(world, async (signal) => {
     const chunks = client.stream(`${source.path}/logs`, {
       query: { ...readLogQuery(flags, world.nowMs()), details: isRaw ? undefined : '1' },
@@ -77,7 +76,7 @@ async function orNotFound(reply: Promise<Json>): Promise<Json> {
   try {
     return await reply
   } catch (error) {
-    if (error instanceof SwarmError && error.code === 'not-found') return undefined
+    if (isCode(error, 'not-found')) return undefined
     throw error
   }
 }
@@ -122,11 +121,11 @@ function partsOf(
  * Returns a function that prefixes a log line with its task and node names. The function refreshes
  * its name cache when it sees an unknown task.
  */
-async function newPrefixer(
+function newPrefixer(
   client: Client,
   source: Source,
   flags: Invocation['flags'],
-): Promise<(line: string) => Promise<string>> {
+): (line: string) => Promise<string> {
   const prefixes = new Map<string, string>()
   const width = String(source.replicas).length
   return async (line) => {

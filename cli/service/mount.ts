@@ -9,6 +9,7 @@ import { parseBytes, parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { parseFields } from './csv.ts'
 import { parseLabels } from './label.ts'
+import type { ListEdit } from './list-edit.ts'
 
 const TYPES = ['bind', 'volume', 'tmpfs']
 const KEYS: Readonly<Record<string, string>> = {
@@ -62,10 +63,7 @@ export function parseMount(text: string, flag: string): JsonObject {
  * Returns the mounts after an update. An added mount replaces the one with the same target.
  * Removals are applied last.
  */
-export function editMounts(
-  mounts: readonly Json[],
-  edit: { readonly add: readonly string[]; readonly remove: readonly string[] },
-): readonly Json[] {
+export function editMounts(mounts: readonly Json[], edit: ListEdit): readonly Json[] {
   const added = edit.add.map((text) => parseMount(text, 'mount-add'))
   const byTarget = new Map(mounts.map((mount) => [textAt(mount, 'Target'), mount]))
   const targets = new Set<string>()

@@ -21,17 +21,12 @@ import type { Flags } from '../command.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { splitPair } from './label.ts'
+import { readListEdit, type Verb } from './list-edit.ts'
 
 const PLACEMENT = ['TaskTemplate', 'Placement']
 const PREFERENCES = [...PLACEMENT, 'Preferences']
 const AFFINITIES = [...PLACEMENT, 'Affinities']
 const GENERIC = ['TaskTemplate', 'Resources', 'Reservations', 'GenericResources']
-
-/**
- * The command that is being run, which determines the flag names. For example, `service create` has
- * `--placement-pref`, while `service update` has `--placement-pref-add` and `--placement-pref-rm`.
- */
-export type Verb = 'create' | 'update'
 
 export function applyPlacement(before: Json, flags: Flags, verb: Verb): Json {
   let spec = before
@@ -45,13 +40,13 @@ export function applyPlacement(before: Json, flags: Flags, verb: Verb): Json {
     const count = parseCount(max, 'max-unavailable')
     spec = setAt(spec, ['DisruptionBudget'], count === 0 ? undefined : { MaxUnavailable: count })
   }
-  spec = editList(spec, listOf(flags, verb), {
+  spec = editList(spec, flags, verb, {
     flag: 'placement-pref',
     path: PREFERENCES,
     parse: parsePreference,
     keyOf: (item) => textAt(item, 'Spread', 'SpreadDescriptor'),
   })
-  spec = editList(spec, listOf(flags, verb), {
+  spec = editList(spec, flags, verb, {
     flag: 'generic-resource',
     path: GENERIC,
     parse: parseGenericResource,
@@ -59,11 +54,11 @@ export function applyPlacement(before: Json, flags: Flags, verb: Verb): Json {
     keyOf: (item) => textAt(item, 'DiscreteResourceSpec', 'Kind'),
   })
   for (const isAnti of [false, true])
-    spec = editList(spec, listOf(flags, verb), {
+    spec = editList(spec, flags, verb, {
       flag: isAnti ? 'anti-affinity' : 'affinity',
       path: AFFINITIES,
       parse: (text, flag) => parseAffinity(text, flag, isAnti),
-      keyOf: (item) => affinityKey(item),
+      keyOf: affinityKey,
     })
   return spec
 }
@@ -85,28 +80,12 @@ type ListFlag = {
 }
 
 /**
- * Reads the flags that edit a list in the service's spec. For example, in `service update`, the
- * name `affinity` yields the values of `--affinity-add` and `--affinity-rm`.
- */
-type ReadListEdits = (flag: string) => {
-  readonly add: readonly string[]
-  readonly remove: readonly string[]
-}
-
-function listOf(flags: Flags, verb: Verb): ReadListEdits {
-  return (flag) =>
-    verb === 'create'
-      ? { add: flags.list(flag), remove: [] }
-      : { add: flags.list(`${flag}-add`), remove: flags.list(`${flag}-rm`) }
-}
-
-/**
  * Applies the user's flags to a list in the service's spec, removals first. A new item replaces an
  * existing item with the same key.
  */
-function editList(spec: Json, given: ReadListEdits, list: ListFlag): Json {
+function editList(spec: Json, flags: Flags, verb: Verb, list: ListFlag): Json {
   const { flag, path, parse, keyOf } = list
-  const { add, remove } = given(flag)
+  const { add, remove } = readListEdit(flags, verb, flag)
   const added = add.map((text) => parse(text, flag))
   const removed = remove.map((text) => list.parseKey?.(text) ?? keyOf(parse(text, flag)))
   if (added.length + removed.length === 0) return spec

@@ -7,6 +7,7 @@ import { compact, flagAt, type Json, type JsonObject, numberAt, textAt } from '.
 import { parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { parseFields } from './csv.ts'
+import type { ListEdit } from './list-edit.ts'
 
 const PORT_MAX = 65_535
 const PROTOCOLS = ['tcp', 'udp', 'sctp']
@@ -29,10 +30,7 @@ export function parsePublish(text: string, flag: string): readonly JsonObject[] 
  * Returns the published ports after an update. Removals are applied before additions. A removal
  * matches ports by target port and protocol, and also by mode if the user gave one.
  */
-export function editPorts(
-  ports: readonly Json[],
-  edit: { readonly add: readonly string[]; readonly remove: readonly string[] },
-): readonly Json[] {
+export function editPorts(ports: readonly Json[], edit: ListEdit): readonly Json[] {
   const removed = edit.remove.flatMap((text) =>
     parsePublish(text, 'publish-rm').map((other) => ({ other, hasMode: text.includes('mode=') })),
   )

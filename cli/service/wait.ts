@@ -4,7 +4,7 @@
  * the service. The API is polled five times per second. `progress.ts` computes the lines and
  * decides when the wait ends.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, textAt } from '../../lib/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { World } from '../command.ts'
@@ -139,7 +139,7 @@ function newPoller(
       seenMs = sight.nowMs
       return sight
     } catch (error) {
-      const isUnavailable = error instanceof SwarmError && error.code === 'unavailable'
+      const isUnavailable = isCode(error, 'unavailable')
       if (!isUnavailable || world.nowMs() - seenMs > UNAVAILABLE_MAX_MS) throw error
       return undefined
     }

@@ -9,7 +9,7 @@
 import { createHash } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, messageOf } from '../../lib/errors.ts'
 import { formatFamiliar, parseReference } from '../../lib/image-reference.ts'
 import { at, type Json, listAt, parseJson, setAt, textAt } from '../../lib/json.ts'
 import { fullNameOf, type ServiceBuild } from '../../lib/stack/map-build.ts'
@@ -21,7 +21,7 @@ import {
   packContext,
 } from '../build/pack-context.ts'
 import { formatBuildLine, requestBuild } from '../build/request-build.ts'
-import { type Invocation, messageOf } from '../command.ts'
+import type { Invocation } from '../command.ts'
 import { transfer } from '../image/transfer.ts'
 import { pinImage } from '../service/image-digest.ts'
 
@@ -87,7 +87,7 @@ async function listDeployed({ client }: CommandContext, stack: string): Promise<
     const objects = await client.get(`/tsswarm/v1/stacks/${encodeURIComponent(stack)}`)
     return listAt(objects, 'Services').map((service) => at(service, 'Spec'))
   } catch (error) {
-    if (error instanceof SwarmError && error.code === 'not-found') return []
+    if (isCode(error, 'not-found')) return []
     throw error
   }
 }

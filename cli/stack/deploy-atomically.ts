@@ -2,9 +2,9 @@
  * `tsswarm stack deploy --atomic`: if any service fails, the whole deployment is rolled back. A
  * newly created stack is removed.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { type Json, numberAt } from '../../lib/json.ts'
-import { type Invocation, messageOf } from '../command.ts'
+import type { Invocation } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 import { changeStack } from './change-stack.ts'
 

@@ -2,23 +2,19 @@
  * `tsswarm stack logs` prints the combined logs of a stack's services. Existing lines are sorted by
  * time. With `--follow`, lines are printed as they arrive.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json, listAt, textAt } from '../../lib/json.ts'
 import { STACK_LABEL } from '../../lib/stack/mapping.ts'
 import { type Client, encodeFilters } from '../client.ts'
-import { type Invocation, messageOf } from '../command.ts'
-import { readFrames, readLines, STDERR } from '../frames.ts'
+import type { Invocation } from '../command.ts'
+import { readFrames, readLines, STDERR, SYSTEM_ERROR } from '../frames.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { readLogQuery } from '../log-flags.ts'
-import { splitDetails } from '../service/logs.ts'
+import { NODE_KEY, splitDetails, TASK_KEY } from '../service/logs.ts'
 import { fetchNames, taskName } from '../task-table.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { exitWith } from '../usage-error.ts'
 import { mergeSorted } from './merge-sorted.ts'
-
-const SYSTEM_ERROR = 3
-const NODE_KEY = 'com.docker.swarm.node.id'
-const TASK_KEY = 'com.docker.swarm.task.id'
 
 type Line = {
   readonly stream: number

@@ -5,7 +5,8 @@
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { FILE_BYTES_MAX } from '../../lib/compose/budget.ts'
 import type { FileReader } from '../../lib/compose/read-file.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { systemCodeOf } from '../../lib/system-error.ts'
 
 const MISSING = ['ENOENT', 'ENOTDIR', 'EISDIR']
 
@@ -39,9 +40,10 @@ function readUpToLimit(path: string): Uint8Array | undefined {
     }
     return Buffer.concat(chunks)
   } catch (cause) {
-    const { code = '', message } = cause as NodeJS.ErrnoException
-    if (MISSING.includes(code)) return undefined
-    throw new SwarmError('invalid-argument', `${path} cannot be read: ${message}`, { cause })
+    if (MISSING.includes(systemCodeOf(cause))) return undefined
+    throw new SwarmError('invalid-argument', `${path} cannot be read: ${messageOf(cause)}`, {
+      cause,
+    })
   } finally {
     if (file !== undefined) closeSync(file)
   }

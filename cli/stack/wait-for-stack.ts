@@ -3,10 +3,10 @@
  * the command keeps watching the others until they converge or fail. The final error lists every
  * failed service.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 import type { Client } from '../client.ts'
-import { messageOf, type World } from '../command.ts'
+import type { World } from '../command.ts'
 import { newWatch, type WatchState } from '../service/progress.ts'
 import { newDisplay, watchService } from '../service/wait.ts'
 import { listAwaitedNames } from '../service/waits.ts'

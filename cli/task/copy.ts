@@ -20,7 +20,7 @@ import {
   unlink,
 } from 'node:fs/promises'
 import { basename, dirname, join, posix, resolve } from 'node:path'
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import { readTar, type TarEntry, type TarWriter, writeTar } from '../../lib/tar.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
@@ -100,7 +100,7 @@ async function findTarget(client: Client, target: string, path: string): Promise
       return { folder, name: undefined, isFolderWanted: false }
   } catch (error) {
     // The daemon returns this error code if the path is a file rather than a folder.
-    if (!(error instanceof SwarmError) || error.code !== 'invalid-argument') throw error
+    if (!isCode(error, 'invalid-argument')) throw error
   }
   return {
     folder: posix.dirname(posix.resolve('/', path)),

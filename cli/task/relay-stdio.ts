@@ -2,7 +2,7 @@
  * Connects the local streams and terminal to a process in a container. The process's output goes to
  * stdout and stderr, and its terminal is resized to match the local one.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode } from '../../lib/errors.ts'
 import { listAt, textAt } from '../../lib/json.ts'
 import { type Client, type Connection, encodeFilters } from '../client.ts'
 import type { Invocation, World } from '../command.ts'
@@ -47,7 +47,7 @@ export async function findContainer(client: Client, ref: string): Promise<string
   } catch (error) {
     // The daemon that the CLI called is a worker, so it cannot list tasks to resolve `ref` to an
     // ID. Return `ref` unresolved. A worker can still find its own containers by their full names.
-    if (error instanceof SwarmError && error.code === 'unavailable') return ref
+    if (isCode(error, 'unavailable')) return ref
     throw error
   }
 }

@@ -48,7 +48,7 @@ function measure(client: Client, id: string): Promise<Json> {
   return client.get(`/containers/${encodeURIComponent(id)}/stats`, { stream: 'false' })
 }
 
-export function formatUsage(stats: Json): string {
+function formatUsage(stats: Json): string {
   const memory = numberAt(stats, 'memory_stats', 'usage') - inactiveFileOf(stats)
   const limit = numberAt(stats, 'memory_stats', 'limit')
   const disks = listAt(stats, 'blkio_stats', 'io_service_bytes_recursive')

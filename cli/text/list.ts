@@ -6,13 +6,13 @@
  * default table to the width and colours the states.
  */
 
-import type { Json } from '../../lib/json.ts'
+import { type Json, textAt } from '../../lib/json.ts'
 import type { FlagSpec, Flags, World } from '../command.ts'
 import { findFormat } from '../docker-config.ts'
 import { usageError } from '../usage-error.ts'
 import { escapeLine } from './control-characters.ts'
 import { printTable, type TableColumn } from './print-table.ts'
-import { alignColumns } from './table.ts'
+import { alignColumns, compareNatural } from './table.ts'
 import { compileTemplate, type TemplateObject, type TemplateValue } from './template.ts'
 
 export const FORMAT_FLAG: FlagSpec = {
@@ -149,4 +149,9 @@ export function labelFields(labels: ReadonlyMap<string, string>): TemplateObject
     Labels: [...labels].map(([key, value]) => `${key}=${value}`).join(','),
     Label: (key) => labels.get(String(key)) ?? '',
   }
+}
+
+/** Sorts objects by the name at `path`. Numbers in names are compared by value. */
+export function sortByName(objects: readonly Json[], ...path: readonly string[]): readonly Json[] {
+  return objects.toSorted((a, b) => compareNatural(textAt(a, ...path), textAt(b, ...path)))
 }

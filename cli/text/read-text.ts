@@ -3,9 +3,9 @@
  * error. `name` describes the file in error messages, for example `--env-file app.env`.
  */
 import { readFileSync } from 'node:fs'
+import { messageOf } from '../../lib/errors.ts'
 import { parseJsonText } from '../../lib/json-text.ts'
 import { decodePem, decodeText, describeReadError } from '../../lib/text-file.ts'
-import { messageOf } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 
 /** Returns the file's text. All line endings are converted to `\n`. */

@@ -7,9 +7,8 @@
 import { once } from 'node:events'
 import { createServer, type Socket } from 'node:net'
 import { pipeline } from 'node:stream/promises'
-import { SwarmError } from '../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
 import type { Client } from '../client.ts'
-import { messageOf } from '../command.ts'
 
 const CONNECTIONS_MAX = 200
 
