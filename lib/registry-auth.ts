@@ -2,7 +2,8 @@
  * Parses the registry credentials that Docker clients send in the X-Registry-Auth header as
  * base64url-encoded JSON. Credentials must never appear in a log or an error message.
  */
-import { SwarmError } from './errors.ts'
+import { refusal } from './errors.ts'
+import { isObject, parseJson, textAt } from './json.ts'
 
 export type Credentials = {
   readonly username: string
@@ -21,30 +22,16 @@ export type Credentials = {
  */
 export function parseRegistryAuth(header: string): Credentials | undefined {
   if (header === '') return undefined
-  const fields = parseFields(header)
-  const textAt = (name: string): string => {
-    const value = fields.get(name)
-    return typeof value === 'string' ? value : ''
-  }
-  const pair = Buffer.from(textAt('auth'), 'base64').toString()
+  // The JSON parser's error is dropped, because its message would quote the credentials.
+  const fields = parseJson(Buffer.from(header, 'base64url').toString())
+  if (!isObject(fields)) throw refusal('malformed registry credentials: not base64url JSON')
+  const pair = Buffer.from(textAt(fields, 'auth'), 'base64').toString()
   const colon = pair.indexOf(':')
   const credentials = {
-    username: textAt('username') || (colon === -1 ? pair : pair.slice(0, colon)),
-    password: textAt('password') || (colon === -1 ? '' : pair.slice(colon + 1)),
-    identityToken: textAt('identitytoken'),
-    registryToken: textAt('registrytoken'),
+    username: textAt(fields, 'username') || (colon === -1 ? pair : pair.slice(0, colon)),
+    password: textAt(fields, 'password') || (colon === -1 ? '' : pair.slice(colon + 1)),
+    identityToken: textAt(fields, 'identitytoken'),
+    registryToken: textAt(fields, 'registrytoken'),
   }
   return Object.values(credentials).every((value) => value === '') ? undefined : credentials
-}
-
-function parseFields(header: string): ReadonlyMap<string, unknown> {
-  try {
-    const value: unknown = JSON.parse(Buffer.from(header, 'base64url').toString())
-    if (typeof value === 'object' && value !== null && !Array.isArray(value))
-      return new Map(Object.entries(value))
-  } catch {
-    // The original error is not attached as the cause, because its message would quote the
-    // credentials.
-  }
-  throw new SwarmError('invalid-argument', 'malformed registry credentials: not base64url JSON')
 }

@@ -7,7 +7,6 @@ import {
   entriesOf,
   findNode,
   isNull,
-  type ListNode,
   type MapNode,
   type Node,
   newList,
@@ -209,8 +208,7 @@ function mergePools(earlier: Node, later: Node, path: Path): Node {
       if (isOther && !isKnown(pool)) pools.push(pool)
       else add(newMap(entriesOf(mergePool(former, pool, path)), pool.place))
     }
-  const list: ListNode = { ...earlier, items: pools }
-  return list
+  return { ...earlier, items: pools }
 }
 
 function mergePool(former: Node, pool: Node, path: Path): Node {

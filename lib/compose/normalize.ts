@@ -20,7 +20,8 @@ import {
   newValue,
   withEntry,
 } from './node.ts'
-import { type Environment, mapEntries } from './resolve-environment.ts'
+import { addValues, type Environment, mapEntries } from './resolve-environment.ts'
+import { isExternal } from './validate.ts'
 
 const NAMESPACES = ['network_mode', 'ipc', 'pid', 'uts', 'cgroup']
 
@@ -73,26 +74,6 @@ function normalizeBuild(build: MapNode, environment: Environment): MapNode {
   }
   const items = itemsOf(known).filter((item) => (findText(item) ?? '').includes('='))
   return withEntry(withFile, 'args', { kind: 'list', items, place: known.place })
-}
-
-/**
- * Fills in the values of variables that the Compose file lists only by name. The values come from
- * the environment.
- */
-function addValues(variables: Node, environment: Environment): Node {
-  if (variables.kind === 'map')
-    return (
-      mapEntries(variables, (value, name) => {
-        const found = isNull(value) ? environment.get(name) : undefined
-        return found === undefined ? value : newValue(found, value.place)
-      }) ?? variables
-    )
-  if (variables.kind === 'value') return variables
-  const items = variables.items.map((item) => {
-    const value = environment.get(findText(item) ?? '')
-    return value === undefined ? item : newValue(`${findText(item)}=${value}`, item.place)
-  })
-  return { ...variables, items }
 }
 
 function cleanTarget(volume: Node): Node {
@@ -164,7 +145,5 @@ function addHookImages(service: MapNode): MapNode {
 function addName(object: Node, key: string, project: string): Node {
   const map = object.kind === 'map' ? object : newMap([], object.place)
   if (!isNull(findNode(map, 'name'))) return map
-  const external = findNode(map, 'external')
-  const isExternal = external?.kind === 'value' && external.text === 'true'
-  return withEntry(map, 'name', newValue(isExternal ? key : `${project}_${key}`, map.place))
+  return withEntry(map, 'name', newValue(isExternal(map) ? key : `${project}_${key}`, map.place))
 }

@@ -17,7 +17,6 @@ import {
   type YAMLSeq,
   type Scalar as YamlScalar,
 } from 'yaml'
-import { SwarmError } from '../errors.ts'
 import type { Budget } from './budget.ts'
 import { type MapNode, type MergeTag, type Node, refuseAt, type SourceLocation } from './node.ts'
 import { parseScalar } from './scalar.ts'
@@ -33,8 +32,6 @@ const NODES_MAX = 250_000
 const SEPARATORS_MAX = 100_000
 
 const MERGE_KEY = '<<'
-
-type Entry = { readonly key: string; readonly node: Node; readonly size: number }
 
 type Sized = { readonly node: Node; readonly size: number }
 
@@ -72,7 +69,6 @@ export function parseYaml(text: string, file: string, budget: Budget): readonly 
       return node.kind === 'value' && node.value === undefined ? [] : [node]
     })
   } catch (error) {
-    if (error instanceof SwarmError) throw error
     // The parser is recursive. Thousands of nested brackets exhaust its stack and cause a
     // RangeError.
     if (error instanceof RangeError)
@@ -130,7 +126,7 @@ function readList(source: YAMLSeq, place: SourceLocation, reading: ParseContext)
 
 function readMap(source: YAMLMap, place: SourceLocation, reading: ParseContext): Sized {
   const lineOfKey = new Map<string, number>()
-  const merged: Entry[] = []
+  const merged: (readonly [string, Node])[] = []
   const entries = new Map<string, Node>()
   let size = 1
   for (const pair of source.items) {
@@ -142,11 +138,11 @@ function readMap(source: YAMLMap, place: SourceLocation, reading: ParseContext):
     lineOfKey.set(key, at.line)
     const value = read(pair.value, at, reading)
     size = addSize(size, value.size, at)
-    if (key === MERGE_KEY) merged.push(...listMerged(value, at))
+    if (key === MERGE_KEY) merged.push(...listMerged(value.node, at))
     // Use the key's location for the entry, so that errors point to the key's line.
     else entries.set(key, { ...value.node, place: at })
   }
-  for (const { key, node } of merged) if (!entries.has(key)) entries.set(key, node)
+  for (const [key, node] of merged) if (!entries.has(key)) entries.set(key, node)
   const node: MapNode = { kind: 'map', entries, place }
   return { node, size }
 }
@@ -155,11 +151,11 @@ function readMap(source: YAMLMap, place: SourceLocation, reading: ParseContext):
  * Returns the entries that a merge key (`<<`) adds. If it refers to several maps, the first one
  * takes precedence.
  */
-function listMerged({ node, size }: Sized, place: SourceLocation): readonly Entry[] {
+function listMerged(node: Node, place: SourceLocation): readonly (readonly [string, Node])[] {
   const maps = node.kind === 'list' ? node.items : [node]
   return maps.flatMap((map) => {
     if (map.kind !== 'map') throw refuseAt(place, 'the merge key << needs a map, or a list of maps')
-    return [...map.entries].map(([key, entry]) => ({ key, node: entry, size }))
+    return [...map.entries]
   })
 }
 

@@ -3,7 +3,7 @@
  * values. Such names appear in two places: a service's `environment: [NAME]` list, and the
  * `environment` key of a secret or config.
  */
-import { findNode, findText, itemsOf, type Node, newValue, withEntry } from './node.ts'
+import { findNode, findText, isNull, type Node, newValue, withEntry } from './node.ts'
 
 export type Environment = ReadonlyMap<string, string>
 
@@ -18,11 +18,7 @@ export function resolveEnvironment(project: Node, environment: Environment): Nod
   const services = mapEntries(findNode(project, 'services'), (service) => {
     const variables = findNode(service, 'environment')
     if (service.kind !== 'map' || variables?.kind !== 'list') return service
-    const items = itemsOf(variables).map((item) => {
-      const value = environment.get(findText(item) ?? '')
-      return value === undefined ? item : newValue(`${findText(item)}=${value}`, item.place)
-    })
-    return withEntry(service, 'environment', { ...variables, items })
+    return withEntry(service, 'environment', addValues(variables, environment))
   })
   const resolveFile = (file: Node): Node => {
     const name = findText(findNode(file, 'environment'))
@@ -53,4 +49,24 @@ export function mapEntries(
   if (node?.kind !== 'map') return node
   const entries = [...node.entries].map(([name, entry]) => [name, change(entry, name)] as const)
   return { ...node, entries: new Map(entries) }
+}
+
+/**
+ * Fills in the values of variables that the Compose file lists only by name. The values come from
+ * the environment.
+ */
+export function addValues(variables: Node, environment: Environment): Node {
+  if (variables.kind === 'map')
+    return (
+      mapEntries(variables, (value, name) => {
+        const found = isNull(value) ? environment.get(name) : undefined
+        return found === undefined ? value : newValue(found, value.place)
+      }) ?? variables
+    )
+  if (variables.kind === 'value') return variables
+  const items = variables.items.map((item) => {
+    const value = environment.get(findText(item) ?? '')
+    return value === undefined ? item : newValue(`${findText(item)}=${value}`, item.place)
+  })
+  return { ...variables, items }
 }

@@ -68,7 +68,7 @@ function findSpecial(source: string): number | undefined {
 }
 
 /** Formats a floating-point number as Go prints it: `2.5`, `1e+06`, `+Inf`. */
-export function formatFloat(value: number): string {
+function formatFloat(value: number): string {
   if (Number.isNaN(value)) return 'NaN'
   if (!Number.isFinite(value)) return value > 0 ? '+Inf' : '-Inf'
   if (value === 0) return '0'

@@ -2,7 +2,15 @@
  * Removes duplicate list entries, such as a port that two Compose files both publish. The later
  * entry replaces the earlier one and takes its position.
  */
-import { findNode, findText, type Node, type Path, refuseNode, valueText } from './node.ts'
+import {
+  findNode,
+  findText,
+  mapChildren,
+  type Node,
+  type Path,
+  refuseNode,
+  valueText,
+} from './node.ts'
 import { newPathTable } from './path-table.ts'
 import { parseVolume } from './short-volume.ts'
 
@@ -41,13 +49,7 @@ const KEYS = newPathTable<KeyOf>({
 })
 
 export function removeDuplicates(node: Node, path: Path = []): Node {
-  if (node.kind === 'value') return node
-  if (node.kind === 'map') {
-    const entries = [...node.entries].map(
-      ([name, entry]) => [name, removeDuplicates(entry, [...path, name])] as const,
-    )
-    return { ...node, entries: new Map(entries) }
-  }
+  if (node.kind !== 'list') return mapChildren(node, path, removeDuplicates)
   const keyOf = KEYS.find(path)
   if (keyOf === undefined) return node
   // A Map keeps a key's position when its value is replaced, so a later duplicate takes the earlier

@@ -18,7 +18,8 @@ export function validateObjects(project: Node): void {
     checkService(service, ['services', name])
 }
 
-function isExternal(node: Node): boolean {
+/** Whether a network, volume, secret or config is marked as external. */
+export function isExternal(node: Node): boolean {
   const external = findNode(node, 'external')
   return external?.kind === 'value' && external.text === 'true'
 }

@@ -4,7 +4,8 @@
  * variables in the arguments. `settings.ts` applies the instructions that change an image's
  * configuration.
  */
-import { SwarmError } from '../errors.ts'
+import { refusal } from '../errors.ts'
+import { parseJson } from '../json.ts'
 
 export type Instruction = {
   /** The instruction's name in uppercase, such as `RUN`. */
@@ -71,8 +72,7 @@ export function parseDockerfile(given: string): Dockerfile {
     at = end
     instructions.push({ ...instruction, documents })
   }
-  if (instructions.length === 0)
-    throw new SwarmError('invalid-argument', 'file with no instructions')
+  if (instructions.length === 0) throw refusal('file with no instructions')
   return { instructions, escapeChar }
 }
 
@@ -103,14 +103,10 @@ export function parseInstruction(given: string, line: number, escapeChar: string
   const [, word = '', rest = ''] = /^(\S+)\s*(.*)$/s.exec(source) ?? []
   const name = word.toUpperCase()
   const where = `dockerfile parse error line ${line}`
-  if (!NAMES.has(name))
-    throw new SwarmError('invalid-argument', `${where}: unknown instruction: ${name}`)
+  if (!NAMES.has(name)) throw refusal(`${where}: unknown instruction: ${name}`)
   const { flags, text } = splitFlags(rest, escapeChar)
   if (text === '' && name !== 'RUN' && name !== 'CMD' && name !== 'ENTRYPOINT')
-    throw new SwarmError(
-      'invalid-argument',
-      `${where}: ${name} requires ${ARGUMENTS[name] ?? 'at least one argument'}`,
-    )
+    throw refusal(`${where}: ${name} requires ${ARGUMENTS[name] ?? 'at least one argument'}`)
   return { name, flags, text, source, line, documents: [] }
 }
 
@@ -124,14 +120,8 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
 /** Parses a JSON array of strings. Returns undefined for any other input. */
 export function parseArray(text: string): readonly string[] | undefined {
   if (!text.trimStart().startsWith('[')) return undefined
-  try {
-    const value: unknown = JSON.parse(text)
-    return Array.isArray(value) && value.every((item) => typeof item === 'string')
-      ? value
-      : undefined
-  } catch {
-    return undefined
-  }
+  const value = parseJson(text)
+  return Array.isArray(value) && value.every((item) => typeof item === 'string') ? value : undefined
 }
 
 /**
@@ -144,10 +134,7 @@ function findEscape(lines: readonly string[]): string {
     if (name === '') return '\\'
     if (name.toLowerCase() !== 'escape') continue
     if (value === '\\' || value === '`') return value
-    throw new SwarmError(
-      'invalid-argument',
-      `invalid escape token '${value}' does not match ${'`'} or \\`,
-    )
+    throw refusal(`invalid escape token '${value}' does not match ${'`'} or \\`)
   }
   return '\\'
 }
@@ -191,10 +178,7 @@ function readHeredocs(
     for (;;) {
       const next = lines[end]
       if (next === undefined)
-        throw new SwarmError(
-          'invalid-argument',
-          `dockerfile parse error line ${line}: unterminated heredoc`,
-        )
+        throw refusal(`dockerfile parse error line ${line}: unterminated heredoc`)
       end += 1
       const shown = dash === '' ? next : next.replace(/^\t+/, '')
       if (shown === mark) break

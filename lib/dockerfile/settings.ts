@@ -66,7 +66,7 @@ export function parseCommand(config: JsonObject, text: string): readonly string[
 }
 
 /** Parses `KEY=value KEY="other value"`, or the older form `KEY value with spaces`. */
-export function parsePairs(
+function parsePairs(
   { name, text }: Instruction,
   expansion: Expansion,
 ): readonly (readonly [string, string])[] {

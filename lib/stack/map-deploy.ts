@@ -135,7 +135,7 @@ function mapReserved(reservations: Json, context: ServiceContext): readonly Sett
 }
 
 function mapRestartPolicy(policy: Json): Json {
-  if (policy === undefined || Object.keys(objectAt(policy)).length === 0) return undefined
+  if (Object.keys(objectAt(policy)).length === 0) return undefined
   return compact({
     Condition: at(policy, 'condition'),
     Delay: nanoseconds(at(policy, 'delay')),

@@ -146,7 +146,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   ipc: mapNamespace('ipc', 'IpcMode'),
   isolation: onlyDefault('isolation', ['default'], WINDOWS),
   label_file: ignoreSilently,
-  labels: (value) => [[[...CONTAINER, 'Labels'], value]],
+  labels: to(...CONTAINER, 'Labels'),
   links: mapLinks,
   logging: (value) => [
     [
