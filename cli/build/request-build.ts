@@ -1,6 +1,6 @@
 /** Sends a build to the daemon with the user's stored credentials, and reads its output. */
 import { SwarmError } from '../../lib/errors.ts'
-import { type Json, objectAt, parseJson, textAt } from '../../lib/json.ts'
+import { type Json, numberAt, objectAt, parseJson, textAt } from '../../lib/json.ts'
 import type { Invocation, World } from '../command.ts'
 import { readDockerConfig } from '../docker-config.ts'
 import { readLines } from '../frames.ts'
@@ -31,7 +31,7 @@ export async function* requestBuild(
  */
 export function formatBuildLine(line: Json): string {
   if (textAt(line, 'stream') !== '') return withoutControls(textAt(line, 'stream'))
-  if (textAt(line, 'status') === '' || textAt(line, 'progressDetail', 'total') !== '') return ''
+  if (textAt(line, 'status') === '' || numberAt(line, 'progressDetail', 'total') > 0) return ''
   const parts = [textAt(line, 'id'), textAt(line, 'status')].filter((part) => part !== '')
   return `${escapeLine(parts.join(': '))}\n`
 }

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { readTar } from '../../lib/tar.ts'
 import { type Asked, ScriptedDaemon, type Told } from '../../test/cli-world.ts'
 import { packContext } from '../build/pack-context.ts'
+import { formatBuildLine } from '../build/request-build.ts'
 
 let folder: string
 
@@ -49,4 +50,13 @@ test('the output is printed, and an error ends the command', async () => {
   expect(daemon.asked[0]?.call).toContain('cachefrom=["a:0"]')
   expect(bad).toMatchObject({ code: 1, err: expect.stringContaining('it broke') })
   expect(missing).toMatchObject({ code: 125, err: expect.stringContaining('is not a folder') })
+})
+
+test("a layer's status is printed, but its download progress is not", () => {
+  const progressDetail = { current: 1, total: 2 }
+
+  expect(formatBuildLine({ status: 'Downloading', id: 'a', progressDetail })).toBe('')
+  expect(formatBuildLine({ status: 'Pull complete', id: 'a', progressDetail: {} })).toBe(
+    'a: Pull complete\n',
+  )
 })
