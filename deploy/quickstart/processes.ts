@@ -44,6 +44,8 @@ export function killAll(folders: readonly string[]): void {
 }
 
 export function kill(pid: number, signal: NodeJS.Signals = 'SIGKILL'): void {
+  // A stopped daemon has the PID 0. A signal to that PID would go to our own process group.
+  if (pid === 0) return
   try {
     process.kill(pid, signal)
   } catch {
@@ -52,8 +54,8 @@ export function kill(pid: number, signal: NodeJS.Signals = 'SIGKILL'): void {
 }
 
 export function isAlive(pid: number): boolean {
-  if (pid === 0 || !existsSync(`/proc/${pid}`))
-    return process.platform !== 'linux' && isKillable(pid)
+  if (pid === 0) return false
+  if (!existsSync(`/proc/${pid}`)) return process.platform !== 'linux' && isKillable(pid)
   return !/^State:\s+[ZX]/m.test(readText(`/proc/${pid}/status`))
 }
 
