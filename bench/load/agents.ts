@@ -89,7 +89,7 @@ async function addAgent(number: number): Promise<void> {
   const { certificatePem, rootCertificatePem: rootPem } = reply
   joined += 1
   const loop = new MainLoop({
-    ...{ clock: systemClock, log: silentLog, onFatal: fatal, roundMs: order.roundMs },
+    ...{ clock: systemClock, onFatal: fatal, roundMs: order.roundMs },
     progress: new SharedArrayBuffer(4),
   })
   loop.start()

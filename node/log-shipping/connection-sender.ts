@@ -3,6 +3,7 @@
  * reconnects on the next batch after a failure. If the server stops accepting data, the sender
  * waits, keeping only one batch in memory.
  */
+import { addAbortListener } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import { systemCodeOf } from '../../lib/system-error.ts'
@@ -25,9 +26,10 @@ export class ConnectionSender implements LogSender {
    */
   #last: readonly Uint8Array[] = []
   #lost: readonly Uint8Array[] = []
-  /** A promise that rejects when the connection ends. */
-  #ended: Promise<never> = new Promise(() => undefined)
-  #received = ''
+  /** Aborts when the current connection ends. */
+  #ended = new AbortController()
+  /** The server's replies to the current batch. Undefined if no acknowledgement is expected. */
+  #received: string | undefined
   #onReceived: () => void = () => undefined
 
   constructor(target: LogTarget) {
@@ -45,6 +47,7 @@ export class ConnectionSender implements LogSender {
     // would be lost. `setImmediate` lets Node.js handle the close event first.
     await new Promise((resolve) => setImmediate(resolve))
     const socket = this.#socket ?? (await this.#open())
+    this.#received = acks.length > 0 ? '' : undefined
     try {
       const written = new Promise<void>((resolve, reject) => {
         socket.write(Buffer.concat([...this.#lost, ...packets]), (error) =>
@@ -59,6 +62,8 @@ export class ConnectionSender implements LogSender {
     } catch (error) {
       this.close()
       throw error
+    } finally {
+      this.#received = undefined
     }
   }
 
@@ -69,10 +74,7 @@ export class ConnectionSender implements LogSender {
 
   async #open(): Promise<Socket> {
     const socket = this.#dial()
-    const end = Promise.withResolvers<never>()
-    // Prevent an unhandled rejection, which would kill the thread, if the connection closes while
-    // nothing is awaiting this promise.
-    end.promise.catch(() => undefined)
+    const ended = new AbortController()
     const fail = (error: Error): void => {
       if (this.#socket === socket) {
         this.#socket = undefined
@@ -80,17 +82,17 @@ export class ConnectionSender implements LogSender {
         // not have read it. A server that has read everything closes the connection normally.
         if (RESETS.includes(systemCodeOf(error))) this.#lost = this.#last
       }
-      end.reject(error)
+      ended.abort(error)
     }
     socket.on('error', fail)
     socket.on('end', () => fail(new Error('the server closed the connection')))
     socket.on('close', () => fail(new Error('the connection broke')))
     socket.on('data', (bytes) => {
+      if (this.#received === undefined) return
       this.#received += bytes.toString('latin1')
       this.#onReceived()
     })
-    this.#ended = end.promise
-    this.#received = ''
+    this.#ended = ended
     const isTls = this.#target.address.kind === 'tls'
     const opened = new Promise<void>((resolve) =>
       socket.once(isTls ? 'secureConnect' : 'connect', () => resolve()),
@@ -122,16 +124,21 @@ export class ConnectionSender implements LogSender {
     })
   }
 
-  #withTimeout<T>(work: Promise<T>, ms: number, complaint: string): Promise<T> {
+  /** Waits for `work`, and throws if the connection ends first or `ms` have passed. */
+  async #withTimeout<T>(work: Promise<T>, ms: number, complaint: string): Promise<T> {
+    // Each wait has its own promise. A promise that lives as long as the connection would keep
+    // every race with it in memory.
+    const end = Promise.withResolvers<never>()
+    const { signal } = this.#ended
+    using _listener = addAbortListener(signal, () => end.reject(signal.reason))
     const newError = (): Error => new Error(`the server ${complaint}`)
-    return withTimeout(Promise.race([work, this.#ended]), ms, newError)
+    return await withTimeout(Promise.race([work, end.promise]), ms, newError)
   }
 
   async #untilAcked(acks: readonly string[]): Promise<void> {
-    while (!acks.every((ack) => this.#received.includes(ack)))
+    while (!acks.every((ack) => this.#received?.includes(ack)))
       await new Promise<void>((resolve) => {
         this.#onReceived = resolve
       })
-    this.#received = ''
   }
 }

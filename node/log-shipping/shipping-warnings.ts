@@ -14,6 +14,7 @@ export type TaskReport = {
 type StoredReport = TaskReport & {
   readonly awaySinceMs: number
   readonly droppedAtMs: number
+  readonly hasEnded: boolean
 }
 
 /** How long the warning about dropped log lines stays visible after the last drop. */
@@ -34,6 +35,7 @@ export class ShippingWarnings {
       ...news,
       awaySinceMs: isStillAway ? before.awaySinceMs : nowMs,
       droppedAtMs: hasDropped ? nowMs : (before?.droppedAtMs ?? 0),
+      hasEnded: false,
     })
     return before
   }
@@ -48,15 +50,16 @@ export class ShippingWarnings {
     // If the task has dropped log lines, keep its report, so that the node can still warn about
     // those lines for a while.
     if (known.dropped === 0) this.#tasks.delete(taskId)
-    else this.#tasks.set(taskId, { ...known, error: '' })
+    else this.#tasks.set(taskId, { ...known, error: '', hasEnded: true })
   }
 
   listWarnings(nowMs: number): readonly string[] {
     const servers = new Map<string, StoredReport[]>()
     for (const [taskId, known] of this.#tasks) {
-      if (known.error === '' && nowMs - known.droppedAtMs > DROP_WARNING_MS)
-        this.#tasks.delete(taskId)
-      else servers.set(known.server, [...(servers.get(known.server) ?? []), known])
+      if (known.error !== '' || nowMs - known.droppedAtMs <= DROP_WARNING_MS)
+        servers.set(known.server, [...(servers.get(known.server) ?? []), known])
+      // A running task keeps its report. Otherwise, its next report would count old drops as new.
+      else if (known.hasEnded) this.#tasks.delete(taskId)
     }
     return [...servers].flatMap(([server, tasks]) => {
       const away = tasks.filter(({ error }) => error !== '')
