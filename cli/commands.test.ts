@@ -555,6 +555,12 @@ describe('service', () => {
     expect((await swarm.run('service', 'ls', '--format', '{{.Replicas}}')).out).toBe('3/3\n2/2\n')
   })
 
+  test('scale uses the last number if a service is named twice', async () => {
+    await swarm.run('service', 'create', '-d', '--name', 'a', 'img')
+
+    expect((await swarm.run('service', 'scale', '-d', 'a=3', 'a=2')).out).toBe('a scaled to 2\n')
+  })
+
   test('update waits too, and rm removes', async () => {
     await swarm.run('service', 'create', '-d', '--name', 'web', 'img')
 

@@ -112,3 +112,12 @@ test('a node that has the image pushes it', async () => {
   const push = daemon.asked.find(({ call }) => call.includes('push'))
   expect(push?.call).toBe('POST /images/shop/push?tag=7')
 })
+
+test('prune refuses a filter that contradicts --all, and removes nothing', async () => {
+  const daemon = await ScriptedDaemon.start(answer)
+  const { err } = await daemon.run(['image', 'prune', '-af', '--filter', 'dangling=true'])
+  await daemon.close()
+
+  expect(err).toContain('the filter dangling=true conflicts with --all')
+  expect(daemon.asked).toEqual([])
+})

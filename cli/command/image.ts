@@ -279,7 +279,13 @@ const pruneCommand: CommandSpec = {
   examples: ['tsswarm image prune --all --filter until=24h'],
   run: async ({ flags, world, client }) => {
     const isAll = flags.has('all')
-    const filters = encodeFilters({ ...readFilters(flags), dangling: [String(!isAll)] })
+    const given = readFilters(flags)
+    const conflict = given['dangling']?.find((value) => ['true', '1'].includes(value) === isAll)
+    if (conflict !== undefined)
+      throw usageError(
+        `the filter dangling=${conflict} ${isAll ? 'conflicts with' : 'needs'} --all`,
+      )
+    const filters = encodeFilters({ ...given, dangling: [String(!isAll)] })
     const warning = `This will remove all ${isAll ? 'unused' : 'dangling'} images of the node.`
     await confirm(world, flags, { command: 'image prune', warning })
     const reply = await client.post('/images/prune', { query: { filters } })

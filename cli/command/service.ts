@@ -137,11 +137,12 @@ const scaleCommand: CommandSpec = {
   run: async ({ args, flags, world, client }) => {
     const { parseCount } = await import('../text/units.ts')
     const { hasReplicas, setReplicas } = await import('../service/settings.ts')
-    const wanted = args.map((text) => {
+    const wanted = new Map<string, number>()
+    for (const text of args) {
       const at = text.lastIndexOf('=')
       if (at <= 0) throw usageError(`invalid scale specifier "${text}": use SERVICE=REPLICAS`)
-      return { ref: text.slice(0, at), replicas: parseCount(text.slice(at + 1), 'replicas') }
-    })
+      wanted.set(text.slice(0, at), parseCount(text.slice(at + 1), 'replicas'))
+    }
     const scaled: { readonly ref: string; readonly id: string }[] = []
     const scale = async (ref: string, replicas: number): Promise<void> => {
       const { id } = await updateService(client, ref, async (spec) => {
@@ -157,10 +158,7 @@ const scaleCommand: CommandSpec = {
       world.print(flags.has('json') ? JSON.stringify(output) : `${ref} scaled to ${replicas}`)
     }
     try {
-      await forEachArgument(
-        wanted.map(({ ref }) => ref),
-        (ref) => scale(ref, wanted.find((one) => one.ref === ref)?.replicas ?? 0),
-      )
+      await forEachArgument([...wanted.keys()], (ref) => scale(ref, wanted.get(ref) ?? 0))
     } finally {
       for (const service of scaled) {
         if (flags.has('detach')) continue

@@ -4,7 +4,7 @@
  */
 import { type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 import { encodeFilters } from '../client.ts'
-import { type CommandSpec, type FlagSpec, forEachArgument } from '../command.ts'
+import { type CommandSpec, type FlagSpec, type Flags, forEachArgument } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { LOG_FLAGS } from '../log-flags.ts'
 import { PROJECT_FLAGS, readProject } from '../stack/project-flags.ts'
@@ -183,15 +183,20 @@ const lsCommand: CommandSpec = {
   },
 }
 
+/** Returns the user's filters, limited to the objects of one stack. */
+function encodeStackFilters(flags: Flags, [stack = '']: readonly string[]): string | undefined {
+  const given = readFilters(flags)
+  return encodeFilters({ ...given, label: [...(given['label'] ?? []), `${LABEL}=${stack}`] })
+}
+
 const psCommand: CommandSpec = {
   name: 'ps',
   summary: 'List the tasks in a stack',
   args: '<stack>',
-  flags: [filterFlag('id, name, node or desired-state'), ...TASK_LIST_FLAGS],
+  flags: [filterFlag('id, label, name, node or desired-state'), ...TASK_LIST_FLAGS],
   examples: ['tsswarm stack ps shop', 'tsswarm stack ps --filter desired-state=running shop'],
   run: async ({ args, flags, world, client }) => {
-    const filters = { ...readFilters(flags), label: [`${LABEL}=${args[0] ?? ''}`] }
-    const tasks = listAt(await client.get('/tasks', { filters: encodeFilters(filters) }))
+    const tasks = listAt(await client.get('/tasks', { filters: encodeStackFilters(flags, args) }))
     if (tasks.length === 0) throw nothingFound(args[0])
     const names = await fetchNames(client)
     printTasks(world, flags, { tasks, names })
@@ -207,9 +212,7 @@ const servicesCommand: CommandSpec = {
   examples: ['tsswarm stack services shop'],
   run: async ({ args, flags, world, client }) => {
     const { printServices } = await import('./service.ts')
-    const given = readFilters(flags)
-    const label = [...(given['label'] ?? []), `${LABEL}=${args[0] ?? ''}`]
-    const filters = encodeFilters({ ...given, label })
+    const filters = encodeStackFilters(flags, args)
     const services: readonly Json[] = listAt(
       await client.get('/services', { filters, status: 'true' }),
     )

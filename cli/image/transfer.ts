@@ -3,6 +3,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { type Json, numberAt, parseJson, textAt } from '../../lib/json.ts'
 import type { Client, Query } from '../client.ts'
 import type { World } from '../command.ts'
+import { readLines } from '../frames.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
 
 export type Transfer = {
@@ -37,11 +38,8 @@ export async function transfer(
 ): Promise<void> {
   const auth = findRegistryAuth(name, env)
   const headers = { 'X-Registry-Auth': auth === '' ? 'e30=' : auth }
-  let rest = ''
-  for await (const chunk of client.stream(path, { method: 'POST', query, headers })) {
-    const lines = `${rest}${chunk.toString()}`.split('\n')
-    rest = lines.pop() ?? ''
-    for (const line of readJsonLines(lines.join('\n'))) {
+  for await (const { data } of readLines(client.stream(path, { method: 'POST', query, headers }))) {
+    for (const line of readJsonLines(data.toString())) {
       const error = textAt(line, 'error')
       if (error !== '') throw new SwarmError('unknown', error)
       const text = isJson === true ? JSON.stringify(line) : formatStatus(line)

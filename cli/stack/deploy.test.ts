@@ -72,6 +72,12 @@ describe('stack', () => {
     expect((await swarm.run('stack', 'ps', 'shop')).out).toMatch(/shop_db\.1[\s\S]*shop_web\.1/)
   })
 
+  test('ps applies a label filter in addition to the name of the stack', async () => {
+    await deploy()
+
+    expect((await swarm.run('stack', 'ps', '--filter', 'label=missing', 'shop')).out).toBe('')
+  })
+
   test('deploy replaces changed configs, and rollback restores them', async () => {
     await deploy()
     const old = await find('service/shop_web')
