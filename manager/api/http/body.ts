@@ -2,7 +2,7 @@
  * Parses request bodies, which are either JSON or empty. Error messages match Docker's. As in
  * Docker, the last value wins if a JSON object has duplicate keys.
  */
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
 
 /**
  * The maximum size of a request body, in bytes. Swarm objects are under 1 MiB. The limit is higher
@@ -18,10 +18,7 @@ export function parseBody(body: Buffer, contentType: string): unknown {
   if (body.length === 0) return undefined
   const mediaType = (contentType.split(';')[0] ?? '').trim().toLowerCase()
   if (mediaType !== 'application/json')
-    throw new SwarmError(
-      'invalid-argument',
-      `unsupported Content-Type header (${contentType}): must be 'application/json'`,
-    )
+    throw refusal(`unsupported Content-Type header (${contentType}): must be 'application/json'`)
   const text = body.toString('utf8')
   if (text.trim() === '') return undefined
   try {

@@ -4,7 +4,7 @@
  * one outside it. A backslash escapes the next character. The matcher tracks all possible matches
  * at once instead of backtracking, so even a malicious pattern cannot slow it down.
  */
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal, type SwarmError } from '../../../lib/errors.ts'
 
 type Part =
   | { readonly kind: 'star' }
@@ -73,5 +73,5 @@ function parseRange(range: string, pattern: string): (letter: string) => boolean
 }
 
 function malformed(pattern: string): SwarmError {
-  return new SwarmError('invalid-argument', `syntax error in pattern: "${pattern}"`)
+  return refusal(`syntax error in pattern: "${pattern}"`)
 }

@@ -31,7 +31,7 @@ export function getVersion(query: URLSearchParams): number {
   const value = query.get('version') ?? ''
   const version = Number(value)
   if (/^\d+$/.test(value) && Number.isSafeInteger(version)) return version
-  throw new SwarmError('invalid-argument', `invalid version "${value}": it must be a number`)
+  throw refusal(`invalid version "${value}": it must be a number`)
 }
 
 /**
@@ -58,7 +58,7 @@ export function getSize(query: URLSearchParams): {
   const [width, height] = ['w', 'h'].map((name) => {
     const value = query.get(name) ?? ''
     if (/^\d{1,5}$/.test(value) && Number(value) <= TERMINAL_SIZE_MAX) return Number(value)
-    throw new SwarmError('invalid-argument', `${name}: "${value}" is not the size of a terminal`)
+    throw refusal(`${name}: "${value}" is not the size of a terminal`)
   })
   return { width: width ?? 0, height: height ?? 0 }
 }
@@ -95,7 +95,7 @@ export function findFlag(filters: Filters, name: string): boolean | undefined {
   const [value = '', ...others] = values
   if (others.length === 0 && /^(?:1|t|true)$/i.test(value)) return true
   if (others.length === 0 && /^(?:0|f|false)$/i.test(value)) return false
-  throw new SwarmError('invalid-argument', `invalid filter '${name}=[${values.join(' ')}]'`)
+  throw refusal(`invalid filter '${name}=[${values.join(' ')}]'`)
 }
 
 /**

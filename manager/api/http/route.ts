@@ -6,7 +6,7 @@
  * server accepts each path with or without that prefix.
  */
 import type { Duplex } from 'node:stream'
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { ApiCaller, Permission } from '../../model/access.ts'
 import type { View } from '../../store/view.ts'
@@ -187,10 +187,7 @@ export type TakeoverRoute = {
 export async function readView(api: Api, ask: ApiRequest): Promise<View> {
   const consistency = ask.query.get('consistency') ?? 'linearizable'
   if (consistency !== 'linearizable' && consistency !== 'stale')
-    throw new SwarmError(
-      'invalid-argument',
-      `invalid consistency "${consistency}", use linearizable or stale`,
-    )
+    throw refusal(`invalid consistency "${consistency}", use linearizable or stale`)
   return api.backend.read(consistency)
 }
 

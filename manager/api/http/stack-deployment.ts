@@ -2,7 +2,7 @@
  * Converts a stack deployment to and from JSON, and either applies it or plans it as a dry run.
  * These functions are shared by `routes/stacks.ts` and `routes/stack-files.ts`.
  */
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
 import type { ObjectChange, StackDeploy, WriteReply } from '../../../proto/gen/control.ts'
 import type { Annotations, ServiceSpec } from '../../../proto/gen/specs.ts'
 import { listVersions } from '../../model/references.ts'
@@ -197,7 +197,7 @@ export function describeDeployment(api: Api, view: View, request: StackDeploy): 
 function withCredentials({ spec, registryAuth }: Deployed): ServiceSpec {
   const { task } = spec ?? {}
   if (spec === undefined || task?.container === undefined)
-    throw new SwarmError('invalid-argument', 'Services: Spec has no TaskTemplate.ContainerSpec')
+    throw refusal('Services: Spec has no TaskTemplate.ContainerSpec')
   if (registryAuth === '') return spec
   return { ...spec, task: { ...task, container: { ...task.container, registryAuth } } }
 }

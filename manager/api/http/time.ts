@@ -3,7 +3,7 @@
  * `1700000000.5`, or an RFC 3339 string. The `until` filter also accepts a duration: `1h` means one
  * hour ago. Elsewhere, clients convert durations to times themselves.
  */
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal } from '../../../lib/errors.ts'
 import type { Filters } from './query.ts'
 
 const UNITS_MS: ReadonlyMap<string, number> = new Map([
@@ -21,10 +21,7 @@ export function parseTime(text: string, parameter: string): number | undefined {
   if (text === '') return undefined
   const ms = readTime(text)
   if (Number.isSafeInteger(ms)) return ms
-  throw new SwarmError(
-    'invalid-argument',
-    `${parameter}: "${text}" is neither seconds since 1970 nor an RFC 3339 time`,
-  )
+  throw refusal(`${parameter}: "${text}" is neither seconds since 1970 nor an RFC 3339 time`)
 }
 
 function readTime(text: string): number {
@@ -55,10 +52,7 @@ function parseUntil(text: string, nowMs: number): number {
   )
   const atMs = parts.length > 0 ? nowMs - agoMs : readTime(text)
   if (!Number.isNaN(atMs)) return atMs
-  throw new SwarmError(
-    'invalid-argument',
-    `failed to parse value as time or duration: ${JSON.stringify(text)}`,
-  )
+  throw refusal(`failed to parse value as time or duration: ${JSON.stringify(text)}`)
 }
 
 function parseRfc(text: string): number {

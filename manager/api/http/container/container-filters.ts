@@ -1,5 +1,5 @@
 /** Filters containers for `docker ps`, as described in Docker's documentation. */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { formatReference, parseReference } from '../../../../lib/image-reference.ts'
 import type { Task } from '../../../../proto/gen/objects.ts'
 import { getNodeImage, type NodeImage } from '../../../../proto/node-image.ts'
@@ -45,8 +45,7 @@ export function filterContainers(
   checkValues(filters, 'status', STATES)
   checkValues(filters, 'health', HEALTH_STATES)
   const notCode = filters.get('exited')?.find((value) => !/^-?\d+$/.test(value))
-  if (notCode !== undefined)
-    throw new SwarmError('invalid-argument', `invalid filter 'exited=${notCode}'`)
+  if (notCode !== undefined) throw refusal(`invalid filter 'exited=${notCode}'`)
   const isTask = findFlag(filters, 'is-task')
   const positions = (name: string): readonly number[] =>
     (filters.get(name) ?? []).map((reference) => findPosition(tasks, reference))
@@ -96,8 +95,7 @@ function stateOf(task: Task, { standalone }: ContainerFacts): string {
 function findPosition(tasks: readonly Task[], reference: string): number {
   const named = tasks.findIndex((task) => formatTaskName(task) === reference.replace(/^\//, ''))
   const at = named >= 0 ? named : tasks.findIndex(({ id }) => id.startsWith(reference))
-  if (at < 0 || reference === '')
-    throw new SwarmError('invalid-argument', `No such container: ${reference}`)
+  if (at < 0 || reference === '') throw refusal(`No such container: ${reference}`)
   return at
 }
 
@@ -148,6 +146,6 @@ function isPort(
 ): boolean {
   const [, first = '', last = first, protocol = 'tcp'] = PORTS.exec(value) ?? []
   if (first === '' || Number(last) > PORT_MAX || Number(first) > Number(last))
-    throw new SwarmError('invalid-argument', `invalid filter '${filter}=${value}'`)
+    throw refusal(`invalid filter '${filter}=${value}'`)
   return port.protocol === protocol && port.number >= Number(first) && port.number <= Number(last)
 }

@@ -4,7 +4,7 @@
  * stored on this node. The container's node locates the files and decides which ones are writable.
  */
 
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, refusal, SwarmError } from '../../../../lib/errors.ts'
 import type {
   FileChange,
   FileStat,
@@ -106,7 +106,7 @@ async function readFiles(api: Api, ask: ApiRequest): Promise<Answer> {
 
 async function writeFiles(api: Api, ask: ApiRequest): Promise<Answer> {
   const folder = pathOf(ask)
-  if (!isBytes(ask.body)) throw new SwarmError('invalid-argument', 'the body must be a tar archive')
+  if (!isBytes(ask.body)) throw refusal('the body must be a tar archive')
   const found = await findContainer(api, ask.params['id'] ?? '')
   // A service container accepts copied files only while it is running. A standalone container
   // accepts them even before it starts.
@@ -151,7 +151,7 @@ function mayReplaceKinds({ query, headers }: ApiRequest): boolean {
  * Gives a "file not found" error the same message as in Docker, because clients show it to users.
  */
 function toMissingFile(error: unknown, ask: ApiRequest): unknown {
-  if (!(error instanceof SwarmError && error.code === 'not-found')) return error
+  if (!isCode(error, 'not-found')) return error
   const message = `Could not find the file ${pathOf(ask)} in container ${ask.params['id']}`
   return new SwarmError('not-found', message, { cause: error })
 }
@@ -187,7 +187,7 @@ async function openFiles(
 
 function pathOf(ask: ApiRequest): string {
   const path = ask.query.get('path') ?? ''
-  if (path === '') throw new SwarmError('invalid-argument', 'bad parameter: path cannot be empty')
+  if (path === '') throw refusal('bad parameter: path cannot be empty')
   return path.startsWith('/') ? path : `/${path}`
 }
 

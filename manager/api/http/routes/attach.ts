@@ -7,7 +7,7 @@
 import { PassThrough } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
 import { checkDetachKeys, DetachKeys } from '../../../../lib/detach-keys.ts'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import {
   type ContainerAttach,
   emptyContainerAttach,
@@ -73,8 +73,7 @@ export const attachTakeovers: readonly TakeoverRoute[] = [
 async function attachReader(api: Api, ask: ApiRequest): Promise<Answer> {
   const { contentType, run } = await upgradeAttach(api, ask)
   if (isSet(ask.query, 'stdin'))
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       'input needs a connection of its own: send the headers "Connection: Upgrade" and "Upgrade: tcp"',
     )
   return {
@@ -96,8 +95,7 @@ async function attachReader(api: Api, ask: ApiRequest): Promise<Answer> {
 
 async function refusePlainRequest(api: Api, { params }: ApiRequest): Promise<Answer> {
   await findContainer(api, params['id'] ?? '')
-  throw new SwarmError(
-    'invalid-argument',
+  throw refusal(
     'this path needs a WebSocket: send the headers "Connection: Upgrade" and "Upgrade: websocket"',
   )
 }
@@ -318,8 +316,7 @@ function parseCondition(given: string): StandaloneWait {
   const condition = (['not-running', 'next-exit', 'removed'] as const).find(
     (each) => each === (given || 'not-running'),
   )
-  if (condition === undefined)
-    throw new SwarmError('invalid-argument', `invalid condition: "${given}"`)
+  if (condition === undefined) throw refusal(`invalid condition: "${given}"`)
   return condition
 }
 

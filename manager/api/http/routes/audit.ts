@@ -8,7 +8,7 @@ import type { IncomingMessage } from 'node:http'
 import { createInterface } from 'node:readline'
 import { PassThrough, Readable } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { parseJson, timeAt } from '../../../../lib/json.ts'
 import type { Node } from '../../../../proto/gen/objects.ts'
 import { checkMay } from '../../../model/access.ts'
@@ -63,7 +63,7 @@ type Position = { timeMs: number; seen: string[] }
 async function showAudit(api: Api, { query, caller }: ApiRequest): Promise<Answer> {
   const tail = query.get('tail') ?? String(TAIL_DEFAULT)
   if (!/^\d{1,6}$/.test(tail) || Number(tail) > TAIL_MAX)
-    throw new SwarmError('invalid-argument', `tail: "${tail}" is not from 0 to ${TAIL_MAX}`)
+    throw refusal(`tail: "${tail}" is not from 0 to ${TAIL_MAX}`)
   const sinceMs = parseTime(query.get('since') ?? '', 'since') ?? 0
   const wanted = { sinceMs, tail: Number(tail), follow: isSet(query, 'follow') }
   const isLocal = isSet(query, 'local') || !api.backend.local().isManager

@@ -3,7 +3,7 @@
  * `LocalBuilds` builds the image on this node. Also handles the raw connections from the buildx
  * plugin.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { formatFamiliar, parseReference } from '../../../../lib/image-reference.ts'
 import { isObject, parseJson, type JsonObject as Settings, textsAt } from '../../../../lib/json.ts'
 import {
@@ -172,8 +172,7 @@ async function upgradeControl(api: Api): Promise<Takeover> {
 
 async function upgradeSession(api: Api, { headers }: ApiRequest): Promise<Takeover> {
   const id = String(headers[SESSION_HEADER] ?? '')
-  if (id === '')
-    throw new SwarmError('invalid-argument', 'the header X-Docker-Expose-Session-Uuid is missing')
+  if (id === '') throw refusal('the header X-Docker-Expose-Session-Uuid is missing')
   const buildKit = await openBuildKit(api)
   return { ...GRPC, run: (connection) => buildKit.serveSession(id, connection) }
 }
@@ -304,7 +303,7 @@ function readRequest({ query, headers, body }: ApiRequest): BuildRequest {
       `remote: "${remote}" is not the URL of a file: clone the repository, and build from its folder`,
     )
   if (remote !== '' && !URL.canParse(remote))
-    throw new SwarmError('invalid-argument', `remote: "${remote}" is not a valid URL`)
+    throw refusal(`remote: "${remote}" is not a valid URL`)
   const platform = query.get('platform') ?? ''
   return {
     context: remote === '' ? (isBytes(body) ? body : undefined) : new URL(remote),
@@ -336,12 +335,12 @@ function readTexts(query: URLSearchParams, name: string): ReadonlyMap<string, st
   const given = query.get(name) ?? ''
   if (given === '' || given.trim() === 'null') return new Map()
   const value = parseJson(given)
-  if (!isObject(value)) throw new SwarmError('invalid-argument', `${name}: must be a JSON object`)
+  if (!isObject(value)) throw refusal(`${name}: must be a JSON object`)
   return new Map(
     Object.entries(value).flatMap(([key, text]) => {
       if (text === null) return []
       if (typeof text === 'string') return [[key, text] as const]
-      throw new SwarmError('invalid-argument', `${name}.${key}: must be a string`)
+      throw refusal(`${name}.${key}: must be a string`)
     }),
   )
 }
@@ -351,7 +350,7 @@ function readHostConfig(query: URLSearchParams): Settings {
     const text = query.get(name) ?? ''
     if (NOTHING.includes(text)) return []
     if (/^-?\d{1,15}$/.test(text)) return [[member, Number(text)] as const]
-    throw new SwarmError('invalid-argument', `${name}: "${text}" is not a whole number`)
+    throw refusal(`${name}: "${text}" is not a whole number`)
   })
   const texts = Object.entries(TEXTS).flatMap(([name, member]) => {
     const text = query.get(name) ?? ''

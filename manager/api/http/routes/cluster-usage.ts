@@ -2,7 +2,7 @@
  * Returns the CPU and memory usage of nodes and services: the current figures, and their history
  * of up to 24 hours. `usage.ts` returns the usage of single containers.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal } from '../../../../lib/errors.ts'
 import type { View } from '../../../store/view.ts'
 import { HISTORY_MS, type Load, type Subject, toLoad } from '../../usage-history.ts'
 import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
@@ -129,18 +129,12 @@ function getSubject(view: View, query: URLSearchParams): Subject {
   const [node, service] = [query.get('node'), query.get('service')]
   if (node && !service) return { kind: 'node', id: findNode(view, node).id }
   if (service && !node) return { kind: 'service', id: findService(view, service).id }
-  throw new SwarmError(
-    'invalid-argument',
-    'give either the parameter node or the parameter service',
-  )
+  throw refusal('give either the parameter node or the parameter service')
 }
 
 function getSeconds(query: URLSearchParams): number {
   const text = query.get('seconds') ?? String(SECONDS_DEFAULT)
   const seconds = /^\d{1,6}$/.test(text) ? Number(text) : 0
   if (seconds >= 1 && seconds <= SECONDS_MAX) return seconds
-  throw new SwarmError(
-    'invalid-argument',
-    `invalid seconds "${text}", use a number from 1 to ${SECONDS_MAX}`,
-  )
+  throw refusal(`invalid seconds "${text}", use a number from 1 to ${SECONDS_MAX}`)
 }

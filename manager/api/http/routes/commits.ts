@@ -1,5 +1,5 @@
 /** Handles `docker commit`, which creates an image from a container on this node. */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, SwarmError } from '../../../../lib/errors.ts'
 import { isObject, type JsonObject, objectAt, parseJson, textsAt } from '../../../../lib/json.ts'
 import { emitContainerEvent } from '../container/emit-event.ts'
 import { findStandalone } from '../container/standalone-task.ts'
@@ -66,7 +66,7 @@ async function pauseIfRunning({ backend }: Api, id: string): Promise<boolean> {
     await backend.standalone.pause(id)
     return true
   } catch (error) {
-    if (error instanceof SwarmError && error.code === 'already-exists') return false
+    if (isCode(error, 'already-exists')) return false
     throw error
   }
 }

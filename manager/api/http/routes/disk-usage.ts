@@ -3,7 +3,7 @@
  * volumes. Only the requested types are measured, because measuring can mean reading many files.
  */
 
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal } from '../../../../lib/errors.ts'
 import { isBuildStep } from '../../../../proto/image-removal.ts'
 import { type ImageLayer, type NodeImage, sizeOf } from '../../../../proto/node-image.ts'
 import { listCache } from '../build-cache.ts'
@@ -33,8 +33,7 @@ async function showDiskUsage(api: Api, ask: ApiRequest): Promise<Answer> {
   const knowsTypes = ask.version >= API_VERSION_TYPES
   const given = knowsTypes ? ask.query.getAll('type').filter((type) => type !== '') : []
   const unknown = given.find((type) => !TYPES.includes(type))
-  if (unknown !== undefined)
-    throw new SwarmError('invalid-argument', `unknown object type: ${unknown}`)
+  if (unknown !== undefined) throw refusal(`unknown object type: ${unknown}`)
   const isWanted = (type: string): boolean => given.length === 0 || given.includes(type)
   const needsImages = ['image', 'container', 'build-cache'].some(isWanted)
   const images = needsImages ? await api.backend.images.list() : []

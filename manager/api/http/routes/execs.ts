@@ -8,7 +8,7 @@
 
 import { PassThrough } from 'node:stream'
 import { checkDetachKeys, DetachKeys } from '../../../../lib/detach-keys.ts'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import type { ContainerExec } from '../../../../proto/gen/container-streams.ts'
 import { parseSignal } from '../../../../proto/signal.ts'
 import { checkGrants } from '../../../model/grants.ts'
@@ -86,8 +86,7 @@ const FAILED_EXIT_CODE = 125
 
 async function createExec(api: Api, ask: ApiRequest): Promise<Answer> {
   const config = execConfig.read(ask.body ?? {}, '')
-  if (config.args.length === 0)
-    throw new SwarmError('invalid-argument', 'No exec command specified')
+  if (config.args.length === 0) throw refusal('No exec command specified')
   checkDetachKeys(config.detachKeys)
   if (config.isPrivileged) checkGrants(ask.caller, ['privileged'], 'run a privileged command')
   const task = await getRunning(api, ask.params['id'] ?? '')
@@ -111,8 +110,7 @@ async function startExec(api: Api, ask: ApiRequest): Promise<Answer> {
     return done()
   }
   if (exec.config.hasInput)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       'a command with input needs a connection of its own: send the headers "Connection: Upgrade" and "Upgrade: tcp"',
     )
   api.execs.begin(exec)
@@ -133,8 +131,7 @@ async function startExec(api: Api, ask: ApiRequest): Promise<Answer> {
 async function upgradeExec(api: Api, ask: ApiRequest): Promise<Takeover> {
   const exec = api.execs.get(ask.params['id'] ?? '')
   const start = execStart.read(ask.body ?? {}, '')
-  if (start.isDetached)
-    throw new SwarmError('invalid-argument', 'a detached command takes no connection')
+  if (start.isDetached) throw refusal('a detached command takes no connection')
   api.execs.begin(exec)
   const isFramed = !start.isTerminal
   const { hasInput, isTerminal, detachKeys } = exec.config

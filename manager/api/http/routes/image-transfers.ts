@@ -3,7 +3,7 @@
  * streamed as JSON lines, which Docker clients render as progress bars.
  */
 
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, refusal, SwarmError } from '../../../../lib/errors.ts'
 import { formatFamiliar, formatReference, parseReference } from '../../../../lib/image-reference.ts'
 import type { PullEvent } from '../../../../proto/node-image.ts'
 import { isBytes } from '../body.ts'
@@ -87,8 +87,7 @@ export async function pushImage(api: Api, ask: ApiRequest, name: string): Promis
   const tag = ask.query.get('tag') ?? ''
   const registryAuth = getAuth(ask)
   const { registry, repository, digest } = parseReference(name)
-  if (digest !== undefined)
-    throw new SwarmError('invalid-argument', 'cannot push a digest reference')
+  if (digest !== undefined) throw refusal('cannot push a digest reference')
   const leaving = new AbortController()
   const work = async function* (): AsyncGenerator<readonly JsonObject[], void> {
     yield [beginPush(name)]
@@ -122,7 +121,7 @@ export async function pushImage(api: Api, ask: ApiRequest, name: string): Promis
 async function importImage(api: Api, ask: ApiRequest): Promise<Answer> {
   const { fromSrc = '', repo = '', tag = '', message = '' } = Object.fromEntries(ask.query)
   refuseOtherPlatform(api, ask)
-  if (fromSrc === '') throw new SwarmError('invalid-argument', 'fromImage or fromSrc must be given')
+  if (fromSrc === '') throw refusal('fromImage or fromSrc must be given')
   const request = {
     name: newImageName(repo, tag),
     comment: message === '' ? `Imported from ${fromSrc}` : message,
@@ -131,8 +130,7 @@ async function importImage(api: Api, ask: ApiRequest): Promise<Answer> {
   const leaving = new AbortController()
   const { signal } = leaving
   if (fromSrc === '-') {
-    if (!isBytes(ask.body))
-      throw new SwarmError('invalid-argument', 'the body must be a tar archive')
+    if (!isBytes(ask.body)) throw refusal('the body must be a tar archive')
     const id = await api.backend.images.import(ask.body, request, signal)
     emitObjectEvent(api, 'image', { action: 'import', id, attributes: { name: id } })
     return {
@@ -144,7 +142,7 @@ async function importImage(api: Api, ask: ApiRequest): Promise<Answer> {
   }
   const address = fromSrc.includes('://') ? fromSrc : `http://${fromSrc}`
   if (!/^https?:/.test(address) || !URL.canParse(address))
-    throw new SwarmError('invalid-argument', `fromSrc: "${fromSrc}" is not the URL of a file`)
+    throw refusal(`fromSrc: "${fromSrc}" is not the URL of a file`)
   const work = async function* (): AsyncGenerator<readonly JsonObject[], void> {
     yield [{ status: `Downloading from ${address}` }]
     const id = await api.backend.images.import(new URL(address), request, signal)
@@ -164,13 +162,12 @@ async function searchImages({ backend }: Api, ask: ApiRequest): Promise<Answer> 
   const limit = Number(ask.query.get('limit') ?? 0) || SEARCH_LIMIT
   const term = ask.query.get('term') ?? ''
   if (!Number.isInteger(limit) || limit < 1 || limit > SEARCH_LIMIT_MAX)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `limit ${ask.query.get('limit')} is outside the range of [1, ${SEARCH_LIMIT_MAX}]`,
     )
   const stars = (filters.get('stars') ?? []).map((text) => {
     if (/^\d{1,9}$/.test(text)) return Number(text)
-    throw new SwarmError('invalid-argument', `invalid filter 'stars=${text}'`)
+    throw refusal(`invalid filter 'stars=${text}'`)
   })
   const isOfficial = findFlag(filters, 'is-official')
   // The `is-automated` filter selects automated builds. Registries no longer offer them, so the
@@ -232,7 +229,7 @@ async function* reportLines(
  * not exist, because registries answer the same way for missing and private images.
  */
 function refuseMissing(error: unknown): never {
-  if (error instanceof SwarmError && error.code === 'permission-denied')
+  if (isCode(error, 'permission-denied'))
     throw new SwarmError('not-found', error.message, { cause: error })
   throw error
 }

@@ -5,7 +5,7 @@
  * pulls, pushes and imports images.
  */
 
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, refusal, SwarmError } from '../../../../lib/errors.ts'
 import { formatFamiliar, formatReference, parseReference } from '../../../../lib/image-reference.ts'
 import { isBuildStep } from '../../../../proto/image-removal.ts'
 import {
@@ -128,8 +128,7 @@ async function changeImage(api: Api, ask: ApiRequest): Promise<Answer> {
 async function tagImage(api: Api, ask: ApiRequest, name: string): Promise<Answer> {
   const { repo, tag = '' } = Object.fromEntries(ask.query)
   const wanted = parseReference(repo ?? '')
-  if (wanted.digest !== undefined)
-    throw new SwarmError('invalid-argument', 'refusing to create a tag with a digest reference')
+  if (wanted.digest !== undefined) throw refusal('refusing to create a tag with a digest reference')
   const given = tag === '' ? formatReference(wanted) : withTag(repo ?? '', tag)
   await api.backend.images.tag(name, given)
   const { image } = await api.backend.images.get(given)
@@ -242,7 +241,7 @@ async function readImage(api: Api, ask: ApiRequest): Promise<Answer> {
 
 async function saveNamed(api: Api, ask: ApiRequest): Promise<Answer> {
   const names = ask.query.getAll('names').filter((name) => name !== '')
-  if (names.length === 0) throw new SwarmError('invalid-argument', 'names: must be given')
+  if (names.length === 0) throw refusal('names: must be given')
   return saveImages(api, ask, names)
 }
 
@@ -257,11 +256,11 @@ async function saveImages(api: Api, ask: ApiRequest, names: readonly string[]): 
 async function loadImages(api: Api, ask: ApiRequest): Promise<Answer> {
   const { backend } = api
   refusePlatform(ask)
-  if (!isBytes(ask.body)) throw new SwarmError('invalid-argument', 'the body must be a tar archive')
+  if (!isBytes(ask.body)) throw refusal('the body must be a tar archive')
   const names = await backend.images
     .load(ask.body, new AbortController().signal)
     .catch((error: unknown) => {
-      const isDamaged = error instanceof SwarmError && error.code === 'data-loss'
+      const isDamaged = isCode(error, 'data-loss')
       throw isDamaged ? new SwarmError('invalid-argument', error.message, { cause: error }) : error
     })
   await emitNamedEvents(api, 'load', names)

@@ -4,7 +4,7 @@
  * whose IDs equal their names. A worker knows only the swarm networks that its own tasks use.
  */
 
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { macOf } from '../../../../lib/mac.ts'
 import { type ConfigNetwork, parseMacvlanOptions } from '../../../../proto/config-network.ts'
 import { emptyNetwork, type Network, type Task } from '../../../../proto/gen/objects.ts'
@@ -144,8 +144,7 @@ async function createNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
   const isLocal =
     !isConfigOnly && (driver === BRIDGE_DRIVER || (driver === 'macvlan' && scope !== 'swarm'))
   if (scope !== '' && scope !== (isLocal ? 'local' : 'swarm'))
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `Scope: "${scope}" is not possible: networks are the swarm's, and config-only ones the node's`,
     )
   const name = spec.annotations?.name ?? ''
@@ -183,8 +182,7 @@ function createLocal(api: Api, spec: NetworkSpec): Answer {
   // As in Docker, the name of a local network may contain spaces.
   checkNetworkName(name.replace(/(?<=\S) (?=\S)/g, '-'))
   if (spec.ingress || spec.configFrom !== '')
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       'Ingress, ConfigFrom: only for networks of the swarm, add --driver overlay, or --driver macvlan and --scope swarm',
     )
   if (spec.driver === 'macvlan') checkMacvlan(spec)
@@ -197,8 +195,7 @@ function createLocal(api: Api, spec: NetworkSpec): Answer {
 function checkMacvlan({ options, ipam, ipv6, internal }: NetworkSpec): void {
   parseMacvlanOptions(options)
   if (ipam.length !== 1 || !/^[\d.]+\//.test(ipam[0]?.subnet ?? '') || ipv6 || internal)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       'a macvlan network has one IPv4 subnet, such as --subnet 192.168.100.0/24, and is not internal',
     )
 }

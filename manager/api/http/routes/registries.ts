@@ -6,7 +6,7 @@
  *
  * For both, this node contacts the registry the same way as for a pull.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, refusal, SwarmError } from '../../../../lib/errors.ts'
 import { formatFamiliar, parseReference } from '../../../../lib/image-reference.ts'
 import type { ServiceSpec } from '../../../../proto/gen/specs.ts'
 import type { PullRequest, ResolvedImage } from '../../../../proto/node-image.ts'
@@ -116,7 +116,7 @@ async function resolveImage({ backend }: Api, ask: ApiRequest): Promise<Answer> 
     image,
     registryAuth,
   }).catch((error: unknown) => {
-    if (error instanceof SwarmError && error.code === 'permission-denied')
+    if (isCode(error, 'permission-denied'))
       throw new SwarmError('unauthenticated', error.message, { cause: error })
     throw error
   })
@@ -141,7 +141,7 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
   } catch (error) {
     // This error code means that this node has the image but cannot share it. Rethrow, so that the
     // caller does not pin a service to a digest that other nodes cannot fetch.
-    if (error instanceof SwarmError && error.code === 'already-exists') throw error
+    if (isCode(error, 'already-exists')) throw error
     // Look for the image among those loaded onto other nodes. A worker skips this step, because it
     // cannot read the cluster state.
     const view = await backend.read('stale').catch(() => undefined)
@@ -190,7 +190,7 @@ async function checkLogin({ backend }: Api, ask: ApiRequest): Promise<Answer> {
   }
   const registryAuth = Buffer.from(JSON.stringify(credentials)).toString('base64url')
   if (Object.values(credentials).every((value) => value === ''))
-    throw new SwarmError('invalid-argument', 'username and password must be given')
+    throw refusal('username and password must be given')
   await backend.images.login(registry, registryAuth)
   return json({ Status: 'Login Succeeded', IdentityToken: '' })
 }
@@ -202,8 +202,7 @@ function getRegistry(serverAddress: string): string {
   const host = serverAddress.replace(/^https?:\/\//, '').split('/', 1)[0] ?? ''
   if (HUB_ADDRESSES.includes(host)) return HUB
   if (parseReference(`${host}/image`).registry === host) return host
-  throw new SwarmError(
-    'invalid-argument',
+  throw refusal(
     `serveraddress: "${host}" is not a valid registry address: use HOST.DOMAIN or HOST:PORT`,
   )
 }

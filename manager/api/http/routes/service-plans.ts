@@ -3,7 +3,7 @@
  * the tasks would run. Dry runs have their own route, so that a daemon without this feature rejects
  * the request instead of making the change.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal } from '../../../../lib/errors.ts'
 import { emptyServiceUpdate } from '../../../../proto/gen/control.ts'
 import type { ServiceSpec } from '../../../../proto/gen/specs.ts'
 import { handleServiceCreate, handleServiceUpdate } from '../../services.ts'
@@ -54,7 +54,7 @@ export const servicePlanRoutes: readonly Route[] = [
 
 async function planService(api: Api, ask: ApiRequest): Promise<Answer> {
   const { spec, id } = wanted.read(ask.body ?? {}, '')
-  if (spec === undefined) throw new SwarmError('invalid-argument', 'Spec: must be given')
+  if (spec === undefined) throw refusal('Spec: must be given')
   const view = await api.backend.read('linearizable')
   const context = newPlanContext(view, api.wallMs())
   const service = id === '' ? undefined : findService(view, id)

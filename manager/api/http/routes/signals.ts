@@ -3,7 +3,7 @@
  * service containers on any node, and for standalone containers on this node. As in Docker, if the
  * signal ends a task, the service's restart policy decides whether the task is replaced.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal } from '../../../../lib/errors.ts'
 import { parseSignal } from '../../../../proto/signal.ts'
 import type { StandaloneStop } from '../../backend.ts'
 import { requestOnce } from '../container/container-messages.ts'
@@ -59,7 +59,6 @@ function getGraceMs(query: URLSearchParams): number | undefined {
   const text = query.get('t') ?? ''
   if (text === '') return undefined
   const seconds = Number(text)
-  if (!/^-?\d{1,9}$/.test(text))
-    throw new SwarmError('invalid-argument', `t: "${text}" is not a number of seconds`)
+  if (!/^-?\d{1,9}$/.test(text)) throw refusal(`t: "${text}" is not a number of seconds`)
   return seconds < 0 ? Number.MAX_SAFE_INTEGER : seconds * 1_000
 }

@@ -6,7 +6,7 @@
  * The Compose library is loaded lazily to save memory in an idle daemon.
  */
 import { Budget } from '../../../../lib/compose/budget.ts'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { type Json, listAt } from '../../../../lib/json.ts'
 import type { StackDeploy } from '../../../../proto/gen/control.ts'
 import type { ServiceSpec } from '../../../../proto/gen/specs.ts'
@@ -159,8 +159,7 @@ async function withFile<T>(
   use: (request: StackDeploy, notices: readonly string[]) => Promise<T>,
 ): Promise<T> {
   if (Buffer.byteLength(file) > FILE_BYTES_MAX)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `the file is larger than ${FILE_BYTES_MAX / 1024} KiB: deploy it with "tsswarm stack deploy"`,
     )
   const { mapText } = await import('../../../../lib/stack/map-text.ts')

@@ -4,7 +4,7 @@
  * specs of all objects, in Docker's formats. Services can refer to secrets and configs by name
  * alone.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import type { ObjectChange } from '../../../../proto/gen/control.ts'
 import { findStackName, listRevisions, STACK_LABEL } from '../../../model/stacks.ts'
 import { untilTasksLeave } from '../departures.ts'
@@ -193,7 +193,7 @@ function expectedOf(ask: ApiRequest): number | undefined {
 function parseRevision(name: string, text: string): number {
   const revision = Number(text)
   if (/^\d+$/.test(text) && Number.isSafeInteger(revision)) return revision
-  throw new SwarmError('invalid-argument', `${name}: "${text}" is not a number`)
+  throw refusal(`${name}: "${text}" is not a number`)
 }
 
 /**

@@ -4,7 +4,7 @@
  * containers start and stop.
  */
 
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, refusal, SwarmError } from '../../../../lib/errors.ts'
 import { formatReference, parseReference } from '../../../../lib/image-reference.ts'
 import type { Network } from '../../../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyResourceRequirements } from '../../../../proto/gen/specs.ts'
@@ -84,7 +84,7 @@ async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
   const request = containerRequest.read(ask.body ?? {}, '')
   const { backend } = api
   const { image: reference } = request.container
-  if (reference === '') throw new SwarmError('invalid-argument', 'no image specified')
+  if (reference === '') throw refusal('no image specified')
   const { image, details } = await backend.images.get(reference)
   const networks = await listKnownNetworks(api)
   refusePlatform(ask.query.get('platform') ?? '', details.platform, reference)
@@ -174,8 +174,7 @@ async function removeLink(api: Api, name: string): Promise<Answer> {
   const [, owner, alias] = /^\/?([^/]+)\/(.+)$/.exec(name) ?? []
   if (owner === undefined) {
     await findContainer(api, name)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `cannot remove the default link name of the container ${name}: name a link as CONTAINER/ALIAS`,
     )
   }
@@ -229,8 +228,7 @@ async function connectContainer(api: Api, { params, body }: ApiRequest): Promise
   const { endpoint } = connection.read(body ?? {}, '')
   const network = findNetwork(api, await listKnownNetworks(api), params['id'] ?? '')
   if (network.id === 'bridge' && endpoint.links.length > 0)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       'EndpointConfig.Links: name the links of the default network when the container is created',
     )
   await api.backend.standalone.connect(id, newEndpoint(network, endpoint))
@@ -315,7 +313,7 @@ function withoutPull<T>(find: () => T): T {
   try {
     return find()
   } catch (error) {
-    if (!(error instanceof SwarmError && error.code === 'not-found')) throw error
+    if (!isCode(error, 'not-found')) throw error
     throw new SwarmError('invalid-argument', error.message, { cause: error })
   }
 }

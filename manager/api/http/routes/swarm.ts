@@ -2,7 +2,7 @@
  * Handles the `/swarm` routes. Creating, joining and leaving a swarm change this node, so the local
  * daemon performs them. The other requests apply to the whole cluster.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import type { NextRoot } from '../../../../proto/gen/objects.ts'
 import type { ClusterSpec } from '../../../../proto/gen/specs.ts'
 import { getCluster } from '../../../ca/ca.ts'
@@ -51,10 +51,8 @@ async function initSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
 
 async function joinSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
   const request = joinRequest.read(ask.body ?? {}, '')
-  if (request.remoteAddrs.length === 0)
-    throw new SwarmError('invalid-argument', 'at least 1 RemoteAddr is required to join')
-  if (request.joinToken === '')
-    throw new SwarmError('invalid-argument', 'join token is necessary to join a cluster')
+  if (request.remoteAddrs.length === 0) throw refusal('at least 1 RemoteAddr is required to join')
+  if (request.joinToken === '') throw refusal('join token is necessary to join a cluster')
   await api.backend.join(request)
   return done()
 }
@@ -93,10 +91,7 @@ async function findNextRoot(
 ): Promise<NextRoot | undefined> {
   const { certificatePem, keyPem } = given
   if (certificatePem === '' && keyPem !== '')
-    throw new SwarmError(
-      'invalid-argument',
-      'if a signing CA key is provided, the signing CA cert must also be provided',
-    )
+    throw refusal('if a signing CA key is provided, the signing CA cert must also be provided')
   const { rootCa, spec } = getCluster(await api.backend.read('linearizable'))
   if (rootCa === undefined) return undefined
   if (certificatePem === '')
@@ -110,8 +105,7 @@ async function findNextRoot(
   if (isSame && (present.keyPem !== '' || keyPem === '')) return undefined
   if (keyPem !== '' || listSigners(wanted, given).length > 0)
     return api.backend.newNextRoot(rootCa, given)
-  throw new SwarmError(
-    'invalid-argument',
+  throw refusal(
     'CAConfig.SigningCAKey: the key of the new root is needed, or an external authority that signs with it',
   )
 }

@@ -4,7 +4,7 @@
  * local copy of the state.
  */
 
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode } from '../../../../lib/errors.ts'
 import { LOG_DRIVERS } from '../../../../proto/log-driver.ts'
 import type { View } from '../../../store/view.ts'
 import type { LocalNode } from '../../backend.ts'
@@ -162,7 +162,7 @@ async function findView({ backend }: Api): Promise<View | undefined> {
   try {
     return await backend.read('stale')
   } catch (error) {
-    if (error instanceof SwarmError && error.code === 'unavailable') return undefined
+    if (isCode(error, 'unavailable')) return undefined
     throw error
   }
 }

@@ -2,7 +2,7 @@
  * Lists and inspects tasks (`/tasks`). Clients cannot change tasks, because only services control
  * them.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import type { NetworkAddress, Task } from '../../../../proto/gen/objects.ts'
 import { TaskStateNumber } from '../../../../proto/gen/types.ts'
 import { isTerminal } from '../../../../proto/task-state.ts'
@@ -201,5 +201,5 @@ function passesUpToDate(filters: Filters, view: View, task: Task): boolean {
 
 function checkState(text: string): void {
   if (!Object.hasOwn(TaskStateNumber, text) && !OTHER_STATES.includes(text))
-    throw new SwarmError('invalid-argument', `invalid filter 'desired-state=${text}'`)
+    throw refusal(`invalid filter 'desired-state=${text}'`)
 }

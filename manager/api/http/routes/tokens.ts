@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto'
 import { formatApiToken } from '../../../../lib/api-token.ts'
 import { sha256 } from '../../../../lib/crypto.ts'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal } from '../../../../lib/errors.ts'
 import { type ApiCa, emptyToken, type Token } from '../../../../proto/gen/access.ts'
 import { BUILT_IN_ROLES } from '../../../model/access.ts'
 import { fingerprintOf, getApiCa, putApiCa } from '../api-ca.ts'
@@ -184,7 +184,7 @@ async function listTokens(api: Api, ask: ApiRequest): Promise<Answer> {
 async function createToken(api: Api, ask: ApiRequest): Promise<Answer> {
   const { lifetimeSeconds, hasCertificate, ...wanted } = wantedToken.read(ask.body ?? {}, '')
   if (lifetimeSeconds > LIFETIME_SECONDS_MAX)
-    throw new SwarmError('invalid-argument', 'LifetimeSeconds: a token can last up to 20 years')
+    throw refusal('LifetimeSeconds: a token can last up to 20 years')
   const nowMs = api.wallMs()
   const expiresMs = lifetimeSeconds === 0 ? 0 : nowMs + lifetimeSeconds * 1_000
   const ca = await getApiCa(api)

@@ -4,7 +4,7 @@
  * Docker clients display the difference.
  */
 
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import {
   type ContainerUsage,
   emptyContainerUsage,
@@ -34,8 +34,7 @@ async function showUsage(api: Api, ask: ApiRequest): Promise<Answer> {
   const task = await findContainer(api, ask.params['id'] ?? '')
   const isStreamed = !ask.query.has('stream') || isSet(ask.query, 'stream')
   const isOnce = isSet(ask.query, 'one-shot')
-  if (isStreamed && isOnce)
-    throw new SwarmError('invalid-argument', 'cannot have stream=true and one-shot=true')
+  if (isStreamed && isOnce) throw refusal('cannot have stream=true and one-shot=true')
   if (isStreamed)
     return {
       kind: 'stream',

@@ -6,7 +6,7 @@
  */
 
 import { randomBytes } from 'node:crypto'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode, SwarmError } from '../../../../lib/errors.ts'
 import { ANONYMOUS_LABEL, type VolumeRequest } from '../../../../proto/volume-options.ts'
 import { emitObjectEvent } from '../container/emit-event.ts'
 import {
@@ -84,7 +84,7 @@ async function removeVolume(api: Api, ask: ApiRequest): Promise<Answer> {
     await api.backend.volumes.remove(ask.params['name'] ?? '')
     emitVolumeEvent(api, 'destroy', ask.params['name'] ?? '')
   } catch (error) {
-    const isGone = error instanceof SwarmError && error.code === 'not-found'
+    const isGone = isCode(error, 'not-found')
     if (!(isGone && isSet(ask.query, 'force'))) throw error
   }
   return done(204)

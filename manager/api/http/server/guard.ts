@@ -6,7 +6,7 @@
 import type { IncomingMessage } from 'node:http'
 import { defined } from '../../../../lib/assert.ts'
 import { isEqual } from '../../../../lib/equal.ts'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { isCode } from '../../../../lib/errors.ts'
 import { ADMIN, type ApiCaller, checkAdmin, checkMay, NOBODY } from '../../../model/access.ts'
 import { checkGrants, listNeededGrants } from '../../../model/grants.ts'
 import { findSessionSecret } from '../browser-sessions.ts'
@@ -62,7 +62,7 @@ export class Guard {
     this.#attempts.set(request, attempt)
     const permission = route === undefined ? 'authenticated' : (findPermission(route) ?? 'admin')
     const caller = await authenticate(this.#api, request).catch((error: unknown) => {
-      const isAnonymous = error instanceof SwarmError && error.code === 'unauthenticated'
+      const isAnonymous = isCode(error, 'unauthenticated')
       if (permission === 'public' && isAnonymous) return NOBODY
       throw error
     })

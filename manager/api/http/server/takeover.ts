@@ -7,7 +7,7 @@
 import { type IncomingMessage, STATUS_CODES } from 'node:http'
 import { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { API_VERSION_MAX, parseApiVersion } from '../api-version.ts'
 import { parseBody } from '../body.ts'
 import { errorBody, type HttpError, toHttpError } from '../errors.ts'
@@ -124,8 +124,7 @@ async function find(
 function checkHandshake(headers: IncomingMessage['headers']): void {
   const hasKey = /^[+/0-9A-Za-z]{22}==$/.test(headers['sec-websocket-key'] ?? '')
   if (!hasKey || !['8', '13'].includes(headers['sec-websocket-version'] ?? ''))
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       'a WebSocket needs the headers "Sec-WebSocket-Key" and "Sec-WebSocket-Version: 13"',
     )
 }
@@ -175,14 +174,11 @@ async function readBody(
 ): Promise<Buffer> {
   // The client library dockerode sends an empty chunked body when it opens a build session (`h2c`).
   const isChunked = headers['transfer-encoding'] !== undefined
-  const unsized = new SwarmError(
-    'invalid-argument',
-    'a request to upgrade the connection must not have a chunked body',
-  )
+  const unsized = refusal('a request to upgrade the connection must not have a chunked body')
   if (isChunked && headers.upgrade !== 'h2c') throw unsized
   const length = isChunked ? NO_CHUNKS.length : Number(headers['content-length'] ?? 0)
   if (!Number.isSafeInteger(length) || length < 0 || length > BODY_BYTES_MAX)
-    throw new SwarmError('invalid-argument', `the body must have at most ${BODY_BYTES_MAX} bytes`)
+    throw refusal(`the body must have at most ${BODY_BYTES_MAX} bytes`)
   let received = head
   const timer = setTimeout(() => connection.destroy(), BODY_TIMEOUT_MS)
   try {
@@ -197,8 +193,7 @@ async function readBody(
   } finally {
     clearTimeout(timer)
   }
-  if (received.length < length)
-    throw new SwarmError('invalid-argument', 'the body is shorter than its length')
+  if (received.length < length) throw refusal('the body is shorter than its length')
   const rest = received.subarray(length)
   if (rest.length > 0) connection.unshift(rest)
   if (isChunked && !NO_CHUNKS.equals(received.subarray(0, length))) throw unsized

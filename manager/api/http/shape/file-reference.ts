@@ -4,7 +4,7 @@
  * For configs, the field names start with `Config` instead of `Secret`. User and group IDs are
  * numeric strings.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal } from '../../../../lib/errors.ts'
 import { emptyFileReference, type FileReference } from '../../../../proto/gen/specs.ts'
 import { count32, fieldsOf, group, object, type Shape, text, unsupported } from './shape.ts'
 
@@ -16,10 +16,7 @@ const owner: Shape<number> = {
     const id = /^\d{1,10}$/.test(written) ? Number(written) : Number.NaN
     if (id <= UID_MAX) return id
     if (written === '') return 0
-    throw new SwarmError(
-      'invalid-argument',
-      `${path}: "${written}" is not a numeric user or group ID`,
-    )
+    throw refusal(`${path}: "${written}" is not a numeric user or group ID`)
   },
   write: String,
   isEmpty: () => false,

@@ -4,7 +4,7 @@
  * extensions that Docker clients do not send. `manager/api/validate-placement.ts` validates the
  * values.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal } from '../../../../lib/errors.ts'
 import {
   emptyPlacement,
   emptyServiceAffinity,
@@ -103,10 +103,7 @@ const genericResource: Shape<GenericResource> = {
   read: (json, path) => {
     const { discrete, named } = either.read(json, path)
     if ((discrete === undefined) === (named === undefined))
-      throw new SwarmError(
-        'invalid-argument',
-        `${path}: either DiscreteResourceSpec or NamedResourceSpec must be given`,
-      )
+      throw refusal(`${path}: either DiscreteResourceSpec or NamedResourceSpec must be given`)
     return { ...emptyGenericResource, count: 1, ...named, ...discrete }
   },
   write: ({ kind, name, count: value }) =>

@@ -2,7 +2,7 @@
  * Converts a container's seccomp settings to and from Docker's JSON. They consist of a mode and, in
  * `custom` mode, a base64-encoded JSON profile. `proto/seccomp-profile.ts` validates the profile.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import type { ContainerSpec } from '../../../../proto/gen/specs.ts'
 import { bytes, choice, type Field, fieldsOf, object, type Shape } from './shape.ts'
 
@@ -24,10 +24,7 @@ export const seccomp: Field<ContainerSpec> = {
   read: (container, json, path) => {
     const { mode, profile } = shape.read(json, path)
     if ((mode === 'custom') !== profile.length > 0)
-      throw new SwarmError(
-        'invalid-argument',
-        `${path}.Profile: must be given with Mode "custom", and with no other`,
-      )
+      throw refusal(`${path}.Profile: must be given with Mode "custom", and with no other`)
     const seccompProfile = decode(profile, `${path}.Profile`)
     return { ...container, seccompUnconfined: mode === 'unconfined', seccompProfile }
   },

@@ -5,7 +5,7 @@
  */
 
 import { findBytes } from '../../../../lib/amount.ts'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal } from '../../../../lib/errors.ts'
 import {
   type Annotations,
   type ContainerSpec,
@@ -144,7 +144,7 @@ const tmpfsOptions: Shape<boolean> = {
       ([word, ...rest]) => !/^(?:no)?exec$/.test(word ?? '') || rest.length > 0,
     )
     if (other === undefined) return words.at(-1)?.[0] === 'exec'
-    throw new SwarmError('invalid-argument', `${path}: invalid option: ${other.join('=')}`)
+    throw refusal(`${path}: invalid option: ${other.join('=')}`)
   },
   write: () => [['exec']],
   isEmpty: (isExec) => !isExec,
@@ -226,7 +226,7 @@ export const size: Shape<number> = {
   read: (json, path) => {
     const bytes = findBytes(text.read(json, path))
     if (bytes !== undefined && Number.isSafeInteger(bytes)) return bytes
-    throw new SwarmError('invalid-argument', `${path}: "${json}" is not a size, such as 10G`)
+    throw refusal(`${path}: "${json}" is not a size, such as 10G`)
   },
   write: String,
   isEmpty: (bytes) => bytes === 0,
@@ -491,8 +491,7 @@ const modeField: Field<ServiceSpec> = {
     if (global !== undefined) given.push({ kind: 'global', global })
     if (job !== undefined) given.push({ kind: 'replicatedJob', replicatedJob: job })
     if (globalJob !== undefined) given.push({ kind: 'globalJob', globalJob })
-    if (given.length > 1)
-      throw new SwarmError('invalid-argument', 'Mode: must specify only one service mode')
+    if (given.length > 1) throw refusal('Mode: must specify only one service mode')
     return given[0] === undefined ? spec : { ...spec, mode: given[0] }
   },
   write: ({ mode }) =>

@@ -3,7 +3,7 @@
  * field that the Engine API defines up to version 1.50. Fields that tsswarm does not support are
  * refused with an error that names them. `standalone-spec.ts` then adds the settings of the image.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal } from '../../../../lib/errors.ts'
 import { isObject } from '../../../../lib/json.ts'
 import {
   type ContainerSpec,
@@ -155,7 +155,7 @@ function into<
 const names: Shape<readonly string[]> = {
   read: (json, path) => {
     if (isObject(json)) return Object.keys(json)
-    throw new SwarmError('invalid-argument', `${path}: must be an object`)
+    throw refusal(`${path}: must be an object`)
   },
   write: (value) => Object.fromEntries(value.map((name) => [name, {}])),
   isEmpty: (value) => value.length === 0,
@@ -232,10 +232,7 @@ const weight: Shape<number> = {
   read: (json, path) => {
     const value = count.read(json, path)
     if (value === 0 || (value >= WEIGHT_MIN && value <= WEIGHT_MAX)) return value
-    throw new SwarmError(
-      'invalid-argument',
-      `${path}: ${value} is not between ${WEIGHT_MIN} and ${WEIGHT_MAX}`,
-    )
+    throw refusal(`${path}: ${value} is not between ${WEIGHT_MIN} and ${WEIGHT_MAX}`)
   },
 }
 
@@ -244,7 +241,7 @@ const absolutePath: Shape<string> = {
   read: (json, path) => {
     const value = text.read(json, path)
     if (value.startsWith('/')) return value
-    throw new SwarmError('invalid-argument', `${path}: "${value}" is not an absolute path`)
+    throw refusal(`${path}: "${value}" is not an absolute path`)
   },
 }
 
@@ -349,11 +346,7 @@ function namespaceMode(
     read: (value, json, path) => {
       const [, name] = /^container:(.*)$/.exec(text.read(json, path)) ?? []
       if (name === undefined) return others.read(value, json, path)
-      if (name === '')
-        throw new SwarmError(
-          'invalid-argument',
-          `${path}: "container:" names no container, use container:NAME`,
-        )
+      if (name === '') throw refusal(`${path}: "container:" names no container, use container:NAME`)
       return { ...value, options: { ...value.options, [key]: name } }
     },
     write: () => undefined,

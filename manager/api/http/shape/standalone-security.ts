@@ -2,7 +2,7 @@
  * Reads the security options of a standalone container (`docker run --security-opt`), in the
  * formats that Docker's client sends.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import { type ContainerSpec, emptySelinuxContext } from '../../../../proto/gen/specs.ts'
 
 export function withSecurityOption(container: ContainerSpec, option: string): ContainerSpec {
@@ -33,10 +33,6 @@ function withLabel(container: ContainerSpec, label: string): ContainerSpec {
   const before = container.selinux ?? emptySelinuxContext
   if (label === 'disable') return { ...container, selinux: { ...before, disable: true } }
   const [, key, value = ''] = /^(user|role|type|level):(.+)$/.exec(label) ?? []
-  if (key === undefined)
-    throw new SwarmError(
-      'invalid-argument',
-      `HostConfig.SecurityOpt: "label=${label}" is not a label`,
-    )
+  if (key === undefined) throw refusal(`HostConfig.SecurityOpt: "label=${label}" is not a label`)
   return { ...container, selinux: { ...before, [key]: value } }
 }
