@@ -169,3 +169,13 @@ test("a node keeps the deadline of its drains, which Docker's clients do not kno
 
   expect((await read()).spec).toMatchObject({ DrainDeadline: 60e9, Labels: { a: 'b' } })
 })
+
+test.each(['other', 'constructor'])('registryAuthFrom=%s is refused', async (value) => {
+  const { client, seen } = await begin()
+  const update = `POST /services/web/update?version=${seen.version}&registryAuthFrom=${value}`
+
+  expect(await client.ask(update, seen.spec)).toMatchObject({
+    status: 400,
+    body: { message: 'registryAuthFrom: use one of spec and previous-spec' },
+  })
+})

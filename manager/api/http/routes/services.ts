@@ -51,7 +51,11 @@ const MODE_NAMES: Readonly<Record<NonNullable<ServiceSpec['mode']>['kind'], stri
 const FILTERS = ['id', 'name', 'label', 'mode', 'runtime']
 /** The first API version (1.41) whose service lists include the number of running tasks. */
 const STATUS_VERSION = 141
-const REGISTRY_AUTH_FROM: Readonly<Record<string, number>> = { '': 0, spec: 0, 'previous-spec': 1 }
+const REGISTRY_AUTH_FROM: ReadonlyMap<string, number> = new Map([
+  ['', 0],
+  ['spec', 0],
+  ['previous-spec', 1],
+])
 
 /**
  * The minimum cluster version for storing spec values exactly as the client wrote them, such as
@@ -137,7 +141,7 @@ async function createService(api: Api, ask: ApiRequest): Promise<Answer> {
 
 async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
   const version = getVersion(ask.query)
-  const registryAuthFrom = REGISTRY_AUTH_FROM[ask.query.get('registryAuthFrom') ?? '']
+  const registryAuthFrom = REGISTRY_AUTH_FROM.get(ask.query.get('registryAuthFrom') ?? '')
   if (registryAuthFrom === undefined)
     throw refusal('registryAuthFrom: use one of spec and previous-spec')
   const rollback = readRollback(ask)
