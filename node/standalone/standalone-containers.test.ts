@@ -196,7 +196,7 @@ test('only a running container blocks an address that a user has chosen', async 
   ])
 })
 
-test('a client that waits for a container hears of its end, even if it restarts', async () => {
+test('a client that waits for a container learns that it exited, even if it restarts', async () => {
   const id = await run({ restart: 'always' })
   const ended = containers.wait(id, 'not-running', forever)
   runtime.end(id, 3)

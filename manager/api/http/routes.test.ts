@@ -540,6 +540,9 @@ describe('the swarm', () => {
     const { text, body } = await client.ask('GET /swarm')
     expect(member(body, 'TLSInfo.TrustRoot')).toBe(own.certificatePem)
     expect(text).not.toContain('PRIVATE')
+    const other = await newSigner().createRoot(WALL_MS)
+    const lowerCase = { signingCACert: other.certificatePem, signingCAKey: other.keyPem }
+    expect(await update(lowerCase)).toBe(other.certificatePem)
     for (const part of [{ SigningCAKey: 'x' }, { SigningCACert: 'x' }])
       expect(await client.ask('POST /swarm/update?version=1', { CAConfig: part })).toMatchObject({
         status: 400,

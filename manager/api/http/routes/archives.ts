@@ -4,6 +4,7 @@
  * stored on this node. The container's node locates the files and decides which ones are writable.
  */
 
+import { addAbortListener } from 'node:events'
 import { isCode, refusal, SwarmError } from '../../../../lib/errors.ts'
 import type {
   FileChange,
@@ -196,7 +197,7 @@ async function* outputOf(
   messages: AsyncIterator<FromContainer>,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
-  signal.addEventListener('abort', () => stream.close(), { once: true })
+  addAbortListener(signal, () => stream.close())
   try {
     for (;;) {
       const body = await nextMessage(messages)

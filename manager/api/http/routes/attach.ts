@@ -4,6 +4,7 @@
  * to wait for the exit code.
  */
 
+import { addAbortListener } from 'node:events'
 import { PassThrough } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
 import { checkDetachKeys, DetachKeys } from '../../../../lib/detach-keys.ts'
@@ -81,7 +82,7 @@ async function attachReader(api: Api, ask: ApiRequest): Promise<Answer> {
     contentType,
     open: (signal) => {
       const output = new PassThrough()
-      signal.addEventListener('abort', () => output.destroy(), { once: true })
+      addAbortListener(signal, () => output.destroy())
       // The client might be gone before an error occurs. Nobody else handles the error then.
       output.on('error', () => undefined)
       run(output).then(
@@ -330,7 +331,7 @@ function waitForStandalone(api: Api, id: string, condition: StandaloneWait): Ans
     kind: 'stream',
     contentType: 'application/json',
     open: async function* (signal) {
-      signal.addEventListener('abort', () => over.abort(), { once: true })
+      addAbortListener(signal, () => over.abort())
       const { exitCode } = await ended
       yield encodeJsonLine({ StatusCode: exitCode })
     },

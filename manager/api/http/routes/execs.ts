@@ -6,6 +6,7 @@
  * Docker clients would not display it otherwise.
  */
 
+import { addAbortListener } from 'node:events'
 import { PassThrough } from 'node:stream'
 import { checkDetachKeys, DetachKeys } from '../../../../lib/detach-keys.ts'
 import { refusal, SwarmError } from '../../../../lib/errors.ts'
@@ -120,7 +121,7 @@ async function startExec(api: Api, ask: ApiRequest): Promise<Answer> {
     contentType: streamType(ask.version, isFramed),
     open: (signal) => {
       const output = new PassThrough()
-      signal.addEventListener('abort', () => output.destroy(), { once: true })
+      addAbortListener(signal, () => output.destroy())
       const client = new AttachedClient(output, { isFramed, keys: undefined })
       void runAttached(api, exec, { start, client }).then(() => output.end())
       return output

@@ -1,7 +1,10 @@
 /** Tests standalone containers, with the requests that `docker run` and similar commands send. */
+import { buffer } from 'node:stream/consumers'
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { ApiClient, filters, member } from '../../../../test/api-client.ts'
 import { newNodeImage } from '../../../../test/images.ts'
+import type { Api, ApiRequest } from '../route.ts'
+import { attachRoutes } from './attach.ts'
 
 const REMOVED_AND_RESTARTED = { AutoRemove: true, RestartPolicy: { Name: 'always' } }
 const OTHER_DEVICE = { DeviceRequests: [{ Driver: 'x', Count: 1, Capabilities: [['tpu']] }] }
@@ -24,6 +27,24 @@ async function create(body: object, name = 'web'): Promise<string> {
 }
 
 describe('a standalone container', () => {
+  test('is not waited for if the client disconnects before the reply starts', async () => {
+    const id = await create({ Image: 'hello:1' })
+    const wait = vi.spyOn(client.backend.standalone, 'wait')
+    const route = attachRoutes.find(({ path }) => path.endsWith('/wait'))
+    const answer = await route?.answer(
+      { backend: client.backend } as unknown as Api,
+      {
+        params: { id },
+        query: new URLSearchParams('condition=next-exit'),
+      } as unknown as ApiRequest,
+    )
+
+    if (answer?.kind === 'stream')
+      buffer(answer.open(AbortSignal.abort())).catch(() => undefined)
+
+    await expect.poll(() => wait.mock.lastCall?.[2].aborted).toBe(true)
+  })
+
   test('has the settings of the request and of its image', async () => {
     const id = await create({
       ...{ Image: 'hello:1', Cmd: ['date'], Env: ['A=2', 'B=3'], ExposedPorts: { '81/tcp': {} } },
@@ -405,6 +426,17 @@ describe('an interface of a container', () => {
     expect(await change('app/disconnect')).toBe(200)
     expect(client.backend.standalone.list()[0]?.options?.interfaces.size).toBe(0)
   })
+
+  test.each([{ MacAddress: MAC }, { IPAMConfig: { IPv4Address: '172.18.0.2' } }])(
+    'is refused with status 403 if it is connected with the used address %j',
+    async (endpoint) => {
+      await create(on('app', { MacAddress: MAC }), 'old')
+      await create({ Image: 'hello:1' })
+      for (const name of ['old', 'web']) await client.ask(`POST /containers/${name}/start`)
+
+      expect(await change('app/connect', endpoint)).toBe(403)
+    },
+  )
 
   test('keeps its MAC address on the default network while the container runs', async () => {
     await create({ Image: 'hello:1', MacAddress: MAC })

@@ -231,7 +231,13 @@ async function connectContainer(api: Api, { params, body }: ApiRequest): Promise
     throw refusal(
       'EndpointConfig.Links: name the links of the default network when the container is created',
     )
-  await api.backend.standalone.connect(id, newEndpoint(network, endpoint))
+  await api.backend.standalone
+    .connect(id, newEndpoint(network, endpoint))
+    .catch((cause: unknown) => {
+      if (!isCode(cause, 'already-exists')) throw cause
+      // Docker answers with 403, not 409, if the address is in use.
+      throw new SwarmError('permission-denied', cause.message, { cause })
+    })
   return done()
 }
 

@@ -4,6 +4,7 @@
  * Docker clients display the difference.
  */
 
+import { addAbortListener } from 'node:events'
 import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import {
   type ContainerUsage,
@@ -69,8 +70,7 @@ async function* measure(api: Api, task: Task, signal: AbortSignal): AsyncGenerat
     return
   }
   const stream = await api.backend.openContainer(nodeId)
-  const onGone = (): void => stream.close()
-  signal.addEventListener('abort', onGone, { once: true })
+  using _listener = addAbortListener(signal, () => stream.close())
   try {
     await stream.send({ body: { kind: 'readUsage', readUsage: { taskId } } })
     const messages = stream[Symbol.asyncIterator]()
@@ -80,7 +80,6 @@ async function* measure(api: Api, task: Task, signal: AbortSignal): AsyncGenerat
       if (body?.kind === 'usage') yield body.usage
     }
   } finally {
-    signal.removeEventListener('abort', onGone)
     stream.close()
   }
 }

@@ -33,6 +33,7 @@ import {
   either,
   type Field,
   fieldsOf,
+  findMember,
   fixed,
   flag,
   group,
@@ -260,10 +261,8 @@ type SigningRoot = { readonly certificatePem: string; readonly keyPem: string }
  * a new root certificate and its key. A missing field is returned as an empty string.
  */
 export function readSigningRoot(json: unknown): SigningRoot {
-  const { CAConfig }: { readonly CAConfig?: unknown } = Object(json)
-  const { SigningCACert, SigningCAKey }: Readonly<Record<string, unknown>> = Object(CAConfig)
-  return {
-    certificatePem: text.read(SigningCACert ?? '', 'CAConfig.SigningCACert'),
-    keyPem: text.read(SigningCAKey ?? '', 'CAConfig.SigningCAKey'),
-  }
+  const config = findMember(json, 'CAConfig')
+  const read = (name: string): string =>
+    text.read(findMember(config, name) ?? '', `CAConfig.${name}`)
+  return { certificatePem: read('SigningCACert'), keyPem: read('SigningCAKey') }
 }
