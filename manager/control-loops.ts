@@ -105,8 +105,8 @@ export class ControlLoops {
    * Returns undefined if no loop has work.
    *
    * Before the next call, the caller must apply the loop's changes to the leader's uncommitted
-   * state (`working.ts`) and pass them to `noteChanges`. The changes can then trigger any loop,
-   * including one that has already run.
+   * state (`working-view.ts`) and pass them to `noteChanges`. The changes can then trigger any
+   * loop, including one that has already run.
    */
   runNext(options: RunOptions): LoopRun | undefined {
     const state = this.#loops.find((candidate) => hasWork(candidate, options.now))

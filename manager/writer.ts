@@ -31,7 +31,7 @@ import {
 import type { Handled, HandlerContext, ManagerReach } from './store/handler.ts'
 import type { Store } from './store/store.ts'
 import type { View } from './store/view.ts'
-import type { Working } from './store/working.ts'
+import type { Working } from './store/working-view.ts'
 
 /**
  * The maximum number of uncommitted proposals. At this limit, new requests wait and are batched

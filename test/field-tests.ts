@@ -644,7 +644,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
-        file: 'manager/model/dirty.test.ts',
+        file: 'manager/model/outdated-task.test.ts',
         test: 'changed credentials and image make a running task dirty',
       },
     ],
@@ -1387,7 +1387,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
       { file: 'manager/api/validate-host-access.test.ts', test: 'refuses %s' },
       {
-        file: 'agent/runtime/containerd/limited-roots.test.ts',
+        file: 'agent/runtime/containerd/size-limited-roots.test.ts',
         test: 'a host %s refuses a root of limited size, and keeps nothing of it',
       },
       {

@@ -6,7 +6,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { publishedPort } from '../../test/build.ts'
-import { findClosedLinks, formatClosedLinks, NONE_CLOSED } from './closed-links.ts'
+import { findClosedLinks, formatClosedLinks, NONE_CLOSED } from './blocked-forwarding.ts'
 import { formatChange, formatHostSides, formatMarks, formatTaskSide } from './commands.ts'
 import {
   diffNetwork,

@@ -1,6 +1,6 @@
 /** Tests the layout of the nftables tables that a node generates. */
 import { expect, test } from 'vitest'
-import { NONE_CLOSED } from './closed-links.ts'
+import { NONE_CLOSED } from './blocked-forwarding.ts'
 import { newSandboxTable } from './ingress.ts'
 import { planNetwork } from './plan.ts'
 import { newSegmentTable } from './segment-table.ts'

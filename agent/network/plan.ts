@@ -11,7 +11,7 @@
  */
 import type { InterfaceSettings } from '../../proto/gen/standalone.ts'
 import type { LinkOptions } from '../../proto/link-options.ts'
-import type { ClosedLinks } from './closed-links.ts'
+import type { ClosedLinks } from './blocked-forwarding.ts'
 import { type IngressPort, newSandboxTable, SANDBOX } from './ingress.ts'
 import type { Lan } from './lan.ts'
 import type { NftTable } from './nft-table.ts'

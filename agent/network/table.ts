@@ -8,7 +8,7 @@
  *
  * This table cannot override other programs' tables: packets that they drop stay dropped.
  */
-import { formatClosedLinks } from './closed-links.ts'
+import { formatClosedLinks } from './blocked-forwarding.ts'
 import { isOnLan } from './lan.ts'
 import { linkPrefix, tableName } from './names.ts'
 import {

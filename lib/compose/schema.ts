@@ -3,6 +3,17 @@
  * printed in the normalized project (as by `docker compose config`). Keys are printed in the order
  * listed here.
  */
+
+import {
+  deviceCount,
+  extraHosts,
+  fileMode,
+  healthTest,
+  providerOptions,
+  sshKeys,
+  storageOptions,
+  ulimit,
+} from './attribute-shapes.ts'
 import {
   command,
   duration,
@@ -23,16 +34,6 @@ import {
   texts,
   withDefault,
 } from './shape.ts'
-import {
-  deviceCount,
-  extraHosts,
-  fileMode,
-  healthTest,
-  providerOptions,
-  sshKeys,
-  storageOptions,
-  ulimit,
-} from './special-shape.ts'
 
 const flagText = text({ types: ['string', 'boolean'] })
 

@@ -6,8 +6,8 @@
  * subtract any tasks that it has just decided to stop.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
-import { isTaskDirty } from '../model/dirty.ts'
 import { isKept } from '../model/disconnect.ts'
+import { isTaskDirty } from '../model/outdated-task.ts'
 import { getState } from '../model/task.ts'
 import { findCurrentStatus, isPaused } from '../model/update-status.ts'
 import type { Round } from '../store/round.ts'

@@ -10,7 +10,7 @@
  * surplus task.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
-import { isTaskDirty } from '../model/dirty.ts'
+import { isTaskDirty } from '../model/outdated-task.ts'
 import { isHeldBack, versionFor } from '../model/start-order.ts'
 import { newTask } from '../model/task.ts'
 import type { Change } from '../store/change.ts'

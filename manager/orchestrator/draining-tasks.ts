@@ -11,8 +11,8 @@
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
-import { isMisplaced, isSameProgram } from '../model/dirty.ts'
 import { isFenced } from '../model/disconnect.ts'
+import { isMisplaced, isSameProgram } from '../model/outdated-task.ts'
 import { getState } from '../model/task.ts'
 import { findUpdateConfig } from '../model/update-status.ts'
 import type { View } from '../store/view.ts'

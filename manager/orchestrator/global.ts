@@ -8,8 +8,8 @@
  */
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
-import { matchesPlacement } from '../model/dirty.ts'
 import { isGlobal } from '../model/mode.ts'
+import { matchesPlacement } from '../model/outdated-task.ts'
 import { getState, isOfOldIteration, newTask } from '../model/task.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'

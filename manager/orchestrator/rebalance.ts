@@ -9,8 +9,8 @@
  */
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { findLabel } from '../model/constraint.ts'
-import { isTaskDirty } from '../model/dirty.ts'
 import { isNodeReady } from '../model/node.ts'
+import { isTaskDirty } from '../model/outdated-task.ts'
 import { getState, isDead } from '../model/task.ts'
 import { findCurrentStatus, isUnderWay } from '../model/update-status.ts'
 import type { Reconcile, Round } from '../store/round.ts'

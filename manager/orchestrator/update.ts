@@ -21,9 +21,9 @@ import {
 } from '../../proto/gen/objects.ts'
 import { emptyUpdateConfig, type UpdateConfig } from '../../proto/gen/specs.ts'
 import { supportsVersion } from '../model/cluster-version.ts'
-import { isTaskDirty, newDirtyTest } from '../model/dirty.ts'
 import { isJob } from '../model/mode.ts'
 import { findTakenPort } from '../model/networks.ts'
+import { isTaskDirty, newDirtyTest } from '../model/outdated-task.ts'
 import { listMissingReferences } from '../model/references.ts'
 import { isHeldBack, isWaiting } from '../model/start-order.ts'
 import {

@@ -3,7 +3,7 @@
  * ranks those nodes. It starts from a cached list of the nodes that meet the tasks' requirements
  * (`pool.ts`). It then applies the replica limit per node, affinities and anti-affinities.
  *
- * The ranking is used by `ranking.ts` and `branches.ts`. Its criteria are, in order:
+ * The ranking is used by `ranking.ts` and `spread-tree.ts`. Its criteria are, in order:
  * 1. Nodes where the service's tasks have failed too often come last.
  * 2. With the `spread` strategy, nodes with fewer of the service's tasks come first.
  * 3. With `spread`, nodes with fewer tasks in total come first. With `binpack`, fuller nodes do.

@@ -1,6 +1,6 @@
 /**
  * A Ranking chooses the node for each task in a group of identical tasks. This file handles tasks
- * without spread preferences or affinities, and `branches.ts` handles the others.
+ * without spread preferences or affinities, and `spread-tree.ts` handles the others.
  *
  * Each task gets the first node in a priority queue that several services share. Some nodes must
  * rank lower for this group, for example because they already run tasks of the same service. These

@@ -12,7 +12,7 @@
 import { messageOf } from '../../lib/errors.ts'
 import type { Outcome, Problem, Round } from '../store/round.ts'
 import { ClusterIndex } from './cluster-index.ts'
-import { type GroupStatus, newWork, placeGroup } from './place.ts'
+import { type GroupStatus, newWork, placeGroup } from './pick-nodes.ts'
 import { Pools } from './pool.ts'
 import { AHEAD, ReadAhead } from './read-ahead.ts'
 import type { Group } from './service-state.ts'

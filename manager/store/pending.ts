@@ -1,6 +1,6 @@
 /**
  * PendingTable shows the objects of one type as they will be once the leader's pending changes are
- * applied. The leader prepares further changes on top of this state (`working.ts`).
+ * applied. The leader prepares further changes on top of this state (`working-view.ts`).
  *
  * A pending change is *open* until the leader proposes it to Raft. It is then *proposed* until the
  * store applies it. An open change can be reverted, because each object's previous states are kept.

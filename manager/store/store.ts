@@ -18,7 +18,7 @@ import { forkTableSet, newTableSet, type TableSet, viewOf } from './table-set.ts
 import { applyTaskStep } from './task-step.ts'
 import type { TableName, View } from './view.ts'
 import { type StoreEvent, WatchFeed } from './watch.ts'
-import { Working } from './working.ts'
+import { Working } from './working-view.ts'
 
 /**
  * All managers compute a digest of their state each time the log index reaches or passes a multiple

@@ -1,7 +1,7 @@
 /**
  * A TableSet holds one table per kind of object, such as services and tasks. The store keeps its
  * state in a TableSet. Read-only copies of that state and the leader's uncommitted state
- * (`working.ts`) also use one. This file creates and copies such sets.
+ * (`working-view.ts`) also use one. This file creates and copies such sets.
  */
 import { SCHEMA } from './schema.ts'
 import { Table } from './table.ts'

@@ -5,9 +5,9 @@
  */
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { findBarriers } from '../../agent/network/barriers.ts'
 import { inNamespace, runSysctls } from '../../agent/network/command.ts'
 import { compareNetwork, type KernelPart, readVirtualIps } from '../../agent/network/comparison.ts'
+import { findBarriers } from '../../agent/network/foreign-firewalls.ts'
 import { linkPrefix, NAMESPACE_TABLE, segmentName, tableName } from '../../agent/network/names.ts'
 import type { TaskLink } from '../../agent/network/plan.ts'
 import type { Segment } from '../../agent/network/segment.ts'
@@ -48,7 +48,7 @@ const here = fileURLToPath(import.meta.url)
  * file: `.ts` in a checkout, `.js` in a release.
  */
 const REACH_WORKER = fileURLToPath(
-  new URL(`../keeper/reach-worker${extname(here)}`, import.meta.url),
+  new URL(`../keeper/reachability-worker${extname(here)}`, import.meta.url),
 )
 
 export class HostDiagnosis implements Diagnosis {

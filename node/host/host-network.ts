@@ -40,9 +40,9 @@ import type { Network, NetworkAddress } from '../../proto/gen/objects.ts'
 import type { LinkOptions } from '../../proto/link-options.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 import { isStandaloneId } from '../../proto/standalone-id.ts'
+import { CoalescedRuns } from './coalesced-runs.ts'
 import { HostLans } from './host-lans.ts'
 import { KernelCache, withNetworks } from './kernel-cache.ts'
-import { Rounds } from './rounds.ts'
 import { createStored, findStored, type StoredNetwork } from './stored-network.ts'
 
 export type HostNetworkOptions = {
@@ -131,7 +131,7 @@ export class HostNetwork {
   readonly #ports: Map<string, readonly PublishedPort[]>
   readonly #lans: HostLans
   readonly #kernel: KernelCache
-  readonly #rounds: Rounds<readonly FailedChange[]> = new Rounds(() => this.#apply())
+  readonly #runs: CoalescedRuns<readonly FailedChange[]> = new CoalescedRuns(() => this.#apply())
   #segments: readonly Segment[]
   /**
    * The latest description of the swarm's networks from a manager, or undefined if none has arrived
@@ -343,7 +343,7 @@ export class HostNetwork {
 
   /** Returns this host's desired and actual network configuration, for comparison. */
   async observe(): Promise<NetworkState> {
-    await this.#rounds.untilIdle()
+    await this.#runs.untilIdle()
     const view = await this.#options.kernel.read()
     return {
       tables: this.#desired?.tables ?? [],
@@ -475,7 +475,7 @@ export class HostNetwork {
 
   /** Removes all network links, namespaces and rules of this node from the kernel. */
   async remove(): Promise<void> {
-    await this.#rounds.untilIdle()
+    await this.#runs.untilIdle()
     throwFirst(await this.#kernel.clear(this.#plan()))
     this.#links.clear()
     this.#ports.clear()
@@ -487,7 +487,7 @@ export class HostNetwork {
    * flush the conntrack entries of removed tasks. Call `flushRemovedBackends` for that.
    */
   reconcile(): Promise<readonly FailedChange[]> {
-    return this.#rounds.request()
+    return this.#runs.request()
   }
 
   async #apply(): Promise<readonly FailedChange[]> {

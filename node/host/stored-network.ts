@@ -6,7 +6,11 @@
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type ClosedLinks, findClosedLinks, NONE_CLOSED } from '../../agent/network/closed-links.ts'
+import {
+  type ClosedLinks,
+  findClosedLinks,
+  NONE_CLOSED,
+} from '../../agent/network/blocked-forwarding.ts'
 import type { Kernel, KernelView } from '../../agent/network/kernel.ts'
 import { choosePool, gatewayOf, isFree, poolOf } from '../../agent/network/pool.ts'
 import { Fields } from '../../lib/json-fields.ts'

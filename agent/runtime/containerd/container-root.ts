@@ -12,8 +12,8 @@ import { O_PATH } from './files/open-in-root.ts'
 import { packContents } from './files/pack.ts'
 import type { Host } from './host.ts'
 import { isAlive, type Lifecycle } from './lifecycle.ts'
-import type { LimitedRoots } from './limited-roots.ts'
 import { findUpperDir, type Rootfs } from './rootfs.ts'
+import type { LimitedRoots } from './size-limited-roots.ts'
 import { readMountTable } from './volume/mount-table.ts'
 
 export type ContainerRootOptions = {

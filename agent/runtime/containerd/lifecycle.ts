@@ -32,9 +32,9 @@ import {
   parsePorts,
   STARTED_LABEL,
 } from './labels.ts'
-import type { LimitedRoots } from './limited-roots.ts'
 import type { SecretFiles } from './secret-files.ts'
 import type { SharedMemory } from './shared-memory.ts'
+import type { LimitedRoots } from './size-limited-roots.ts'
 import type { ContainerVolumes } from './volumes.ts'
 
 export type LifecycleOptions = {

@@ -35,9 +35,9 @@ import {
   STOP_SIGNAL_LABEL,
 } from './labels.ts'
 import { failedExit, type Lifecycle } from './lifecycle.ts'
-import type { LimitedRoots } from './limited-roots.ts'
 import { readLogOrigin } from './log-origin.ts'
 import type { SecretFiles } from './secret-files.ts'
+import type { LimitedRoots } from './size-limited-roots.ts'
 import type { ContainerVolumes } from './volumes.ts'
 
 export type ProcessesOptions = {

@@ -12,7 +12,7 @@ import type { Mount } from '../../../proto/gen/containerd/types.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from './client.ts'
 import { followPath } from './files/open-in-root.ts'
 import type { Host } from './host.ts'
-import type { LimitedRoots } from './limited-roots.ts'
+import type { LimitedRoots } from './size-limited-roots.ts'
 import { type ContainerUser, needsUserFiles, resolveUser } from './spec/user.ts'
 
 export type RootfsOptions = {
@@ -213,7 +213,7 @@ export function mountCommand(
   const snapshots = posix.dirname(posix.dirname(layers.at(-1) ?? '/'))
   // Shorten the layer paths by making them relative to their common parent folder. Consider only
   // layers in containerd's snapshot directory. The writable layer of a container with a disk quota
-  // is elsewhere (`limited-roots.ts`), and keeps its absolute path.
+  // is elsewhere (`size-limited-roots.ts`), and keeps its absolute path.
   const shared = sharedFolder(layers.filter((layer) => layer.startsWith(`${snapshots}/`)))
   const relative = layers
     .map((layer) => (layer.startsWith(`${shared}/`) ? layer.slice(shared.length + 1) : layer))

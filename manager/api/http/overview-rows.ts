@@ -14,9 +14,9 @@ import type {
   TaskRow,
 } from '../../../proto/overview.ts'
 import { isActive, isTerminal } from '../../../proto/task-state.ts'
-import { newDirtyTest } from '../../model/dirty.ts'
 import { listAttachments, listPorts } from '../../model/networks.ts'
 import { nameOfNode } from '../../model/node.ts'
+import { newDirtyTest } from '../../model/outdated-task.ts'
 import { listReferences } from '../../model/references.ts'
 import { getReservations } from '../../model/resources.ts'
 import { getState, isOfOldIteration } from '../../model/task.ts'

@@ -23,8 +23,8 @@ import { findSiteOverlaps, formatSiteOverlaps } from '../../../model/site-overla
 import type { View } from '../../../store/view.ts'
 import { newConfigNetwork } from '../../config-networks.ts'
 import { emitObjectEvent } from '../container/emit-event.ts'
-import { untilTasksLeave } from '../departures.ts'
 import { listHolders } from '../held-networks.ts'
+import { untilTasksLeave } from '../network-removal-wait.ts'
 import { untilRoutesKnown } from '../node-routes.ts'
 import {
   checkValues,

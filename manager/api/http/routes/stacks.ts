@@ -7,7 +7,7 @@
 import { refusal, SwarmError } from '../../../../lib/errors.ts'
 import type { ObjectChange } from '../../../../proto/gen/control.ts'
 import { findStackName, listRevisions, STACK_LABEL } from '../../../model/stacks.ts'
-import { untilTasksLeave } from '../departures.ts'
+import { untilTasksLeave } from '../network-removal-wait.ts'
 import { isSet } from '../query.ts'
 import { type Answer, type Api, type ApiRequest, json, type Route, readView } from '../route.ts'
 import { formatTime, type JsonObject } from '../shape/objects.ts'

@@ -1,10 +1,10 @@
 /**
- * The class `Rounds` runs an async function on request, but never twice at the same time. All
- * requests that arrive during a run share the next run.
+ * Runs an async function on request, but never twice at the same time. All requests that arrive
+ * during a run share the next run.
  */
 import { defined } from '../../lib/assert.ts'
 
-export class Rounds<T> {
+export class CoalescedRuns<T> {
   readonly #run: () => Promise<T>
   #running: Promise<unknown> = Promise.resolve()
   #next: Promise<T> | undefined

@@ -3,7 +3,13 @@
  * reported only if it is certain to drop the traffic.
  */
 import { expect, test } from 'vitest'
-import { type Chain, findBarriers, type Match, type Rule, type Verdict } from './barriers.ts'
+import {
+  type Chain,
+  findBarriers,
+  type Match,
+  type Rule,
+  type Verdict,
+} from './foreign-firewalls.ts'
 
 const match = (key: string, ...values: readonly string[]): Match => ({
   ...{ key, values, isNegated: false },

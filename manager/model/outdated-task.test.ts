@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { node, type Part, service, task } from '../../test/build.ts'
-import { isTaskDirty, newDirtyTest } from './dirty.ts'
+import { isTaskDirty, newDirtyTest } from './outdated-task.ts'
 
 const n1 = node({ id: 'n1', spec: { annotations: { labels: new Map([['zone', 'a']]) } } })
 const old = (part: Part<Task> = {}) => task({ nodeId: 'n1', specVersion: 1, ...part })

@@ -30,9 +30,9 @@ export class LimitedRoots {
   readonly #host: Host
   readonly #directory: string
   /**
-   * A per-task lock that serializes calls to `withMounted`, which temporarily mounts a container's file
-   * system. Without the lock, one call could unmount the file system while another is still using
-   * it.
+   * A per-task lock that serializes calls to `withMounted`, which temporarily mounts a container's
+   * file system. Without the lock, one call could unmount the file system while another is still
+   * using it.
    */
   readonly #lock = new KeyedLock()
 

@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { newHost } from '../../../test/runtime-host.ts'
 import type { Host, RunResult } from './host.ts'
-import { LimitedRoots } from './limited-roots.ts'
+import { LimitedRoots } from './size-limited-roots.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'tsswarm-roots-'))
 afterAll(() => rmSync(folder, { recursive: true }))

@@ -3,8 +3,8 @@
  * in the test network's namespace and sends UDP datagrams to a closed port on each node. The remote
  * kernel responds with ICMP "port unreachable", so no program has to listen there.
  *
- * Usage: `node reach-worker.ts MTU ADDRESS…`. For each address, it prints the size of the largest
- * packet that got a response.
+ * Usage: `node reachability-worker.ts MTU ADDRESS…`. For each address, it prints the size of the
+ * largest packet that got a response.
  */
 import { createSocket } from 'node:dgram'
 import { systemCodeOf } from '../../lib/system-error.ts'
