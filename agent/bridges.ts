@@ -78,7 +78,7 @@ function newIpam(
 ): IpamConfig {
   const subnet = findSubnet(text)
   if (subnet === undefined || subnet.prefixLength > PREFIX_MAX[subnet.address.bits])
-    throw refusal(`invalid subnet ${text}: write it like 172.20.0.0/16 or fd00:1::/64`)
+    throw refusal(`invalid subnet ${text}: use a format like 172.20.0.0/16 or fd00:1::/64`)
   if (taken.map(findSubnet).some((each) => each && overlaps(each, subnet)))
     throw new SwarmError(
       'permission-denied',
@@ -104,7 +104,7 @@ function chooseSubnet(taken: readonly string[]): string {
   if (free !== undefined) return free
   throw new SwarmError(
     'resource-exhausted',
-    'could not find an available, non-overlapping IPv4 address pool: give one with --subnet',
+    'could not find an available, non-overlapping IPv4 address pool: specify one with --subnet',
   )
 }
 

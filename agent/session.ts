@@ -1,13 +1,13 @@
 /**
  * Session: the agent's connection to one manager at a time. It decides which manager to connect to
  * and when, sends the first message (hello) and heartbeats, and leaves a manager that does not
- * answer. It logs an error if it finds no manager for a long time. The agent processes all other
+ * answer. It logs an error if it finds no manager for a long time. `agent.ts` processes all other
  * messages. The leader decides whether the node is alive, and answers each heartbeat through the
  * connected manager.
  *
  *   idle ─► dialing ─► hello ─► running ─► closing ─► closed
  *    ▲         │         │         │           (goodbye sent)
- *    └─────────┴─────────┴─────────┘ failed, unanswered for two periods, or to be reopened
+ *    └─────────┴─────────┴─────────┘ error, two unanswered heartbeats, or reconnect request
  */
 import { type Backoff, backoffMs } from '../lib/backoff.ts'
 import type { SwarmError } from '../lib/errors.ts'

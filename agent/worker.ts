@@ -606,8 +606,8 @@ export class Worker {
    * cannot lose a reported status.
    *
    * If the disk is full, a final state is reported without being saved, so that the managers can
-   * replace the task. Even after a crash, the saved `starting` state keeps the agent from running
-   * the task again.
+   * replace the task. The agent had already saved the state `starting` before it started the task,
+   * so it does not run the task again after a crash.
    */
   #report(entry: Entry, effects: WorkerEffect[]): void {
     const { record, reported } = entry

@@ -219,7 +219,10 @@ export class Client {
     if (text === '') return undefined
     const json = parseJson(text)
     if (json === undefined)
-      throw new SwarmError('internal', `${method} ${path}: the answer of ${this.host} is not JSON`)
+      throw new SwarmError(
+        'internal',
+        `${method} ${path}: the response from ${this.host} is not JSON`,
+      )
     return json
   }
 
@@ -271,7 +274,7 @@ export class Client {
     if (status === EXPECTATION_FAILED)
       return new SwarmError(
         'unimplemented',
-        `the daemon at ${this.host} runs an older version and cannot use other nodes: upgrade it, or name the node with --host`,
+        `the daemon at ${this.host} runs an older version and cannot use other nodes: upgrade it, or specify the node with --host`,
       )
     const said = textAt(parseJson(text), 'message') || text.trim() || `HTTP status ${status}`
     const hint = said.includes('TLS connections only') ? ': set TSSWARM_TOKEN or --tlscert' : ''
@@ -303,10 +306,11 @@ export class Client {
     if (code.endsWith('ALERT_HANDSHAKE_FAILURE') && this.#endpoint.token !== undefined)
       return new SwarmError(
         'unavailable',
-        `the daemon at ${this.host} has no certificate for tokens: use a manager that is unlocked and has a leader`,
+        `the daemon at ${this.host} has no certificate for clients with tokens: use a manager that is unlocked and has a leader`,
         { cause },
       )
-    const hint = code === 'EPIPE' ? ' (the daemon hangs up on a request that is too large)' : ''
+    const hint =
+      code === 'EPIPE' ? ' (the daemon closes the connection if a request is too large)' : ''
     const message = `connection to ${this.host} failed: ${cause.message}${hint}`
     return new SwarmError('unavailable', message, { cause })
   }
@@ -371,7 +375,7 @@ function readToken(text: string): Endpoint['token'] {
   if (text === '') return undefined
   const { fingerprint } = parseApiToken(text) ?? {}
   if (fingerprint !== undefined) return { text, fingerprint }
-  throw usageError('TSSWARM_TOKEN is not a whole token: "tsswarm token create" prints one')
+  throw usageError('TSSWARM_TOKEN is not a complete token: "tsswarm token create" prints one')
 }
 
 /**

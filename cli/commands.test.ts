@@ -721,7 +721,7 @@ describe('config and secret', () => {
     expect(spec.Spec.Templating).toBeUndefined()
     expect(await swarm.run('config', 'update', 'app')).toMatchObject({
       code: 125,
-      err: expect.stringContaining('nothing to change: name a file'),
+      err: expect.stringContaining('nothing to change: specify a file'),
     })
     expect((await pipe('', 'config', 'update', 'app', '-')).err).toContain('larger than 0')
   })
@@ -824,7 +824,7 @@ describe('volume', () => {
     const refused = await swarm.run('volume', 'create', '--group', 'a')
 
     expect(unnamed.out).toMatch(/^[0-9a-f]{64}\n$/)
-    expect(refused.err).toContain("--group is a flag of Docker's that is not supported yet")
+    expect(refused.err).toContain('--group is a Docker flag that is not supported yet')
     expect((await swarm.run('volume', 'ls', '-f', 'name=shared')).out).toBe(
       'DRIVER    VOLUME NAME\nlocal     shared\n',
     )
@@ -902,7 +902,7 @@ describe('before something is destroyed', () => {
 
     expect(prune).toEqual({
       ...{ code: 1, out: '' },
-      err: 'volume prune asks before it removes anything, and standard input is not a terminal: add --force\n',
+      err: 'volume prune asks for confirmation before it removes anything, and standard input is not a terminal: add --force\n',
     })
     expect(remove).toEqual({ code: 0, out: 'piped\n', err: '' })
   })

@@ -21,7 +21,7 @@ export async function confirm(world: World, flags: Flags, deed: Confirmation): P
   if (flags.has('force')) return
   if (!world.isStdinTty)
     throw new Error(
-      `${deed.command} asks before it removes anything, and standard input is not a terminal: add --force`,
+      `${deed.command} asks for confirmation before it removes anything, and standard input is not a terminal: add --force`,
     )
   await ask(world, deed)
 }

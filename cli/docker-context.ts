@@ -23,7 +23,9 @@ export function checkContextName(env: World['env'], name: string): void {
       `invalid argument "${name}" for "--docker-context": use two or more letters, digits, and _ . + -, but not "default"`,
     )
   if (existsSync(folderOf(env, 'meta', name)))
-    throw new Error(`the Docker context ${name} exists: remove it with "docker context rm ${name}"`)
+    throw new Error(
+      `the Docker context ${name} already exists: remove it with "docker context rm ${name}"`,
+    )
 }
 
 export function writeContext(env: World['env'], context: DockerContext): void {

@@ -72,10 +72,10 @@ describe('exchange()', () => {
   })
 
   test.each([
-    ['', /ended before/],
-    ['HTTP/1.1 200 OK\r\nContent-Len', /ended before/],
-    ['SSH-2.0-OpenSSH\r\n\r\n', /is not HTTP/],
-    ['x'.repeat(70_000), /is not HTTP/],
+    ['', /closed before/],
+    ['HTTP/1.1 200 OK\r\nContent-Len', /closed before/],
+    ['SSH-2.0-OpenSSH\r\n\r\n', /is not valid HTTP/],
+    ['x'.repeat(70_000), /is not valid HTTP/],
   ])('refuses the reply %#', async (text, message) => {
     await expect(exchange(connection(text, 1000).socket, GET)).rejects.toThrow(message)
   })
@@ -88,6 +88,6 @@ describe('exchange()', () => {
   ])('does not take the broken body %# for whole', async (text) => {
     const reply = await exchange(connection(text, 4).socket, GET)
 
-    await expect(bodyOf(reply.body)).rejects.toThrow(/ended before|is not HTTP/)
+    await expect(bodyOf(reply.body)).rejects.toThrow(/closed before|is not valid HTTP/)
   })
 })

@@ -121,7 +121,7 @@ async function readHead(
 ): Promise<{ readonly status: number; readonly headers: ReadonlyMap<string, string> }> {
   const first = await source.line()
   const status = /^HTTP\/1\.[01] (\d{3})(?: |$)/.exec(first)?.[1]
-  if (status === undefined) throw new Error(`the answer is not HTTP: ${first.slice(0, 80)}`)
+  if (status === undefined) throw new Error(`the response is not valid HTTP: ${first.slice(0, 80)}`)
   const headers = new Map<string, string>()
   for (let line = await source.line(); line !== ''; line = await source.line()) {
     const at = line.indexOf(':')
@@ -145,7 +145,7 @@ async function* readChunks(source: ByteSource): AsyncGenerator<Buffer> {
   for (;;) {
     const line = await source.line()
     const size = /^[0-9a-f]+/i.exec(line)?.[0]
-    if (size === undefined) throw new Error('the answer is not HTTP: a chunk has no size')
+    if (size === undefined) throw new Error('the response is not valid HTTP: a chunk has no size')
     const length = Number.parseInt(size, 16)
     if (length === 0) return
     yield* source.take(length)
@@ -174,7 +174,7 @@ class ByteSource {
     let end = this.#pending.indexOf(NEWLINE)
     while (end < 0) {
       if (this.#pending.length > HEAD_BYTES_MAX)
-        throw new Error('the answer is not HTTP: a line has no end')
+        throw new Error('the response is not valid HTTP: a line is not terminated')
       await this.#require()
       end = this.#pending.indexOf(NEWLINE)
     }
@@ -202,7 +202,8 @@ class ByteSource {
   }
 
   async #require(): Promise<void> {
-    if (!(await this.#readMore())) throw new Error('the connection ended before the answer did')
+    if (!(await this.#readMore()))
+      throw new Error('the connection closed before the response was complete')
   }
 
   async #readMore(): Promise<boolean> {

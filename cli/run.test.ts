@@ -69,13 +69,13 @@ describe('command line', () => {
     ['nod', "tsswarm: unknown command 'nod'\n(Did you mean node?)"],
     ['rollback', "(Did you mean 'tsswarm service rollback' or 'tsswarm stack rollback'?)"],
     ['node ls --quite', "unknown flag '--quite'\n(Did you mean --quiet?)"],
-    ['network connect a b', "'connect' is a command of Docker's that is not supported yet"],
+    ['network connect a b', "'connect' is a Docker command that is not supported yet"],
     ['node nonsense', "tsswarm node: unknown command 'nonsense'"],
     ['node ls --nonsense', "tsswarm node ls: unknown flag '--nonsense'"],
     ['node ls extra', 'tsswarm node ls: too many arguments'],
     ['node rm', "tsswarm node rm: missing required argument 'node'"],
     ['node ls -H unix:///x', 'tsswarm node ls: -H must come before the command'],
-    ['service create --isolation x img', "--isolation is a flag of Docker's that is not supported"],
+    ['service create --isolation x img', '--isolation is a Docker flag that is not supported'],
     [
       'service create --no-healthcheck --health-retries 3 img',
       '--no-healthcheck conflicts with --health-* options',
@@ -90,7 +90,7 @@ describe('command line', () => {
       'invalid argument "rollback" for "--rollback-failure-action"',
     ],
     ['init --external-ca x', 'invalid field "x"'],
-    ['secret create -d x name -', "-d is a flag of Docker's"],
+    ['secret create -d x name -', '-d is a Docker flag'],
     ['service create --replicas x img', 'invalid argument "x" for "--replicas"'],
     ['service create --detach=maybe img', 'invalid argument "maybe" for "--detach"'],
     ['service create --mode global --replicas 2 img', 'replicas can only be used with replicated'],
@@ -190,7 +190,7 @@ describe('command line', () => {
         : { status: 502, body: Buffer.from('no') },
     )
 
-    expect((await odd.run(['info'])).err).toContain('GET /info: the answer of')
+    expect((await odd.run(['info'])).err).toContain('GET /info: the response from')
     expect(await odd.run(['version'])).toMatchObject({
       code: 1,
       err: 'Error response from daemon: no\n',

@@ -9,7 +9,7 @@
 import type { CommandSpec, Loaded } from './command.ts'
 import { loadAll } from './command-list.ts'
 
-const NETWORK_HINT = "services are put on networks: see 'tsswarm service update --network-add'"
+const NETWORK_HINT = "networks are attached to services: see 'tsswarm service update --network-add'"
 /**
  * Docker's swarm commands that this version does not support, with the reason. docs/cli.md lists
  * them.
@@ -29,8 +29,7 @@ export async function explainUsage(
 ): Promise<string> {
   const flag = /unknown option '(--?[^'=]+)/.exec(message)?.[1] ?? ''
   const reason = spec?.refused?.[flag.replace(/^--/, '')]
-  if (reason !== undefined)
-    return `${flag} is a flag of Docker's that is not supported yet: ${reason}`
+  if (reason !== undefined) return `${flag} is a Docker flag that is not supported yet: ${reason}`
   if (/^(?:-H|--host|--tls\w+|--consistency)$/.test(flag))
     return `${flag} must come before the command`
   const command = /unknown command '([^']+)'/.exec(message)?.[1]
@@ -41,7 +40,7 @@ export async function explainUsage(
 async function explainCommand(message: string, path: string, name: string): Promise<string> {
   const refused = REFUSED_COMMANDS[`${path} ${name}`.replace(/^tsswarm /, '')]
   if (refused !== undefined)
-    return `'${name}' is a command of Docker's that is not supported yet: ${refused}`
+    return `'${name}' is a Docker command that is not supported yet: ${refused}`
   // Add no hint if commander already made a suggestion, or if the unknown command is inside a group
   // such as `tsswarm service`.
   if (message.includes('\n') || path !== 'tsswarm') return message

@@ -77,14 +77,15 @@ function skipSpace(text: string, at: number): number {
 
 function describeEnd(open: readonly string[], next: Next): string {
   const last = open.at(-1)
-  if (last === undefined) return next === 'value' ? 'there is no value' : 'it ends too early'
+  if (last === undefined) return next === 'value' ? 'there is no value' : 'it ends unexpectedly'
   return `it ends before the ${last === '{' ? 'closing }' : 'closing ]'}`
 }
 
 function describeCharacter(text: string): string {
   if (text === '//' || text === '/*' || text.startsWith('#')) return 'JSON has no comments'
-  if (text.startsWith("'")) return 'strings have double quotes in JSON'
-  if (text.startsWith('"')) return 'this string does not end in its line, or has an invalid escape'
+  if (text.startsWith("'")) return 'JSON strings must use double quotes'
+  if (text.startsWith('"'))
+    return 'this string is not closed on the same line, or has an invalid escape'
   return `unexpected ${JSON.stringify(text.slice(0, 1))}`
 }
 

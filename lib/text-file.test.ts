@@ -30,7 +30,7 @@ test.each([
   ['{\n  "a": 1,\n}', 'line 3, column 1: a comma before } is not allowed'],
   ['{\n  // why\n  "a": 1 }', 'line 2, column 3: JSON has no comments'],
   ['{ "a": 1 "b": 2 }', 'line 1, column 10: a comma is missing before "b"'],
-  ["{ 'a': 1 }", 'line 1, column 3: strings have double quotes in JSON'],
+  ["{ 'a': 1 }", 'line 1, column 3: JSON strings must use double quotes'],
   ['{ "a" 1 }', 'line 1, column 7: a colon is missing before 1'],
   ['[1, 2', 'line 1, column 6: it ends before the closing ]'],
   ['', 'line 1, column 1: there is no value'],

@@ -38,7 +38,7 @@ export function newLeaderChanged(): SwarmError {
  * demoted to a worker. The request is safe to retry.
  */
 export function newStopping(): SwarmError {
-  return new SwarmError('unavailable', 'this node is being demoted', { retriable: true })
+  return new SwarmError('unavailable', 'the manager on this node is stopping', { retriable: true })
 }
 
 /**

@@ -88,7 +88,7 @@ function managerFamilies(manager: ManagerSource | undefined): readonly Family[] 
     add(tasks, state)
   }
   return [
-    gauge('swarm_manager_leader', 'Whether this manager leads', [
+    gauge('swarm_manager_leader', 'Whether this manager is the leader', [
       { value: status.isLeading ? 1 : 0 },
     ]),
     gauge('swarm_manager_nodes', 'Nodes by state', samplesOf(nodes)),
@@ -96,7 +96,7 @@ function managerFamilies(manager: ManagerSource | undefined): readonly Family[] 
     gauge('swarm_manager_services_total', 'Services', [{ value: view.services.size }]),
     gauge('swarm_manager_secrets_total', 'Secrets', [{ value: view.secrets.size }]),
     gauge('swarm_manager_configs_total', 'Configs', [{ value: view.configs.size }]),
-    gauge('tsswarm_raft_has_leader', 'Whether this manager knows a leader', [
+    gauge('tsswarm_raft_has_leader', 'Whether this manager knows of a leader', [
       { value: status.leaderId === 0 ? 0 : 1 },
     ]),
     gauge('tsswarm_raft_term', 'Raft term', [{ value: status.term }]),
@@ -247,10 +247,10 @@ function agentFamilies(agent: MetricsSource['agent']): readonly Family[] {
   if (agent === undefined) return []
   const status = agent.status()
   return [
-    counter('agent_session_starts_total', 'Sessions begun with a manager', status.sessionStarts),
+    counter('agent_session_starts_total', 'Sessions started with a manager', status.sessionStarts),
     counter(
       'agent_sets_refused_total',
-      'Assignments refused because they were older',
+      'Assignments refused because they were out of date',
       status.setsRefused,
     ),
     gauge('agent_tasks', 'Tasks this node has', [{ value: status.tasks }]),

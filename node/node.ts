@@ -214,7 +214,7 @@ export class Node {
     if (identity === undefined) return
     this.#roles.relocate()
     if (this.#manager.isShutOut && !this.#member.isRebuildWanted) {
-      log.error({ reason: this.error }, 'this node does not run its manager')
+      log.error({ reason: this.error }, 'the manager is not running on this node')
     } else if (identity.claims.role === 'manager') {
       await this.#manager.start(identity).catch(this.#tolerateSlowStart)
       if (this.#isInitUnfinished()) {

@@ -18,7 +18,7 @@ test('what is reserved for the system is not offered', () => {
 })
 
 test.each([
-  [{ nanoCpus: 2e9, memoryBytes: 0 }, /--reserve-cpu leaves nothing to tasks: .* 2 processors/],
+  [{ nanoCpus: 2e9, memoryBytes: 0 }, /--reserve-cpu leaves nothing for tasks: .* 2 processors/],
   [{ nanoCpus: 0, memoryBytes: 4_096 }, /--reserve-memory leaves nothing/],
 ])('%j is refused', (reserved, message) => {
   expect(() => offered(machine, { reserved })).toThrow(message)

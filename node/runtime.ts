@@ -154,7 +154,7 @@ export function offered(has: Resources, { reserved }: Pick<Config, 'reserved'>):
     if (rest <= 0)
       throw new SwarmError(
         'invalid-argument',
-        `--${flag} leaves nothing to tasks: this machine offers ${has.nanoCpus / 1e9} processors and ${has.memoryBytes} bytes`,
+        `--${flag} leaves nothing for tasks: this machine offers ${has.nanoCpus / 1e9} processors and ${has.memoryBytes} bytes`,
       )
   return left
 }

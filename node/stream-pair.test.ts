@@ -14,7 +14,7 @@ test('messages arrive in order, followed by the end', async () => {
   await reading
 
   expect(received).toEqual(Array.from({ length: 100 }, (_, value) => value))
-  await expect(near.send(1)).rejects.toThrow('the call is over')
+  await expect(near.send(1)).rejects.toThrow('the call has ended')
 })
 
 test('a sender waits for a slow reader', async () => {
@@ -42,5 +42,5 @@ test('waiting senders and readers are released when the call ends', async () => 
 
   expect(await reading).toMatchObject({ done: true })
   expect(near.signal.aborted).toBe(true)
-  await expect(near.send(1)).rejects.toThrow('the call is over')
+  await expect(near.send(1)).rejects.toThrow('the call has ended')
 })

@@ -258,7 +258,7 @@ function newCallContext(call: UnaryCall | StreamCall): CallContext {
 
 async function firstMessage(stream: AsyncIterable<unknown>, method: AnyMethod): Promise<unknown> {
   for await (const message of stream) return message
-  throw new SwarmError('invalid-argument', `call of ${method.path} without a request`)
+  throw new SwarmError('invalid-argument', `call to ${method.path} without a request`)
 }
 
 /**

@@ -13,7 +13,7 @@ import type { ClientStream } from './rpc.ts'
  */
 const WINDOW_BYTES = 262_144
 
-export const CALL_ENDED: SwarmError = new SwarmError('cancelled', 'the call is over')
+export const CALL_ENDED: SwarmError = new SwarmError('cancelled', 'the call has ended')
 
 /** A Node.js object stream that carries one byte array per gRPC message. */
 interface Transport {

@@ -98,7 +98,7 @@ export function newLanLink(
   if (address === undefined)
     throw new SwarmError(
       'resource-exhausted',
-      `all addresses of ${ipam.range || ipam.subnet} are taken, which the config-only network "${name}" gives this node`,
+      `all addresses of ${ipam.range || ipam.subnet} are taken (this node's range in the config-only network "${name}")`,
       { retriable: true },
     )
   const addresses = [`${address}/${subnet.prefixLength}`]

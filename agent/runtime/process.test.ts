@@ -139,7 +139,7 @@ test.each<[string, Task, RegExp]>([
   ['privileges', task({ privileged: true }), /cannot have privileges/],
   ['a device', task({ devices: [emptyDevice] }), /cannot have devices/],
   ['shared memory', task({ shmSizeBytes: 1 }), /cannot have a \/dev\/shm of their own/],
-  ['a small root', task({ rootSizeBytes: 1 }), /cannot have a root of limited size/],
+  ['a small root', task({ rootSizeBytes: 1 }), /cannot have a size limit on the root/],
   ['a read-only root', task({ readOnly: true }), /cannot have a read-only root/],
   ['a capability', task({ capabilityAdd: ['CAP_SYS_ADMIN'] }), /cannot have added capabilities/],
   [
@@ -160,7 +160,7 @@ test.each<[string, Task, RegExp]>([
     /cannot have a memory limit/,
   ],
   ['no command', task({ command: [] }), /does not read image "app:1"/],
-  ['an unknown program', task({ command: ['no-such'] }), /program "no-such" is not found/],
+  ['an unknown program', task({ command: ['no-such'] }), /program "no-such" was not found/],
   ['a missing directory', task({ dir: '/no/such' }), /working directory "\/no\/such" does not/],
   ['an unknown signal', task({ stopSignal: 'SIGNOPE' }), /SIGNOPE/],
   [
@@ -171,7 +171,7 @@ test.each<[string, Task, RegExp]>([
   [
     'a port of one address',
     withPorts({ targetPort: 80, address: '192.0.2.7' }),
-    /publish it without address and interface/,
+    /publish it without an address or interface/,
   ],
 ])('prepare() refuses %s', async (_name, refused, message) => {
   await expect(runtime.prepare(refused, signal)).rejects.toThrow(message)
@@ -259,7 +259,7 @@ test('stop() and remove() do nothing for a task without a process', async () => 
 test('describe() warns that there is no isolation', async () => {
   const { warnings, resources } = await runtime.describe()
 
-  expect(warnings.join()).toMatch(/without image and isolation/)
+  expect(warnings.join()).toMatch(/without images or isolation/)
   expect(resources.nanoCpus).toBeGreaterThan(0)
 })
 

@@ -169,7 +169,7 @@ class ProcessRuntime implements Runtime {
       engineVersion: '',
       plugins: [],
       warnings: [
-        `tasks are plain processes of user ${userInfo().username}, without image and isolation; ` +
+        `tasks are plain processes of user ${userInfo().username}, without images or isolation; ` +
           'start the daemon as root with --runtime containerd for containers',
         ...(this.#options.logShipping?.warnings ?? []),
       ],
@@ -235,7 +235,7 @@ class ProcessRuntime implements Runtime {
       const isGood = outcome.kind === 'exited' && outcome.exitCode === 0
       if (isGood || (await this.#isRunning(task.id))) return outcome
       // The task's process exited during the health check, so the result is meaningless.
-      throw new SwarmError('unavailable', `task ${task.id} has ended`, { retriable: true })
+      throw new SwarmError('unavailable', `task ${task.id} has exited`, { retriable: true })
     } finally {
       signal.removeEventListener('abort', giveUp)
     }
@@ -377,7 +377,7 @@ function refuseUnsupported(task: Task, spec: ContainerSpec): void {
     [spec.privileged, 'privileges'],
     [spec.devices.length > 0, 'devices'],
     [spec.shmSizeBytes > 0, 'a /dev/shm of their own'],
-    [spec.rootSizeBytes > 0, 'a root of limited size'],
+    [spec.rootSizeBytes > 0, 'a size limit on the root file system'],
     [spec.user !== '', 'another user'],
     [spec.hostname !== '', 'a host name of their own'],
     [spec.readOnly, 'a read-only root'],
@@ -385,7 +385,7 @@ function refuseUnsupported(task: Task, spec: ContainerSpec): void {
     [spec.capabilityDrop.length > 0, 'dropped capabilities'],
     [(limits?.limits?.memoryBytes ?? 0) > 0, 'a memory limit'],
     [(limits?.cpusetCpus ?? '') !== '', 'a CPU set'],
-    [limits?.memorySwappiness !== undefined, 'a swappiness'],
+    [limits?.memorySwappiness !== undefined, 'a swappiness setting'],
     [(limits?.limits?.nanoCpus ?? 0) > 0, 'a CPU limit'],
     [(limits?.pidsLimit ?? 0) > 0, 'a process limit'],
   ]
@@ -401,7 +401,7 @@ function refuseUnsupported(task: Task, spec: ContainerSpec): void {
     throw new SwarmError(
       'invalid-argument',
       `this node runs tasks as plain processes and does not read image "${spec.image}": ` +
-        'the service must name its command',
+        'the service must specify a command',
     )
   }
 }
@@ -418,14 +418,14 @@ function listHostPorts(task: Task): readonly PortConfig[] {
       throw new SwarmError(
         'invalid-argument',
         `this node runs tasks as plain processes: port ${port.targetPort} is open where the process ` +
-          'listens; publish it without address and interface',
+          'listens; publish it without an address or interface',
       )
     }
     if (port.publishedPort !== 0 && port.publishedPort !== port.targetPort) {
       throw new SwarmError(
         'invalid-argument',
         `this node runs tasks as plain processes: port ${port.targetPort} cannot be published ` +
-          `as ${port.publishedPort}; publish it under its own number`,
+          `as ${port.publishedPort}; use the same number for the published and target ports`,
       )
     }
     return { ...port, publishedPort: port.targetPort }
@@ -445,7 +445,7 @@ function refuseMissing(program: string, directory: string, environment: readonly
     ? [join(program.startsWith('/') ? '' : directory || '/', program)]
     : path.split(':').map((folder) => join(folder, program))
   if (!candidates.some(isExecutable)) {
-    throw new SwarmError('failed-precondition', `program "${program}" is not found on this node`)
+    throw new SwarmError('failed-precondition', `program "${program}" was not found on this node`)
   }
 }
 

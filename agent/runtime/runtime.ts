@@ -519,7 +519,7 @@ export type LogOptions = {
   readonly sinceMs: number
   /**
    * Only lines written up to this wall-clock time (in ms) are returned. 0 means no limit. With
-   * `follow`, the stream still stays open.
+   * `follow`, later lines are skipped, but the stream stays open.
    */
   readonly untilMs: number
   /**

@@ -11,7 +11,7 @@ import { formatBuildLine, requestBuild } from '../build/request-build.ts'
 import type { CommandSpec, Flags, World } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 
-const BUILDKIT = 'it needs BuildKit, which is not a part of tsswarm'
+const BUILDKIT = 'it needs BuildKit, which is not part of tsswarm'
 
 export const buildCommand: CommandSpec = {
   name: 'build',
@@ -41,7 +41,7 @@ export const buildCommand: CommandSpec = {
   refused: {
     output: BUILDKIT,
     secret: BUILDKIT,
-    squash: 'an Engine supports it only as an experiment',
+    squash: 'it is only an experimental feature of Docker Engine',
     ssh: BUILDKIT,
   },
   examples: ['tsswarm build -t shop:7 .', 'tsswarm --node h2 build -t shop:7 - <shop.tar'],
@@ -66,11 +66,11 @@ function openContext(
   const file = flags.text('file')
   if (/^https?:\/\//.test(path)) return { body: none(), dockerfile: file ?? 'Dockerfile' }
   if (path === '-') {
-    if (isStdinTty) throw usageError('redirect an archive to standard input, or name a folder')
+    if (isStdinTty) throw usageError('redirect an archive to standard input, or specify a folder')
     return { body: stdin, dockerfile: file ?? 'Dockerfile' }
   }
   if (!existsSync(path) || !statSync(path).isDirectory())
-    throw usageError(`${path} is not a folder: name the folder with the files for the build`)
+    throw usageError(`${path} is not a folder: specify the folder that contains the build context`)
   const dockerfile = file ?? join(path, 'Dockerfile')
   if (!existsSync(dockerfile)) throw usageError(`${file ?? 'Dockerfile'} does not exist`)
   const files = locateDockerfile(path, { path: dockerfile })

@@ -128,7 +128,7 @@ describe('run', () => {
   })
 
   test.each([
-    ['--cgroup-parent a', "--cgroup-parent is a flag of Docker's"],
+    ['--cgroup-parent a', '--cgroup-parent is a Docker flag'],
     ['--device-read-bps 1m', 'invalid argument "1m" for "--device-read-bps"'],
     ['--restart sometimes', 'invalid argument "sometimes" for "--restart"'],
     ['-p 80-82:80-81', 'invalid ranges in "--publish 80-82:80-81"'],

@@ -157,7 +157,10 @@ const rmCommand: CommandSpec = {
     { flags: '-f, --force', help: 'Kill running containers and ignore missing ones' },
     { flags: '-v, --volumes', help: "Also remove the containers' anonymous volumes" },
   ],
-  refused: { link: 'links end with their container', '-l': 'links end with their container' },
+  refused: {
+    link: 'links are removed with their container',
+    '-l': 'links are removed with their container',
+  },
   examples: ['tsswarm rm web', 'tsswarm rm --node h2 -fv db'],
   run: (invocation) => {
     const { flags, client } = invocation

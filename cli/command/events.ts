@@ -104,7 +104,10 @@ class Managers {
   }
 
   get current(): Client {
-    return defined(this.#clients[this.#index % this.#clients.length], 'there is one at least')
+    return defined(
+      this.#clients[this.#index % this.#clients.length],
+      'there is at least one client',
+    )
   }
 
   next(): void {

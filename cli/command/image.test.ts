@@ -113,11 +113,15 @@ test('a node that has the image pushes it', async () => {
   expect(push?.call).toBe('POST /images/shop/push?tag=7')
 })
 
-test('prune refuses a filter that contradicts --all, and removes nothing', async () => {
+test.each([
+  [['--all', '--filter', 'dangling=True'], 'dangling=True cannot be used with --all', 0],
+  [['--filter', 'dangling=false'], 'dangling=false cannot be used without --all', 0],
+  [['--filter', 'dangling=True'], '{"dangling":["true"]}', 1],
+])('prune %j runs only if the filter agrees with --all', async (options, message, requests) => {
   const daemon = await ScriptedDaemon.start(answer)
-  const { err } = await daemon.run(['image', 'prune', '-af', '--filter', 'dangling=true'])
+  const { err } = await daemon.run(['image', 'prune', '--force', ...options])
   await daemon.close()
 
-  expect(err).toContain('the filter dangling=true conflicts with --all')
-  expect(daemon.asked).toEqual([])
+  expect(err).toContain(message)
+  expect(daemon.asked).toHaveLength(requests)
 })

@@ -130,7 +130,7 @@ const pullCommand: CommandSpec = {
   ],
   refused: {
     'disable-content-trust': 'signatures are not checked',
-    platform: 'a node pulls images of its own platform',
+    platform: 'a node only pulls images for its own platform',
   },
   examples: ['tsswarm image pull nginx:alpine', 'tsswarm --node h2 image pull nginx:alpine'],
   run: async (invocation) => {
@@ -154,7 +154,7 @@ const pushCommand: CommandSpec = {
   ],
   refused: {
     'disable-content-trust': 'images are not signed',
-    platform: 'a node has images of its own platform',
+    platform: 'a node only has images for its own platform',
   },
   examples: ['tsswarm image push registry.example.org/shop:7'],
   run: async (invocation) => {
@@ -180,7 +180,7 @@ const rmCommand: CommandSpec = {
   flags: [{ flags: '-f, --force', help: 'Remove images even if stopped containers use them' }],
   refused: {
     'no-prune': 'the images of build steps are removed too',
-    platform: 'a node has images of its own platform',
+    platform: 'a node only has images for its own platform',
   },
   examples: ['tsswarm image rm shop:6', 'tsswarm --node h2 image rm shop:6'],
   run: async (invocation) => {
@@ -197,12 +197,12 @@ const loadCommand: CommandSpec = {
     { flags: '-i, --input <FILE>', help: 'Read the archive from a file instead of standard input' },
     { flags: '-q, --quiet', help: 'Suppress output' },
   ],
-  refused: { platform: 'a node has images of its own platform' },
+  refused: { platform: 'a node only has images for its own platform' },
   examples: ['tsswarm image load -i shop.tar', 'docker save shop:7 | tsswarm image load'],
   run: async ({ flags, world, client }) => {
     const path = flags.text('input')
     if (path === undefined && world.isStdinTty)
-      throw usageError('name the archive with --input, or redirect it to standard input')
+      throw usageError('specify the archive with --input, or redirect it to standard input')
     const source = path === undefined ? world.stdin : createReadStream(path)
     const text = await client.upload(
       '/images/load',
@@ -225,7 +225,7 @@ const saveCommand: CommandSpec = {
       help: 'Write the archive to a file instead of standard output',
     },
   ],
-  refused: { platform: 'a node has images of its own platform' },
+  refused: { platform: 'a node only has images for its own platform' },
   examples: [
     'tsswarm image save -o shop.tar shop:7',
     'tsswarm image save shop:7 | tsswarm image load --node h2',
@@ -233,7 +233,7 @@ const saveCommand: CommandSpec = {
   run: async ({ args, flags, world, client }) => {
     const path = flags.text('output')
     if (path === undefined && world.columns !== undefined)
-      throw usageError('name the archive with --output, or redirect standard output')
+      throw usageError('specify the archive with --output, or redirect standard output')
     const query = new URLSearchParams(args.map((name): [string, string] => ['names', name]))
     const archive = client.stream(`/images/get?${query}`, {})
     if (path === undefined) for await (const data of archive) await world.writeBytes('stdout', data)
@@ -280,13 +280,14 @@ const pruneCommand: CommandSpec = {
   run: async ({ flags, world, client }) => {
     const isAll = flags.has('all')
     const given = readFilters(flags)
-    const conflict = given['dangling']?.find((value) => ['true', '1'].includes(value) === isAll)
+    const matching = isAll ? /^(?:0|f|false)$/i : /^(?:1|t|true)$/i
+    const conflict = given['dangling']?.find((value) => !matching.test(value))
     if (conflict !== undefined)
       throw usageError(
-        `the filter dangling=${conflict} ${isAll ? 'conflicts with' : 'needs'} --all`,
+        `the filter dangling=${conflict} cannot be used ${isAll ? 'with' : 'without'} --all: leave the filter out`,
       )
     const filters = encodeFilters({ ...given, dangling: [String(!isAll)] })
-    const warning = `This will remove all ${isAll ? 'unused' : 'dangling'} images of the node.`
+    const warning = `This will remove all ${isAll ? 'unused' : 'dangling'} images on this node.`
     await confirm(world, flags, { command: 'image prune', warning })
     const reply = await client.post('/images/prune', { query: { filters } })
     if (flags.has('json')) return world.print(JSON.stringify(reply))

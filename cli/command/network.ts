@@ -253,7 +253,7 @@ function ipamConfigs({ subnets, ranges, gateways, auxiliary }: IpamFlags): reado
   const others = [...ranges, ...gateways, ...auxiliary.map(([, address]) => address)]
   const lost = others.find((text) => !subnets.some((subnet) => isIpv6(subnet) === isIpv6(text)))
   if (lost !== undefined)
-    throw usageError(`no matching subnet for "${lost}": name it with --subnet`)
+    throw usageError(`no matching subnet for "${lost}": specify one with --subnet`)
   return subnets.map((subnet) => {
     const isOfFamily = (text: string): boolean => isIpv6(text) === isIpv6(subnet)
     const kept = auxiliary.filter(([, address]) => isOfFamily(address))

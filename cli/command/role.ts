@@ -70,7 +70,7 @@ function readPermissions({ flags }: Invocation): readonly string[] {
   return flags.list('allow').flatMap((text) => {
     const [kind, verbs] = text.split(/:(.*)/s)
     if (verbs === undefined)
-      throw usageError(`invalid argument "${text}" for "--allow": write KIND:VERB,VERB`)
+      throw usageError(`invalid argument "${text}" for "--allow": use KIND:VERB,VERB`)
     return verbs.split(',').map((verb) => `${kind}:${verb}`)
   })
 }

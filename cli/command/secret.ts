@@ -113,7 +113,7 @@ function updateCommand(kind: Kind): CommandSpec {
       if (file === undefined && driver !== undefined)
         throw usageError('--template-driver needs a file, or - for standard input')
       if (file === undefined && labels.add.length + labels.remove.length === 0)
-        throw usageError(`nothing to change: name a file, - for standard input, or a label`)
+        throw usageError(`nothing to change: specify a file, - for standard input, or a label`)
       const data = file === undefined ? undefined : await readData(world, file)
       const id = await retryOnConflict(async () => {
         const object = await client.get(`/${kind}s/${encodeURIComponent(ref)}`)
@@ -211,7 +211,7 @@ function rmCommand(kind: Kind): CommandSpec {
       if (lost.length > 0)
         await confirmIfInteractive(world, flags, {
           command: 'secret rm',
-          warning: `Nobody can read ${lost.join(', ')} again after this.`,
+          warning: `This will permanently delete ${lost.join(', ')}.`,
         })
       await forEachArgument(args, async (ref) => {
         await client.delete(`/${kind}s/${encodeURIComponent(ref)}`)
@@ -224,6 +224,6 @@ function rmCommand(kind: Kind): CommandSpec {
 async function readData(world: World, file: string): Promise<Buffer> {
   if (file !== '-') return readBytes(file, `file ${file}`)
   if (world.isStdinTty)
-    throw usageError('standard input is a terminal: name a file, or pipe the data')
+    throw usageError('standard input is a terminal: specify a file, or pipe the data')
   return readAll(world.stdin)
 }

@@ -55,7 +55,7 @@ const configCommand: CommandSpec = {
     { flags: '--format <FORMAT>', help: 'Output format: yaml or json (default yaml)' },
     { flags: '-q, --quiet', help: 'Only validate the files' },
   ],
-  refused: { 'skip-interpolation': 'the model contains the values of variables' },
+  refused: { 'skip-interpolation': 'variables are always replaced with their values' },
   examples: [
     'tsswarm stack config',
     'tsswarm stack config -f compose.yaml -f compose.prod.yaml --profile debug',

@@ -64,7 +64,9 @@ async function rotateRoot(client: Client, flags: Flags): Promise<void> {
   })
   const externalCas = readExternalCas(flags)
   if (certificate === undefined && (key !== undefined || externalCas !== undefined))
-    throw usageError('--ca-key and --external-ca need --ca-cert, the root that they sign with')
+    throw usageError(
+      '--ca-key and --external-ca need --ca-cert, the root certificate that they sign with',
+    )
   if (certificate !== undefined && key === undefined && externalCas === undefined)
     throw usageError('--ca-cert needs --ca-key or --external-ca to sign certificates')
   const expiry = flags.text('cert-expiry')
@@ -105,7 +107,7 @@ async function waitForNodes(world: World, client: Client, isQuiet: boolean): Pro
     }
     world.print(
       'The rotation continues in the background, and ends when every node has renewed its certificate:\n' +
-        "see 'tsswarm node ls' for those that are down.",
+        "see 'tsswarm node ls' for nodes that are down.",
     )
     return false
   } finally {

@@ -218,7 +218,7 @@ export const leaveCommand: CommandSpec = {
       await confirmIfInteractive(world, flags, {
         command: 'leave',
         warning:
-          'This node is the last manager: all services, secrets and settings of the swarm go with it.',
+          'This node is the last manager: all services, secrets and settings of the swarm will be lost.',
       })
     await client.post('/swarm/leave', { query: { force: flags.has('force') ? '1' : undefined } })
     world.print(flags.has('json') ? '{}' : 'Node left the swarm.')
@@ -326,7 +326,7 @@ async function findUnlockKey(client: Client): Promise<string> {
 async function printUnlockHint(client: Client, world: World): Promise<void> {
   const key = await findUnlockKey(client)
   world.print(
-    "To unlock a manager of this swarm after it restarts, run 'tsswarm swarm unlock' there and give this key:\n\n" +
+    "To unlock a manager of this swarm after it restarts, run 'tsswarm swarm unlock' on that manager and enter this key:\n\n" +
       `    ${key}\n\n` +
       'Keep it in a password manager: without it the manager cannot be started again.\n',
   )

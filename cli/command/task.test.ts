@@ -286,7 +286,7 @@ describe('task cp', () => {
     ['a', 'b', 125, 'one side must be TASK:PATH'],
     ['web.1:/none', '.', 1, 'Could not find the file /none in container web.1'],
     ['none', 'web.1:/', 1, 'none: no such file or directory'],
-    ['web.1:', '.', 125, 'names no path in the container'],
+    ['web.1:', '.', 125, 'does not specify a path in the container'],
   ])('from %s to %s is refused', async (from, to, code, message) => {
     expect(await copy(from, to)).toMatchObject({ code, err: expect.stringContaining(message) })
   })

@@ -171,8 +171,8 @@ const statsCommand: CommandSpec = {
   args: '<task...>',
   flags: [{ flags: '--no-stream', help: 'Print the statistics once and exit' }, NO_TRUNC_FLAG],
   refused: {
-    all: 'name the tasks to show',
-    format: '--json prints the numbers for programs',
+    all: 'specify the tasks to show',
+    format: 'use --json for machine-readable output',
   },
   examples: ['tsswarm task stats web.1 web.2', 'tsswarm task stats --no-stream db.1'],
   run: showUsage,

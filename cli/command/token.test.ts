@@ -42,7 +42,11 @@ test.each([
   ['token create a', 125, '--role is required'],
   ['token create a --role view --expires 0', 125, 'must be a duration like 12h or 90d'],
   ['token create a --role view --docker-context default', 125, '"--docker-context"'],
-  ['token create a --role view --docker-context shop', 1, 'accepts no tokens over the network'],
+  [
+    'token create a --role view --docker-context shop',
+    1,
+    'does not accept tokens over the network',
+  ],
   ['role create a --allow service:fly', 1, 'use service:read, service:create'],
   ['token ca --rotate', 1, 'add --force'],
 ])('%s fails and leaves nothing behind', async (line, code, message) => {

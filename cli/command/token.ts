@@ -73,7 +73,7 @@ export const tokenCommands: readonly CommandSpec[] = [
   {
     name: 'rm',
     aliases: ['remove'],
-    summary: 'Remove tokens and end their open requests',
+    summary: 'Remove tokens and cancel their open requests',
     args: '<token...>',
     flags: [],
     examples: ['tsswarm token rm ci'],
@@ -127,7 +127,7 @@ async function createToken(invocation: Invocation): Promise<void> {
   const address = textAt(created, 'Address')
   world.warn(
     address === ''
-      ? 'The token is shown only once. This manager accepts no tokens over the network yet: start it with --api tcp://0.0.0.0:2376.'
+      ? 'The token is shown only once. This manager does not accept tokens over the network yet: start it with --api tcp://0.0.0.0:2376.'
       : `The token is shown only once. Use it with TSSWARM_HOST=${address} TSSWARM_TOKEN=<token>.`,
   )
   if (context !== undefined) world.warn(`Use the context with "docker --context ${context.name}".`)
@@ -147,12 +147,12 @@ async function planContext({
     throw usageError('--docker-host needs --docker-context')
   if (name === undefined) return undefined
   if (given !== undefined && !/^tcp:\/\/[^/]+:\d+$/.test(given))
-    throw usageError(`invalid argument "${given}" for "--docker-host": write tcp://HOST:PORT`)
+    throw usageError(`invalid argument "${given}" for "--docker-host": use tcp://HOST:PORT`)
   checkContextName(world.env, name)
   const host = given ?? textAt(await client.get(CA), 'Address')
   if (host !== '') return { name, host }
   throw new Error(
-    'this manager accepts no tokens over the network: start it with --api tcp://0.0.0.0:2376, or name another manager with --docker-host',
+    'this manager does not accept tokens over the network: start it with --api tcp://0.0.0.0:2376, or specify another manager with --docker-host',
   )
 }
 

@@ -168,7 +168,7 @@ test('with --ssh, the command uses the socket that ssh forwards, and reports its
   expect(await run('ann@up')).toMatchObject({ code: 0, out: expect.stringContaining('/ui/?link=') })
   expect(await run('down')).toMatchObject({
     code: 1,
-    err: expect.stringContaining('no connection to down: ssh has ended'),
+    err: expect.stringContaining('no connection to down: ssh has exited'),
   })
 })
 

@@ -169,7 +169,7 @@ const REASONS: Readonly<Record<string, string>> = {
   ].join(' '),
   'redirect the streams in your shell': 'attach',
   'name the container with --name': 'cidfile',
-  'labels are given one by one, with --label': 'label-file',
+  'set each label with --label': 'label-file',
   'mount /var/run/docker.sock with --volume': 'use-api-socket',
   'signatures are not checked': 'disable-content-trust',
 }

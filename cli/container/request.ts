@@ -215,7 +215,7 @@ function newLimitParser(name: string, parseAmount: Parse): Parse {
   return (text, flag) => {
     const [, path, amount] = /^(\/dev\/.+):([^:]+)$/.exec(text) ?? []
     if (path === undefined || amount === undefined)
-      throw usageError(`invalid argument "${text}" for "--${flag}": write it like /dev/sda:100`)
+      throw usageError(`invalid argument "${text}" for "--${flag}": use a format like /dev/sda:100`)
     return { Path: path, [name]: parseAmount(amount, flag) }
   }
 }

@@ -81,7 +81,7 @@ h2 (worker)
 test('a worker’s report says that it examined only itself', () => {
   const text = format([{ id: 'n2', name: 'h2', role: 'worker', findings: [] }])
 
-  expect(text).toContain('ask a manager')
+  expect(text).toContain('run this command on a manager')
   expect(text).toContain('1 node, no problem')
 })
 

@@ -21,7 +21,7 @@ export type ExaminedNode = {
 const SIDE_EFFECT_CHECK = ''
 
 const NOTES: ReadonlyMap<string, string> = new Map([
-  ['worker', 'This node is a worker: ask a manager to have the whole swarm examined.'],
+  ['worker', 'This node is a worker: run this command on a manager to examine the whole swarm.'],
   ['none', 'This node is not in a swarm, so only this node was examined.'],
 ])
 

@@ -74,7 +74,7 @@ describe('the wait for a service', () => {
     ])
 
     expect(endsOf(steps)).toEqual([
-      'service web does not run: a task has failed, and the restart policy allows no further attempt',
+      'service web is not running: a task has failed, and the restart policy allows no more attempts',
     ])
   })
 
@@ -101,7 +101,7 @@ describe('the wait for a service', () => {
     ])
 
     expect(endsOf(steps)).toEqual([
-      'service web does not run: a task has failed 4 times in a row, and the swarm keeps trying in the background',
+      'service web is not running: a task has failed 4 times in a row, and the swarm keeps trying in the background',
     ])
   })
 
@@ -137,7 +137,7 @@ describe('the wait for a service', () => {
         ),
       ),
     ).toEqual([
-      'service web does not run: a task cannot start, and the swarm keeps trying in the background',
+      'service web is not running: a task cannot start, and the swarm keeps trying in the background',
     ])
   })
 
@@ -150,7 +150,7 @@ describe('the wait for a service', () => {
     )
 
     expect(endsOf(steps)).toEqual([
-      expect.stringMatching(/^service web does not run: a task has failed/),
+      expect.stringMatching(/^service web is not running: a task has failed/),
     ])
   })
 })

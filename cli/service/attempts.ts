@@ -37,7 +37,7 @@ export type Attempts = {
   readonly failures: ReadonlyMap<string, Failures>
   /**
    * The time at which the CLI first saw each slot vacant. A slot is vacant if all of its tasks have
-   * ended and none has been replaced.
+   * ended and no new task has been created yet.
    */
   readonly overSinceMs: ReadonlyMap<string, number>
   /**
@@ -105,7 +105,7 @@ export function findGiveUpReason(
     return 'a task cannot start, and the swarm keeps trying in the background'
   if (isUpdating) return undefined
   if ([...overSinceMs.values()].some((sinceMs) => nowMs - sinceMs >= SUCCESSOR_TIMEOUT_MS))
-    return 'a task has failed, and the restart policy allows no further attempt'
+    return 'a task has failed, and the restart policy allows no more attempts'
   for (const { ids, sinceMs } of failures.values())
     if (ids.size > 1 && nowMs - sinceMs >= FAILING_TIMEOUT_MS)
       return `a task has failed ${ids.size} times in a row, and the swarm keeps trying in the background`
@@ -179,7 +179,7 @@ function isWanted(task: Json): boolean {
 
 function errorOf(task: Json): string {
   const error = textAt(task, 'Status', 'Err')
-  return error === '' && stateOf(task) === 'complete' ? 'the program ended with exit code 0' : error
+  return error === '' && stateOf(task) === 'complete' ? 'the program exited with code 0' : error
 }
 
 function idOf(task: Json): string {

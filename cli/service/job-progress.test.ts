@@ -43,7 +43,7 @@ describe('a job', () => {
     expect(play(REPLICATED, sights.slice(0, 5)).end).toBeUndefined()
     expect(play(REPLICATED, sights).end).toEqual({
       kind: 'failed',
-      message: 'job failed: 1 out of 3 complete, and no attempt is left',
+      message: 'job failed: 1 out of 3 complete, and no attempts are left',
     })
   })
 

@@ -61,7 +61,7 @@ export function jobProgressOf(
   const next = { ...watch, convergedAtMs: idleSinceMs }
   if (!isKnown || idleSinceMs === undefined || nowMs - idleSinceMs < STUCK_TIMEOUT_MS)
     return { watch: next, lines, end: undefined }
-  const message = `job failed: ${done} out of ${total} complete, and no attempt is left`
+  const message = `job failed: ${done} out of ${total} complete, and no attempts are left`
   return { watch: next, lines, end: { kind: 'failed', message } }
 }
 

@@ -99,7 +99,7 @@ function editList(spec: Json, flags: Flags, verb: Verb, list: ListFlag): Json {
 function parsePreference(text: string, flag: string): JsonObject {
   const [strategy, label] = splitPair(text)
   if (label === undefined || label === '')
-    throw usageError(`invalid argument "${text}" for "--${flag}": write spread=node.labels.NAME`)
+    throw usageError(`invalid argument "${text}" for "--${flag}": use spread=node.labels.NAME`)
   if (strategy !== 'spread')
     throw usageError(`only the spread placement preference is supported (got: ${strategy})`)
   return { Spread: { SpreadDescriptor: label } }
@@ -108,14 +108,14 @@ function parsePreference(text: string, flag: string): JsonObject {
 function parseGenericResource(text: string, flag: string): JsonObject {
   const [kind, value] = splitPair(text)
   if (kind === '' || value === undefined || !/^\d+$/.test(value))
-    throw usageError(`invalid argument "${text}" for "--${flag}": write KIND=NUMBER`)
+    throw usageError(`invalid argument "${text}" for "--${flag}": use KIND=NUMBER`)
   return { DiscreteResourceSpec: { Kind: kind, Value: parseCount(value, flag) } }
 }
 
 function parseAffinity(text: string, flag: string, isAnti: boolean): JsonObject {
   const [kind, name] = splitPair(text)
   if (kind !== 'service' || name === undefined || name === '')
-    throw usageError(`invalid argument "${text}" for "--${flag}": write service=NAME`)
+    throw usageError(`invalid argument "${text}" for "--${flag}": use service=NAME`)
   return compact({ Service: name, Anti: isAnti ? true : undefined })
 }
 

@@ -167,7 +167,7 @@ describe('progress', () => {
 
     expect(play(replicated(2, { UpdateStatus: completed }), [RUNNING]).end).toEqual({
       kind: 'failed',
-      message: 'service update failed: the service was rolled back to its former settings',
+      message: 'service update failed: the service was rolled back to its previous settings',
     })
   })
 

@@ -28,7 +28,7 @@ import { describeWaits } from './waits.ts'
 
 const DEFAULT_MONITOR_MS = 5_000
 
-const ROLLED_BACK = 'service update failed: the service was rolled back to its former settings'
+const ROLLED_BACK = 'service update failed: the service was rolled back to its previous settings'
 
 const END_STATES = ['complete', 'shutdown', 'failed', 'rejected']
 /** All task states in lifecycle order, ending with the terminal states. */
@@ -140,7 +140,7 @@ export function progressOf(watch: WatchState, sight: PollResult, ref: string): P
 }
 
 function nameOf({ service }: PollResult): string {
-  return `service ${textAt(service, 'Spec', 'Name')} does not run`
+  return `service ${textAt(service, 'Spec', 'Name')} is not running`
 }
 
 function converged(watch: WatchState, lines: ReadonlyMap<string, string>, ref: string): Progress {

@@ -104,7 +104,7 @@ export function parseShortPorts(text: string, flag: string): readonly ShortPort[
   const targets = parseRange(target, flag)
   const outside = published === undefined ? [] : parseRange(published, flag)
   if (outside.length > 0 && outside.length !== targets.length)
-    throw usageError(`invalid ranges in "--${flag} ${text}": they must be as long as each other`)
+    throw usageError(`invalid ranges in "--${flag} ${text}": they must be the same length`)
   const known = parseChoice(protocol.toLowerCase(), `${flag} protocol`, PROTOCOLS)
   return targets.map((port, at) => ({
     address,

@@ -37,7 +37,7 @@ export function parseFileFlag(text: string, flag: string): FileFlag {
   if (source === '') throw usageError(`source is required in "--${flag} ${text}"`)
   const mode = values.get('mode')
   if (mode !== undefined && !/^[0-7]{1,5}$/.test(mode))
-    throw usageError(`invalid mode "${mode}" in "--${flag} ${text}": use an octal one like 0444`)
+    throw usageError(`invalid mode "${mode}" in "--${flag} ${text}": use an octal mode like 0444`)
   const file = {
     Name: values.get('target') || source,
     UID: values.get('uid') ?? '0',

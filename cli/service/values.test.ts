@@ -164,7 +164,7 @@ describe('publish', () => {
     ['', /invalid publish opts/],
     ['a:b', /invalid publish opts/],
     ['127.0.0.1:8080:80', /hostip is not supported .*,address=127.0.0.1/],
-    ['8000-8001:80', /as long as each other/],
+    ['8000-8001:80', /must be the same length/],
     ['82-80', /invalid port range/],
     ['70000:80', /invalid port "70000"/],
     ['80/http', /use one of tcp, udp, sctp/],

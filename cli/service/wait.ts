@@ -117,10 +117,7 @@ async function explainFailure(
   const name = textAt(sight.service, 'Spec', 'Name') || id
   if (error === undefined) return new SwarmError('failed-precondition', message)
   const hint = `tsswarm service logs ${name}; all attempts: tsswarm service ps --no-trunc ${name}`
-  return new SwarmError(
-    'failed-precondition',
-    `${message}. Last error${error}. Its output: ${hint}`,
-  )
+  return new SwarmError('failed-precondition', `${message}. Last error${error}. Logs: ${hint}`)
 }
 
 /**

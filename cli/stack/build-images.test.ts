@@ -116,7 +116,10 @@ test.each([
   ['context: none', ':4: services.web.build.context: there is no folder'],
   ['context: https://example.com/a.git', ':4: services.web.build.context: only a folder'],
   ['dockerfile: none', ':4: services.web.build.dockerfile: there is no file'],
-  ['ssh: [default]', ':4: services.web.build.ssh: a deployment cannot build with it'],
+  [
+    'ssh: [default]',
+    ':4: services.web.build.ssh: this setting is not supported when building during a deployment',
+  ],
   ['platforms: [linux/amd64, linux/arm64]', ':4: services.web.build.platforms: a node builds'],
   ['context: app\n  b: { image: shop-web, build: . }', ':3: services.web.build: service b builds'],
 ])('%s is refused with its line', async (key, message) => {

@@ -20,7 +20,9 @@ export async function deployAtomically(
 ): Promise<void> {
   const { flags, world, client } = given
   if (flags.has('detach'))
-    throw usageError('--atomic and --detach exclude each other: the command must see failures')
+    throw usageError(
+      '--atomic and --detach cannot be used together: the command must wait to detect failures',
+    )
   const path = `/tsswarm/v1/stacks/${encodeURIComponent(stack)}`
   let reply: Json
   try {
@@ -48,9 +50,9 @@ export async function deployAtomically(
     } catch (failure) {
       throw new SwarmError(
         'failed-precondition',
-        `${reason}\nthe former state could not be restored: ${messageOf(failure)}`,
+        `${reason}\nthe previous state could not be restored: ${messageOf(failure)}`,
       )
     }
-    throw new SwarmError('failed-precondition', `${reason}\nthe former state was restored`)
+    throw new SwarmError('failed-precondition', `${reason}\nthe previous state was restored`)
   }
 }

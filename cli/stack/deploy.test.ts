@@ -207,7 +207,7 @@ describe('stack', () => {
     const failed = await deploy('--atomic')
 
     expect(failed.code).toBe(1)
-    expect(failed.err).toContain('the former state was restored')
+    expect(failed.err).toContain('the previous state was restored')
     const image = ['Spec', 'TaskTemplate', 'ContainerSpec', 'Image']
     expect(textAt(await find('service/shop_db'), ...image)).toBe('one')
     expect((await deploy('--atomic', '--detach')).code).toBe(125)

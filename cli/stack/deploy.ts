@@ -51,7 +51,7 @@ export async function deployStack(
   const context = { project, stack, notes, read }
   const objects = mapProject(context)
   if (flags.has('rebuild') && flags.has('no-build'))
-    throw usageError('--rebuild and --no-build exclude each other')
+    throw usageError('--rebuild and --no-build cannot be used together')
   const builds = flags.has('no-build') ? [] : listBuilds(context)
   const ExpectedRevision = expectedRevision(flags.text('expect'))
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)
@@ -66,7 +66,7 @@ export async function deployStack(
   if (size > BODY_BYTES_MAX)
     throw new SwarmError(
       'resource-exhausted',
-      `the stack has ${size} bytes with its secrets and configs, and the limit is ${BODY_BYTES_MAX}: create large configs with "tsswarm config create", and mark them as external`,
+      `the stack is ${size} bytes including its secrets and configs, and the limit is ${BODY_BYTES_MAX}: create large configs with "tsswarm config create", and mark them as external`,
     )
   const path = `/tsswarm/v1/stacks/${encodeURIComponent(stack)}`
   const send = (query: Query = {}): Promise<Json> =>

@@ -35,7 +35,7 @@ export async function readProject(
 ): Promise<ReadProject> {
   const files = [...flags.list('file'), ...flags.list('compose-file')]
   if (files.filter((file) => file === '-').length > 1)
-    throw usageError('the Compose file - can be given only once')
+    throw usageError('standard input (-) can be used as a Compose file only once')
   const environment = Object.entries(world.env).flatMap(([key, value]) =>
     value === undefined ? [] : [[key, value] as const],
   )

@@ -73,7 +73,7 @@ function parseLocation(text: string): CopyLocation {
   const [, task, path] = /^([^/:]+):(.*)$/s.exec(text) ?? []
   if (task === undefined || text.startsWith('.')) return { task: undefined, path: text }
   if (path === undefined || path === '')
-    throw usageError(`"${text}" names no path in the container`)
+    throw usageError(`"${text}" does not specify a path in the container`)
   return { task, path }
 }
 
@@ -240,7 +240,7 @@ async function createLocalEntry(
   if (there?.isDirectory())
     throw new SwarmError(
       'failed-precondition',
-      `${path} is a folder: "${name}" does not replace it`,
+      `${path} is a folder: cannot overwrite it with "${name}"`,
     )
   if (there !== undefined) await unlink(path)
   if (kind === 'link') await symlink(target, path)

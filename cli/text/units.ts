@@ -46,7 +46,7 @@ export function parseCount(text: string, flag: string): number {
   const value = Number(text)
   if (!/^\d+$/.test(text) || !Number.isSafeInteger(value))
     throw usageError(
-      `invalid argument "${text}" for "--${flag}": must be a whole number, not negative`,
+      `invalid argument "${text}" for "--${flag}": must be a non-negative whole number`,
     )
   return value
 }

@@ -50,7 +50,7 @@ export async function openSshTunnel(
     stdio: ['ignore', 'ignore', 'inherit'],
   })
   const ended = once(ssh, 'exit').then(([code]) => {
-    const cause = code === 127 ? 'the program ssh is not installed' : 'ssh has ended'
+    const cause = code === 127 ? 'ssh is not installed' : 'ssh has exited'
     throw new SwarmError('unavailable', `no connection to ${destination}: ${cause}`)
   })
   ended.catch(() => undefined)

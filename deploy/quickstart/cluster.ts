@@ -210,7 +210,7 @@ export async function startDaemon(
   host.pid = child.pid ?? 0
   saveState(state)
   await waitFor(`the daemon of ${host.name}, see ${logFile}`, START_TIMEOUT_MS, async () => {
-    if (!isRunning(host)) throw new Error(`the daemon of ${host.name} ended, see ${logFile}`)
+    if (!isRunning(host)) throw new Error(`the daemon on ${host.name} exited, see ${logFile}`)
     const answer = await callApi({ socket: host.socket, path: '/_ping' }).catch(() => undefined)
     return answer?.status === 200 ? true : undefined
   })

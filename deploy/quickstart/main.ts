@@ -69,7 +69,7 @@ async function main(): Promise<void> {
       break
     case 'down':
       removeAll(QUICKSTART)
-      say('the cluster is removed')
+      say('removed the cluster')
       break
     case 'check':
       await check(hosts, managers)

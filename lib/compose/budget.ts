@@ -33,7 +33,7 @@ export class Budget {
     if (this.#left < 0)
       throw new SwarmError(
         'invalid-argument',
-        'the project is too large: its files, aliases and variables exceed the limit together',
+        'the project is too large: its files, aliases and variables together exceed the limit',
       )
   }
 

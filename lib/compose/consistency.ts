@@ -67,7 +67,7 @@ function checkBuild(name: string, service: Json, { model, refuse }: CheckContext
   const path = ['services', name, 'build']
   const build = at(service, 'build')
   if (at(build, 'dockerfile') !== undefined && at(build, 'dockerfile_inline') !== undefined)
-    throw refuse(path, 'dockerfile and dockerfile_inline exclude each other')
+    throw refuse(path, 'dockerfile and dockerfile_inline are mutually exclusive')
   for (const [context, source] of entriesAt(build, 'additional_contexts')) {
     const target = /^service:(.*)/.exec(String(source))?.[1]
     if (target !== undefined && at(model, 'services', target, 'build') === undefined)
@@ -103,7 +103,7 @@ function checkReferences(name: string, service: Json, checked: CheckContext): vo
       if (at(model, section, reference) === undefined)
         throw refuse([...path, section, reference], `"${reference}" is not defined in ${section}`)
   if (at(service, 'network_mode') !== undefined && at(service, 'networks') !== undefined)
-    throw refuse([...path, 'network_mode'], 'network_mode and networks exclude each other')
+    throw refuse([...path, 'network_mode'], 'network_mode and networks are mutually exclusive')
   const owner = /^service:(.*)/.exec(String(at(service, 'network_mode') ?? ''))?.[1]
   if (owner !== undefined && at(model, 'services', owner) === undefined)
     throw refuse([...path, 'network_mode'], `there is no service "${owner}"`)

@@ -107,5 +107,5 @@ function toCanonical(project: Node, budget: Budget): Node {
 
 function expectMap(node: Node): MapNode {
   if (node.kind === 'map') return node
-  throw refuseNode(node, [], 'a Compose file must be a mapping at the top')
+  throw refuseNode(node, [], 'the top level of a Compose file must be a mapping')
 }

@@ -66,7 +66,7 @@ export function mergeNodes(earlier: Node | undefined, later: Node, path: Path = 
   if (earlier.kind === 'map' && later.kind === 'map') return mergeMaps(earlier, later, path)
   if (earlier.kind === 'list' && later.kind === 'list')
     return { ...earlier, items: [...earlier.items, ...later.items] }
-  throw refuseNode(later, path, `must be a ${earlier.kind}, like in ${earlier.place.file}`)
+  throw refuseNode(later, path, `must be a ${earlier.kind}, as in ${earlier.place.file}`)
 }
 
 /** Removes all values with the YAML tag `!reset`, and strips the tags from all other values. */

@@ -134,7 +134,10 @@ function readMap(source: YAMLMap, place: SourceLocation, reading: ParseContext):
     const key = readKey(pair.key, at, reading)
     const earlier = lineOfKey.get(key)
     if (earlier !== undefined)
-      throw refuseAt(at, `the key "${key}" is a duplicate: it is already in line ${earlier}`)
+      throw refuseAt(
+        at,
+        `the key "${key}" is a duplicate: it is already defined on line ${earlier}`,
+      )
     lineOfKey.set(key, at.line)
     const value = read(pair.value, at, reading)
     size = addSize(size, value.size, at)

@@ -119,5 +119,5 @@ function matchAt(pattern: RegExp, text: string, at: number): string {
 function refuseTemplate(template: string, { isSecret = false }: Substitution): SwarmError {
   const shown = template.length > 60 ? `${template.slice(0, 60)}…` : template
   const where = isSecret ? '' : ` in "${shown}"`
-  return refusal(`invalid interpolation format${where}: write $$ for a dollar`)
+  return refusal(`invalid interpolation format${where}: write $$ for a dollar sign`)
 }

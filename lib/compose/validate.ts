@@ -28,7 +28,7 @@ function checkExternal(volume: Node, path: readonly string[]): void {
   if (!isExternal(volume)) return
   for (const [name, entry] of entriesOf(volume))
     if (!EXTERNAL_KEYS.has(name) && !name.startsWith('x-'))
-      throw refuseNode(entry, path, `${name} and external exclude each other`)
+      throw refuseNode(entry, path, `${name} and external are mutually exclusive`)
 }
 
 function checkSource(node: Node, path: readonly string[], keys: readonly string[]): void {
@@ -55,6 +55,6 @@ function checkService(service: Node, path: readonly string[]): void {
         throw refuseNode(
           device,
           [...path, ...keys, `[${index}]`],
-          'count and device_ids exclude each other',
+          'count and device_ids are mutually exclusive',
         )
 }

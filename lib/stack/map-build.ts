@@ -62,7 +62,7 @@ export function listBuilds(context: StackContext): readonly ServiceBuild[] {
       note({ ...context, name }, `build.${key}`, 'has no effect: the node uses its own cache')
     const build = toBuild(imageOf(context.stack, name, service), service)
     if (build.image.includes('@'))
-      throw refuseKey(name, '', 'the image of a build cannot have a digest: name it by a tag')
+      throw refuseKey(name, '', 'the image of a build cannot have a digest: use a tag')
     const other = builds.get(fullNameOf(build.image))
     if (other === undefined) builds.set(fullNameOf(build.image), { ...build, name })
     else if (!isEqual(other, { ...build, name: other.name }))
@@ -86,7 +86,10 @@ function checkKeys(build: Json, refuse: ServiceBuild['refuse']): void {
   const isOff = (value: Json): boolean => [undefined, false, 'false'].some((off) => off === value)
   const refused = REFUSED.find((key) => !isOff(at(build, key)))
   if (refused !== undefined)
-    throw refuse(refused, `a deployment cannot build with it: ${OTHER_TOOL_HINT}`)
+    throw refuse(
+      refused,
+      `this setting is not supported when building during a deployment: ${OTHER_TOOL_HINT}`,
+    )
   if (!['', 'default'].includes(textAt(build, 'isolation')))
     throw refuse('isolation', 'it only applies to Windows')
   if (listAt(build, 'platforms').length > 1)

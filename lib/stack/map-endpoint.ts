@@ -79,7 +79,7 @@ function toPort(port: Json, index: number, context: ServiceContext): JsonObject 
     throw refuse(
       context,
       path,
-      `the range ${published} for one port is not supported: publish one port, or none for any free one`,
+      `the range ${published} for one port is not supported: publish a single port, or omit it to get any free port`,
     )
   if (at(port, 'app_protocol') !== undefined) note(context, 'ports.app_protocol', 'has no effect')
   const address = textAt(port, 'host_ip')

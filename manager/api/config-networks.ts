@@ -39,7 +39,9 @@ export function newConfigNetwork(spec: NetworkSpec): ConfigNetworkSpec {
   parseMacvlanOptions(options)
   const [config, ...more] = ipam
   if (config === undefined)
-    throw refusal("IPAM: the site's subnet is missing, such as --subnet 192.168.100.0/24")
+    throw refusal(
+      "IPAM: the site's subnet is missing: specify one, such as --subnet 192.168.100.0/24",
+    )
   const { address, prefixLength } = checkIpamConfig(config)
   if (spec.ipv6 || more.length > 0 || address.bits !== 32)
     throw refusal('a config-only network has one IPv4 subnet, and no IPv6')

@@ -112,7 +112,7 @@ export function checkConnections(
     const port = addr.slice(addr.lastIndexOf(':') + 1)
     const advice =
       error === 'ECONNREFUSED'
-        ? 'no program listens there: start the daemon of that manager, or open the port where a firewall refuses it'
+        ? 'nothing is listening on that port: start the daemon on that manager, or open the port if a firewall blocks it'
         : `open TCP port ${port} of that manager for this node`
     return [{ ...problem('managers', message, advice), causeId: way?.nodeId ?? '' }]
   })
@@ -161,7 +161,7 @@ export function checkPeers(peers: readonly ProbedPeer[], way: ProbeContext): rea
       return [
         problem(
           'network',
-          `overlay network packets do not get to ${other.name} and back`,
+          `overlay network packets do not reach ${other.name}, or its replies do not come back`,
           `open UDP port ${port} between ${own.addr} and ${other.addr}, both ways`,
         ),
       ]
@@ -169,7 +169,7 @@ export function checkPeers(peers: readonly ProbedPeer[], way: ProbeContext): rea
     return [
       problem(
         'network',
-        `packets of more than ${largest} bytes do not get to ${other.name}, and networks send up to ${mtu}`,
+        `packets of more than ${largest} bytes do not reach ${other.name}, but networks send up to ${mtu}`,
         `raise the MTU of every link between ${own.addr} and ${other.addr} to ${mtu + overhead}, or recreate the networks with --opt com.docker.network.driver.mtu=${largest}`,
       ),
     ]
@@ -185,7 +185,7 @@ export function newFailureFinding(check: Check, { code, message }: SwarmError): 
   if (code === 'unimplemented') return { check, result: 'unknown', message, advice: '' }
   const advice =
     check === 'node'
-      ? 'see whether its daemon runs there (systemctl status tsswarm), and whether the managers reach it'
+      ? 'check that the daemon is running on that node (systemctl status tsswarm) and that the managers can reach it'
       : ''
   return problem(check, message, advice)
 }
@@ -220,7 +220,7 @@ export function formatDifference(difference: TableDifference): string {
     case 'surplus':
       return `${who} has ${entry} (${held}), which should not exist`
     case 'other':
-      return `${who} has ${entry} as ${held} in place of ${wanted}`
+      return `${who} has ${entry} as ${held} instead of ${wanted}`
     default:
       return kind satisfies never
   }
@@ -241,7 +241,7 @@ export function newQuorumFinding(found: {
     return problem('quorum', count, 'an election is under way: try again in a few seconds')
   return problem(
     'quorum',
-    `${count}: ${missing.join(', ')} ${missing.length === 1 ? 'does' : 'do'} not answer, and ${needed} must`,
+    `${count}: ${missing.join(', ')} ${missing.length === 1 ? 'does' : 'do'} not answer, and a quorum needs ${needed}`,
     `start the daemon of ${missing.join(' or ')}; if they are lost for good, recover from this manager: tsswarm init --force-new-cluster`,
   )
 }

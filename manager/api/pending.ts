@@ -104,13 +104,13 @@ export class PendingTasks {
     return best.short
       .map(({ amount, has, free }) => {
         const name = nameOfNode(best.node)
-        const asked = `${amount.format(amount.count)} asked for, and ${name} has most free: ${amount.format(free)} of ${amount.format(has)}`
+        const asked = `${amount.format(amount.count)} requested, and ${name} has the most free: ${amount.format(free)} of ${amount.format(has)}`
         const [most] = best.reserved.toSorted(
           (a, b) => amount.of(b.resources) - amount.of(a.resources),
         )
         const taken = most === undefined ? 0 : amount.of(most.resources)
         if (most === undefined || taken === 0) return `${asked}, with nothing reserved`
-        return `${asked}; "${most.serviceName}" has reserved most there, ${amount.format(taken)}`
+        return `${asked}; "${most.serviceName}" has the largest reservation there, ${amount.format(taken)}`
       })
       .join('; ')
   }
@@ -177,7 +177,7 @@ function describeConstraints(task: Task, nodes: readonly Node[]): string {
   })
   return counts
     .filter(({ met }) => met < nodes.length)
-    .map(({ text, met }) => `"${text}" holds on ${met} of ${nodes.length} nodes`)
+    .map(({ text, met }) => `"${text}" matches ${met} of ${nodes.length} nodes`)
     .join('; ')
 }
 

@@ -119,7 +119,7 @@ export function addBootstrapService(server: RpcServer, host: RpcHost): void {
 export function addMemberServices(server: RpcServer, host: RpcHost): void {
   const callerOf = (call: CallContext, roles: readonly string[]): Caller => {
     if (call.certificate === undefined)
-      throw new SwarmError('unauthenticated', 'a node’s certificate is needed')
+      throw new SwarmError('unauthenticated', 'a node certificate is required')
     return authorize(host.view(), host.readClaims(call.certificate), {
       roles,
       clusterId: host.clusterId,
@@ -251,7 +251,7 @@ function refuseExpired(host: RpcHost, { certificate }: CallContext): void {
   if (host.wallMs() <= host.readClaims(certificate).notAfterMs) return
   throw new SwarmError(
     'unauthenticated',
-    'the certificate has expired by the clock of this manager: compare the clocks',
+    'the certificate has expired according to the clock of this manager: compare the clocks',
   )
 }
 

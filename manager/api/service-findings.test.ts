@@ -31,7 +31,7 @@ function judge(tasks: readonly Task[], made: Service = web(), state = 'ready'): 
 }
 
 test('a service with all its tasks is fine', () => {
-  expect(judge(RUNNING)).toEqual(['ok all have their tasks'])
+  expect(judge(RUNNING)).toEqual(['ok all services have their tasks'])
 })
 
 test('missing tasks are a problem with their last error', () => {
@@ -94,7 +94,7 @@ test('without a leader the managers are counted, and the way out is named', () =
   const lost = newQuorumFinding({ total: 3, missing: ['h2', 'h3'] })
 
   expect(lost.message).toBe(
-    '1 of 3 managers reachable, no leader: h2, h3 do not answer, and 2 must',
+    '1 of 3 managers reachable, no leader: h2, h3 do not answer, and a quorum needs 2',
   )
   expect(lost.advice).toContain('start the daemon of h2 or h3')
   expect(lost.advice).toContain('--force-new-cluster')

@@ -22,7 +22,7 @@ export function checkServices(view: View): readonly Finding[] {
     return [...checkUpdate(service, name), ...checkTasks(service, { name, tasks, down })]
   })
   if (findings.length > 0) return findings
-  return [{ check: 'services', result: 'ok', message: 'all have their tasks', advice: '' }]
+  return [{ check: 'services', result: 'ok', message: 'all services have their tasks', advice: '' }]
 }
 
 function checkUpdate({ updateStatus }: Service, name: string): readonly Finding[] {

@@ -272,7 +272,7 @@ export class Logs {
 
   #subscribe({ id, selector, request }: Extract<LogsInput, { kind: 'subscribe' }>): void {
     if (this.#subscriptions.size >= SUBSCRIPTIONS_MAX) {
-      const warning = `this manager serves ${SUBSCRIPTIONS_MAX} log readers already: try another one`
+      const warning = `this manager is already serving ${SUBSCRIPTIONS_MAX} log readers: try another manager`
       this.#outbox.push({ kind: 'end', id, warning })
       return
     }

@@ -88,9 +88,9 @@ export function replacesTasks(before: Service, after: Service): boolean {
 }
 
 /**
- * Returns the spec that a rollback will restore after the service changes from `before` to `after`.
- * Normally this is the spec of `before`. The earlier rollback target stays in two cases:
- * - The spec of `before` never ran, because it was waiting for dependencies.
+ * Returns the rollback target of a changed service, that is, the spec that a rollback restores.
+ * Normally the replaced spec becomes the target. In two cases, the service keeps its old target:
+ * - The replaced spec never ran, because it was waiting for dependencies.
  * - An update is unfinished, and the change (such as scaling) replaces no tasks. A rollback must
  *   still be able to undo that update.
  */

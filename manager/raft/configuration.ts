@@ -127,8 +127,8 @@ type Draft = {
 }
 
 /**
- * Returns a mutable copy of the membership, including each member's replication progress. Only the
- * lists of in-flight messages are not copied.
+ * Returns a mutable copy of the membership, including each member's replication progress. The copy
+ * shares the lists of in-flight messages with the original.
  */
 function newDraft(membership: Membership): Draft {
   const { confState } = membership

@@ -258,7 +258,7 @@ export class AgentShell implements LoopPart {
       if (!isNoSpace(error)) throw error
       log.warn({ path: stateFile.path }, 'could not save the agent state because the disk is full')
       const reason = `no space left on the disk of ${this.#options.stateDirectory}`
-      this.#step({ kind: 'not-persisted', error: `${reason}: free some on this node` })
+      this.#step({ kind: 'not-persisted', error: `${reason}: free up space on this node` })
       setTimeout(() => this.#persist(output), PERSIST_RETRY_MS).unref()
       return
     }

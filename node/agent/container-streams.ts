@@ -137,7 +137,7 @@ export class ContainerStreams {
     if (inspection === undefined)
       throw new SwarmError(
         'unimplemented',
-        'tasks of this node are plain processes: there are no containers to look into (runtime containerd)',
+        'tasks on this node are plain processes, so there are no containers to access: use the containerd runtime',
       )
     const sendData = (data: Uint8Array): Promise<void> =>
       stream.send({ body: { kind: 'output', output: { kind: 'stdout', data } } })
@@ -261,14 +261,14 @@ export class ContainerStreams {
     } finally {
       signal.removeEventListener('abort', onOver)
       session.close().catch((error: unknown) => {
-        this.#options.log.warn({ error }, 'ended command could not be removed')
+        this.#options.log.warn({ error }, 'could not remove a finished command')
       })
     }
   }
 
   #kill(session: Session): void {
     session.kill().catch((error: unknown) => {
-      this.#options.log.warn({ error }, 'abandoned command could not be ended')
+      this.#options.log.warn({ error }, 'could not kill an abandoned command')
     })
   }
 }
@@ -320,8 +320,8 @@ async function forwardInput(
       else if (body?.kind === 'detach') detach()
     }
   } catch {
-    // The client has disconnected, so there is nobody to report the error to. `#bridgeSession` notices the
-    // disconnect and terminates the process in the container.
+    // The client has disconnected, so there is nobody to report the error to. `#bridgeSession`
+    // notices the disconnect and terminates the process in the container.
   }
 }
 

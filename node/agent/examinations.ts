@@ -72,7 +72,7 @@ function getDiagnosis({ runtime }: ExamineOptions): Diagnosis {
   if (runtime.diagnosis !== undefined) return runtime.diagnosis
   throw new SwarmError(
     'unimplemented',
-    'tasks of this node are plain processes: they are on no networks of the swarm (runtime containerd)',
+    'tasks on this node are plain processes, so they are not on any swarm network: use the containerd runtime',
   )
 }
 

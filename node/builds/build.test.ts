@@ -159,7 +159,7 @@ test('ADD follows a redirect, and uses the cache until the download changes', as
 
 test.each([
   ['URL/missing', 'missing answered with 404'],
-  ['URL/half', 'the download of URL/half broke off'],
+  ['URL/half', 'the download of URL/half was interrupted'],
   ['URL/', 'cannot determine filename'],
   ['URL/?..', 'cannot determine filename'],
   ['http://', 'ADD failed: http:// is not a valid URL'],

@@ -181,7 +181,10 @@ async function copyOne(
   const { owner, mode, isOfImage } = target
   const { mode: ownMode, atimeMs, mtimeMs, uid, gid } = await stat(from)
   if ((await lstat(to).catch(() => undefined))?.isDirectory() === true)
-    throw new SwarmError('invalid-argument', `cannot replace the folder ${basename(to)} by a file`)
+    throw new SwarmError(
+      'invalid-argument',
+      `cannot replace the folder ${basename(to)} with a file`,
+    )
   await rm(to, { force: true })
   // Use `tar` to copy an executable that comes from another image. A plain copy would lose the
   // executable's file capabilities.

@@ -67,7 +67,7 @@ export class ConfigNetworks implements LocalNetworks {
     if (this.damage !== undefined)
       throw new SwarmError(
         'data-loss',
-        `${this.damage.path} cannot be read: remove it, restart the daemon, and make the config-only networks of this node again`,
+        `${this.damage.path} cannot be read: remove it, restart the daemon, and recreate the config-only networks of this node`,
         { cause: this.damage.cause },
       )
     if (this.find(wanted.name) !== undefined)

@@ -203,7 +203,7 @@ export class Encryption {
     if (port !== undefined) return port
     throw new SwarmError(
       'failed-precondition',
-      `encrypted networks need a free UDP port on this node, and ${firstPort} to ${last} are in use: set another first port with --wireguard-port`,
+      `encrypted networks need a free UDP port on this node, and ${firstPort} to ${last} are in use: choose a different starting port with --wireguard-port`,
     )
   }
 

@@ -41,13 +41,13 @@ export class HostLans {
     if (config === undefined)
       throw new SwarmError(
         'failed-precondition',
-        `network "${spec?.annotations?.name ?? id}" needs a config-only network "${from}" on this node, which has none: make it here with "network create --config-only --subnet SUBNET -o parent=LINK ${from}"`,
+        `network "${spec?.annotations?.name ?? id}" needs a config-only network "${from}" on this node, but it does not exist: create it here with "network create --config-only --subnet SUBNET -o parent=LINK ${from}"`,
       )
     const parent = config.options.get('parent') ?? ''
     if (!hasParent(host.linkNames, parent))
       throw new SwarmError(
         'failed-precondition',
-        `link "${parent}" is not on this node, but its config-only network "${from}" names it: make the link, or that network again with another parent`,
+        `link "${parent}" is not on this node, but the config-only network "${from}" uses it: create the link, or recreate the network with another parent`,
       )
     const last = this.#lastAddresses.get(parent)
     const link = newLanLink({ networkId: id, place }, config, { others: host.others, last })

@@ -572,7 +572,7 @@ export class HostNetwork {
         'failed-precondition',
         lans.length === 1
           ? 'the container has too many link-local addresses on its macvlan network: use fewer'
-          : `a task cannot be on ${lans.length} macvlan networks: put it on two at most`,
+          : `a task cannot be on ${lans.length} macvlan networks: use at most two`,
       )
     return link
   }

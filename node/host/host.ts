@@ -270,7 +270,7 @@ export class KeeperHost implements Host {
 
   #skipUnreachable(): void {
     const unreachable = [...this.#probe.unreachable]
-    if (unreachable.length === 0) this.#log.info({}, 'all nodes answer again')
+    if (unreachable.length === 0) this.#log.info({}, 'all nodes are reachable again')
     else this.#log.warn({ unreachable }, 'new connections skip nodes that do not answer')
     if (this.#desired === undefined) return
     this.#updateBackends(this.#desired).catch((error: unknown) => {

@@ -87,7 +87,7 @@ export class KeeperConnection {
   call(request: KeeperRequest): Promise<Fields> {
     if (this.#isClosed) return Promise.reject(newUnavailable('the connection to it was closed'))
     if (this.#pending.size >= REQUESTS_MAX) {
-      return Promise.reject(newUnavailable(`${REQUESTS_MAX} requests are waiting already`))
+      return Promise.reject(newUnavailable(`${REQUESTS_MAX} requests are already waiting`))
     }
     const id = this.#nextId++
     const frame = encodeFrame({ id, request })

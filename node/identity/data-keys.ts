@@ -18,7 +18,7 @@ export function readDataKeys(bytes: Uint8Array): DataKeys {
   if (bytes.length === 0 || bytes.length % eachBytes !== 0)
     throw new SwarmError(
       'data-loss',
-      `raft.key of this node holds no keys: it has ${bytes.length} bytes`,
+      `raft.key on this node contains no keys: it has ${bytes.length} bytes`,
     )
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   const keys = new Map<number, Uint8Array>()

@@ -122,7 +122,7 @@ test('a key that does not belong to the certificate is refused', () => {
   saveIdentity(new KeyVault(state), first)
   writeFileSync(file('node.pem'), `${first.certificatePem}\n${renewed.keyPem}`)
 
-  expect(() => loadIdentity(new KeyVault(state))).toThrow(/do not belong together/)
+  expect(() => loadIdentity(new KeyVault(state))).toThrow(/node\.pem do not match/)
 })
 
 test('a certificate of another root is refused', async () => {

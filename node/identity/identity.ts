@@ -102,12 +102,12 @@ export function loadIdentity(vault: KeyVault): Identity | undefined {
   if (!isKeyOf(keyPem, certificatePem))
     throw new SwarmError(
       'data-loss',
-      `the key and the certificate in ${folder}/node.pem do not belong together: ${REMEDY}`,
+      `the key and the certificate in ${folder}/node.pem do not match: ${REMEDY}`,
     )
   if (!isIssuedBy(certificatePem, rootPem))
     throw new SwarmError(
       'data-loss',
-      `${folder}/node.pem was not issued by root.crt beside it: ${REMEDY}`,
+      `${folder}/node.pem was not issued by root.crt in the same folder: ${REMEDY}`,
     )
   return {
     keyPem,
@@ -177,7 +177,7 @@ function splitPair(
   if (certificatePem === '' || keyPem === undefined)
     throw new SwarmError(
       'data-loss',
-      `${folder}/node.pem holds no certificate or no key: ${REMEDY}`,
+      `${folder}/node.pem is missing the certificate or the key: ${REMEDY}`,
     )
   return { keyPem, certificatePem }
 }

@@ -159,5 +159,5 @@ test('data keys are added, and all of them are kept', () => {
   expect(readDataKeys(first)).toEqual({ currentId: 1, keys: new Map([[1, first]]) })
   expect([third.currentId, [...third.keys.keys()]]).toEqual([3, [1, 2, 3]])
   expect(new Uint8Array(third.keys.get(1) ?? [])).toEqual(first)
-  expect(() => readDataKeys(new Uint8Array(40))).toThrow(/holds no keys: it has 40 bytes/)
+  expect(() => readDataKeys(new Uint8Array(40))).toThrow(/contains no keys: it has 40 bytes/)
 })

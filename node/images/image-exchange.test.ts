@@ -177,7 +177,7 @@ test('a node that makes no progress with its own download is given up', async ()
   })
   const peer = await findPeer(await identityOf('w2', root), undefined, { stallMs: 300 })
 
-  await expect(peer.read(part, signal)).rejects.toThrow('makes no progress')
+  await expect(peer.read(part, signal)).rejects.toThrow('is making no progress')
 })
 
 test('a node gives up if the connection breaks or the other node is gone', async () => {

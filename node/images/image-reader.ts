@@ -143,7 +143,7 @@ export class ImageReader implements ImagePeers {
       message = await next(messages, silenceMs)
       if (message?.progress !== progress) changedMs = performance.now()
       else if (performance.now() - changedMs > stallMs)
-        throw new SwarmError('unavailable', 'the other node makes no progress with the image')
+        throw new SwarmError('unavailable', 'the other node is making no progress with the image')
     }
     if (message === undefined) throw new SwarmError('unavailable', 'the other node sent nothing')
     return message

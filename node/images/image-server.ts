@@ -92,9 +92,13 @@ export class ImageServer {
     if (this.#transfers >= TRANSFERS_MAX) {
       // Close the `chunks` generator so that it closes the image file.
       await chunks.return()
-      throw new SwarmError('resource-exhausted', 'this node sends images to too many others', {
-        retriable: true,
-      })
+      throw new SwarmError(
+        'resource-exhausted',
+        'this node is already sending images to too many nodes',
+        {
+          retriable: true,
+        },
+      )
     }
     this.#transfers += 1
     try {
@@ -112,7 +116,7 @@ export class ImageServer {
    */
   #getCaller({ certificate }: CallContext): string {
     if (certificate === undefined)
-      throw new SwarmError('unauthenticated', 'a node’s certificate is needed')
+      throw new SwarmError('unauthenticated', 'a node certificate is required')
     const { clusterId, nodeId, notAfterMs } = this.#options.readClaims(certificate)
     if (clusterId !== this.#options.clusterId)
       throw new SwarmError('permission-denied', 'the certificate belongs to another cluster')

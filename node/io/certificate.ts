@@ -48,7 +48,7 @@ function claimsOf(parsed: X509Certificate): CertificateClaims {
   )
     throw new SwarmError(
       'invalid-argument',
-      'the certificate is not that of a node: CN, O or OU is missing',
+      'the certificate is not a node certificate: CN, O or OU is missing',
     )
   return {
     nodeId,

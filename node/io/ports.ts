@@ -38,8 +38,8 @@ export async function explainListenError(error: Error, address: Address): Promis
   if (code === 'EADDRINUSE') {
     const holder = await findHolder(port)
     const hint = holder?.startsWith('dockerd')
-      ? 'Docker has a swarm of its own: leave it with Docker’s command (docker swarm leave), or stop Docker'
-      : 'end that program, or give tsswarm another port (--listen and --raft-listen of the daemon)'
+      ? 'Docker is running its own swarm: leave it with Docker’s command (docker swarm leave), or stop Docker'
+      : 'stop that program, or give tsswarm another port (--listen and --raft-listen of the daemon)'
     return new SwarmError(
       'failed-precondition',
       `port ${port} is in use by ${holder ?? 'another program'}: ${hint}`,

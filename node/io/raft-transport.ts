@@ -367,7 +367,7 @@ export class RaftTransport {
   #refusalOf(socket: TLSSocket, raftId: number | undefined): string | undefined {
     if (!socket.authorized) return `not authorized: ${String(socket.authorizationError)}`
     const claims = this.#claimsOf(socket)
-    if (claims === undefined) return 'no certificate of a node'
+    if (claims === undefined) return 'no node certificate'
     if (claims.clusterId !== this.#config.clusterId) return 'certificate of another cluster'
     if (claims.role !== 'manager') return 'certificate of a worker'
     if (raftId === undefined) return undefined
@@ -498,7 +498,7 @@ export class RaftTransport {
     const from = isOwn ? hello.from : undefined
     const refusal =
       from === undefined
-        ? 'not a greeting of this cluster'
+        ? 'not a valid greeting for this cluster'
         : (this.#refusalOf(socket, from) ??
           // Compare epochs (Raft group generation numbers) before checking membership. The
           // comparison tells a peer with an old epoch that its group was replaced. That peer is not

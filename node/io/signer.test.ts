@@ -108,7 +108,7 @@ describe('refusals', () => {
   })
 
   test('readClaims() refuses certificates that are not for nodes', () => {
-    expect(() => readClaims(root.certificatePem)).toThrow(/not that of a node/)
+    expect(() => readClaims(root.certificatePem)).toThrow(/not a node certificate/)
     expect(() => readClaims('nonsense')).toThrow(/cannot be read/)
   })
 })

@@ -71,14 +71,16 @@ async function readRoot(
 ): Promise<KeyAndCertificate> {
   const [pem, ...others] = splitCertificates(certificatePem)
   if (pem === undefined || others.length > 0)
-    throw refusal('one certificate in PEM is needed, without others beside it')
+    throw refusal('exactly one certificate in PEM format is required')
   const root = new X509Certificate(pem)
   if (!root.ca || !root.verify(root.publicKey))
     throw refusal(
       'the certificate must be a self-signed CA certificate, not an intermediate or leaf certificate',
     )
   if (keyPem.includes('ENCRYPTED'))
-    throw refusal('the key needs a passphrase: give it without one (openssl pkey -in KEY)')
+    throw refusal(
+      'the key is protected by a passphrase: provide an unencrypted key (openssl pkey -in KEY)',
+    )
   // A root certificate may come without its private key, because an external CA may hold the key
   // and do the signing.
   if (keyPem !== '' && !isKeyOf(keyPem, pem))

@@ -2,8 +2,8 @@
  * TlsGate protects a TLS server from connection floods. It listens on the TCP port, waits for a
  * client's complete ClientHello, and then queues the connection for the TLS server. A client that
  * sends nothing ties up a socket for only five seconds. Connections whose handshake fails or times
- * out are closed. `handshake-queue.ts` decides which connection goes next, and which are dropped under
- * overload.
+ * out are closed. `handshake-queue.ts` decides which connection goes next, and which are dropped
+ * under overload.
  */
 import { createServer, type Server as NetServer, type Socket } from 'node:net'
 import type { TLSSocket, Server as TlsServer } from 'node:tls'
@@ -172,7 +172,10 @@ export class TlsGate {
     const now = performance.now()
     if (this.#dropped.size === 0 || now - this.#reportedMs < REPORT_MS) return
     const [addr, count] = [...this.#dropped].reduce((a, b) => (b[1] > a[1] ? b : a))
-    this.#options.log.warn({ addr, count }, 'too many connections without a handshake, some closed')
+    this.#options.log.warn(
+      { addr, count },
+      'too many connections without a handshake, closed some of them',
+    )
     this.#dropped = new Map()
     this.#reportedMs = now
   }

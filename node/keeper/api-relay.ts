@@ -89,7 +89,7 @@ export class ApiRelay {
     client.on('error', () => client.destroy())
     const daemon = await this.#connect(client)
     if (daemon === undefined) {
-      this.#log.warn({ target: this.#target }, 'no daemon answers the API request of a container')
+      this.#log.warn({ target: this.#target }, 'no daemon answered an API request from a container')
       client.destroy()
       return
     }

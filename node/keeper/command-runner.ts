@@ -35,7 +35,7 @@ export class CommandRunner {
   run(request: CommandRequest): Promise<CommandResult> {
     if (this.#waiting.length >= WAITING_MAX) {
       return Promise.reject(
-        new SwarmError('resource-exhausted', `${WAITING_MAX} commands are waiting already`, {
+        new SwarmError('resource-exhausted', `${WAITING_MAX} commands are already waiting`, {
           retriable: true,
         }),
       )

@@ -18,8 +18,8 @@ beforeEach(() => {
 afterEach(() => rmSync(folder, { recursive: true }))
 
 /**
- * Runs the supervisor script until a program has started `starts` times. Each earlier run exits
- * with `status`. Returns the start times.
+ * Runs a stub program under the supervisor script, and returns the times at which the stub started.
+ * The stub exits with `status` until it has started `starts` times. Then it exits with 0.
  */
 function supervise(status: number, starts: number): readonly number[] {
   const times = join(folder, 'times')

@@ -184,9 +184,13 @@ export class LogCollector {
       // `mkfifo` also fails if a concurrent call for the same task created the pipes first, which
       // is harmless.
       if (!missing.every((path) => existsSync(path))) {
-        throw new SwarmError('internal', `pipes of task "${taskId}" cannot be made: ${stderr}`, {
-          retriable: true,
-        })
+        throw new SwarmError(
+          'internal',
+          `pipes for task "${taskId}" cannot be created: ${stderr}`,
+          {
+            retriable: true,
+          },
+        )
       }
     }
     if (!this.#tasks.has(taskId)) this.#open(taskId)

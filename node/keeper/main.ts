@@ -158,7 +158,7 @@ async function runKeeper(paths: HostPaths): Promise<void> {
 
   /** Shuts down the keeper and its containerd once nothing needs them. */
   async function endUseless(why: ExitReason): Promise<void> {
-    log.info({ why }, 'the keeper is no longer needed and ends')
+    log.info({ why }, 'the keeper is no longer needed and is exiting')
     server.close()
     await containerd.stop()
     // Under systemd, exit with `LOCKED_STATUS` to prevent a restart. With status 0, systemd would

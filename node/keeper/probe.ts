@@ -69,7 +69,7 @@ function raiseInotifyLimit(): readonly string[] {
     return []
   } catch {
     return [
-      `fs.inotify.max_user_instances cannot be raised: about 128 tasks fit; set it to ${INOTIFY_INSTANCES}`,
+      `fs.inotify.max_user_instances cannot be raised: only about 128 tasks can run; set it to ${INOTIFY_INSTANCES}`,
     ]
   }
 }
@@ -114,7 +114,7 @@ async function tryNetwork(attempt: Attempts, paths: HostPaths): Promise<readonly
   const warnings: string[] = []
   const made = await attempt({ argv: ['ip', 'netns', 'add', namespace] })
   if (made.exitCode !== 0) {
-    return [`network namespaces cannot be made (${firstLine(made.stderr)}): install iproute2`]
+    return [`network namespaces cannot be created (${firstLine(made.stderr)}): install iproute2`]
   }
   for (const each of networkAttempts(namespace)) {
     const result = await attempt(each)
@@ -147,7 +147,7 @@ function networkAttempts(namespace: string): readonly Attempt[] {
     },
     {
       argv: [...inside, 'conntrack', '-C'],
-      remedy: 'connection tracking entries of ended tasks cannot be flushed: install conntrack',
+      remedy: 'connection tracking entries of stopped tasks cannot be flushed: install conntrack',
     },
   ]
 }

@@ -151,7 +151,7 @@ test('only an ended process can be removed', async () => {
   const table = newTable()
   start(table, 'sleep 60')
 
-  expect(() => table.remove('t1')).toThrow(/still runs/)
+  expect(() => table.remove('t1')).toThrow(/is still running/)
   table.signal('t1', SIGKILL)
   await exits()
   table.remove('t1')

@@ -152,7 +152,10 @@ export class ProcessTable {
 
   remove(taskId: string): void {
     if (this.#running.has(taskId)) {
-      throw new SwarmError('failed-precondition', `the process of task "${taskId}" still runs`)
+      throw new SwarmError(
+        'failed-precondition',
+        `the process of task "${taskId}" is still running`,
+      )
     }
     rmSync(this.#path(taskId), { recursive: true, force: true })
   }

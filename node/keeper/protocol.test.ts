@@ -39,7 +39,7 @@ test('a frame that is too long or not a JSON object is refused', () => {
   const nonsense = Buffer.concat([Buffer.from([0, 0, 0, 2]), Buffer.from('[]')])
 
   expect(() => new FrameReader().push(long)).toThrow(/too long/)
-  expect(() => new FrameReader().push(nonsense)).toThrow(/no JSON object/)
+  expect(() => new FrameReader().push(nonsense)).toThrow(/does not contain a JSON object/)
 })
 
 test.each<KeeperRequest>([
@@ -79,7 +79,7 @@ test.each<KeeperRequest>([
 })
 
 test.each([
-  [{ kind: 'no-such' }, /knows no request "no-such"/],
+  [{ kind: 'no-such' }, /does not support the request "no-such"/],
   [{ kind: 'open-logs', taskId: '../x' }, /"\.\.\/x" is not a valid task id/],
   [{ kind: 'open-logs' }, /field "taskId" must be a string/],
   [{ kind: 'hello', protocol: 1.5 }, /field "protocol" must be a whole number/],

@@ -247,7 +247,7 @@ export function decodeRequest(fields: Fields): KeeperRequest {
     case 'end':
       return { kind, forget: fields.flag('forget') }
     default:
-      throw new SwarmError('unimplemented', `the keeper knows no request "${kind}"`)
+      throw new SwarmError('unimplemented', `the keeper does not support the request "${kind}"`)
   }
 }
 
@@ -319,6 +319,6 @@ function parse(frame: Buffer): Fields {
   try {
     return new Fields(JSON.parse(frame.toString()))
   } catch (cause) {
-    throw new SwarmError('invalid-argument', 'a frame holds no JSON object', { cause })
+    throw new SwarmError('invalid-argument', 'a frame does not contain a JSON object', { cause })
   }
 }

@@ -199,7 +199,7 @@ function newOutputTooLong(argv: readonly string[]): SwarmError {
 }
 
 function newShellEnded(cause?: Error): SwarmError {
-  return new SwarmError('internal', 'the shell that starts programs has ended: try again', {
+  return new SwarmError('internal', 'the shell that starts programs has exited: try again', {
     retriable: true,
     cause,
   })

@@ -78,7 +78,7 @@ export class UnixDatagrams implements LogSender {
       const isMissing = systemCodeOf(error) === 'ENOENT'
       fail(isMissing ? new Error('perl is missing on this node: install it') : error)
     })
-    program.on('exit', () => fail(new Error('the program that sends datagrams has ended')))
+    program.on('exit', () => fail(new Error('the program that sends datagrams has exited')))
     // Writes to the Perl helper fail once it has exited. These errors are ignored, because the
     // `exit` event reports the same failure.
     program.stdin.on('error', () => undefined)

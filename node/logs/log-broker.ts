@@ -122,7 +122,7 @@ export class LogBroker implements LoopPart {
     }
   }
 
-  /** Ends all client log streams. Called when this node is being demoted. */
+  /** Ends all client log streams. Called when this node's manager stops. */
   close(): void {
     for (const reader of this.#readers.values()) reader.end('this node is no longer a manager')
   }

@@ -103,7 +103,7 @@ export class ConsensusPort {
     let isListening = false
     this.#closed = new Promise((resolve) => {
       this.#worker.once('exit', () => {
-        if (isListening && !this.#isClosing) handlers.onFatal('the consensus thread ended')
+        if (isListening && !this.#isClosing) handlers.onFatal('the consensus thread exited')
         resolve()
       })
     })

@@ -380,7 +380,7 @@ async function openWithSpace(): Promise<OpenedWal> {
       if (look % 60 === 0)
         log.error(
           { directory: start.directory, reason: error.message },
-          'disk full: this manager waits for 32 MB of free space and then starts',
+          'disk full: this manager will start once 32 MB of space is free',
         )
       await delay(SPACE_CHECK_MS)
     }

@@ -56,7 +56,7 @@ export class StreamBroker {
     if (this.#open.size + this.#waiting.size >= STREAMS_MAX)
       throw new SwarmError(
         'resource-exhausted',
-        `this manager has ${STREAMS_MAX} streams to containers already`,
+        `this manager already has ${STREAMS_MAX} streams to containers`,
       )
     const id = newId(systemRandom)
     const coming = Promise.withResolvers<ContainerStream | undefined>()
@@ -111,7 +111,7 @@ export class StreamBroker {
     this.#open.delete(opened)
   }
 
-  /** Closes all streams. Called when this node is being demoted. */
+  /** Closes all streams. Called when this node's manager stops. */
   close(): void {
     for (const stream of this.#open) stream.close()
   }

@@ -164,7 +164,8 @@ async function answer(
   { write, onBug }: ForwardHandlers,
 ): Promise<ForwardOutcome['outcome']> {
   try {
-    if (request === undefined) throw new SwarmError('invalid-argument', 'a forward has no request')
+    if (request === undefined)
+      throw new SwarmError('invalid-argument', 'a forwarded message contains no request')
     return { kind: 'reply', reply: await write(request) }
   } catch (error) {
     if (!(error instanceof SwarmError)) onBug(error)

@@ -50,7 +50,7 @@ function addressOfInterface(name: string, interfaces: Interfaces): string {
   if (found === undefined)
     throw new SwarmError(
       'invalid-argument',
-      `"${name}" is neither an IP address nor an interface with one`,
+      `"${name}" is neither an IP address nor an interface with an IP address`,
     )
   return found.address
 }

@@ -55,7 +55,7 @@ export function forceNewGroup(
   if (snapshot === undefined)
     throw new SwarmError(
       'failed-precondition',
-      'this manager has no data of the swarm yet: use force-new-cluster on one that had caught up',
+      'this manager has no swarm data yet: use force-new-cluster on a manager that has caught up',
     )
   const member = { raftId: newRaftId({ members: [], random: systemRandom }), ...options.member }
   const { hardState, entries } = opened
@@ -68,7 +68,7 @@ export function forceNewGroup(
   )
   const { index } = group.snapshot
   const { epoch, uncommitted } = group
-  options.log.warn({ index, epoch, uncommitted }, 'this manager continues alone')
+  options.log.warn({ index, epoch, uncommitted }, 'this manager is now the only manager')
   return { raftId: member.raftId, epoch }
 }
 

@@ -175,7 +175,10 @@ export class GroupMember {
       raftId: 0,
     })
     if (reply.member === undefined)
-      throw new SwarmError('internal', 'the leader admitted this manager without naming its member')
+      throw new SwarmError(
+        'internal',
+        'the leader admitted this manager but did not return its Raft member ID',
+      )
     return { raftId: reply.member.raftId, epoch: reply.epoch, shutOutBy: 0 }
   }
 

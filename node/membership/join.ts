@@ -122,9 +122,13 @@ export async function renewCertificate(options: {
  */
 function refuseForeignKey(keyPem: string, certificatePem: string): void {
   if (!isKeyOf(keyPem, certificatePem))
-    throw new SwarmError('unavailable', 'the certificate that was signed has another key', {
-      retriable: true,
-    })
+    throw new SwarmError(
+      'unavailable',
+      'the signed certificate does not match the key of this node',
+      {
+        retriable: true,
+      },
+    )
 }
 
 /**
@@ -256,5 +260,5 @@ async function firstOf<T>(
       `no manager could be reached at ${addrs.join(', ')}: ${last.message}`,
       { cause: last, retriable: true },
     )
-  throw new SwarmError('invalid-argument', 'the address of a manager is needed')
+  throw new SwarmError('invalid-argument', 'a manager address is required')
 }

@@ -194,7 +194,7 @@ export class LocalManager {
     if (this.isShutOut) return
     const { identity, log } = this.#options
     identity.record({ shutOutBy: epoch })
-    log.error({ reason: this.findShutOutReason() }, 'this node does not run its manager')
+    log.error({ reason: this.findShutOutReason() }, 'the manager is not running on this node')
   }
 
   /**

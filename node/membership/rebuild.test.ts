@@ -59,7 +59,7 @@ test('a rebuild asks every manager but itself', () => {
 test.each([
   ['outside of a swarm', undefined, 'not in a swarm'],
   ['on a worker', identity('worker', ['10.0.0.2:2377']), 'is a worker'],
-  ['on the only manager', identity('manager', ['10.0.0.1:2377']), 'no other manager'],
+  ['on the only manager', identity('manager', ['10.0.0.1:2377']), 'another manager'],
 ])('a rebuild %s is refused', (_where, found, words) => {
   expect(() => listRebuildSources(found)).toThrow(words)
 })

@@ -37,7 +37,7 @@ export function listRebuildSources(identity: Identity | undefined): readonly str
   if (others.length === 0)
     throw new SwarmError(
       'failed-precondition',
-      '--rebuild: this node knows no other manager that could give it the log: ' +
+      '--rebuild: this node does not know of another manager to copy the log from: ' +
         'restore raft/ and identity/ from a backup made together, or leave with --force and run init again',
     )
   return others
@@ -48,8 +48,8 @@ export function newRebuildRefusal(sources: readonly string[], cause: unknown): S
   const said = messageOf(cause)
   return new SwarmError(
     'failed-precondition',
-    '--rebuild: the other managers did not accept this one again, and nothing was changed: ' +
-      `without this one they need a quorum of their own (asked ${sources.join(', ')}: ${said}); ` +
+    '--rebuild: the other managers did not readmit this manager, and nothing was changed: ' +
+      `they need a quorum without this manager (asked ${sources.join(', ')}: ${said}); ` +
       'start them first, or see docs/disasters.md if they are gone for good',
     { cause },
   )
@@ -68,7 +68,7 @@ export function setLogAside(
   const to = findFreePath(stateDirectory, formatTime(options.wallMs))
   renameSync(from, to)
   syncFolder(stateDirectory)
-  options.log.warn({ path: to }, 'the old log was set aside, it may be removed')
+  options.log.warn({ path: to }, 'the old log was set aside and can be removed')
   return to
 }
 

@@ -199,7 +199,7 @@ export class RoleChanges {
       case 'stays':
         break
       case 'removed':
-        this.#options.log.warn({}, 'this manager was removed from the group and joins again')
+        this.#options.log.warn({}, 'this manager was removed from the group and is rejoining')
         this.#follower.removed()
         break
       case 'shut-out':

@@ -89,11 +89,14 @@ export class SwarmAttachments {
       let found = this.#runtime.findAddress(container.id, network)
       while (found === undefined) {
         if (!this.#wanted.has(container.id))
-          throw new SwarmError('unavailable', `the container left network ${network} again`)
+          throw new SwarmError(
+            'unavailable',
+            `the container left network ${network} before it got an address`,
+          )
         if (performance.now() > endMs)
           throw new SwarmError(
             'unavailable',
-            `could not attach to network ${network}: no manager gave an address. Is the network attachable, and does this node reach a manager?`,
+            `could not attach to network ${network}: no manager assigned an address. Is the network attachable, and can this node reach a manager?`,
           )
         await delay(POLL_MS)
         found = this.#runtime.findAddress(container.id, network)

@@ -77,8 +77,8 @@ describe.runIf(isInstalled)('docker', { timeout: 60_000 }, () => {
       return plan.out.trim().split('\n')
     }
     try {
-      // Deploy with docker and then tsswarm, twice. Only tsswarm adds service dependencies. The
-      // second docker deployment must not remove them.
+      // Each of two rounds deploys with docker first and with tsswarm second. Only tsswarm adds
+      // service dependencies. In the second round, docker must not remove them.
       expect(await both()).toEqual([
         '~ service shop_api',
         '    Dependencies: nothing -> {"Service":"shop_db","Condition":"started"}',

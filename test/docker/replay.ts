@@ -96,8 +96,8 @@ export async function replay(
     for (const { command } of steps) outputs.push(newOutput(await run(command), VERSION))
     return { outputs, faults }
   } catch (error) {
-    // A command has thrown an error, such as a timeout. Any faults found in the API's replies may
-    // be the cause, so report those faults instead.
+    // A command has failed. If an earlier reply violated Docker's API definition, that is the
+    // likely cause, so report the violations instead of the command's error.
     if (faults.length === 0) throw error
     return { outputs: [], faults }
   } finally {

@@ -198,7 +198,7 @@ test('a container is prepared, runs, ends and is removed completely', async () =
   expect(await runtime.list()).toMatchObject([
     { taskId: task.id, state: 'exited', pid: 0, exit: { exitCode: 7 } },
   ])
-  await expect(runtime.start(task)).rejects.toThrow('was started before')
+  await expect(runtime.start(task)).rejects.toThrow('has already been started')
 
   await runtime.remove(task.id)
   await runtime.remove(task.id)

@@ -51,7 +51,7 @@ test('blocked VXLAN between two hosts is reported with the port to open', async 
 
   expect(exitCode).toBe(1)
   expect(stdout).toContain(`open UDP port 4789 between ${first.address} and ${second.address}`)
-  expect(stdout).not.toContain(`do not get to ${cluster.host(3).name}`)
+  expect(stdout).not.toContain(`do not reach ${cluster.host(3).name}`)
 }, 120_000)
 
 test('subnets avoid a route that a host has just got, and an explicit one that overlaps is reported', async () => {
@@ -135,7 +135,7 @@ test('a link with a smaller MTU between the hosts is found', async () => {
   expect(exitCode).toBe(1)
   // The largest packet is 1,354 bytes: the link's MTU (1,400), minus the overlay header (50), plus
   // the 4 extra bytes that a bridge allows for a VLAN tag.
-  expect(stdout).toContain(`packets of more than 1354 bytes do not get to ${first.name}`)
+  expect(stdout).toContain(`packets of more than 1354 bytes do not reach ${first.name}`)
   expect(stdout).toContain('--opt com.docker.network.driver.mtu=1354')
 }, 120_000)
 

@@ -185,7 +185,7 @@ const sized = (change: (size: number) => number) => (manifest: Json) => {
 
 test.each([
   ['a layer shorter than it says', { manifest: sized((size) => size + 1) }, 'is shorter than'],
-  ['a layer longer than it says', { manifest: sized((size) => size - 1) }, 'sends more than'],
+  ['a layer longer than it says', { manifest: sized((size) => size - 1) }, 'sent more than'],
   ['a layer beyond all limits', { manifest: sized(() => 2 ** 50) }, 'is larger than'],
   [
     'more layers than there can be',

@@ -121,7 +121,7 @@ test('a container has limits for a single disk, and passes annotations to runc',
   const { stdout } = await run('runc', ['--root', join(runtimeRoot, 'tsswarm'), 'state', id])
   expect(JSON.parse(stdout)).toMatchObject({ annotations: { a: 'b' } })
   await expect(docker(`run --rm --blkio-weight-device ${disk}:100 ${IMAGE} true`)).rejects.toThrow(
-    'needs the I/O scheduler bfq',
+    'needs the bfq I/O scheduler',
   )
   await docker('rm -f slow')
 })

@@ -46,7 +46,7 @@ test.each([
   ['readBytes', '/test/none', 'no block device'],
   ['readBytes', '/dev/null', 'no block device'],
   ['writeBytes', '/test/part', 'it is a partition'],
-  ['weights', '/test/plain', 'needs the I/O scheduler bfq'],
+  ['weights', '/test/plain', 'needs the bfq I/O scheduler'],
 ])('%s are refused for %s', async (key, path, message) => {
   const limits = { ...emptyBlockLimits, [key]: [{ path, value: 100 }] }
 

@@ -56,7 +56,7 @@ async function readDisk(path: string, folder: string): Promise<OciBlockDevice> {
   if (node?.type !== 'b') throw refusal(path, 'this node has no block device at that path')
   const { major, minor } = node
   if (existsSync(join(folder, `${major}:${minor}`, 'partition')))
-    throw refusal(path, 'it is a partition, name the whole disk')
+    throw refusal(path, 'it is a partition, specify the whole disk')
   return { major, minor }
 }
 
@@ -68,7 +68,7 @@ async function readWeighingDisk(path: string, folder: string): Promise<OciBlockD
   const disk = await readDisk(path, folder)
   const file = join(folder, `${disk.major}:${disk.minor}`, 'queue/scheduler')
   if (WEIGHING.test(await readFile(file, 'utf8').catch(() => ''))) return disk
-  throw refusal(path, `a weight needs the I/O scheduler bfq, choose it in ${file}`)
+  throw refusal(path, `a weight needs the bfq I/O scheduler, select it in ${file}`)
 }
 
 function refusal(path: string, reason: string): SwarmError {

@@ -113,7 +113,7 @@ test('the last folder wins if two files describe the same device', async () => {
 
 test.each<[string, object | string, string]>([
   ['an unknown device', gpu({}), 'no CDI device acme.com/gpu=9: there are acme.com/gpu=0'],
-  ['a file that is broken', '{', 'its CDI files describe none; '],
+  ['a file that is broken', '{', 'its CDI files list no devices; '],
   ['a file with more than is known', { kind: 'a', nets: 1 }, 'a.json.nets: unknown field'],
 ])('%s is refused with what there is', async (_name, file, message) => {
   write('etc/a.json', file)

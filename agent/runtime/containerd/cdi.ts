@@ -80,7 +80,7 @@ function unknownDevice(
   const all = known.files.flatMap(({ kind, devices }) =>
     [...devices.keys()].map((d) => `${kind}=${d}`),
   )
-  const there = all.length === 0 ? 'its CDI files describe none' : `there are ${all.join(', ')}`
+  const there = all.length === 0 ? 'its CDI files list no devices' : `there are ${all.join(', ')}`
   return new SwarmError(
     'failed-precondition',
     [`ContainerSpec.Devices: this node has no CDI device ${name}: ${there}`, ...known.faults].join(

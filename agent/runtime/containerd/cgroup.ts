@@ -138,7 +138,7 @@ export class Cgroups {
       for (const pid of pids) kill(pid)
       await delay(ROUND_MS)
     }
-    throw new SwarmError('unavailable', `processes of task ${taskId} cannot be ended`, {
+    throw new SwarmError('unavailable', `processes of task ${taskId} cannot be killed`, {
       retriable: true,
     })
   }
@@ -154,7 +154,7 @@ export class Cgroups {
       for (const pid of members) kill(pid)
       await delay(ROUND_MS)
     }
-    throw new SwarmError('internal', `a process of task ${taskId} cannot be ended`)
+    throw new SwarmError('internal', `a process of task ${taskId} cannot be killed`)
   }
 
   /**

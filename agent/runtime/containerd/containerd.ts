@@ -348,7 +348,7 @@ export class ContainerdRuntime implements Runtime {
     } catch (error) {
       // Only log a warning if leftover `docker exec` processes cannot be killed. They will end when
       // their containers do.
-      this.#options.log.warn({ error }, 'could not end exec commands left by an earlier daemon')
+      this.#options.log.warn({ error }, 'could not kill exec commands left by an earlier daemon')
     }
   }
 

@@ -84,5 +84,5 @@ export class DockerEngine {
 }
 
 async function readJson(answer: IncomingMessage): Promise<Json> {
-  return parseJson(Buffer.from(await readDocument(answer, 'an answer of Docker')).toString())
+  return parseJson(Buffer.from(await readDocument(answer, 'the response from Docker')).toString())
 }

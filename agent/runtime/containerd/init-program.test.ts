@@ -44,5 +44,5 @@ test('finds the first statically linked program', async () => {
 test('names the package to install if there is none', async () => {
   writeFileSync(join(root, 'first/tini'), program(6, 3, 1))
 
-  await expect(findInit(folders)).rejects.toThrow('install the package tini there')
+  await expect(findInit(folders)).rejects.toThrow('install the tini package')
 })

@@ -34,8 +34,8 @@ export async function findInit(folders: readonly string[] = FOLDERS): Promise<st
     for (const folder of folders) if (await isStatic(join(folder, name))) return join(folder, name)
   throw new SwarmError(
     'failed-precondition',
-    `this node has no init for containers (${NAMES.join(', ')}, linked statically): ` +
-      'install the package tini there, or leave Init out',
+    `this node has no init program for containers (${NAMES.join(', ')}, linked statically): ` +
+      'install the tini package on the node, or omit Init',
   )
 }
 

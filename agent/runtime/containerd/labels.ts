@@ -157,7 +157,7 @@ function formatNetworks(task: Task, networks: readonly NetworkAddress[]): string
 export function parseNetworks(labels: ReadonlyMap<string, string>): readonly NetworkAddress[] {
   const text = labels.get(NETWORKS_LABEL) ?? ''
   if (text === '') return []
-  const value = parseJsonObject(text, 'the label of networks')
+  const value = parseJsonObject(text, 'the networks label')
   return objectsAt(value, 'networks').map((each) => ({
     networkId: textAt(each, 'networkId'),
     addresses: textsAt(each, 'addresses'),
@@ -174,7 +174,7 @@ export function formatPorts(ports: readonly PortConfig[]): string {
  */
 export function parsePorts(text: string): readonly PortConfig[] {
   if (text === '') return []
-  return objectsAt(parseJsonObject(text, 'the label of ports'), 'ports').map((port) => ({
+  return objectsAt(parseJsonObject(text, 'the ports label'), 'ports').map((port) => ({
     name: textAt(port, 'name'),
     protocol: parseProtocol(textAt(port, 'protocol')),
     targetPort: integerAt(port, 'targetPort'),
@@ -200,7 +200,7 @@ export function formatExit(exit: Exit): string {
 export function findExit(taskId: string, labels: ReadonlyMap<string, string>): Exit | undefined {
   const text = labels.get(EXIT_LABEL) ?? ''
   if (text === '') return undefined
-  const value = parseJsonObject(text, 'the label of an exit')
+  const value = parseJsonObject(text, 'the exit label')
   return {
     taskId,
     exitCode: integerAt(value, 'exitCode'),

@@ -147,7 +147,7 @@ export class Lifecycle {
       // If the cleanup fails, the next periodic poll retries it. If the daemon is shutting down,
       // the cleanup is retried after the restart.
       if (this.#closed.signal.aborted) return
-      this.#options.log.warn({ task: taskId, error }, 'ended container could not be cleaned up')
+      this.#options.log.warn({ task: taskId, error }, 'exited container could not be cleaned up')
     }
   }
 
@@ -328,7 +328,7 @@ export class Lifecycle {
     } catch (error) {
       // Log the cleanup error instead of throwing it. Removing the container retries the cleanup,
       // and throws if it fails again.
-      this.#options.log.warn({ task: taskId, error }, 'ended container could not be released')
+      this.#options.log.warn({ task: taskId, error }, 'exited container could not be released')
     }
   }
 

@@ -164,7 +164,7 @@ test('a slow reader reads its current file completely, and gets a note on remove
 
   expect([await follower.next(), await follower.next()]).toEqual(['two\n', 'half a li\n'])
   expect(await follower.next()).toMatch(
-    /^tsswarm: lines are missing here, written from 1970-01-01T00:00:02.000Z until 1970-01-01T00:00:09.000Z/,
+    /^tsswarm: lines written from 1970-01-01T00:00:02.000Z until 1970-01-01T00:00:09.000Z are missing/,
   )
   expect(await follower.next()).toBe('nine\n')
 })

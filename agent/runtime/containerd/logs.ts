@@ -117,7 +117,7 @@ async function* streamPieces(
 function newGapWarning(fromMs: number, next: LogPiece): LogPiece {
   const until = new Date(next.timestampMs).toISOString()
   const from = fromMs === 0 ? '' : `from ${new Date(fromMs).toISOString()} `
-  const text = `tsswarm: lines are missing here, written ${from}until ${until}: their log files were rotated out before they were read\n`
+  const text = `tsswarm: lines written ${from}until ${until} are missing: their log files were rotated out before they were read\n`
   return { ...next, stream: 'stderr', text: new TextEncoder().encode(text) }
 }
 

@@ -36,7 +36,7 @@ const NANO = 1_000_000_000
  */
 const CAPABILITY_LAST = 37
 const NO_SECCOMP =
-  'the kernel has no seccomp: containers may make every system call; use another kernel'
+  'the kernel does not support seccomp: containers can make any system call; use another kernel'
 
 export function readMachine(cgroups: Cgroups, apparmorProfile: string | undefined): Machine {
   const hasSwapLimit = cgroups.hasSwapLimit()

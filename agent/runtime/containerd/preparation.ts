@@ -244,7 +244,7 @@ function requireCpus(asked: string, cgroups: Cgroups): void {
   if (there === undefined)
     throw new SwarmError(
       'failed-precondition',
-      'Resources.CpusetCpus: this node has no cgroup controller cpuset, leave it out',
+      'Resources.CpusetCpus: this node has no cpuset cgroup controller, omit this setting',
     )
   const known = findCpuList(there)
   const missing = [...(findCpuList(asked) ?? [])].filter((cpu) => !known?.has(cpu))

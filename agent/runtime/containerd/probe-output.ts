@@ -60,7 +60,7 @@ export async function openProbeOutput(path: string, host: Host): Promise<ProbeOu
     await mkdir(dirname(path), { recursive: true, mode: 0o755 })
     const { stderr } = await host.run(['mkfifo', '-m', '0600', path])
     if (!existsSync(path)) {
-      throw new SwarmError('internal', `the pipe ${path} cannot be made: ${stderr}`)
+      throw new SwarmError('internal', `the pipe ${path} cannot be created: ${stderr}`)
     }
   }
   return new ProbeOutput(path)

@@ -72,7 +72,7 @@ export class Probes {
     for (let attempt = 1; ; attempt++) {
       const process = await this.#options.lifecycle.findProcess(taskId)
       if (process === undefined || process.status === 'stopped') {
-        const message = `task ${taskId} has ended, so its health is no longer checked`
+        const message = `task ${taskId} has exited, so its health is no longer checked`
         throw new SwarmError('unavailable', message, { retriable: true })
       }
       if (attempt >= attempts) return

@@ -87,7 +87,7 @@ export class Processes {
       throw new SwarmError('failed-precondition', `task ${task.id} is not prepared`)
     }
     if (record.labels.has(STARTED_LABEL)) {
-      throw new SwarmError('failed-precondition', `task ${task.id} was started before`)
+      throw new SwarmError('failed-precondition', `task ${task.id} has already been started`)
     }
     return lifecycle.start(task.id, async () => {
       const hostPorts = await this.#openPorts(task, record, lastPorts)
@@ -125,7 +125,9 @@ export class Processes {
     if (await this.#endsWithin(id, KILL_TIMEOUT_MS)) return
     await this.#options.cgroups.killAll(id)
     if (await this.#endsWithin(id, KILL_TIMEOUT_MS)) return
-    throw new SwarmError('unavailable', `task ${id} does not end`, { retriable: true })
+    throw new SwarmError('unavailable', `task ${id} did not exit after SIGKILL`, {
+      retriable: true,
+    })
   }
 
   /** Removes the container with its record, files, pipes, logs, network and anonymous volumes. */

@@ -40,7 +40,10 @@ export class SecretFiles {
     // Verify that the tmpfs is really mounted. Otherwise the secrets would be written to disk.
     const isMounted = exitCode === 0 && (await isMountPoint(folder))
     if (!isMounted)
-      throw new SwarmError('internal', `no tmpfs for secrets at ${folder}: ${stderr.trim()}`)
+      throw new SwarmError(
+        'internal',
+        `cannot mount a tmpfs for secrets at ${folder}: ${stderr.trim()}`,
+      )
     for (const [at, { data, uid, gid, mode }] of files.entries()) {
       const path = join(folder, String(at))
       await writeFile(path, data, { mode: 0o600 })

@@ -122,7 +122,7 @@ export async function openSessionPipes(
 export async function makePipes(paths: readonly string[], host: Host): Promise<void> {
   const { exitCode, stderr } = await host.run(['mkfifo', '-m', '0600', ...paths])
   if (exitCode === 0) return
-  throw new SwarmError('internal', `pipes cannot be made: ${stderr.trim()}`)
+  throw new SwarmError('internal', `pipes cannot be created: ${stderr.trim()}`)
 }
 
 export async function writeInput(input: Socket, data: Uint8Array): Promise<void> {

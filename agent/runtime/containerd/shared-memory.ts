@@ -43,7 +43,10 @@ export class SharedMemory {
       source,
     ])
     if (exitCode !== 0)
-      throw new SwarmError('internal', `no tmpfs for shared memory at ${source}: ${stderr.trim()}`)
+      throw new SwarmError(
+        'internal',
+        `cannot mount a tmpfs for shared memory at ${source}: ${stderr.trim()}`,
+      )
     return { destination: SHM, type: 'bind', source, options: ['bind', 'rprivate', ...FLAGS] }
   }
 

@@ -168,7 +168,10 @@ export class ContainerVolumes {
         { timeoutMs: COPY_TIMEOUT_MS },
       )
       if (exitCode !== 0) {
-        throw new SwarmError('internal', `cannot fill the volume at ${target}: ${stderr.trim()}`)
+        throw new SwarmError(
+          'internal',
+          `cannot populate the volume at ${target}: ${stderr.trim()}`,
+        )
       }
       // The volume's folder is empty at this point, and `rename` can replace an empty folder
       // atomically.

@@ -11,7 +11,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 const MESSAGES: readonly (readonly [RegExp, string])[] = [
   [
     /^containers\/[^/]+\/checkpoints/,
-    'there are no checkpoints of containers: a service starts a new one wherever one is missing',
+    'container checkpoints are not supported: a service replaces a missing container with a new one',
   ],
   [/^containers\//, 'this operation on containers is not supported yet: see docs/docker-api.md'],
   [
@@ -26,7 +26,7 @@ const MESSAGES: readonly (readonly [RegExp, string])[] = [
     /^volumes\//,
     'there are no cluster volumes (CSI): a volume belongs to its node, use constraints to keep a service there',
   ],
-  [/^(?:auth|exec|system)(?:\/|$)/, 'this operation is not served: see docs/docker-api.md'],
+  [/^(?:auth|exec|system)(?:\/|$)/, 'this operation is not supported: see docs/docker-api.md'],
 ]
 
 /**

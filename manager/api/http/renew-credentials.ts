@@ -49,7 +49,7 @@ export async function renewCredentials(
       return [`other services keep their credentials for registry ${registry}: ${message}`]
     },
   )
-  const late = `registry ${registry} answers slowly: the credentials of other services are renewed later`
+  const late = `registry ${registry} is slow to respond: the credentials of other services will be renewed later`
   return Promise.race([renewing, delay(WAIT_MS, [late], { ref: false })])
 }
 

@@ -69,15 +69,16 @@ export const CHANGES_SCHEMA: JsonObject & {
   required: ['Name', 'Revision', 'Changes'],
   properties: {
     Name: textSchema,
-    Revision: { type: 'integer', description: 'present revision; 0 if the stack is removed' },
+    Revision: { type: 'integer', description: 'current revision; 0 if the stack was removed' },
     FormerRevision: {
       type: 'integer',
-      description: 'of a deployment: revision with the state before it; 0 for a new stack',
+      description:
+        'for a deployment: the revision that holds the previous state; 0 for a new stack',
     },
     ChangedSince: {
       type: 'array',
       items: textSchema,
-      description: 'of a plan: services that were changed in other ways since that revision',
+      description: 'for a plan: services that were changed in other ways since that revision',
     },
     Changes: {
       type: 'array',
@@ -91,17 +92,20 @@ export const CHANGES_SCHEMA: JsonObject & {
           Action: { ...textSchema, enum: ['none', 'create', 'update', 'remove'] },
           Fields: {
             type: 'array',
-            description: 'of a plan: changed values of the spec',
+            description: 'for a plan: changed values of the spec',
             items: {
               type: 'object',
               required: ['Path'],
               properties: { Path: textSchema, Before: {}, After: {} },
             },
           },
-          Restarts: { type: 'integer', description: 'of a plan: tasks that would restart or end' },
+          Restarts: {
+            type: 'integer',
+            description: 'for a plan: tasks that would restart or stop',
+          },
           Placement: {
             type: 'array',
-            description: 'of a plan: nodes on which new tasks would run',
+            description: 'for a plan: nodes on which new tasks would run',
             items: {
               type: 'object',
               required: ['Node', 'Tasks'],
@@ -110,7 +114,7 @@ export const CHANGES_SCHEMA: JsonObject & {
           },
           Waiting: {
             type: 'array',
-            description: 'of a plan: reasons why new tasks would find no node',
+            description: 'for a plan: reasons why new tasks could not be scheduled',
             items: {
               type: 'object',
               required: ['Reason', 'Tasks'],

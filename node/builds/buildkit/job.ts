@@ -46,7 +46,7 @@ export class Job {
     this.#signal = signal
     signal.addEventListener('abort', () => {
       this.#progress.resolve(undefined)
-      this.finish({ code: CODES.indexOf('cancelled'), message: 'the client has left' })
+      this.finish({ code: CODES.indexOf('cancelled'), message: 'the client disconnected' })
     })
   }
 
@@ -92,7 +92,8 @@ export class Job {
       ])
       return id
     } catch (error) {
-      if (signal.aborted) throw new SwarmError('cancelled', 'the client has left', { cause: error })
+      if (signal.aborted)
+        throw new SwarmError('cancelled', 'the client disconnected', { cause: error })
       await progress?.end(error instanceof SwarmError ? error.message : 'internal error')
       throw error
     }

@@ -54,7 +54,7 @@ export async function receiveFiles(
         described += 1
       } else if (type === 'data') {
         const each = wanted.get(id)
-        if (each === undefined) throw refusal(`nobody has asked for file number ${id}`)
+        if (each === undefined) throw refusal(`file number ${id} was not requested`)
         await addData(root, each, data)
         count(data.length)
         if (data.length === 0) wanted.delete(id)
@@ -68,7 +68,7 @@ export async function receiveFiles(
   } finally {
     for (const { file } of wanted.values()) await file?.close()
   }
-  if (!isFinished) throw refusal('the transfer has ended too early')
+  if (!isFinished) throw refusal('the transfer ended unexpectedly')
   // Set folder modification times last, because creating a file updates its folder's time.
   for (const [path, stat] of folders) await setTime(join(root, path), stat)
 }
@@ -92,7 +92,7 @@ async function addEntry(
   const known = await lstat(target).catch(() => undefined)
   if ((mode & FOLDER) !== 0) {
     if (known === undefined) await mkdir(target)
-    else if (!known.isDirectory()) throw refusal(`"${path}" has changed during the build`)
+    else if (!known.isDirectory()) throw refusal(`"${path}" changed during the build`)
     await chmod(target, toUnixMode(mode))
     folders.set(path, stat)
     return false

@@ -107,7 +107,7 @@ async function* splitMessages(chunks: AsyncIterable<Buffer>): AsyncGenerator<Uin
     while (rest.length >= PREFIX_BYTES) {
       const end = PREFIX_BYTES + rest.readUInt32BE(1)
       if (end > MESSAGE_BYTES_MAX)
-        throw new SwarmError('resource-exhausted', 'the client has sent a message of over 16 MiB')
+        throw new SwarmError('resource-exhausted', 'the client sent a message larger than 16 MiB')
       if (rest.length < end) break
       yield rest.subarray(PREFIX_BYTES, end)
       rest = rest.subarray(end)

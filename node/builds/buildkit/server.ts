@@ -66,7 +66,8 @@ export class BuildKitServer implements BuildKitApi {
       // Allow every gRPC call, because the HTTP server has already checked the client's access
       // before handing over the connection.
       admit: () => undefined,
-      onError: (error, { path }) => options.log.error({ error, path }, 'a call of buildx failed'),
+      onError: (error, { path }) =>
+        options.log.error({ error, path }, 'a request from buildx failed'),
     }
     addService(this.#grpc.server, controlService, this.#newControl(), serving)
     addService(this.#grpc.server, gatewayService, this.#newGateway(), serving)

@@ -301,7 +301,7 @@ function readRecords(message: Buffer, start: number, count: number): readonly Re
   for (let end = start; places.length < count; ) {
     const at = skipName(message, end)
     end = at + RECORD_HEAD_BYTES + message.readUInt16BE(at + 8)
-    if (end > message.length) throw new RangeError('a record goes on after the message')
+    if (end > message.length) throw new RangeError('a record extends past the end of the message')
     places.push({ type: message.readUInt16BE(at), at, end })
   }
   return places

@@ -31,8 +31,8 @@ export class StackChecker implements StepChecker {
    */
   readonly #confirmed = new Set<string>()
   /**
-   * The images that services returned to in a rollback. Their tasks can start in any order, because
-   * a rollback ignores the dependencies between services.
+   * The images that a rollback has restored. Tasks with these images can start in any order,
+   * because a rollback ignores the dependencies between services.
    */
   readonly #restored = new Set<string>()
   /**

@@ -123,7 +123,7 @@ export async function followPath(
       throw new SwarmError('invalid-argument', `${path}: not a directory`)
     const names = way.map(({ name }) => name)
     const found = way.pop()
-    if (found === undefined) throw new Error('the root was left')
+    if (found === undefined) throw new Error('the path leads outside the root')
     const where = names.length === 1 ? '/' : names.join('/')
     return { handle: found.handle, path: where, target: lastTarget }
   } finally {
@@ -155,17 +155,17 @@ const REFUSALS: ReadonlyMap<string, readonly [SwarmError['code'], string]> = new
   ['ENOENT', ['not-found', 'no such file or directory']],
   ['ENOTDIR', ['invalid-argument', 'not a directory']],
   // These errors occur if a container process changes the path while it is being opened.
-  ['EINVAL', ['aborted', 'it was changed meanwhile']],
-  ['ELOOP', ['aborted', 'it was changed meanwhile']],
-  ['EEXIST', ['aborted', 'it was changed meanwhile']],
+  ['EINVAL', ['aborted', 'the path changed while it was being opened']],
+  ['ELOOP', ['aborted', 'the path changed while it was being opened']],
+  ['EEXIST', ['aborted', 'the path changed while it was being opened']],
   ['EBUSY', ['failed-precondition', 'something is mounted there']],
   ['EXDEV', ['invalid-argument', 'a hard link must be on the same mount as its target']],
   ['ENAMETOOLONG', ['invalid-argument', 'the name is too long']],
   ['EROFS', ['permission-denied', 'the file system is read-only']],
   ['EPERM', ['permission-denied', 'the file system does not allow it']],
   ['EACCES', ['permission-denied', 'the file system does not allow it']],
-  ['ENOSPC', ['resource-exhausted', 'no space is left']],
-  ['EDQUOT', ['resource-exhausted', 'no space is left']],
+  ['ENOSPC', ['resource-exhausted', 'no space left on device']],
+  ['EDQUOT', ['resource-exhausted', 'no space left on device']],
 ])
 
 /** Converts a container file system error into a user-friendly SwarmError. */

@@ -114,7 +114,7 @@ async function importTree(archive: Archive, descriptor: Descriptor): Promise<voi
   if (isIndexType(descriptor.mediaType)) {
     const chosen = findManifest(parseIndex(bytes, archive.what), archive.images.platform)
     if (chosen === undefined) {
-      throw new SwarmError('not-found', `${archive.what} has nothing for this node's platform`)
+      throw new SwarmError('not-found', `${archive.what} has no image for this node's platform`)
     }
     await importTree(archive, chosen)
     labels = new Map([['containerd.io/gc.ref.content.m.0', chosen.digest]])

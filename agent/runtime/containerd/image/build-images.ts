@@ -34,7 +34,7 @@ export type BuildImagesOptions = {
   readonly lifecycle: Pick<Lifecycle, 'settle'>
   readonly snapshotter: string
   readonly limits: ImageLimits
-  /** The scratch folder for packing layers. Leftover files can be removed after a restart. */
+  /** The scratch folder for packing layers. None of its files is needed after a restart. */
   readonly directory: string
 }
 

@@ -71,7 +71,9 @@ test('a missing program is named with its package', async () => {
 
   await expect(
     unpack(execFileSync('bzip2', ['-c'], { input: ARCHIVE }), { run: withoutPrograms }),
-  ).rejects.toThrow('compressed by bzip2, which this node does not have: install the package bzip2')
+  ).rejects.toThrow(
+    'compressed with bzip2, which this node does not have: install the package bzip2',
+  )
 })
 
 test('an aborted import ends the program', async () => {

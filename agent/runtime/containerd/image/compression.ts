@@ -144,7 +144,7 @@ async function runProgram(
     if (ended.value.exitCode === NOT_FOUND)
       throw new SwarmError(
         'failed-precondition',
-        `the archive is compressed by ${name}, which this node does not have: install the package ${packageName}`,
+        `the archive is compressed with ${name}, which this node does not have: install the package ${packageName}`,
       )
     requireSuccess(ended.value)
   } finally {

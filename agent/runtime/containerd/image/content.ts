@@ -277,7 +277,7 @@ class WriteSession {
     try {
       for await (const piece of coalesceChunks(stream.chunks)) {
         if (this.#end + piece.length > sizeBytes) {
-          throw new SwarmError('data-loss', `the registry sends more than ${sizeBytes} bytes`)
+          throw new SwarmError('data-loss', `the registry sent more than ${sizeBytes} bytes`)
         }
         await this.write(piece)
         onOffset?.(this.offset)
@@ -319,7 +319,9 @@ class WriteSession {
     await this.#stream.send({ ...emptyWriteContentRequest, ref: this.ref, ...request })
     const answer = await this.#answers.next()
     if (answer.done === true) {
-      throw new SwarmError('unavailable', 'containerd ended a write', { retriable: true })
+      throw new SwarmError('unavailable', 'containerd closed the write stream unexpectedly', {
+        retriable: true,
+      })
     }
     this.offset = answer.value.offset
     return answer.value

@@ -49,7 +49,7 @@ async function* readChunks(url: URL, response: HttpResponse): AsyncGenerator<Uin
   } catch (cause) {
     // Replace the error message. The original one blames a registry, but this download comes from
     // an arbitrary URL.
-    const message = `the download of ${url.href} broke off`
+    const message = `the download of ${url.href} was interrupted`
     throw new SwarmError('unavailable', message, { cause, retriable: true })
   }
 }

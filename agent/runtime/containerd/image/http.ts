@@ -64,7 +64,7 @@ export async function fetchHttp(request: HttpRequest): Promise<HttpResponse> {
     response.body.destroy()
     current = { ...current, url: new URL(location, current.url) }
   }
-  throw new SwarmError('unavailable', `${request.url.host} redirects too often`)
+  throw new SwarmError('unavailable', `${request.url.host} redirected too many times`)
 }
 
 /**
@@ -120,7 +120,9 @@ function send(request: HttpRequest): Promise<HttpResponse> {
     resolve({ url: request.url, status: body.statusCode ?? 0, headers: body.headers, body })
   })
   if (request.dialMs !== undefined) setConnectTimeout(sent, request.dialMs)
-  sent.on('timeout', () => sent.destroy(new Error(`silent for ${IDLE_TIMEOUT_MS / 1_000} s`)))
+  sent.on('timeout', () =>
+    sent.destroy(new Error(`no data received for ${IDLE_TIMEOUT_MS / 1_000} s`)),
+  )
   sent.on('error', (cause) => {
     const { aborted, reason } = request.signal
     const isLate = reason instanceof Error && reason.name === 'TimeoutError'
@@ -162,9 +164,9 @@ function setConnectTimeout(sent: ClientRequest, dialMs: number): void {
  * message names it.
  */
 function explain(cause: Error, url: URL): string {
-  if (cause.name === 'AbortError') return 'no answer in time'
+  if (cause.name === 'AbortError') return 'the request timed out'
   if (PLAIN_HTTP.test(cause.message))
-    return `it speaks plain HTTP. To allow that, start the daemons with --insecure-registry ${url.host}`
+    return `the registry uses plain HTTP. To allow that, start the daemons with --insecure-registry ${url.host}`
   return cause.message.trim().replaceAll('\n', ' ')
 }
 

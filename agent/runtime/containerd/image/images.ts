@@ -236,7 +236,8 @@ export class Images {
       if (failure !== undefined) throw failure
     }
     const after = await this.#findRecord(name)
-    if (after === undefined) throw new SwarmError('not-found', `image ${name} was removed again`)
+    if (after === undefined)
+      throw new SwarmError('not-found', `image ${name} was removed right after it was pulled`)
     const { digest } = after.target
     return { digest, isNew: digest !== before?.target.digest }
   }
@@ -503,7 +504,7 @@ export class Images {
       if (pulled === undefined) throw error
       this.#options.log.warn(
         { image: name, error },
-        'image could not be pulled, the local one is used',
+        'image could not be pulled, using the local copy',
       )
       const image = await this.#unpack(name, pulled, { leaseId, signal: fetch.signal })
       return { image, failure: error }
@@ -619,7 +620,7 @@ export class Images {
     const { manifest, config } = pulled
     if (!runsOn(config.platform, this.#options.platform)) {
       const { architecture } = config.platform
-      const message = `image ${name} is for ${architecture}, this node is ${this.#options.platform.architecture}`
+      const message = `image ${name} is for ${architecture}, but this node is ${this.#options.platform.architecture}`
       throw new SwarmError('failed-precondition', message, { facts: { image: name } })
     }
     if (config.diffIds.length !== manifest.layers.length) {

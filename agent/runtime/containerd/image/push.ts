@@ -173,7 +173,10 @@ export class Pusher {
     response.body.destroy()
     const last = /^(?:bytes=)?\d+-(\d+)$/.exec(String(response.headers['range'] ?? ''))?.[1]
     if (response.status !== 204)
-      throw new SwarmError('unavailable', 'the registry has forgotten the upload, try again')
+      throw new SwarmError(
+        'unavailable',
+        'the registry no longer has the upload session, try again',
+      )
     const end = Number(last ?? 0)
     return { location: locationOf(response, upload.location), offset: end === 0 ? 0 : end + 1 }
   }

@@ -154,7 +154,7 @@ test('the error says that no host has the capability', async () => {
   const registry = openRegistry('capabilities = ["push"]')
 
   await expect(registry.fetchManifest(newFetch('r.example/a:1'))).rejects.toThrow(
-    'hosts.toml of registry r.example gives no host the capability to resolve',
+    'hosts.toml of registry r.example lists no host with the capability to resolve',
   )
 })
 
@@ -325,7 +325,7 @@ test('a registry without TLS is refused with the flag that allows it', async () 
   const registry = openRegistry(`server = "https://${address}"`)
 
   await expect(registry.fetchManifest(newFetch('r.example/a:1'))).rejects.toThrow(
-    `it speaks plain HTTP. To allow that, start the daemons with --insecure-registry ${address}`,
+    `the registry uses plain HTTP. To allow that, start the daemons with --insecure-registry ${address}`,
   )
 })
 

@@ -286,7 +286,7 @@ export class Registry {
     if (challenge === undefined)
       throw new SwarmError(
         'unavailable',
-        `${url.href} is not a registry: it answers ${first.status}`,
+        `${url.href} is not a registry: it returned status ${first.status}`,
       )
     try {
       const { value } = await this.#authenticate(challenge, { endpoint, asker: first.url, fetch })
@@ -321,7 +321,7 @@ export class Registry {
       }
     }
     if (errors.length > 0) throw errors[0]
-    const message = `hosts.toml of registry ${registry} gives no host the capability to`
+    const message = `hosts.toml of registry ${registry} lists no host with the capability to`
     const wanted = needs === 'canPull' ? 'pull' : 'resolve'
     throw new SwarmError('failed-precondition', `${message} ${wanted}`)
   }
@@ -538,7 +538,7 @@ function denied({ reference, credentials, push }: Fetch): SwarmError {
     credentials === undefined
       ? "repository does not exist or may require 'docker login'"
       : `the registry refused the credentials that were given: run 'docker login ${registry}', ` +
-        'then update a service with --with-registry-auth, which renews those of all services'
+        'then update a service with --with-registry-auth, which renews the credentials of all services'
   return new SwarmError('permission-denied', `pull access denied for ${name}, ${cause}`, {
     facts: { image: name },
   })

@@ -106,7 +106,7 @@ async function openIngest(store: string, digest: string): Promise<FileHandle | u
 }
 
 function interrupted(): SwarmError {
-  return new SwarmError('unavailable', 'the download of this node was interrupted', {
+  return new SwarmError('unavailable', 'the download on this node was interrupted', {
     retriable: true,
   })
 }

@@ -174,7 +174,7 @@ export class SharedImages implements ImageSharing {
 function refusal(image: string): SwarmError {
   return new SwarmError(
     'permission-denied',
-    `${image} may have been pulled with credentials, and the task of this node has none`,
+    `${image} may have been pulled with credentials, and the task on this node has none`,
   )
 }
 

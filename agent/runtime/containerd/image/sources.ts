@@ -194,7 +194,7 @@ export class PeerReader {
 
   /** Stops using other nodes for this image, because one of them sent bad data. */
   distrust(): void {
-    this.#log.warn({ image: this.#image }, 'another node sent wrong data for an image')
+    this.#log.warn({ image: this.#image }, 'another node sent invalid data for an image')
     this.#found = Promise.resolve([])
     this.#hasSkipped = false
   }
@@ -229,7 +229,7 @@ export class PeerReader {
     } catch (cause) {
       if (signal.aborted) throw cause
       this.#fail(peer, cause)
-      throw new SwarmError('unavailable', `node ${peer.nodeId} broke off`, {
+      throw new SwarmError('unavailable', `the transfer from node ${peer.nodeId} was interrupted`, {
         ...{ cause, retriable: true },
       })
     }

@@ -93,5 +93,5 @@ test('indexTar refuses invalid and truncated archives', async () => {
   const whole = formatTar([imageFile('a', 'x'.repeat(2_000))])
 
   await expect(contents(Buffer.alloc(2_048, 'x'))).rejects.toThrow('is not a tar archive')
-  await expect(contents(whole.slice(0, 1_024))).rejects.toThrow('is cut short')
+  await expect(contents(whole.slice(0, 1_024))).rejects.toThrow('is truncated')
 })

@@ -46,7 +46,7 @@ export async function indexTar(file: FileHandle, what: string): Promise<TarIndex
     if (block.every((byte) => byte === 0)) break
     const header = override(parseHeader(block, what), overrides)
     const data = offset + BLOCK
-    if (data + header.sizeBytes > size) throw new SwarmError('data-loss', `${what} is cut short`)
+    if (data + header.sizeBytes > size) throw new SwarmError('data-loss', `${what} is truncated`)
     offset = data + Math.ceil(header.sizeBytes / BLOCK) * BLOCK
     if (['x', 'L', 'K'].includes(header.type)) {
       const meta = await readAt(file, data, Math.min(header.sizeBytes, META_BYTES_MAX))

@@ -98,7 +98,9 @@ test('the host’s init program becomes process 1 and starts the command', () =>
 test('newSpec refuses a container without a command', () => {
   const none = { ...image, entrypoint: [], command: [] }
 
-  expect(() => spec({ image: none })).toThrow('no command specified: image "web" has none')
+  expect(() => spec({ image: none })).toThrow(
+    'no command specified: image "web" has no default command',
+  )
 })
 
 test('variables come from Docker’s defaults, the image and the service, and can be removed', () => {
@@ -187,7 +189,7 @@ test('a service’s own seccomp profile replaces the default one, and requires s
   const host = { ...input({}).host, hasSeccomp: false }
 
   expect(spec({ spec: { seccompProfile } }).linux.seccomp?.defaultAction).toBe('SCMP_ACT_LOG')
-  expect(() => spec({ host, spec: { seccompProfile } })).toThrow('this node has no seccomp')
+  expect(() => spec({ host, spec: { seccompProfile } })).toThrow('does not support seccomp')
 })
 
 test('limits apply to the cgroup', () => {

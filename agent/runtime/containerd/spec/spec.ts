@@ -239,7 +239,7 @@ function listArguments(container: ContainerSpec, image: ImageConfig): readonly s
   if (words.length > 0) return words
   throw new SwarmError(
     'invalid-argument',
-    `no command specified: image "${container.image}" has none, give one`,
+    `no command specified: image "${container.image}" has no default command, specify one`,
   )
 }
 
@@ -331,7 +331,7 @@ function newSeccomp(
       return { seccomp: evaluateProfile(parseSeccompProfile(seccompProfile), facts) }
     throw new SwarmError(
       'failed-precondition',
-      'Privileges.Seccomp.Profile: the kernel of this node has no seccomp',
+      'Privileges.Seccomp.Profile: the kernel of this node does not support seccomp',
     )
   }
   const isConfined = facts.hasSeccomp && !seccompUnconfined && !privileged

@@ -13,6 +13,6 @@ export async function readMountHost(host: Host): Promise<MountHost> {
   // A runc without the `features` command is too old to support recursive read-only mounts.
   const answer = await host.run(['runc', 'features']).catch(() => undefined)
   if (answer?.exitCode !== 0) return { hasReadOnlyTrees: false }
-  const options = textsAt(parseJsonObject(answer.stdout, 'the answer of runc'), 'mountOptions')
+  const options = textsAt(parseJsonObject(answer.stdout, 'the output of runc'), 'mountOptions')
   return { hasReadOnlyTrees: options.includes('rro') }
 }

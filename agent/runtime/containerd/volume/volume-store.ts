@@ -361,7 +361,7 @@ export class VolumeStore implements LocalVolumes {
       // The first line of `mount`'s output is the error. The rest is generic advice.
       return stderr.trim().split('\n')[0] ?? ''
     } catch {
-      return 'it takes too long'
+      return 'the mount timed out'
     } finally {
       await rm(table)
     }

@@ -51,7 +51,7 @@ export class ExecTable {
   create(wanted: Pick<ExecInstance, 'taskId' | 'nodeId' | 'config'>): ExecInstance {
     this.#forgetOld()
     if (this.#execs.size >= EXECS_MAX)
-      throw new SwarmError('resource-exhausted', `${EXECS_MAX} commands are stored already`)
+      throw new SwarmError('resource-exhausted', `${EXECS_MAX} exec instances already exist`)
     const exec: ExecInstance = {
       ...wanted,
       id: randomBytes(32).toString('hex'),

@@ -179,7 +179,7 @@ async function openFiles(
     const messages = stream[Symbol.asyncIterator]()
     const body = await nextMessage(messages)
     if (body?.kind === 'file') return { taskId: task.id, stream, messages, file: body.file }
-    throw new SwarmError('internal', `the node did not describe ${path}`)
+    throw new SwarmError('internal', `the node did not return information about ${path}`)
   } catch (error) {
     stream.close()
     throw toMissingFile(error, ask)

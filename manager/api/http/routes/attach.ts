@@ -75,7 +75,7 @@ async function attachReader(api: Api, ask: ApiRequest): Promise<Answer> {
   const { contentType, run } = await upgradeAttach(api, ask)
   if (isSet(ask.query, 'stdin'))
     throw refusal(
-      'input needs a connection of its own: send the headers "Connection: Upgrade" and "Upgrade: tcp"',
+      'input needs a dedicated connection: send the headers "Connection: Upgrade" and "Upgrade: tcp"',
     )
   return {
     kind: 'stream',
@@ -291,7 +291,7 @@ async function waitForContainer(api: Api, ask: ApiRequest): Promise<Answer> {
   if (findStandalone(api, task) !== undefined) return waitForStandalone(api, task.id, condition)
   const isRunning = containerState(task) === 'running'
   if (!isRunning && condition === 'next-exit')
-    throw new SwarmError('already-exists', `container ${task.id} is not running, and never will`)
+    throw new SwarmError('already-exists', `container ${task.id} is not running and will never run`)
   const attach = { ...emptyContainerAttach, taskId: task.id }
   return {
     kind: 'stream',

@@ -35,7 +35,7 @@ export const auditRoute: Route = {
   ...{ method: 'GET', path: PATH, permission: 'audit:read', answer: showAudit },
   operation: {
     id: 'showAudit',
-    summary: 'The audit log of all nodes, one entry a line',
+    summary: 'The audit log of all nodes, one entry per line',
     query: {
       since: { description: 'seconds since 1970', schema: { type: 'string' } },
       tail: {

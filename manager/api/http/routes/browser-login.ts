@@ -53,7 +53,7 @@ export const browserLoginRoutes: readonly Route[] = [
     },
     operation: {
       id: 'endLink',
-      summary: 'Ends a link, or the session for which it was exchanged',
+      summary: 'Revokes a link, or the session that it was exchanged for',
       params: { id: 'the ID of the link' },
       success: { status: 204, description: 'the link does not exist any more' },
     },

@@ -132,7 +132,7 @@ test.each(['', '?q=1'])('a build ends when its client leaves: /build%s', async (
       await new Promise(setImmediate)
     }
     over.resolve(signal.aborted)
-    throw new Error('the client has left')
+    throw new Error('the client disconnected')
   }
   const api = newApi({ backend, log: silentLog })
   const gone = new AbortController()

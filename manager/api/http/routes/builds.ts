@@ -295,7 +295,7 @@ function readRequest({ query, headers, body }: ApiRequest): BuildRequest {
   if (OLD_BUILDKIT_CONTEXTS.includes(remote))
     throw new SwarmError(
       'unimplemented',
-      'this docker command uses BuildKit in an old way: install buildx, or set DOCKER_BUILDKIT=0',
+      'this docker command uses an outdated BuildKit protocol: install buildx, or set DOCKER_BUILDKIT=0',
     )
   if (remote !== '' && (!/^https?:\/\//.test(remote) || /\.git(?:#|$)/.test(remote)))
     throw new SwarmError(

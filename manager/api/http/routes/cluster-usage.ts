@@ -129,7 +129,7 @@ function getSubject(view: View, query: URLSearchParams): Subject {
   const [node, service] = [query.get('node'), query.get('service')]
   if (node && !service) return { kind: 'node', id: findNode(view, node).id }
   if (service && !node) return { kind: 'service', id: findService(view, service).id }
-  throw refusal('give either the parameter node or the parameter service')
+  throw refusal('specify either the node parameter or the service parameter')
 }
 
 function getSeconds(query: URLSearchParams): number {

@@ -307,9 +307,9 @@ async function orFailure(
 }
 
 /**
- * A node on the temporary overlay network that `tsswarm doctor` uses to test connectivity. The
- * promise `isOpen` resolves once the node has joined the network. The promise `hasAsked` resolves
- * once the node has probed the other nodes. Both also resolve if the node is unreachable.
+ * A node that takes part in the connectivity test of `tsswarm doctor`. `isOpen` resolves once the
+ * node has joined the test's temporary overlay network. `hasAsked` resolves once it has probed the
+ * other nodes. Both promises also resolve if the node is unreachable.
  */
 type Participant = {
   readonly node: Node

@@ -435,7 +435,7 @@ describe('who attaches', () => {
     ['POST /containers/shell/attach?stream=1&stdin=1', 400, 'Connection: Upgrade'],
     ['POST /containers/shell/wait?condition=x', 400, 'invalid condition'],
     ['GET /containers/shell/attach/ws?stream=1', 400, 'Upgrade: websocket'],
-    ['POST /containers/ended/wait?condition=next-exit', 409, 'never will'],
+    ['POST /containers/ended/wait?condition=next-exit', 409, 'will never run'],
   ])('%s is refused: %i %s', async (operation, code, message) => {
     expect(await ask(operation)).toMatchObject({
       status: code,

@@ -57,7 +57,7 @@ export const execRoutes: readonly Route[] = [
       refusals: {
         400: 'the signal does not exist',
         404: 'the command does not exist on this node',
-        409: 'the command does not run',
+        409: 'the command is not running',
       },
     },
   },
@@ -112,7 +112,7 @@ async function startExec(api: Api, ask: ApiRequest): Promise<Answer> {
   }
   if (exec.config.hasInput)
     throw refusal(
-      'a command with input needs a connection of its own: send the headers "Connection: Upgrade" and "Upgrade: tcp"',
+      'a command with input needs a dedicated connection: send the headers "Connection: Upgrade" and "Upgrade: tcp"',
     )
   api.execs.begin(exec)
   const isFramed = !start.isTerminal
@@ -132,7 +132,7 @@ async function startExec(api: Api, ask: ApiRequest): Promise<Answer> {
 async function upgradeExec(api: Api, ask: ApiRequest): Promise<Takeover> {
   const exec = api.execs.get(ask.params['id'] ?? '')
   const start = execStart.read(ask.body ?? {}, '')
-  if (start.isDetached) throw refusal('a detached command takes no connection')
+  if (start.isDetached) throw refusal('a detached command cannot use an upgraded connection')
   api.execs.begin(exec)
   const isFramed = !start.isTerminal
   const { hasInput, isTerminal, detachKeys } = exec.config

@@ -252,7 +252,10 @@ function refuseOtherPlatform({ backend }: Api, { query, version }: ApiRequest): 
   const { architecture, os } = backend.local().platform
   const own = `${os}/${goArchitecture(architecture)}`
   if (version >= PLATFORM_VERSION && platform !== '' && platform !== own)
-    throw new SwarmError('unimplemented', `platform: "${platform}" is not this node's, ${own}`)
+    throw new SwarmError(
+      'unimplemented',
+      `platform: "${platform}" does not match the platform of this node, ${own}`,
+    )
 }
 
 function getAuth({ headers }: ApiRequest): string {

@@ -195,7 +195,11 @@ describe('images', () => {
     ['POST /images/web/other', 404, 'page not found'],
     ['GET /images/search?term=web&limit=101', 400, 'is outside the range of [1, 100]'],
     ['GET /images/search?term=web&filters={"stars":["many"]}', 400, "'stars=many'"],
-    ['POST /images/create?fromImage=web:1&platform=linux/s390x', 501, '"linux/s390x" is not this'],
+    [
+      'POST /images/create?fromImage=web:1&platform=linux/s390x',
+      501,
+      '"linux/s390x" does not match',
+    ],
   ])('%s is refused with %i', async (operation, status, message) => {
     const reply = await client.ask(operation)
 

@@ -131,7 +131,7 @@ function listReadable(tasks: readonly Task[]): readonly string[] {
   if (readable.length > 0 || tasks.length === 0) return readable.map(({ id }) => id)
   throw new SwarmError(
     'unimplemented',
-    'configured logging driver does not support reading: the nodes keep no output with the log driver none or the option cache-disabled',
+    'configured logging driver does not support reading: nodes do not store output when the log driver is none or the cache-disabled option is set',
   )
 }
 

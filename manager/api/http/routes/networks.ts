@@ -145,7 +145,7 @@ async function createNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
     !isConfigOnly && (driver === BRIDGE_DRIVER || (driver === 'macvlan' && scope !== 'swarm'))
   if (scope !== '' && scope !== (isLocal ? 'local' : 'swarm'))
     throw refusal(
-      `Scope: "${scope}" is not possible: networks are the swarm's, and config-only ones the node's`,
+      `Scope: "${scope}" is not valid for this network: use "${isLocal ? 'local' : 'swarm'}"`,
     )
   const name = spec.annotations?.name ?? ''
   const known = listKnown(api, isConfigOnly ? await findStaleView(api) : undefined)

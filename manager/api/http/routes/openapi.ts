@@ -42,7 +42,7 @@ function newDocument(paths: JsonObject, version: string): JsonObject {
       title: 'tsswarm',
       version,
       description:
-        'The additions of tsswarm to the Docker Engine API, on the same socket. Everything else is as in Docker.',
+        'The tsswarm extensions to the Docker Engine API, served on the same socket. Everything else works as in Docker.',
       license: { name: 'Apache-2.0', identifier: 'Apache-2.0' },
     },
     servers: [{ url: '/' }],

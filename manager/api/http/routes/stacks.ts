@@ -33,7 +33,7 @@ const LIST_SCHEMA: JsonObject = {
       Services: { type: 'integer' },
       Revision: {
         type: 'integer',
-        description: 'number of the last deployment; 0 if a client of Docker made the stack',
+        description: 'number of the last deployment; 0 if a Docker client created the stack',
       },
       UpdatedAt: { ...textSchema, description: 'time of the last change of a service' },
     },
@@ -71,7 +71,7 @@ export const stackRoutes: readonly Route[] = [
     answer: listStacks,
     operation: {
       id: 'listStacks',
-      summary: 'All stacks, also those of Docker’s clients',
+      summary: 'All stacks, including those created by Docker clients',
       success: { ...success, description: 'stacks by name', schema: LIST_SCHEMA },
     },
   },

@@ -39,8 +39,7 @@ describe('a standalone container', () => {
       } as unknown as ApiRequest,
     )
 
-    if (answer?.kind === 'stream')
-      buffer(answer.open(AbortSignal.abort())).catch(() => undefined)
+    if (answer?.kind === 'stream') buffer(answer.open(AbortSignal.abort())).catch(() => undefined)
 
     await expect.poll(() => wait.mock.lastCall?.[2].aborted).toBe(true)
   })
@@ -254,7 +253,7 @@ describe('a standalone container', () => {
     [{ IpcMode: 'container:web', ShmSize: 1_024 }, 'the size of /dev/shm and'],
     [{ PidMode: 'container:web', Init: true }, 'init and the container type PID mode'],
     [{ PidMode: 'container:none' }, 'No such container: none'],
-    [{ PidMode: 'container:' }, 'names no container'],
+    [{ PidMode: 'container:' }, 'is missing a container name'],
   ])('cannot share a namespace with %j', async (HostConfig, message) => {
     await create({ Image: 'hello:1' })
 

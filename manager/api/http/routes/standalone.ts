@@ -235,7 +235,8 @@ async function connectContainer(api: Api, { params, body }: ApiRequest): Promise
     .connect(id, newEndpoint(network, endpoint))
     .catch((cause: unknown) => {
       if (!isCode(cause, 'already-exists')) throw cause
-      // Docker answers with 403, not 409, if the address is in use.
+      // Docker answers conflicts in this operation, such as an address in use, with 403 and not
+      // 409.
       throw new SwarmError('permission-denied', cause.message, { cause })
     })
   return done()

@@ -55,8 +55,10 @@ export const taskRoutes: readonly Route[] = [
     answer: showHealth,
     operation: {
       id: 'showTaskHealth',
-      summary: 'What the health checks of a task found',
-      params: { id: 'id or name of the task; the whole id on the node that has it' },
+      summary: 'The health check results of a task',
+      params: {
+        id: 'id or name of the task; use the full id when asking the node that runs the task',
+      },
       query: {
         consistency: {
           description: 'stale: the state of this manager, without asking the others',
@@ -68,9 +70,9 @@ export const taskRoutes: readonly Route[] = [
         schema: HEALTH_SCHEMA,
       },
       refusals: {
-        400: 'the consistency is unknown, or several tasks have ids that begin with this text',
+        400: 'the consistency value is invalid, or the id prefix matches several tasks',
         404: 'the task does not exist, or its health is unknown',
-        503: 'the task does not run on this node, which is not a manager',
+        503: 'the task is not running on this node, which is not a manager',
       },
     },
   },
@@ -109,7 +111,7 @@ async function showHealth(api: Api, ask: ApiRequest): Promise<Answer> {
   if (known !== undefined) return json(healthToJson(known))
   throw new SwarmError(
     'not-found',
-    `the health of task "${task.id}" is unknown: it has no health check, or none has ended yet`,
+    `the health of task "${task.id}" is unknown: it has no health check, or no check has finished yet`,
   )
 }
 

@@ -105,7 +105,7 @@ export const tokenRoutes: readonly Route[] = [
     answer: removeToken,
     operation: {
       id: 'removeToken',
-      summary: 'Removes a token, and ends its open requests',
+      summary: 'Removes a token and aborts its open requests',
       params: { name: 'or ID of the token' },
       success: { status: 204, description: 'the token was removed' },
       refusals: { 404: 'there is no such token' },
@@ -115,7 +115,7 @@ export const tokenRoutes: readonly Route[] = [
     ...{ method: 'GET', path: '/tsswarm/v1/roles', permission: 'admin', answer: listRoles },
     operation: {
       id: 'listRoles',
-      summary: 'The built-in roles and those of users',
+      summary: 'The built-in and user-defined roles',
       success: replyWith('the roles', ROLE_PROPERTIES, { isList: true }),
     },
   },

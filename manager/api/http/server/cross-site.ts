@@ -12,7 +12,7 @@ export function checkSameOrigin(
   request: Pick<IncomingMessage, 'method' | 'url' | 'headers'>,
 ): void {
   if (isCrossOrigin(request))
-    throw new SwarmError('permission-denied', 'pages of other sites may not use this API')
+    throw new SwarmError('permission-denied', 'pages from other sites may not use this API')
 }
 
 /**

@@ -164,7 +164,7 @@ test('over TCP clients need a certificate of their own, and none of a node', asy
   for (const unit of ['swarm-worker', 'swarm-manager'])
     expect(await ask(await authority.issue(`OU=${unit}, CN=node1`))).toMatchObject({
       status: 403,
-      text: expect.stringContaining('certificate of a node does not open the API'),
+      text: expect.stringContaining('node certificate does not grant access to the API'),
     })
   await expect(ask({})).rejects.toThrow()
   await expect(ask(stranger)).rejects.toThrow()

@@ -213,7 +213,7 @@ export function findAdmissionError(socket: Socket): SwarmError | undefined {
   if (!units.some((name) => NODE_UNITS.includes(name))) return undefined
   return new SwarmError(
     'permission-denied',
-    'the certificate of a node does not open the API: use a client certificate',
+    'a node certificate does not grant access to the API: use a client certificate',
   )
 }
 

@@ -86,7 +86,7 @@ describe('bad input', () => {
     ['POST /nodes', { body: {} }, 404, 'page not found'],
     ['DELETE /swarm', {}, 404, 'page not found'],
     ['POST /containers/create', {}, 400, 'no image specified'],
-    ['POST /containers/a/checkpoints', {}, 501, 'there are no checkpoints'],
+    ['POST /containers/a/checkpoints', {}, 501, 'checkpoints are not supported'],
     ['POST /session', {}, 501, 'only buildx can use this path'],
     ['POST /networks/a/connect', {}, 404, 'No such container: '],
     ['GET /v1.60/plugins', {}, 501, 'plugins are not supported'],

@@ -159,7 +159,7 @@ function decode(part: string): string {
   try {
     return decodeURIComponent(part)
   } catch (cause) {
-    throw new SwarmError('invalid-argument', `the path cannot be read: "${part}"`, { cause })
+    throw new SwarmError('invalid-argument', `the path cannot be decoded: "${part}"`, { cause })
   }
 }
 
@@ -193,7 +193,7 @@ async function readBody(
   } finally {
     clearTimeout(timer)
   }
-  if (received.length < length) throw refusal('the body is shorter than its length')
+  if (received.length < length) throw refusal('the body is shorter than its Content-Length')
   const rest = received.subarray(length)
   if (rest.length > 0) connection.unshift(rest)
   if (isChunked && !NO_CHUNKS.equals(received.subarray(0, length))) throw unsized

@@ -49,7 +49,7 @@ function toDevices({ driver, count, ids, capabilities }: DeviceRequest, path: st
   if (!isGpu || (driver !== '' && driver !== 'nvidia'))
     throw new SwarmError(
       'unimplemented',
-      `${path}: only GPUs and CDI devices are supported yet, not driver "${driver}" with ${JSON.stringify(capabilities)}`,
+      `${path}: only GPUs and CDI devices are supported so far, not driver "${driver}" with ${JSON.stringify(capabilities)}`,
     )
   const names = count < 0 ? ['all'] : Array.from({ length: count }, (_, at) => String(at))
   return [...ids, ...names].map((name) => newDevice(`${GPU}=${name}`))

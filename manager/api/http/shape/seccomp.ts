@@ -24,7 +24,7 @@ export const seccomp: Field<ContainerSpec> = {
   read: (container, json, path) => {
     const { mode, profile } = shape.read(json, path)
     if ((mode === 'custom') !== profile.length > 0)
-      throw refusal(`${path}.Profile: must be given with Mode "custom", and with no other`)
+      throw refusal(`${path}.Profile: must be given with Mode "custom", and only with that mode`)
     const seccompProfile = decode(profile, `${path}.Profile`)
     return { ...container, seccompUnconfined: mode === 'unconfined', seccompProfile }
   },

@@ -184,7 +184,7 @@ describe('serviceSpec', () => {
     [
       'invalid-argument',
       container({ Privileges: { Seccomp: { Mode: 'unconfined', Profile: 'e30=' } } }),
-      'Privileges.Seccomp.Profile: must be given with Mode "custom", and with no other',
+      'Privileges.Seccomp.Profile: must be given with Mode "custom", and only with that mode',
     ],
     [
       'invalid-argument',

@@ -51,7 +51,7 @@ export const linkLocalAddresses: Shape<readonly string[]> = {
     const addresses = [...new Set(list(linkLocalAddress).read(json, path))]
     if (addresses.length <= LINK_LOCAL_MAX) return addresses
     throw refusal(
-      `${path}: ${addresses.length} addresses are too many, use ${LINK_LOCAL_MAX} at most`,
+      `${path}: too many addresses (${addresses.length}), use at most ${LINK_LOCAL_MAX}`,
     )
   },
 }

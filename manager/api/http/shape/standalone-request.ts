@@ -346,7 +346,8 @@ function namespaceMode(
     read: (value, json, path) => {
       const [, name] = /^container:(.*)$/.exec(text.read(json, path)) ?? []
       if (name === undefined) return others.read(value, json, path)
-      if (name === '') throw refusal(`${path}: "container:" names no container, use container:NAME`)
+      if (name === '')
+        throw refusal(`${path}: "container:" is missing a container name, use container:NAME`)
       return { ...value, options: { ...value.options, [key]: name } }
     },
     write: () => undefined,

@@ -65,7 +65,7 @@ function subjectOf(certificate: Buffer): Buffer {
 
 /** Returns the offset of a DER sequence's contents. `at` is the offset of its header. */
 function enter(der: Buffer, at: number): number {
-  if (der[at] !== SEQUENCE) throw new RangeError('no sequence where a certificate has one')
+  if (der[at] !== SEQUENCE) throw new RangeError('expected a DER sequence in the certificate')
   return at + headerOf(der, at).length
 }
 
