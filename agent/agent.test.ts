@@ -36,7 +36,7 @@ test('a task is prepared, started and reported in this order', () => {
   expect(host.reported()).toEqual({ t1: 'running' })
 })
 
-test('a held-back task starts when it is wanted', () => {
+test('a ready task starts once its desired state is running', () => {
   const host = new Host()
   host.run()
   host.assign(full(5, [assigned('t1', 'ready')]))
@@ -48,7 +48,7 @@ test('a held-back task starts when it is wanted', () => {
   expect([held, host.underway()]).toEqual([[], ['start t1']])
 })
 
-test('the hello contains the boot id, the instance, the tasks and the highest mark', () => {
+test('the hello contains the boot ID, instance, task IDs and latest epoch and index', () => {
   const host = new Host({ state: stateOf(9, { t1: 'running' }) })
   host.run()
 
@@ -83,7 +83,7 @@ test('no session is opened before the node is described and its containers are k
   expect([before, between, dials(3_000)]).toEqual([false, false, true])
 })
 
-test('a set that is older than an accepted one is refused, and the agent leaves its manager', () => {
+test('an assignment set older than the accepted one is refused, and the agent disconnects', () => {
   const host = new Host({ state: stateOf(9, { t1: 'running' }), containers: [live('t1')] })
   host.run()
 
@@ -95,7 +95,7 @@ test('a set that is older than an accepted one is refused, and the agent leaves 
   expect(host.log.slice(0, 2)).toEqual(['dial', 'hangup'])
 })
 
-test('a set of a later epoch is accepted with any index, and one of an earlier epoch never', () => {
+test('an assignment set from a later epoch is accepted at any index, but an earlier epoch is refused', () => {
   const host = new Host({ state: stateOf(9, { t1: 'running' }), containers: [live('t1')] })
   host.run()
 
@@ -107,7 +107,7 @@ test('a set of a later epoch is accepted with any index, and one of an earlier e
   expect(host.agent.status()).toMatchObject({ setsRefused: 1, mark: { epoch: 1, index: 2 } })
 })
 
-test('a set of the same mark is accepted again', () => {
+test('a set with the same epoch and index is accepted again', () => {
   const host = new Host()
   host.run()
   host.assign(full(5, [assigned('t1')]))
@@ -122,7 +122,7 @@ test('a set of the same mark is accepted again', () => {
 test.each<[string, Assignments]>([
   ['does not follow on the one before', change(4, 7, {})],
   ['comes before any full set of its session', change(5, 7, {})],
-])('a difference that %s opens a new session', (what, assignments) => {
+])('an incremental set that %s ends the session', (what, assignments) => {
   const host = new Host({ state: stateOf(5, {}) })
   host.run()
   if (what.startsWith('does')) host.assign(full(5, []))
@@ -147,7 +147,7 @@ test('a repeated incremental set is applied once', () => {
   expect(host.reported()).toEqual({ t1: 'preparing' })
 })
 
-test('an acknowledged mark that did not arrive opens a new session', () => {
+test('the session ends if a heartbeat reply reveals a missed assignment set', () => {
   const host = new Host()
   host.run()
   host.assign(full(5, []))
@@ -181,7 +181,7 @@ test('a task that is missing in a full set, or is withdrawn, is removed with its
   expect(host.agent.status().tasks).toBe(1)
 })
 
-test('after a restart living containers are adopted and dead ones reported, without changes', () => {
+test('after a restart, running containers are adopted and exited ones reported, without changes', () => {
   const host = new Host({
     state: stateOf(9, { t1: 'running', t2: 'running', t3: 'ready', t4: 'running' }),
     containers: [live('t1'), container('t2', 'exited'), container('t3', 'created'), live('t9')],
@@ -194,7 +194,7 @@ test('after a restart living containers are adopted and dead ones reported, with
   expect(host.reported()).toEqual({ t1: 'running', t2: 'failed', t3: 'ready', t4: 'failed' })
 })
 
-test('containers without a task are removed only after a full set', () => {
+test('orphaned containers are removed only after a full assignment set', () => {
   const host = new Host({ containers: [live('t8'), container('t9', 'exited')] })
   host.run()
 
@@ -296,7 +296,7 @@ test('on a full disk tasks are stopped and removed, which may free space', () =>
   expect([waiting, stopping, host.underway()]).toEqual([[], ['stop t1'], ['remove t1']])
 })
 
-test('on a full disk the managers hear of tasks that end, so that others replace them', () => {
+test('on a full disk, failed tasks are still reported so that the managers can replace them', () => {
   const host = new Host({ state: stateOf(5, { t1: 'running' }), containers: [live('t1')] })
   host.run()
   host.assign(full(6, [assigned('t1'), assigned('t2', 'ready')]))
@@ -368,7 +368,7 @@ test('an agent with an old copy of its state starts no task a second time', () =
   expect(host.reported()).toEqual({ t1: 'failed', t2: 'preparing' })
 })
 
-test('an agent without its state does not repeat the managers’ report that a task runs (seed 1001362)', () => {
+test('an agent that lost its state does not echo the managers’ stale running status (seed 1001362)', () => {
   const told = task({ ...assigned('t1'), status: { state: 'running' } })
   const host = new Host({ containers: [container('t1', 'created')] })
   host.run()
@@ -420,7 +420,7 @@ test('the progress of a pull is reported at each tenth', () => {
   ])
 })
 
-test('an unwanted prepare is cancelled', () => {
+test('shutdown cancels a task’s preparation', () => {
   const host = new Host()
   host.run()
   host.assign(full(5, [assigned('t1')]))
@@ -477,7 +477,7 @@ test('a status from a clone of the host is corrected after the next full set (se
   expect(returns({ ...status, hostPorts })).toEqual({ t1: 'running' })
 })
 
-test('managers, node changes and commands are passed on, and managers are kept', () => {
+test('manager lists and commands are forwarded, and the manager list is saved', () => {
   const host = new Host()
   host.run()
   host.log = []
@@ -491,7 +491,7 @@ test('managers, node changes and commands are passed on, and managers are kept',
   expect(decodeAgentState(host.persists[0]?.state ?? new Uint8Array(0)).managers).toEqual(managers)
 })
 
-test('managers named by one that cannot start a session are tried too, and added to the known ones', () => {
+test('a manager list received before the session starts is merged into the saved list', () => {
   const host = new Host({ state: stateOf(4, {}) })
   while (host.session === 0) host.wait(50)
   host.step({ kind: 'connected', session: host.session })
@@ -517,7 +517,7 @@ test('managers named by one that cannot start a session are tried too, and added
   expect(told.formerManagers.map(({ addr }) => addr)).toEqual(['m1'])
 })
 
-test('a stopping agent announces its return and leaves its tasks alone', () => {
+test('a stopping agent reports its expected downtime and leaves its tasks alone', () => {
   const host = new Host({ state: stateOf(4, { t1: 'running' }), containers: [live('t1')] })
   host.run()
   host.assign(full(5, [assigned('t1', 'shutdown'), assigned('t2')]))
@@ -610,7 +610,7 @@ test('a task with a health check is reported as running after its first success'
   expect(host.probes).toHaveLength(2)
 })
 
-test('a task whose checks fail in a row is stopped and reported as failed', () => {
+test('a task with consecutive failed health checks is stopped and reported as failed', () => {
   const host = withStarted()
   for (const exitCode of [0, 1, 1]) {
     host.wait(1_100)
@@ -661,7 +661,7 @@ test('a failed start is stopped only after the failure is on disk, and stays fai
   expect(next.reported()).toEqual({ t1: 'failed' })
 })
 
-test('a running check is cancelled when its task should end', () => {
+test('a running health check is cancelled when its task is shut down', () => {
   const host = withStarted()
   host.wait(1_100)
   const [probe = -1] = host.probes

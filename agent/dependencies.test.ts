@@ -18,7 +18,7 @@ function accepting(dependencies: Dependencies, part: Partial<Assignments>): bool
   return isComplete
 }
 
-test('a set is incomplete if one of its secrets was lost', () => {
+test('an assignment set is incomplete if one of its secrets is missing', () => {
   const dependencies = new Dependencies()
 
   const before = accepting(dependencies, { full: true, dependencyIds: ['key'] })

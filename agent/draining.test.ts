@@ -76,7 +76,7 @@ test('a task that is assigned again while it drains continues, and drains again 
   expect([after, draining, host.underway()]).toEqual([[], [], ['stop t1']])
 })
 
-test('managers learn which tables the kernel has, not which it should have', () => {
+test('the agent reports network tables to the managers only once the kernel has them', () => {
   const host = new Host()
   host.run()
   const network = { ...emptyNetwork, id: 'front' }

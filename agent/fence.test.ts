@@ -53,7 +53,7 @@ function live(host: Host, durationMs: number, answers: (host: Host) => void = ()
 const statusOf = (host: Host, id: string): TaskStatus | undefined =>
   host.saved && decodeAgentState(host.saved).tasks.find((known) => known.task?.id === id)?.status
 
-test('only a limited task is stopped when the last answered heartbeat is too old', () => {
+test('only tasks with a disconnect timeout are stopped when heartbeats go unanswered', () => {
   const host = running([fenced('t1'), unfenced('t2')])
   live(host, 10_000, (each) => each.answer())
   const { nowMs } = host
@@ -82,7 +82,7 @@ test('a task on a connected node continues', () => {
   expect(host.underway()).toEqual([])
 })
 
-test('an answer does not count as contact if the node is not ready for the leader', () => {
+test('a heartbeat reply does not count as contact if the leader does not see the node as ready', () => {
   const host = running([fenced('t1')])
 
   live(host, STOP_AFTER_MS, (each) => each.answer(false))
@@ -100,7 +100,7 @@ test('a session without assignments does not count as contact', () => {
   expect(host.underway()).toContain('stop t1')
 })
 
-test('a task is stopped after its running start has finished', () => {
+test('a task that is starting is stopped only after the start finishes', () => {
   const host = new Host()
   host.run()
   host.answer()
@@ -115,7 +115,7 @@ test('a task is stopped after its running start has finished', () => {
   expect([before, host.underway()]).toEqual([['start t1'], ['stop t1']])
 })
 
-test('tasks are started only with contact', () => {
+test('a fenced task needs manager contact to start', () => {
   const host = new Host()
   host.run()
   host.answer()
@@ -132,7 +132,7 @@ test('tasks are started only with contact', () => {
   expect([before, host.underway()]).toEqual([[], ['start t1']])
 })
 
-test('the first set counts as a contact at the time of the hello', () => {
+test('the first assignment set counts as contact at the time the hello was sent', () => {
   const host = new Host()
   host.run()
 
@@ -141,7 +141,7 @@ test('the first set counts as a contact at the time of the hello', () => {
   expect(host.underway()).toEqual(['prepare t1'])
 })
 
-test('a daemon without a record of earlier contacts does not stop wanted tasks that run', () => {
+test('a daemon with no record of manager contact keeps running tasks that are still assigned', () => {
   // The agent starts without saved state, and finds the task's container still running.
   const host = new Host({ containers: [container('t1', 'running')] })
   host.run()
@@ -168,7 +168,7 @@ test('a failed stop is repeated each second without waiting for the disk', () =>
   expect(tries).toBeGreaterThanOrEqual(9)
 })
 
-test('a daemon that was stopped for long ends limited tasks before it has a session', () => {
+test('after long downtime, a daemon stops tasks with a disconnect timeout before it has a session', () => {
   const state = stateOf(9, { t1: 'running' }, { contact: { bootId: 'b', bootMs: 1_000 } }, fenced)
   const containers = [container('t1', 'running')]
 
@@ -185,7 +185,7 @@ test('a daemon that was stopped for long ends limited tasks before it has a sess
 test.each([
   ['knows of none in this boot', { contact: { bootId: 'before', bootMs: 99_000 } }],
   ['was never in contact', {}],
-])('a daemon that %s stops it at once', (_name, part) => {
+])('a daemon that %s fences the task immediately', (_name, part) => {
   const state = stateOf(9, { t1: 'running' }, part, fenced)
 
   const host = new Host({ state, containers: [container('t1', 'running')], upMs: 100_000 })
@@ -194,7 +194,7 @@ test.each([
   expect(host.underway()).toEqual(['stop t1'])
 })
 
-test('a task that should end is stopped without contact too, and ends as shutdown', () => {
+test('a task being shut down is stopped even without manager contact, and ends as shutdown', () => {
   const ending = (id: string): Task => fenced(id, 'shutdown')
   const state = stateOf(9, { t1: 'running' }, {}, ending)
   const host = new Host({ state, containers: [container('t1', 'running')] })
@@ -205,7 +205,7 @@ test('a task that should end is stopped without contact too, and ends as shutdow
   expect(statusOf(host, 't1')).toMatchObject({ state: 'shutdown', fenced: false })
 })
 
-test('the saved contact is at most a sixth of the limit old, and is only saved if a task has a limit', () => {
+test('the contact time is saved every sixth of the disconnect timeout, and only if a task has one', () => {
   const ages: number[] = []
   const host = running([fenced('t1')])
   live(host, 60_000, (each) => {

@@ -84,7 +84,7 @@ test.for<[string, Healthcheck | undefined, Healthcheck | undefined, Healthcheck 
   ['the service wants none', { ...emptyHealthcheck, test: ['NONE'] }, IMAGE, undefined],
   ['the image says none', { ...WANTED, test: [] }, { ...IMAGE, test: ['NONE'] }, undefined],
   ['the image makes no sense', undefined, { ...IMAGE, test: ['curl'] }, undefined],
-])('findCheck() where %s', ([, wanted, image, expected]) => {
+])('findCheck() when %s', ([, wanted, image, expected]) => {
   expect(findCheck(wanted, image)).toEqual(expected)
 })
 
@@ -127,7 +127,7 @@ test.for<[string, Partial<Healthcheck>, readonly ProbeResult[], Health['state'],
     'unhealthy',
     1,
   ],
-])('health where %s', ([, part, results, state, failingStreak]) => {
+])('health status when %s', ([, part, results, state, failingStreak]) => {
   expect(probeAll(watched(part), results).health).toMatchObject({ state, failingStreak })
 })
 
@@ -151,7 +151,7 @@ test.for<[string, Partial<Healthcheck>, readonly ProbeResult[], number]>([
   expect(isDue(watch, dueMs)).toBe(true)
 })
 
-test('no check is due while another one runs, or before the first look at the container', () => {
+test('no check is due while another one runs, or before the container is first observed', () => {
   const watch = watched({ intervalMs: 10 })
 
   expect(isDue(beginProbe(watch, 1, at(10)), 1_000_000)).toBe(false)

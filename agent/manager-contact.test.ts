@@ -14,11 +14,11 @@ test('an answered heartbeat counts from the time at which it was sent', () => {
   expect(contact.ageMs(4_000)).toBe(3_000)
 })
 
-test('there is no contact before the first one', () => {
+test('the contact age is infinite before the first contact', () => {
   expect(new ManagerContact('boot', undefined).ageMs(4_000)).toBe(Number.POSITIVE_INFINITY)
 })
 
-test('an answer before the first set counts after the set', () => {
+test('an early heartbeat reply counts once the first set arrives', () => {
   const contact = new ManagerContact('boot', undefined)
   contact.sent(1, 1_000)
   contact.answered(1, false)
@@ -41,7 +41,7 @@ test('late, repeated and old answers change nothing', () => {
   expect(contact.ageMs(10_000)).toBe(8_000)
 })
 
-test('a pending answer is dropped with its session, and the next set counts from the hello', () => {
+test('a pending reply is dropped with its session, and the next set counts as contact at hello time', () => {
   const contact = new ManagerContact('boot', undefined)
   contact.sent(1, 2_500)
   contact.answered(1, false)
@@ -57,7 +57,7 @@ test.each([
   ['of this boot', 'boot', 5_000],
   ['of another boot', 'other', Number.POSITIVE_INFINITY],
   ['of a kernel that does not name its boots', '', Number.POSITIVE_INFINITY],
-])('a later process %s', (_name, bootId, expected) => {
+])('contact age in a new process %s', (_name, bootId, expected) => {
   const contact = new ManagerContact(bootId, { bootId: bootId === '' ? '' : 'boot', bootMs: 1_000 })
 
   expect(contact.ageMs(6_000)).toBe(expected)
@@ -69,7 +69,7 @@ test('a contact in the future does not count, because the host was restored from
   expect(contact.ageMs(4_999)).toBe(Number.POSITIVE_INFINITY)
 })
 
-test('is saved again when the saved value is older by a sixth of the limit', () => {
+test('the contact time is saved again once it lags by a sixth of the disconnect timeout', () => {
   const contact = new ManagerContact('boot', { bootId: 'boot', bootMs: 1_000 })
   const stale = [3_000, 10_900, 11_000].map((sentMs, at) => {
     contact.sent(at, sentMs)

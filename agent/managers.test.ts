@@ -100,7 +100,7 @@ function dialInVain(managers: Managers, rounds: number, nowMs: number): readonly
   return dialed
 }
 
-test('if no present manager answers for 20 s, each round ends with a former one, the most recent first', () => {
+test('if no current manager answers for 20 s, each round also tries a former manager, most recent first', () => {
   const managers = newManagers()
   managers.replace([{ nodeId: 'd', addr: 'd' }])
   managers.replace([{ nodeId: 'e', addr: 'e' }])
@@ -117,7 +117,7 @@ test('if no present manager answers for 20 s, each round ends with a former one,
   expect(dialInVain(managers, 2, 41_000)).toEqual(['e |', 'e |'])
 })
 
-test('a manager that is named again is no longer a former one, and the number of former ones is limited', () => {
+test('a manager that is listed again leaves the list of former managers, which has a size limit', () => {
   const managers = newManagers()
 
   for (let at = 0; at < 30; at++) managers.replace([{ nodeId: '', addr: `h${at}` }])

@@ -61,7 +61,7 @@ test('a task without a health check gets a moment to start listening before conn
   expect([early, host.reported()]).toEqual([{ t1: 'starting' }, { t1: 'running' }])
 })
 
-test('an ending task continues for existing connections if it runs', () => {
+test('a running task drains its connections before it is stopped', () => {
   const host = new Host()
   host.run()
   host.assign(full(5, [on('t1'), on('t2')]))

@@ -12,7 +12,7 @@ import { newRecord, type TaskRecord, toKnown } from './task.ts'
 const record = (id: string): TaskRecord =>
   newRecord(task({ id, serviceId: 'web' }), undefined, 1_000)
 
-test('the pieces decode as one state, whatever was encoded before', () => {
+test('the encoded state decodes correctly, whatever was encoded before', () => {
   const saved = new SavedState()
   const [first, second] = [record('a'), record('b')]
   const rest = { ...emptyAgentState, mark: { epoch: 1, index: 9 }, formerManagers: [] }

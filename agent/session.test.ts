@@ -155,7 +155,7 @@ test('an agent leaves a manager that has not answered for two periods', () => {
   expect(line.session.manager).not.toEqual(manager)
 })
 
-test('a manager that only confirms heartbeats has four periods to find a leader', () => {
+test('a manager that only holds heartbeats gets four periods to find a leader', () => {
   const line = new Line()
   line.run()
   line.answer(1, 1)
@@ -172,7 +172,7 @@ test('a manager that only confirms heartbeats has four periods to find a leader'
   expect(done.filter((one) => one.includes('hangup'))).toEqual(['8050 hangup 1'])
 })
 
-test('a starting session survives unknown messages and confirmed heartbeats', () => {
+test('a starting session survives unknown messages and heartbeatHeld replies', () => {
   const line = new Line()
   line.wait(50)
   line.session.connected(1, emptyHello)
@@ -342,7 +342,7 @@ test('close() ends at once if no hello was sent', () => {
   expect(dialing.take()).toEqual(['hangup 1'])
 })
 
-test('a list of managers may arrive before the session’s start, and any other message means a lost one', () => {
+test('a manager list may arrive before the session starts, but an early status ack ends the session', () => {
   const line = new Line()
   line.wait(50)
   line.session.connected(1, emptyHello)

@@ -10,7 +10,7 @@ const { SEEDS: seeds = '8' } = process.env
 const SEEDS = Number(seeds)
 
 test.each(Array.from({ length: SEEDS }, (_, seed) => seed))(
-  'sessions over streams that cut come to rest (seed %i)',
+  'sessions converge over streams that disconnect (seed %i)',
   (seed) => {
     const world = new SessionWorld(seed, { isHostile: false })
 
@@ -22,7 +22,7 @@ test.each(Array.from({ length: SEEDS }, (_, seed) => seed))(
 )
 
 test.each(Array.from({ length: SEEDS }, (_, seed) => seed))(
-  'sessions over streams that lose, repeat and reorder come to rest (seed %i)',
+  'sessions converge over streams that drop, duplicate and reorder messages (seed %i)',
   (seed) => {
     const world = new SessionWorld(seed + 1_000, { isHostile: true })
 

@@ -60,7 +60,7 @@ describe('an ended container', () => {
   })
 })
 
-test('delays between restarts double up to a minute, and start again after a long run', () => {
+test('delays between restarts double up to a minute, and reset after a long run', () => {
   const short = { startedMs: 1_000, finishedMs: 1_500 }
   const delays = [0]
   for (let restart = 0; restart < 12; restart++) delays.push(nextDelayMs(delays.at(-1) ?? 0, short))

@@ -85,7 +85,7 @@ function walk(record: TaskRecord): {
 
 const EVERY: readonly TaskState[] = Object.keys(TaskStateNumber) as TaskState[]
 test.each(EVERY.flatMap((state) => EVERY.map((desired) => ({ state, desired }))))(
-  'a $state task that is wanted $desired rests only where it has no step',
+  'a $state task with desired state $desired is steady only if no step is pending',
   ({ state, desired }) => {
     const limited = task({ desiredState: desired, spec: { disconnect: { stopAfterMs: 9 } } })
     const record = at(state, desired)
@@ -113,7 +113,7 @@ test('a running task needs no steps, unless it has health checks', () => {
   expect(isSteady({ ...at('running'), watch: started(checked).watch })).toBe(false)
 })
 
-test('a task goes from accepted to complete with Swarm’s words', () => {
+test('a task goes from accepted to complete with Swarm’s status messages', () => {
   const texts: string[] = []
   const note = (record: TaskRecord): TaskRecord => {
     texts.push(`${record.status.state}: ${record.status.message}`)
@@ -157,11 +157,14 @@ test.each<[TaskState, TaskState, string, string | undefined]>([
   ['running', 'remove', 'running', 'stop'],
   ['failed', 'running', 'failed', undefined],
   ['failed', 'shutdown', 'failed', undefined],
-])('a task %s, wanted %s, becomes %s and needs %s', (state, desired, becomes, operation) => {
-  const walked = walk(at(state, desired))
+])(
+  'a %s task with desired state %s becomes %s and needs %s',
+  (state, desired, becomes, operation) => {
+    const walked = walk(at(state, desired))
 
-  expect([walked.record.status.state, walked.operation]).toEqual([becomes, operation])
-})
+    expect([walked.record.status.state, walked.operation]).toEqual([becomes, operation])
+  },
+)
 
 test.each<[string, Partial<Exit>, string, string, string]>([
   ['exit 0', {}, 'complete', 'finished', ''],
@@ -180,7 +183,7 @@ test.each<[string, Partial<Exit>, string, string, string]>([
   expect(status).toMatchObject({ state, message, error, timestampMs: 9 })
 })
 
-test('a container that is lost with its runtime is no failure of its program', () => {
+test('a container lost with its runtime is not counted as a program failure', () => {
   const exits = [anExit({ error: 'runtime lost' }), anExit({ exitCode: 1 })]
 
   const unseen = exits.map((exit) => observeExit(at('running'), exit, 9).status.unseen)
@@ -240,7 +243,7 @@ test('a failed start is never repeated, even if retriable: the task is stopped a
   expect(walk(failed).operation).toBeUndefined()
 })
 
-test('the end of a container during its start counts after the start was answered', () => {
+test('a container exit during startup is applied after the start call returns', () => {
   const starting = begin(at('starting'), 1, 'start')
 
   const ended = succeed(observeExit(starting, anExit({ exitCode: 1 }), 8), STARTED, 9)
@@ -257,7 +260,7 @@ test('a failed stop or removal is repeated', () => {
   expect([removing.failures, removing.isForgotten]).toEqual([1, true])
 })
 
-test('what an update waits for is given up where it cannot be prepared for half a minute', () => {
+test('a task created by an update is rejected if preparation keeps failing for 30 seconds', () => {
   const ends = [true, false].map((madeByUpdate) => {
     const { record } = walk(newRecord({ ...at('accepted').task, madeByUpdate }, undefined, 1))
     const first = fail(begin(record, 1, 'prepare'), BUSY, 10)
@@ -273,7 +276,7 @@ test('what an update waits for is given up where it cannot be prepared for half 
   ])
 })
 
-test('an unwanted prepare is cancelled once, and its remains are removed', () => {
+test('preparation of a forgotten task is cancelled once, and its leftovers are removed', () => {
   const preparing = forget(begin(walk(at('accepted')).record, 1, 'prepare'))
 
   const cancelled = cancel(preparing)
@@ -357,13 +360,19 @@ test.each<[string, Container | undefined, boolean]>([
   ['no container', undefined, true],
   ['one that went with its host', container('exited', { error: 'runtime lost' }), true],
   ['one that failed', container('exited', { exitCode: 1 }), false],
-])('what is found after a restart, %s: whether nobody saw its end', (_what, found, unseen) => {
-  const status = { ...emptyTaskStatus, state: 'running' as const }
+])(
+  'after a restart, a task is flagged if its exit was not observed: %s',
+  (_what, found, unseen) => {
+    const status = { ...emptyTaskStatus, state: 'running' as const }
 
-  const record = adoptRestored({ ...emptyKnownTask, task: task(), status, forgotten: false }, found)
+    const record = adoptRestored(
+      { ...emptyKnownTask, task: task(), status, forgotten: false },
+      found,
+    )
 
-  expect(record.status).toMatchObject({ state: 'failed', unseen })
-})
+    expect(record.status).toMatchObject({ state: 'failed', unseen })
+  },
+)
 
 test.each<[TaskState, Container | undefined, TaskState, string | undefined]>([
   // In these cases, the agent has lost its saved state. The columns are:
@@ -378,11 +387,14 @@ test.each<[TaskState, Container | undefined, TaskState, string | undefined]>([
   ['running', undefined, 'failed', undefined],
   ['complete', undefined, 'complete', undefined],
   ['orphaned', container('running'), 'orphaned', 'stop'],
-])('an unknown task told as %s with %o is %s and needs %s', (told, found, state, operation) => {
-  const walked = walk(newRecord(task({ status: { state: told } }), found, 1))
+])(
+  'an unknown task assigned in state %s with %o is %s and needs %s',
+  (told, found, state, operation) => {
+    const walked = walk(newRecord(task({ status: { state: told } }), found, 1))
 
-  expect([walked.record.status.state, walked.operation]).toEqual([state, operation])
-})
+    expect([walked.record.status.state, walked.operation]).toEqual([state, operation])
+  },
+)
 
 test.each<[TaskState, TaskState, TaskState, string, string | undefined]>([
   // In these cases, the agent's saved state is out of date. The columns are:
@@ -397,16 +409,19 @@ test.each<[TaskState, TaskState, TaskState, string, string | undefined]>([
   ['starting', 'running', 'starting', '', 'start'],
   ['ready', 'failed', 'failed', '', undefined],
   ['complete', 'running', 'complete', '', undefined],
-])('a task known as %s and told as %s is %s (%s) and needs %s', (known, told, ...expected) => {
-  const assigned = task({ desiredState: 'running', status: { state: told } })
-  const walked = walk(reassign(at(known), assigned, 9))
+])(
+  'a task saved as %s that managers report as %s is %s (%s) and needs %s',
+  (known, told, ...expected) => {
+    const assigned = task({ desiredState: 'running', status: { state: told } })
+    const walked = walk(reassign(at(known), assigned, 9))
 
-  expect([walked.record.status.state, walked.record.status.error, walked.operation]).toEqual(
-    expected,
-  )
-})
+    expect([walked.record.status.state, walked.record.status.error, walked.operation]).toEqual(
+      expected,
+    )
+  },
+)
 
-test('a start that is missing in the agent’s state fails after its remains are removed', () => {
+test('a task whose start is missing from the agent’s state is stopped and then fails', () => {
   const told = task({ status: { state: 'running' } })
   const known = at('ready')
   const preparing = begin(at('preparing'), 1, 'prepare')
@@ -423,7 +438,7 @@ test('a start that is missing in the agent’s state fails after its remains are
   expect([prepared.operation, notPrepared.operation]).toEqual(['stop', 'stop'])
 })
 
-test('a task that the managers gave up is stopped, and keeps their status', () => {
+test('a task that the managers marked as ended is stopped, and keeps that status', () => {
   const given = reassign(at('running'), task({ status: { state: 'rejected', error: 'moved' } }), 8)
 
   const stopped = succeed(begin(given, 1, 'stop'), undefined, 9)
@@ -432,7 +447,7 @@ test('a task that the managers gave up is stopped, and keeps their status', () =
   expect(stopped.status).toMatchObject({ state: 'rejected', error: 'moved' })
 })
 
-test('a task that was given up during its start does not continue', () => {
+test('a task that is orphaned while it starts is stopped', () => {
   const starting = begin(at('starting'), 1, 'start')
   const given = reassign(starting, task({ status: { state: 'orphaned' } }), 8)
 
@@ -441,7 +456,7 @@ test('a task that was given up during its start does not continue', () => {
   expect([started.status.state, walk(started).operation]).toEqual(['orphaned', 'stop'])
 })
 
-test('a forgotten task returns with a repeated assignment, and a changed desired state resets its failures', () => {
+test('reassigning a forgotten task restores it, and a changed desired state resets its failure count', () => {
   const failing = { ...at('preparing'), failures: 3 }
 
   expect(reassign(forget(failing), failing.task, 8).isForgotten).toBe(false)
@@ -566,7 +581,7 @@ test('a container that ends before it is healthy ends like any other', () => {
   })
 })
 
-test('a later process continues with the known health', () => {
+test('a restarted agent keeps the saved health status', () => {
   const running = checked(started(3), 0)
   const once = checked(running, 1)
   const waiting = checked(started(3), 1)
@@ -578,7 +593,7 @@ test('a later process continues with the known health', () => {
   expect(checked(found(waiting, 'running'), 0).status.state).toBe('running')
 })
 
-test('a later process stops an unhealthy container, or reports why it was stopped', () => {
+test('a restarted agent stops an unhealthy container, or reports why it was stopped', () => {
   const ill = checked(checked(started(), 1), 1)
 
   expect(walk(found(ill, 'running')).operation).toBe('stop')
@@ -600,22 +615,25 @@ test.each<[string, TaskRecord, string]>([
     newRecord(task({ status: { state: 'running' } }), container('created'), 5),
     'task: its start was interrupted',
   ],
-])('a later process knows that %s is being stopped (seed 80974)', (_name, failing, error) => {
-  const running = found(failing, 'running')
-  const created = found(failing, 'created')
-  const gone = adopt(restore(toKnown(failing)), undefined, 20)
-  const failed = { state: 'failed', error }
+])(
+  'a restarted agent finishes stopping the task after %s (seed 80974)',
+  (_name, failing, error) => {
+    const running = found(failing, 'running')
+    const created = found(failing, 'created')
+    const gone = adopt(restore(toKnown(failing)), undefined, 20)
+    const failed = { state: 'failed', error }
 
-  expect(mustBeDurable({ ...failing, ending: undefined }, failing)).toBe(true)
-  expect(walk(running)).toMatchObject({ path: [], operation: 'stop' })
-  expect(walk(created)).toMatchObject({ path: [], operation: 'stop' })
-  expect(succeed(begin(created, 3, 'stop'), undefined, 21).status).toMatchObject(failed)
-  expect(observeExit(running, anExit(), 21).status).toMatchObject(failed)
-  expect(found(failing, 'exited', { exitCode: 0 }).status).toMatchObject(failed)
-  expect(gone.status).toMatchObject(failed)
-})
+    expect(mustBeDurable({ ...failing, ending: undefined }, failing)).toBe(true)
+    expect(walk(running)).toMatchObject({ path: [], operation: 'stop' })
+    expect(walk(created)).toMatchObject({ path: [], operation: 'stop' })
+    expect(succeed(begin(created, 3, 'stop'), undefined, 21).status).toMatchObject(failed)
+    expect(observeExit(running, anExit(), 21).status).toMatchObject(failed)
+    expect(found(failing, 'exited', { exitCode: 0 }).status).toMatchObject(failed)
+    expect(gone.status).toMatchObject(failed)
+  },
+)
 
-test('a later process leaves a task alone that the managers gave up meanwhile', () => {
+test('a restarted agent stops an orphaned task only if its container is still running', () => {
   const failing = fail(begin(at('starting'), 1, 'start'), BROKEN, 5)
   const given = reassign(failing, task({ status: { state: 'orphaned' } }), 6)
 

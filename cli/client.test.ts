@@ -90,7 +90,7 @@ describe('a daemon on TCP', () => {
   })
 })
 
-test('a daemon of an older version does not carry out a command for another node itself', async () => {
+test('a command for another node is not sent to an older daemon, which would run it locally', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'tsswarm-cli-'))
   const path = join(folder, 'api.sock')
   const asked: unknown[] = []
@@ -108,7 +108,7 @@ test('a daemon of an older version does not carry out a command for another node
   expect(err).toContain('runs an older version')
 })
 
-test('messages of the daemon name the commands of tsswarm, but keep those that only Docker has', async () => {
+test('docker commands in daemon errors are rewritten to tsswarm, unless only Docker has them', async () => {
   const message = 'use "docker swarm unlock", \'docker service ps\' or `docker login r`'
   const daemon = await ScriptedDaemon.start(() => ({ status: 503, body: { message } }))
 

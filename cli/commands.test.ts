@@ -244,7 +244,7 @@ describe('swarm', () => {
     expect((await swarm.run('version')).out).toMatch(/^Client: tsswarm\n[\s\S]*\nServer:\n/)
   })
 
-  test("on a worker the daemon's words are printed", async () => {
+  test('on a worker, the daemon’s error message is printed', async () => {
     swarm.backend.node = { ...swarm.backend.node, isManager: false }
 
     expect(await swarm.run('node', 'ls')).toMatchObject({
@@ -290,7 +290,7 @@ describe('node', () => {
     )
   })
 
-  test("ls has the format of Docker's config.json where none is given", async () => {
+  test('ls defaults to the format in Docker’s config.json', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'tsswarm-cli-'))
     const ls = (...flags: readonly string[]) =>
       runCli(swarm.host, ['node', 'ls', ...flags], { env: { DOCKER_CONFIG: folder } })
@@ -384,7 +384,7 @@ describe('node', () => {
 })
 
 describe('service', () => {
-  test('create waits and shows its progress in lines', async () => {
+  test('create waits and prints its progress line by line', async () => {
     const { code, out } = await swarm.run('service', 'create', '--name', 'web', 'nginx:1.27')
 
     expect(code).toBe(0)
@@ -438,7 +438,7 @@ describe('service', () => {
       })
   })
 
-  test('ls prints a table by name', async () => {
+  test('ls prints a table sorted by name', async () => {
     await swarm.run('service', 'create', '-d', '--name', 'web10', 'nginx:1.27')
     await swarm.run(
       'service',
@@ -541,7 +541,7 @@ describe('service', () => {
     expect(task).toMatchObject({ Name: 'web.1', NodeName: expect.stringMatching(/alpha|beta/) })
   })
 
-  test('scale scales several and waits for them', async () => {
+  test('scale scales several services and waits for them', async () => {
     await swarm.run('service', 'create', '-d', '--name', 'a', 'img')
     await swarm.run('service', 'create', '-d', '--name', 'b', '--mode', 'global', 'img')
 
@@ -726,7 +726,7 @@ describe('config and secret', () => {
     expect((await pipe('', 'config', 'update', 'app', '-')).err).toContain('larger than 0')
   })
 
-  test('a missing file and a terminal are usage errors, a used name is not', async () => {
+  test('a missing file and terminal input are usage errors, but a duplicate name is not', async () => {
     expect((await swarm.run('config', 'create', 'a', '/nowhere')).code).toBe(125)
     const typed = await runCli(swarm.host, ['secret', 'create', 'a'], { answer: 'x\n' })
     expect(typed.err).toContain('standard input is a terminal')
@@ -792,7 +792,7 @@ describe('network', () => {
     await own.close()
   })
 
-  test('incompatible flags are refused by name', async () => {
+  test('errors for incompatible flags name the cause', async () => {
     const lost = await swarm.run('network', 'create', '--gateway', '10.9.0.1', 'a')
 
     expect(lost.err).toContain('no matching subnet for "10.9.0.1"')
@@ -867,7 +867,7 @@ describe('before something is destroyed', () => {
     ['volume rm gone', '--yes'],
     ['secret rm gone', '--yes'],
     ['leave --force', '--yes'],
-  ])('%s asks at a terminal, unless %s says it', async (command, flag) => {
+  ])('%s prompts on a terminal, unless %s is given', async (command, flag) => {
     const at = await CliSwarm.start()
     await at.run('network', 'create', '-d', 'overlay', '--ingress', 'ingress')
     await runCli(at.host, ['secret', 'create', 'gone', '-'], { stdin: 'x' })
@@ -885,7 +885,7 @@ describe('before something is destroyed', () => {
   })
 
   test.each(['volume rm nosuch', 'secret rm nosuch', 'network rm nosuch'])(
-    '%s says that it does not exist, without a question',
+    '%s reports a missing object without asking for confirmation',
     async (command) => {
       const { code, err } = await runCli(swarm.host, command.split(' '), { answer: 'n\n' })
 
@@ -894,7 +894,7 @@ describe('before something is destroyed', () => {
     },
   )
 
-  test('without a terminal there is no question, and --force is required if Docker asks', async () => {
+  test('without a terminal there is no prompt, and --force is required where Docker would prompt', async () => {
     await swarm.run('volume', 'create', 'piped')
 
     const prune = await runCli(swarm.host, ['volume', 'prune'], { stdin: 'y\n' })

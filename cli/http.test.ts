@@ -85,7 +85,7 @@ describe('exchange()', () => {
     'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n9\r\nhello',
     'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n',
     'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n\r\n',
-  ])('does not take the broken body %# for whole', async (text) => {
+  ])('rejects the truncated or malformed body %#', async (text) => {
     const reply = await exchange(connection(text, 4).socket, GET)
 
     await expect(bodyOf(reply.body)).rejects.toThrow(/closed before|is not valid HTTP/)

@@ -23,22 +23,25 @@ for (const { entry, isGroup, commands } of await loadAll())
   for (const spec of commands) specs.set(isGroup ? `${entry.name} ${spec.name}` : spec.name, spec)
 
 describe("Docker's", () => {
-  test.each(Object.entries(DOCKER))('%s has its flags here, or says why not', (command, flags) => {
-    const spec = specs.get(command)
-    if (spec === undefined) {
-      expect(REFUSED_COMMANDS[command]).toBeDefined()
-      return
-    }
-    const known = new Map(spec.flags.map((flag) => [nameOfFlag(flag.flags), flag.flags]))
-    const missing = flags.split(' ').filter((text) => {
-      const [name = '', short] = text.split('/').reverse()
-      const isHere = known.get(name)?.startsWith(short === undefined ? '--' : `-${short}, --`)
-      return name !== '' && !isHere && spec.refused?.[name] === undefined
-    })
+  test.each(Object.entries(DOCKER))(
+    '%s has all its flags supported or explicitly refused',
+    (command, flags) => {
+      const spec = specs.get(command)
+      if (spec === undefined) {
+        expect(REFUSED_COMMANDS[command]).toBeDefined()
+        return
+      }
+      const known = new Map(spec.flags.map((flag) => [nameOfFlag(flag.flags), flag.flags]))
+      const missing = flags.split(' ').filter((text) => {
+        const [name = '', short] = text.split('/').reverse()
+        const isHere = known.get(name)?.startsWith(short === undefined ? '--' : `-${short}, --`)
+        return name !== '' && !isHere && spec.refused?.[name] === undefined
+      })
 
-    expect(missing).toEqual([])
-    expect(spec.aliases?.[0]).toBe(ALIASES[spec.name])
-  })
+      expect(missing).toEqual([])
+      expect(spec.aliases?.[0]).toBe(ALIASES[spec.name])
+    },
+  )
 
   test('supported flags are not listed as refused', () => {
     for (const [command, spec] of specs)

@@ -28,7 +28,7 @@ describe('command line', () => {
     ['a group', 'service --help', /scale/],
     ['a daemon', 'daemon --help', /--state-dir/],
     ['--version', '--version', /^tsswarm version \d+\.\d+\.\d+\n$/],
-  ])('%s is help, exit code 0', async (_, line, out) => {
+  ])('%s prints help and exits with 0', async (_, line, out) => {
     const result = await run(line)
 
     expect([result.code, result.err]).toEqual([0, ''])
@@ -131,7 +131,7 @@ describe('command line', () => {
       { TSSWARM_CONSISTENCY: 'stale' },
       'GET /nodes',
     ],
-  ])('reads are stale %s', async (_how, line, env, call) => {
+  ])('read consistency is set %s', async (_how, line, env, call) => {
     await run(line, { env })
 
     expect(daemon.calls).toContain(call)
@@ -198,7 +198,7 @@ describe('command line', () => {
     await odd.close()
   })
 
-  test("switches take Docker's =true and =false, and what follows IMAGE is the container's", async () => {
+  test('boolean flags accept =true and =false, and arguments after IMAGE go to the container', async () => {
     const line =
       'service create --detach=true --read-only=false --name w img sh --detach=false -c --x=1'
     const { code } = await run(line)

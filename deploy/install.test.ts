@@ -33,7 +33,7 @@ function program(path: string, body: string): void {
 test.each([
   ['with musl', 0, 'this system has musl instead of glibc (Alpine Linux)'],
   ['with another processor', 2, 'is not a release for this processor (riscv64)'],
-])('install.sh refuses a system %s by name', (_what, lsStatus, reason) => {
+])('install.sh refuses a system %s and says why', (_what, lsStatus, reason) => {
   // Fake `ls`, which install.sh runs to check whether musl's dynamic loader exists.
   program('programs/ls', `exit ${lsStatus}`)
   const env = { PATH: `${join(folder, 'programs')}:${process.env['PATH']}` }

@@ -55,7 +55,7 @@ test('formatBytes() shows four digits', () => {
   ])
 })
 
-test('formatDiskSize() counts in thousands', () => {
+test('formatDiskSize() uses decimal units', () => {
   expect([0, 4_096, 1_234_567_890].map(formatDiskSize)).toEqual(['0B', '4.096kB', '1.235GB'])
 })
 
@@ -77,6 +77,6 @@ test.each(['', '5', '-5s', '5 s', 's', '1d', '1m30', '1.2.3s', '1mm', '1m 30s'])
   },
 )
 
-test('findDuration() takes further units', () => {
+test('findDuration() accepts additional units', () => {
   expect(findDuration('1w2d', { ...DURATION_UNITS, d: 86_400e9, w: 604_800e9 })).toBe(777_600e9)
 })

@@ -44,7 +44,7 @@ test.each([
   '1.2.3.4::',
   '12345::',
   'node',
-])('findAddress() finds none in %j', (text) => {
+])('findAddress() returns undefined for %j', (text) => {
   expect(findAddress(text)).toBeUndefined()
 })
 
@@ -79,7 +79,7 @@ test.each([
 })
 
 test.each(['10.0.0.0', '10.0.0.0/33', '10.0.0.0/08', '10.0.0.0/', 'x/8', '::/129', '1.1.1.1/8/8'])(
-  'findSubnet() finds none in %j',
+  'findSubnet() returns undefined for %j',
   (text) => {
     expect(findSubnet(text)).toBeUndefined()
   },

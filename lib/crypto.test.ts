@@ -59,7 +59,7 @@ test('equalBytes() compares lengths and contents', () => {
   expect(equalBytes(text('ab'), text('abc'))).toBe(false)
 })
 
-test('a prepared key behaves like its bytes, of which there must be 32', () => {
+test('a prepared key behaves like the raw key, which must be 32 bytes long', () => {
   const key = new Uint8Array(32).fill(7)
   const options = { nonce: new Uint8Array(12).fill(1), associated: text('where it stands') }
 

@@ -39,7 +39,7 @@ describe('DetachKeys', () => {
     expect(() => new DetachKeys(keys)).toThrow('in detach keys')
   })
 
-  test('finds the keys where a search in all of the text does', async () => {
+  test('finds the key sequence however the input is split into chunks', async () => {
     const text = fc.string({ unit: fc.constantFrom('a', 'b', 'c') })
     await fc.assert(
       fc.property(fc.array(text), (pieces) => {

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest'
 import { compileLinear } from './linear-regexp.ts'
 
-test('matches anywhere in the text, and ignores case where it says so', () => {
+test('matches anywhere in the text, and ignores case with (?i)', () => {
   expect(compileLinear('^(com|org)\\.').test('com.example')).toBe(true)
   expect(compileLinear('^com').test('COM.example')).toBe(false)
   expect(compileLinear('(?i)^Com\\D').test('COM.example')).toBe(true)

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest'
 import { LivedTime } from './lived-time.ts'
 
-test('a gap counts for a second at most', () => {
+test('a clock jump counts as one second at most', () => {
   const time = new LivedTime(5_000)
 
   const times = [5_050, 5_950, 6_950, 30_000, 30_050].map((nowMs) => time.at(nowMs))

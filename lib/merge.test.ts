@@ -45,7 +45,7 @@ test.each([
   ['mode', { mode: { kind: 'replicated', replicas: 2 } }, { mode: { kind: 'global' } }],
   ['env.A', { env: ['A=2', 'B=1'] }, { env: ['A=3', 'B=1'] }],
   ['labels.a', { labels: new Map([['a', '2']]) }, { labels: new Map() }],
-])('says that both have changed %s', (path, mine, theirs) => {
+])('reports a conflict if both sides changed %s', (path, mine, theirs) => {
   const sides = { base, mine: { ...base, ...mine }, theirs: { ...base, ...theirs } }
 
   expect(merge<object>(sides, keyOf)).toEqual({ conflict: path })

@@ -20,7 +20,7 @@ test('ready() returns each effect once, and more only after advance()', () => {
   expect(outbox.ready()).toEqual(['c'])
 })
 
-test('advance() refuses a batch that was not given', () => {
+test('advance() refuses a batch that ready() did not return', () => {
   const outbox = new Outbox<string>()
 
   expect(() => outbox.advance([])).toThrow(AssertionError)

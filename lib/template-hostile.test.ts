@@ -12,7 +12,7 @@ function use(source: string, value: TemplateValue = {}, workMax = 20_000): strin
   return compileTemplate(source, { isStrict: true, workMax })(value)
 }
 
-describe('template from a stranger', () => {
+describe('an untrusted template', () => {
   test.each([
     ['strings behind an open action', `{{${' "a"'.repeat(200_000)}`],
     ['open actions', '{{'.repeat(200_000)],
@@ -41,7 +41,7 @@ describe('template from a stranger', () => {
       `{{$x := printf "%1000s" "a"}}${'{{if print $x}}{{end}}'.repeat(200)}`,
     ],
     ['fields of a large object', '{{range .all}}{{range $.all}}{{end}}{{end}}'],
-  ])('pays for each value, whether or not it is shown: %s', (_name, source) => {
+  ])('is charged for every value, even if it is not printed: %s', (_name, source) => {
     const all = Array.from({ length: 900 }, (_, at) => at)
     const before = process.memoryUsage().heapUsed
 

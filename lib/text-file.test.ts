@@ -19,7 +19,7 @@ test('decodeCharacters() keeps line ends, and decodePem() accepts comments in ol
   expect(decodePem(Uint8Array.of(35, 0xfc, 13, 10, 65))).toBe('#\uFFFD\nA')
 })
 
-test('decodeText() names the line of what is no text', () => {
+test('decodeText() reports the line of invalid UTF-8 or a NUL', () => {
   expect(() => decodeText(Uint8Array.of(97, 10, 98, 0xfc, 10), 'app.env')).toThrow(
     'app.env: invalid UTF-8 in line 2: save the file as UTF-8',
   )

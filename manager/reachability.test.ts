@@ -68,7 +68,7 @@ test('missing probes of managers with an older version are ignored', () => {
   expect(story.probes).toBe(6)
 })
 
-test('time in which this process stood still is not counted', () => {
+test('time during which this process was stalled is not counted', () => {
   const story = new Story()
   story.pass(10_000, 2)
 

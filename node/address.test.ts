@@ -24,7 +24,7 @@ describe('parseAddress()', () => {
   })
 
   test.each(['10.0.0.1:65536', '10.0.0.1:x', '10.0.0.1:', 'a:b:c', '[fd00::1', '[]:1', 'a b:1x'])(
-    'refuses %s by its text',
+    'refuses %s and quotes the input',
     (text) => {
       expect(() => parseAddress(text, 1)).toThrow(
         `"${text}" is not a valid address: write HOST:PORT`,
@@ -47,7 +47,7 @@ test.each([
   ['[fd00::1]:4000', '[fd00::1]:4000'],
   ['tcp://10.0.0.1:4000', '10.0.0.1:4000'],
   ['https://manager.example.com/', 'manager.example.com:2377'],
-])('the manager %j is asked at %s', (text, address) => {
+])('the manager address %j is parsed as %s', (text, address) => {
   expect(parseManagerAddress(text)).toBe(address)
 })
 
@@ -59,7 +59,7 @@ test.each(['', ' ', ':2377', '0.0.0.0', '::', '10.0.0.1:0', '10.0.0.1:', 'a b', 
 )
 
 test.each(['10.0.0.1:2377', '[fd00::1]:2377', 'a.example.com:1'])(
-  '%s survives both ways',
+  '%s survives parsing and formatting',
   (text) => {
     expect(formatAddress(parseAddress(text))).toBe(text)
   },

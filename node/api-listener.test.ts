@@ -38,7 +38,7 @@ test.each(savedForms('PEM\n'))('certificates may be saved as %s', (_form, bytes)
   expect(listener).toMatchObject({ tls: { ca: 'PEM\n', cert: 'PEM\n', key: 'PEM\n' } })
 })
 
-test('a missing certificate is named', () => {
+test('the error names a missing certificate file', () => {
   const open = (): unknown => listenerOf(ADDRESS, configOf('none.pem'), ISSUER)
 
   expect(open).toThrow(`TLS file ${join(folder, 'none.pem')} cannot be read: no such file`)

@@ -107,7 +107,7 @@ test.each(savedForms('{\n  "label": ["city=Köln"]\n}\n'))(
   },
 )
 
-describe('refused with the name of the setting', () => {
+describe('invalid settings are refused by name', () => {
   test.each<[readonly string[], RegExp]>([
     [['--nonsense'], /Unknown option '--nonsense'/],
     [['leftover'], /leftover/],
@@ -160,13 +160,13 @@ describe('refused with the name of the setting', () => {
     [{ listen: 2377 }, /"listen" must be a string/],
     [{ label: [1] }, /"label" must be a list of strings/],
     [{ runtime: 'docker' }, /--runtime "docker" must be one of/],
-  ])('a file of %j', (content, message) => {
+  ])('a config file containing %j', (content, message) => {
     const path = file(content)
 
     expect(() => parseConfig(['--config', path])).toThrow(message)
   })
 
-  test('a file that is not there', () => {
+  test('a missing config file', () => {
     expect(() => parseConfig(['--config', '/nonexistent.json'])).toThrow(/\/nonexistent\.json/)
   })
 })

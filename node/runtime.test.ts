@@ -7,7 +7,7 @@ import { offered, refusedPorts } from './runtime.ts'
 
 const machine = { ...emptyResources, nanoCpus: 2e9, memoryBytes: 4_096 }
 
-test('what is reserved for the system is not offered', () => {
+test('resources reserved for the system are not offered to tasks', () => {
   const reserved = { nanoCpus: 5e8, memoryBytes: 96 }
 
   expect(offered(machine, { reserved })).toEqual({

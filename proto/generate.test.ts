@@ -43,7 +43,7 @@ for (const [protoDir, outDir] of [
       const module = await load(join(outDir, file.path.replace(/\.proto$/, '.ts')))
 
       test.each([...file.messages])(
-        '$name is on the wire what protobufjs makes of it',
+        '$name has the same wire encoding as in protobufjs',
         (message) => {
           const oracle = root.lookupType(message.fullName)
 
@@ -168,7 +168,7 @@ describe('features', async () => {
     expect(call(features, 'encodeScalars', value)).toStrictEqual(new Uint8Array(input))
   })
 
-  test('a million unknown fields take time in proportion', () => {
+  test('a million unknown fields round-trip without timing out', () => {
     const input = new Uint8Array(2_000_000)
     for (let at = 0; at < input.length; at += 2) input[at] = 5 << 3
 
@@ -231,7 +231,7 @@ describe('features', async () => {
     expect(call(features, 'encodeNothing', {})).toStrictEqual(new Uint8Array(0))
   })
 
-  test.each([10, 64, 65, 5000])('%d bytes read do not change with the input', (length) => {
+  test.each([10, 64, 65, 5000])('%d decoded bytes do not share memory with the input', (length) => {
     const value = { ...empty(features, 'Scalars'), someBytes: new Uint8Array(length).fill(7) }
     const encoded = call(features, 'encodeScalars', value)
     assert(encoded instanceof Uint8Array, 'bytes')
@@ -243,7 +243,7 @@ describe('features', async () => {
     expect(decoded).toStrictEqual(value)
   })
 
-  test('enums are unions without their prefix, with their numbers', () => {
+  test('enum values lose their prefix and keep their numbers', () => {
     expect(features.get('ColourNumber')).toStrictEqual({
       none: 0,
       'dark-red': 1,
@@ -254,7 +254,7 @@ describe('features', async () => {
     expect(features.get('RightKindNumber')).toStrictEqual({ z: 0, b: 1 })
   })
 
-  test('nested messages of one name are called after their outer ones', () => {
+  test('nested messages with the same name are prefixed with their parent’s name', () => {
     expect([...features.keys()]).toEqual(
       expect.arrayContaining(['encodeLeftInner', 'encodeRightInner', 'encodeDeep']),
     )
@@ -300,7 +300,7 @@ describe('generate()', () => {
     expect(existsSync(join(outDir, 'a.ts'))).toBe(false)
   })
 
-  test('imports relative to the file', () => {
+  test('generates relative import paths', () => {
     const { protoDir, outDir } = tree('imports', files)
 
     generate(protoDir, outDir)
@@ -386,7 +386,7 @@ describe('generate()', () => {
     expect(() => generate(protoDir, outDir)).toThrow('a.proto: B is also declared in b.proto')
   })
 
-  test('leaves nothing but TypeScript', () => {
+  test('the output contains only TypeScript files', () => {
     expect(readdirSync(TESTDATA_OUT).sort()).toEqual(['features.ts', 'nested', 'versions.ts'])
   })
 

@@ -223,25 +223,28 @@ describe('calls', () => {
 })
 
 describe('errors', () => {
-  test.each(CODES.filter((code) => code !== 'ok'))('%s travels with its message', async (code) => {
-    const refuse = async (): Promise<never> => {
-      throw new SwarmError(code, 'network "front" is in use, größer: 100%', { retriable: true })
-    }
-    const { client, errors } = await serve({ ask: refuse, watch: refuse, talk: refuse })
+  test.each(CODES.filter((code) => code !== 'ok'))(
+    '%s reaches the caller with its message',
+    async (code) => {
+      const refuse = async (): Promise<never> => {
+        throw new SwarmError(code, 'network "front" is in use, größer: 100%', { retriable: true })
+      }
+      const { client, errors } = await serve({ ask: refuse, watch: refuse, talk: refuse })
 
-    const expected = {
-      name: 'SwarmError',
-      code,
-      message: 'network "front" is in use, größer: 100%',
-      retriable: true,
-    }
-    await expect(client.ask('')).rejects.toMatchObject(expected)
-    await expect(collect(client.watch(''))).rejects.toMatchObject(expected)
-    await expect(collect(client.talk())).rejects.toMatchObject(expected)
-    expect(errors).toEqual([])
-  })
+      const expected = {
+        name: 'SwarmError',
+        code,
+        message: 'network "front" is in use, größer: 100%',
+        retriable: true,
+      }
+      await expect(client.ask('')).rejects.toMatchObject(expected)
+      await expect(collect(client.watch(''))).rejects.toMatchObject(expected)
+      await expect(collect(client.talk())).rejects.toMatchObject(expected)
+      expect(errors).toEqual([])
+    },
+  )
 
-  test('is not retriable unless the server says so', async () => {
+  test('an error is not retriable unless the server says so', async () => {
     const { client } = await serve({
       ask: async () => {
         throw new SwarmError('aborted', 'changed in between')
@@ -269,7 +272,7 @@ describe('errors', () => {
     expect(errors).toEqual([bug, bug])
   })
 
-  test('a failure in the middle comes after the messages before it', async () => {
+  test('a mid-stream error arrives after the messages sent before it', async () => {
     const { client } = await serve({
       watch: async (_, stream) => {
         await stream.send('a')
@@ -350,7 +353,7 @@ describe('errors', () => {
     await expect(client.ask('')).rejects.toMatchObject({ code: 'unimplemented' })
   })
 
-  test('nobody listening is unavailable', async () => {
+  test('a call without a server is unavailable', async () => {
     const client = newClient(open(newAddress(), { kind: 'insecure' }), textService)
 
     await expect(client.ask('')).rejects.toMatchObject({ name: 'SwarmError', code: 'unavailable' })
@@ -379,8 +382,8 @@ describe('admit()', () => {
   })
 })
 
-describe('ends', () => {
-  test('of a call abort its signal, on both sides', async () => {
+describe('call termination', () => {
+  test('aborts the call’s signal on both sides', async () => {
     const signals: AbortSignal[] = []
     const { client } = await serve({
       ask: async (_, call) => {
@@ -524,7 +527,7 @@ describe('ends', () => {
 describe('back-pressure', () => {
   const MESSAGE = 'x'.repeat(50_000)
 
-  test('trySend() refuses when a slow reader has enough, and takes more after it read', async () => {
+  test('trySend() refuses while the buffer is full, and sending resumes after a read', async () => {
     const accepted: number[] = []
     const refused = deferred<void>()
     const { client } = await serve({
@@ -597,7 +600,7 @@ describe('back-pressure', () => {
 })
 
 describe('one TLS listener for two servers', () => {
-  test('selects the server by the certificate, which the handler gets', async () => {
+  test('routes by client certificate, and passes the certificate to the handler', async () => {
     const world = await newTlsWorld()
 
     const member = newClient(
@@ -676,7 +679,7 @@ describe('one TLS listener for two servers', () => {
     await once(socket.resume(), 'close')
   })
 
-  test('is TLS 1.3, and a client that knows the root refuses another server', async () => {
+  test('uses TLS 1.3, and a client that knows the root CA refuses another server', async () => {
     const world = await newTlsWorld()
     const other = await newTlsWorld()
 
@@ -698,7 +701,7 @@ describe('one TLS listener for two servers', () => {
 })
 
 describe('nothing a peer sends stops the process:', () => {
-  test('bytes that are no HTTP/2', async () => {
+  test('bytes that are not HTTP/2', async () => {
     const { client, address } = await serve()
 
     for (const bytes of [

@@ -43,7 +43,7 @@ test.each([
   [copy, false, [pinned, copy], [running], [copy]],
   ['web:1', true, [web], [stopped], [web]],
   ['abab', true, [web], [stopped], [web]],
-])('%s goes, forced %s, of %j used by %j', (reference, force, names, users, gone) => {
+])('%s is removed (force %s, names %j, users %j)', (reference, force, names, users, gone) => {
   const going = planRemoval(newImage(names, users), reference, { force })
 
   expect(going.map(({ name }) => name)).toEqual(gone)
@@ -57,7 +57,7 @@ test.each([
   ['web:1', true, [web], [running], 'cannot be forced) - image is being used by running container'],
   ['web:1', false, [web], [stopped], 'unable to remove repository reference "web:1" (must force)'],
   ['web:1', false, [web, pinned], [running], 'unable to remove repository reference "web:1"'],
-])('%s stays, forced %s, of %j used by %j', (reference, force, names, users, reason) => {
+])('%s is not removed (force %s, names %j, users %j)', (reference, force, names, users, reason) => {
   const remove = (): unknown => planRemoval(newImage(names, users), reference, { force })
 
   expect(remove).toThrow(reason)

@@ -21,7 +21,7 @@ test.each([
   ['{{.Hostname}} {{.Command}}', 'node-1 nginx -g x'],
   ['{{index .ContainerLabels "com.example.team"}}', 'blue'],
   ['plain', 'plain'],
-])('the tag %j is %j', (tag, expected) => {
+])('tag template %j expands to %j', (tag, expected) => {
   expect(formatTag(of({ tag }), origin, '{{.ID}}')).toBe(expected)
 })
 
@@ -31,6 +31,6 @@ test.each([
   [{ 'labels-regex': '^com\\.' }, { 'com.example.team': 'blue' }],
   [{ env: 'PASSWORD,EMPTY' }, { PASSWORD: 'a=b', EMPTY: '' }],
   [{ labels: 'OS', 'env-regex': '^O' }, { OS: 'linux' }],
-])('%j chooses %j', (options, expected) => {
+])('%j selects attributes %j', (options, expected) => {
   expect(Object.fromEntries(listAttributes(of(options), origin))).toEqual(expected)
 })

@@ -22,7 +22,7 @@ test.each([
   // size.
   [driver('json-file', { 'max-size': '20MiB' }), [10_000_000, 2]],
   [driver('json-file', { 'max-size': '20000001', 'max-file': '1' }), [10_000_000, 2]],
-])('%j keeps %j', (given, expected) => {
+])('%j has log limits %j', (given, expected) => {
   const { fileBytes, fileCount } = parseLogDriver(given)
 
   expect({ fileBytes, fileCount }).toEqual(
@@ -36,7 +36,7 @@ test.each([
   [driver('journald', { 'cache-max-size': '1m' }), [1_000_000, 5]],
   [driver('fluentd', { 'cache-max-size': '1m', 'cache-max-file': '2' }), [1_000_000, 2]],
   [driver('json-file', { 'max-size': '1m', 'max-file': '3', compress: 'true' }), [1_000_000, 3]],
-])('%j keeps %j on the node', (given, [fileBytes, fileCount]) => {
+])('%j has the local log limits %j', (given, [fileBytes, fileCount]) => {
   expect(parseLogDriver(given)).toEqual({ fileBytes, fileCount })
 })
 
@@ -87,7 +87,7 @@ test.each([
   expect(() => parseLogDriver(given)).toThrow(message)
 })
 
-test('agents of the first version with log drivers know only sizes of files', () => {
+test('the oldest agents with log drivers support only file size and count options', () => {
   expect(findNewerFeature(driver('local', { 'max-size': '1m', 'max-file': '3' }))).toBeUndefined()
   expect(findNewerFeature(driver('json-file', { tag: 'x' }))).toBe('log option tag')
   expect(findNewerFeature(driver('', { 'max-size': '10k' }))).toBe('log option max-size below 150k')

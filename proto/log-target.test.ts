@@ -22,7 +22,7 @@ test.each([
   expect(formatLogAddress(parse(name, options).address)).toBe(address)
 })
 
-test('what Docker says nothing of has its defaults', () => {
+test('omitted options get their default values', () => {
   expect(parse('syslog').protocol).toEqual({ kind: 'syslog', facility: 3, format: '' })
   expect(parse('gelf', { 'gelf-address': 'udp://h:1' }).protocol).toEqual({
     ...{ kind: 'gelf', compression: 'gzip', compressionLevel: 1 },
@@ -32,7 +32,7 @@ test('what Docker says nothing of has its defaults', () => {
   expect([retryMs, retriesMax]).toEqual([1_000, undefined])
 })
 
-test('retries, timeouts and limits are as said', () => {
+test('retry, timeout and limit options are parsed', () => {
   const options = {
     ...{ 'fluentd-retry-wait': '1m30s', 'fluentd-max-retries': '3', 'fluentd-buffer-limit': '10' },
     ...{ 'fluentd-write-timeout': '500ms', 'fluentd-read-timeout': '2s' },

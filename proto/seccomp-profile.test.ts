@@ -11,7 +11,7 @@ function parse(part: object): ReturnType<typeof parseSeccompProfile> {
   return parseSeccompProfile(JSON.stringify({ defaultAction: 'SCMP_ACT_ERRNO', ...part }))
 }
 
-test('a profile as Docker writes its default one is read', () => {
+test('a profile in the format of Docker’s default profile is parsed', () => {
   const profile = parse({
     defaultErrnoRet: 1,
     archMap: [{ architecture: 'SCMP_ARCH_X86_64', subArchitectures: ['SCMP_ARCH_X86'] }],
@@ -64,7 +64,7 @@ test.each<[object, string]>([
   expect(() => parse(part)).toThrow(message)
 })
 
-test('what is not JSON is refused as such', () => {
+test('input that is not a JSON object is refused', () => {
   expect(() => parseSeccompProfile('{')).toThrow('Privileges.Seccomp.Profile: is not JSON: ')
   expect(() => parseSeccompProfile('[]')).toThrow('Privileges.Seccomp.Profile: must be an object')
 })

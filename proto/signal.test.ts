@@ -25,7 +25,7 @@ test('findSignal knows the names and numbers of this machine', () => {
 })
 
 test.each(['', 'SIG', 'SIGNOPE', '0', '65', '-1', 'SIGRTMIN+31', 'SIGRTMIN-1', '1.5'])(
-  'findSignal finds none in "%s"',
+  'findSignal returns undefined for "%s"',
   (text) => {
     expect(findSignal(text)).toBeUndefined()
   },

@@ -79,7 +79,7 @@ test.each<[string, Partial<ContainerSpec>, string]>([
   expect(() => expand(part, of)).toThrow(message)
 })
 
-test('cheap texts are refused if a service has too many of them', () => {
+test('many cheap templates are refused if their total cost is too high', () => {
   const env = Array.from({ length: 2_000 }, (_, at) => `V${at}={{printf "%900s" "a"}}`)
 
   expect(() => expand({ env })).toThrow('takes too much time or memory')
@@ -97,7 +97,7 @@ test('an error names the variable and not its value', () => {
   expect(message).not.toContain('hunter2')
 })
 
-test('long texts and many labels are free without templates', () => {
+test('long plain text and many labels do not exceed the template limits', () => {
   const long = 'x'.repeat(100_000)
   const many = new Map(Array.from({ length: 500 }, (_, at) => [`label-${at}`, 'x'.repeat(100)]))
   const of = { ...web, serviceAnnotations: { name: 'web', labels: many } }

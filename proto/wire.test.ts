@@ -37,7 +37,7 @@ test('int64() reads every safe number, and refuses every other one', () => {
   )
 })
 
-test('int64() and uint64() write what BigInt makes of the number', () => {
+test('int64() and uint64() match a BigInt reference encoding', () => {
   fc.assert(
     fc.property(fc.maxSafeInteger(), (value) => {
       const signed = written((writer) => writer.int64(value))
@@ -61,7 +61,7 @@ test.each([
   expect(() => new Writer()[type](0.5)).toThrow(SwarmError)
 })
 
-test('encode() gives arrays that later messages do not change, of any size', () => {
+test('encode() returns arrays that later calls do not overwrite, at any size', () => {
   const sizes = [0, 1, 63, 64, 65, 1000, 70_000, 5, 200_000, 1]
 
   const all = sizes.map((size) =>
@@ -98,7 +98,7 @@ test('bytes() gives arrays that share no memory with the input', () => {
   expect(short.constructor).toBe(Uint8Array)
 })
 
-test('keep() puts skipped fields of every wire type together', () => {
+test('keep() collects skipped fields of every wire type', () => {
   const kept = Uint8Array.of(0x08, 0x96, 0x01, 0x15, 1, 2, 3, 4, 0x1a, 1, 7, 0x23, 0x08, 1, 0x24)
   const reader = new Reader(kept)
 
@@ -111,7 +111,7 @@ test('keep() puts skipped fields of every wire type together', () => {
   expect(unknown?.finish()).toEqual(kept)
 })
 
-test('decode() names the message, and keeps refusals as they are', () => {
+test('decode() adds the message name to errors, and rethrows a SwarmError', () => {
   const refusal = new SwarmError('unimplemented', 'of later')
 
   const act = (error: Error) => () =>
@@ -125,13 +125,13 @@ test('decode() names the message, and keeps refusals as they are', () => {
   expect(act(refusal)).toThrow(refusal)
 })
 
-test('refuseEnumValue() says what to do', () => {
+test('refuseEnumValue() tells the user to upgrade', () => {
   expect(() => refuseEnumValue('TaskState', 9)).toThrow(
     'unknown value 9 of TaskState: upgrade this node first',
   )
 })
 
-test('sortedEntries() goes by key, whatever the order of insertion', () => {
+test('sortedEntries() sorts by key, regardless of insertion order', () => {
   const map = new Map([
     ['b', 1],
     ['', 2],
@@ -163,7 +163,7 @@ function varint(value: bigint): Uint8Array {
   return Uint8Array.of(...bytes, Number(rest))
 }
 
-test('an equal message of a shared field is the same object, one that differs is not', () => {
+test('equal values of a shared field decode to the same object, and different ones do not', () => {
   const bytesOf = (image: string): Uint8Array =>
     encodeTask({
       ...emptyTask,

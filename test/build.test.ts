@@ -6,7 +6,7 @@
 import { expect, test } from 'vitest'
 import { cluster, config, node, secret, service, storeWith, task } from './build.ts'
 
-test('a builder merges parts at any depth and completes the rest', () => {
+test('a builder merges parts at any depth and fills in defaults', () => {
   const made = task({ id: 't1', status: { state: 'running', container: { pid: 4 } } })
 
   expect(made.status?.state).toBe('running')

@@ -30,11 +30,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/orchestrator/reaper.test.ts', test: 'a lower limit takes effect at once' },
       {
         file: 'manager/orchestrator/reaper.test.ts',
-        test: 'of %i dead tasks a limit of %i keeps %j',
+        test: 'with %i dead tasks, a history limit of %i keeps %j',
       },
       {
         file: 'manager/orchestrator/reaper.test.ts',
-        test: 'the limit is raised to what restart attempts are counted by',
+        test: 'the history limit is raised so that restart attempts can be counted',
       },
     ],
   ],
@@ -56,7 +56,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/api/swarm.test.ts', test: 'refuses %s' },
       {
         file: 'manager/wal/wal.test.ts',
-        test: 'compact() keeps as many old snapshots as it is told, and the one before the newest',
+        test: 'compact() keeps the requested number of old snapshots, and at least one',
       },
     ],
   ],
@@ -104,7 +104,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'gets another root by a number that was not there before, or by a root of a user',
+        test: 'rotates its root CA for a new ForceRotate value or a user-supplied root',
       },
       {
         file: 'test/e2e/root-rotation.test.ts',
@@ -121,7 +121,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'node/io/external-ca.test.ts',
-        test: 'a certificate is asked for in the words of CFSSL',
+        test: 'a certificate is requested in CFSSL’s request format',
       },
       {
         file: 'test/e2e/root-rotation.test.ts',
@@ -157,7 +157,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`JoinTokens`',
     [
       { file: 'manager/api/http/routes.test.ts', test: 'is shown with its tokens, and updated' },
-      { file: 'manager/api/swarm.test.ts', test: 'rotates the tokens that it is asked to' },
+      { file: 'manager/api/swarm.test.ts', test: 'rotates only the requested tokens' },
     ],
   ],
   [
@@ -172,24 +172,35 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`DefaultAddrPool`, `SubnetSize`, `DataPathPort` (of init)',
     [
-      { file: 'manager/api/http/routes.test.ts', test: 'is begun, joined and left by this node' },
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'refuses to begin and join with what it does not have',
+        test: 'is initialized, joined and left by this node',
+      },
+      {
+        file: 'manager/api/http/routes.test.ts',
+        test: 'refuses init and join requests with invalid settings',
       },
     ],
   ],
   [
     '`AutoLockManagers` (of init)',
-    [{ file: 'manager/api/http/routes.test.ts', test: 'is begun, joined and left by this node' }],
+    [
+      {
+        file: 'manager/api/http/routes.test.ts',
+        test: 'is initialized, joined and left by this node',
+      },
+    ],
   ],
   [
     '`ListenAddr`, `AdvertiseAddr`, `DataPathAddr`, `RemoteAddrs`, `JoinToken`, `Availability` (of init and join)',
     [
-      { file: 'manager/api/http/routes.test.ts', test: 'is begun, joined and left by this node' },
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'refuses to begin and join with what it does not have',
+        test: 'is initialized, joined and left by this node',
+      },
+      {
+        file: 'manager/api/http/routes.test.ts',
+        test: 'refuses init and join requests with invalid settings',
       },
     ],
   ],
@@ -198,7 +209,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'is begun anew by a manager that is told to go on alone',
+        test: 'is reinitialized by a manager with ForceNewCluster',
       },
     ],
   ],
@@ -214,7 +225,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'are listed with who manages, found, changed and removed',
+        test: 'are listed with their manager status, found, changed and removed',
       },
       { file: 'manager/api/nodes.test.ts', test: 'demotes the first of %s: %s' },
     ],
@@ -224,11 +235,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/orchestrator/drain.test.ts',
-        test: 'without having asked for it, a task beside it runs before the old one ends',
+        test: 'by default, the replacement runs before the old task ends',
       },
       {
         file: 'manager/orchestrator/global.test.ts',
-        test: 'global leaves a paused node what runs, and gives it nothing new',
+        test: 'a global service keeps its task on a paused node, but starts no new one',
       },
     ],
   ],
@@ -238,7 +249,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/api/nodes.test.ts', test: 'a drain %s' },
       {
         file: 'manager/orchestrator/drain.test.ts',
-        test: '%s: when the time is over the rest ends',
+        test: '%s: remaining tasks stop at the drain deadline',
       },
     ],
   ],
@@ -247,21 +258,24 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'are listed with who manages, found, changed and removed',
+        test: 'are listed with their manager status, found, changed and removed',
       },
       {
         file: 'manager/dispatcher/handlers.test.ts',
-        test: 'a registration makes the node ready and described, once',
+        test: 'a registration marks the node ready and stores its description, once',
       },
     ],
   ],
   [
     '`Description.Resources`',
     [
-      { file: 'node/runtime.test.ts', test: 'what is reserved for the system is not offered' },
+      {
+        file: 'node/runtime.test.ts',
+        test: 'resources reserved for the system are not offered to tasks',
+      },
       {
         file: 'manager/model/generic-resources.test.ts',
-        test: 'a number is how many there are, anything else the name of one',
+        test: 'a number is a count, and any other value is a resource name',
       },
     ],
   ],
@@ -279,7 +293,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'are listed with who manages, found, changed and removed',
+        test: 'are listed with their manager status, found, changed and removed',
       },
     ],
   ],
@@ -288,11 +302,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'are listed with who manages, found, changed and removed',
+        test: 'are listed with their manager status, found, changed and removed',
       },
       {
         file: 'manager/dispatcher/node-status.test.ts',
-        test: 'for a new leader every node counts as heard one period after the election',
+        test: 'a new leader gives every node one extra heartbeat period after the election',
       },
     ],
   ],
@@ -301,7 +315,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'are listed with who manages, found, changed and removed',
+        test: 'are listed with their manager status, found, changed and removed',
       },
     ],
   ],
@@ -327,15 +341,15 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/api/http/shape/service-spec.test.ts',
-        test: 'fills in what Swarm takes where nothing is said',
+        test: 'fills in Swarm’s defaults for omitted fields',
       },
       {
         file: 'manager/orchestrator/replicated.test.ts',
-        test: 'replicated fills the lowest free numbers',
+        test: 'scaling up fills the lowest free slot numbers',
       },
       {
         file: 'manager/orchestrator/global.test.ts',
-        test: 'global makes one task for each node, and one for a node that joins',
+        test: 'a global service has one task per node, including nodes that join',
       },
     ],
   ],
@@ -344,10 +358,13 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
       { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'a job of %j is one of %j' },
+      {
+        file: 'manager/api/http/shape/service-spec.test.ts',
+        test: 'a job with %j is stored as %j',
+      },
       {
         file: 'manager/orchestrator/jobs.test.ts',
-        test: 'runs as many tasks at once as it may, until so many are done as it wants',
+        test: 'runs up to maxConcurrent tasks at once, until totalCompletions is reached',
       },
     ],
   ],
@@ -356,7 +373,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/orchestrator/jobs.test.ts',
-        test: 'runs once on each node, also on one that comes later',
+        test: 'runs once on each node, including one that joins later',
       },
       { file: 'manager/orchestrator/jobs.test.ts', test: 'attempts are counted for each node' },
     ],
@@ -366,7 +383,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/orchestrator/jobs.test.ts',
-        test: 'an update runs it anew: what is left of the iteration before is removed first',
+        test: 'an update reruns it, after removing the tasks of the previous iteration',
       },
     ],
   ],
@@ -375,11 +392,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/services.test.ts',
-        test: 'keeps the former spec, counts the specs and forgets the update status',
+        test: 'keeps the previous spec, bumps the spec version and clears the update status',
       },
       {
         file: 'manager/api/services.test.ts',
-        test: 'a rollback changes the two specs over and says so, and a second one takes it back',
+        test: 'a rollback swaps the two specs and sets the status, and a second one swaps them back',
       },
     ],
   ],
@@ -401,7 +418,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/closed-ports.test.ts',
-        test: 'a port that is not open on a node is an error of running tasks, and a list of the service',
+        test: 'a port that is not open on a node shows as an error on running tasks and is listed on the service',
       },
     ],
   ],
@@ -418,7 +435,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/orchestrator/update.test.ts',
-        test: 'parallelism %i begins %i of six slots',
+        test: 'parallelism %i starts updating %i of six slots',
       },
       {
         file: 'test/e2e/rolling-update.test.ts',
@@ -435,7 +452,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/orchestrator/update.test.ts',
-        test: 'a worker waits for the delay, each for its own',
+        test: 'each update worker waits for the delay independently',
       },
     ],
   ],
@@ -452,11 +469,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/orchestrator/update.test.ts',
-        test: 'continue goes on whatever fails, and ends',
+        test: 'failure action continue completes despite failures',
       },
       {
         file: 'manager/orchestrator/rollback.test.ts',
-        test: 'an update that fails goes back to the spec before, which runs again everywhere',
+        test: 'a failed update rolls all slots back to the previous spec',
       },
     ],
   ],
@@ -484,7 +501,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/orchestrator/update.test.ts',
-        test: 'failures up to the ratio are put up with, each task counted once',
+        test: 'failures up to the ratio are tolerated, and each task counts once',
       },
       {
         file: 'manager/orchestrator/update.test.ts',
@@ -518,7 +535,10 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
       { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'manager/orchestrator/rollback.test.ts', test: 'a rollback goes by its own config' },
+      {
+        file: 'manager/orchestrator/rollback.test.ts',
+        test: 'a rollback uses the rollback config',
+      },
       {
         file: 'manager/orchestrator/rollback.test.ts',
         test: 'a rollback that fails is paused, and never rolled back itself',
@@ -552,7 +572,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/api/networks.test.ts', test: 'a port is published once in the swarm: %s' },
       {
         file: 'manager/scheduler/scheduler.test.ts',
-        test: 'scheduler places one task a node where a port is published in mode host',
+        test: 'scheduler places one task per node if a port is published in host mode',
       },
     ],
   ],
@@ -618,11 +638,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/orchestrator/drain.test.ts',
-        test: 'a budget lets go one after the other, as their successors come up',
+        test: 'a disruption budget stops tasks one at a time, as their successors start',
       },
       {
         file: 'manager/orchestrator/enforcer.test.ts',
-        test: 'a service with a budget loses no more at once than that, restarted %s',
+        test: 'evictions stay within the disruption budget, with restart condition %s',
       },
     ],
   ],
@@ -677,7 +697,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
       { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'proto/log-driver.test.ts', test: '%j keeps %j' },
+      { file: 'proto/log-driver.test.ts', test: '%j has log limits %j' },
       { file: 'proto/log-driver.test.ts', test: '%j is refused' },
       { file: 'test/e2e/containerd.test.ts', test: 'a log is limited by the options of its %s' },
     ],
@@ -709,7 +729,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/scheduler/oracle.test.ts',
-        test: 'scheduler places every task where a naive one would, and says what it would',
+        test: 'scheduler gives the same placements and messages as a naive implementation',
       },
     ],
   ],
@@ -729,7 +749,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/scheduler/scheduler.test.ts',
-        test: 'scheduler gives generic resources, names that nobody has, and takes them back',
+        test: 'scheduler assigns free generic resources, including named ones, and releases them',
       },
     ],
   ],
@@ -767,7 +787,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'agent/runtime/containerd/spec/spec.test.ts',
-        test: 'an unsupported swap setting is refused by name',
+        test: 'the error for an unsupported swap setting names it',
       },
     ],
   ],
@@ -796,7 +816,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/orchestrator/restart-policy.test.ts',
-        test: 'after %s the answer is as given',
+        test: 'decides whether to restart after %s',
       },
       {
         file: 'manager/orchestrator/restart.test.ts',
@@ -813,7 +833,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/orchestrator/restart.test.ts',
-        test: 'what ended is told so at once, and its successor is held back for the delay',
+        test: 'a failed task is marked for shutdown at once, and its successor waits for the delay',
       },
     ],
   ],
@@ -832,7 +852,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/scheduler/scheduler.test.ts',
-        test: 'scheduler avoids a node on which the delay of restarts grew to its most',
+        test: 'scheduler avoids a node on which the restart delay reached its maximum',
       },
     ],
   ],
@@ -848,7 +868,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/orchestrator/lost-tasks.test.ts',
-        test: 'a task that ran counts as running until it is lost, whoever leads',
+        test: 'a running task counts as running until it is lost, even across a leader change',
       },
       {
         file: 'manager/orchestrator/lost-tasks.test.ts',
@@ -856,7 +876,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/orchestrator/returning-tasks.test.ts',
-        test: 'it has its slot back when its node has been back for some seconds, whoever leads',
+        test: 'the original regains its slot 5 s after its node returns, even across a leader change',
       },
     ],
   ],
@@ -896,7 +916,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/scheduler/scheduler.test.ts',
-        test: 'scheduler keeps max replicas per node',
+        test: 'scheduler respects max replicas per node',
       },
     ],
   ],
@@ -913,7 +933,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/scheduler/scheduler.test.ts',
-        test: 'scheduler treats every ARM of 32 bits as one platform, and an empty word as any',
+        test: 'scheduler treats all 32-bit ARM variants as one platform, and an empty field as a wildcard',
       },
     ],
   ],
@@ -927,7 +947,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
       {
         file: 'manager/scheduler/scheduler.test.ts',
-        test: 'scheduler with strategy binpack fills the node of which most is reserved',
+        test: 'scheduler with strategy binpack fills the node with the most reservations',
       },
     ],
   ],
@@ -943,11 +963,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/scheduler/scheduler.test.ts',
-        test: 'only beside the service that is to be near',
+        test: 'only on nodes that run the service named in the affinity',
       },
       {
         file: 'manager/scheduler/scheduler.test.ts',
-        test: 'never beside the service that is to be far, whichever of the two says so',
+        test: 'never beside an anti-affine service, whichever of the two declares the rule',
       },
     ],
   ],
@@ -1155,7 +1175,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'proto/task-template.test.ts', test: 'the host name and mounts have templates too' },
       {
         file: 'test/e2e/containerd.test.ts',
-        test: 'a volume’s device is mounted from its first container to its last',
+        test: 'a volume’s device stays mounted until its last container exits',
       },
     ],
   ],
@@ -1183,7 +1203,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
       { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
       { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'agent/health.test.ts', test: 'health where %s' },
+      { file: 'agent/health.test.ts', test: 'health status when %s' },
       {
         file: 'agent/task.test.ts',
         test: 'a task with a health check is starting until its first success',
@@ -1236,7 +1256,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/api/validate-references.test.ts', test: 'refuses %s' },
       {
         file: 'manager/api/validate-references.test.ts',
-        test: 'a service may refer to what there is, by its id and its name',
+        test: 'a service may refer to existing objects by id and name',
       },
       {
         file: 'test/e2e/containerd.test.ts',
@@ -1323,7 +1343,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'proto/seccomp-profile.test.ts', test: '%j is refused' },
       {
         file: 'agent/runtime/containerd/spec/seccomp.test.ts',
-        test: 'of a service’s own profile the rule %j holds: %s',
+        test: 'the rule %j in a custom profile applies: %s',
       },
       { file: 'test/e2e/containerd.test.ts', test: 'a service’s own seccomp profile is enforced' },
     ],
@@ -1388,11 +1408,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       { file: 'manager/api/validate-host-access.test.ts', test: 'refuses %s' },
       {
         file: 'agent/runtime/containerd/size-limited-roots.test.ts',
-        test: 'a host %s refuses a root of limited size, and keeps nothing of it',
+        test: 'a host %s refuses a size-limited root filesystem, and cleans up',
       },
       {
         file: 'test/e2e/containerd.test.ts',
-        test: 'the size limit of a root is enforced, and its file is removed',
+        test: 'the root filesystem size limit is enforced, and its backing file is removed',
       },
     ],
   ],
@@ -1403,7 +1423,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
         file: 'manager/api/http/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/streams.test.ts', test: 'of terminals come as they are' },
+      { file: 'manager/api/http/streams.test.ts', test: 'of terminals are sent unframed' },
       {
         file: 'agent/runtime/containerd/spec/spec.test.ts',
         test: 'a terminal is created, and TERM is set',
@@ -1419,7 +1439,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'are listed and found, named as clients name them',
+        test: 'are listed, and found by ID, ID prefix or full name',
       },
       {
         file: 'manager/model/task.test.ts',
@@ -1432,11 +1452,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'are listed and found, named as clients name them',
+        test: 'are listed, and found by ID, ID prefix or full name',
       },
       {
         file: 'agent/task.test.ts',
-        test: 'a task goes from accepted to complete with Swarm’s words',
+        test: 'a task goes from accepted to complete with Swarm’s status messages',
       },
       {
         file: 'manager/model/task.test.ts',
@@ -1449,7 +1469,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'are listed and found, named as clients name them',
+        test: 'are listed, and found by ID, ID prefix or full name',
       },
       {
         file: 'manager/dispatcher/handlers.test.ts',
@@ -1462,7 +1482,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'are listed and found, named as clients name them',
+        test: 'are listed, and found by ID, ID prefix or full name',
       },
       {
         file: 'manager/model/task.test.ts',
@@ -1475,7 +1495,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/scheduler/scheduler.test.ts',
-        test: 'scheduler gives generic resources, names that nobody has, and takes them back',
+        test: 'scheduler assigns free generic resources, including named ones, and releases them',
       },
     ],
   ],
@@ -1484,7 +1504,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/orchestrator/jobs.test.ts',
-        test: 'an update runs it anew: what is left of the iteration before is removed first',
+        test: 'an update reruns it, after removing the tasks of the previous iteration',
       },
     ],
   ],
@@ -1502,7 +1522,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'are listed and found, named as clients name them',
+        test: 'are listed, and found by ID, ID prefix or full name',
       },
     ],
   ],
@@ -1510,7 +1530,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Name`, `Labels`',
     [
       { file: 'manager/api/secrets.test.ts', test: 'is not made with the name %j' },
-      { file: 'manager/api/secrets.test.ts', test: 'changes nothing else' },
+      { file: 'manager/api/secrets.test.ts', test: 'refuses updates of other fields' },
       {
         file: 'manager/api/http/routes.test.ts',
         test: '%s: created, found, relabelled and removed',
@@ -1539,7 +1559,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'refuse what they cannot do and what is no base64',
+        test: 'refuse unsupported options and invalid base64',
       },
     ],
   ],
@@ -1548,7 +1568,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     [
       {
         file: 'manager/api/http/routes.test.ts',
-        test: 'refuse what they cannot do and what is no base64',
+        test: 'refuse unsupported options and invalid base64',
       },
     ],
   ],
@@ -1561,7 +1581,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'manager/api/http/routes/volumes.test.ts',
-        test: 'get a name where they are given none',
+        test: 'get a generated name if none is given',
       },
       {
         file: 'test/e2e/volumes.test.ts',
@@ -1572,11 +1592,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`Driver`, `DriverOpts`, `Options`',
     [
-      { file: 'manager/api/http/routes/volumes.test.ts', test: 'are not made of %j' },
+      { file: 'manager/api/http/routes/volumes.test.ts', test: 'cannot be created with %j' },
       { file: 'proto/volume-options.test.ts', test: 'options %j are refused' },
       {
         file: 'agent/runtime/containerd/volume/device-mount.test.ts',
-        test: 'type "%s" of %j with "%s"',
+        test: 'fstab line for "%s" on %j with "%s"',
       },
       {
         file: 'test/e2e/containerd.test.ts',
@@ -1586,7 +1606,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   ],
   [
     '`ClusterVolumeSpec`, `ClusterVolume`',
-    [{ file: 'manager/api/http/routes/volumes.test.ts', test: 'are not made of %j' }],
+    [{ file: 'manager/api/http/routes/volumes.test.ts', test: 'cannot be created with %j' }],
   ],
   [
     '`Status`, `UsageData`',

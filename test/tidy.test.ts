@@ -246,13 +246,13 @@ describe('house rules', () => {
     ).toEqual([])
   })
 
-  test('every library has one home', () => {
+  test('library imports follow the allowlist', () => {
     expect(homeErrors([{ path: 'manager/x.ts', text: "import pino from 'pino'" }])).toHaveLength(1)
 
     expect(homeErrors(sources)).toEqual([])
   })
 
-  test('node modules and spawning stay in the shells', () => {
+  test('Node.js modules and spawning are used only in the I/O layer', () => {
     expect(nodeErrors([{ path: 'manager/x.ts', text: "import fs from 'node:fs'" }])).toHaveLength(1)
     expect(
       nodeErrors([{ path: 'node/x.ts', text: "import { spawn } from 'node:child_process'" }]),

@@ -62,7 +62,7 @@ function textOf(commands: readonly NetworkCommand[]): string {
     .join('\n')
 }
 
-test('paths exist only for encrypted networks', () => {
+test('only encrypted networks get WireGuard paths', () => {
   const path = (nodeId: string) => ({ nodeId, keys: [keyOf(1)] })
   const table = (isEncrypted: boolean, keyGeneration: number): NetworkTable => {
     const options = new Map(isEncrypted ? [['encrypted', '']] : [])
@@ -125,7 +125,7 @@ test.each([
   ['the other one where a VPN has its port', 2, [51_820], 51_821],
   ['a further one where both are in use', 2, [51_820, 51_821], 51_822],
   ['none where all are in use', 2, Array.from({ length: 10 }, (_, at) => 51_820 + at), undefined],
-])('new keys get %s', (_which, generation, used, port) => {
+])('port choice for new keys: %s', (_which, generation, used, port) => {
   expect(choosePathPort(51_820, generation, new Set(used))).toBe(port)
 })
 

@@ -39,7 +39,7 @@ test.each<readonly [string, readonly Rule[], readonly string[]]>([
   ['tasks', [rule('accept', match('iifname', 'ts*'))], ['in tunnel']],
   ['nobody knows whom', [rule('accept', match(''))], []],
   ['all but TCP', [rule('accept', { ...match('l4proto', 'tcp'), isNegated: true })], []],
-])('a chain that drops and accepts %s', (_, rules, wanted) => {
+])('a chain with policy drop that accepts %s', (_, rules, wanted) => {
   expect(find(chain('in', 'input', 'drop', rules))).toEqual(wanted)
 })
 

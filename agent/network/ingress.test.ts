@@ -27,7 +27,7 @@ function table(ports: readonly Partial<PortConfig>[], isIngress = true): Network
   }
 }
 
-test("planIngress() gives this node's end and the ports, each with who serves", () => {
+test('planIngress() returns this node’s endpoint and the ports with their backends', () => {
   const ports = [
     { publishedPort: 8_080, targetPort: 80 },
     { publishedPort: 53, targetPort: 5_300, protocol: 'udp' as const },
@@ -44,7 +44,7 @@ test("planIngress() gives this node's end and the ports, each with who serves", 
   })
 })
 
-test('planIngressPorts() forwards to the sandbox, or to local serving tasks that must see the client', () => {
+test('planIngressPorts() forwards to the sandbox, or to local tasks if the client address is preserved', () => {
   const ports = [
     { publishedPort: 8_080, targetPort: 80, address: '192.0.2.7' },
     { publishedPort: 8_081, targetPort: 81, preserveSource: true, interface: 'eth1' },

@@ -42,7 +42,7 @@ test.each<[string, Partial<IpamConfig>, readonly string[]]>([
     { subnet: '192.168.7.0/29', gateway: '192.168.7.1', range: '192.168.7.4/30' },
     ['192.168.7.4/29', '192.168.7.5/29', '192.168.7.6/29'],
   ],
-])('tasks get addresses in turn: %s', (_, ipam, expected) => {
+])('tasks get addresses sequentially: %s', (_, ipam, expected) => {
   expect(give(config(ipam), expected.length)).toEqual(expected)
 })
 
@@ -59,7 +59,7 @@ test('a released address is not reused at once, and a task waits if all are take
   )
 })
 
-test('the mark of a routed link describes the links on networks of the site', () => {
+test('a link’s alias round-trips with the task’s macvlan links', () => {
   const options = fc.record({
     isConfined: fc.boolean(),
     parents: fc.array(fc.constantFrom('eth0', 'eth0.100', 'br-lan_1', 'en@x'), { maxLength: 2 }),
@@ -88,7 +88,7 @@ test.each([
   expect(findVlan(name)).toEqual(expected)
 })
 
-test('a VLAN link is created with the group by which it is removed', () => {
+test('a VLAN link is created in a link group, and removed by deleting that group', () => {
   const network = newLanLink(PLACE, config({}, 'eth0.100'), { others: [], last: undefined })
   const group = vlanGroup('abc1234', 'eth0.100')
   const made = formatChange({

@@ -210,9 +210,12 @@ test.each([
   ['DB', '172.28.0.3', '10.0.5.3'],
   ['tasks.db', '172.28.0.3', '10.0.5.13'],
   ['db', '172.28.0.4', '10.0.5.2 10.0.5.3'],
-])('answerName() of two stacks on one network: %s, asked by %s, is %s', (name, from, expected) => {
-  expect(askText('A', name, from, stacks)).toBe(expected)
-})
+])(
+  'answerName() with two stacks on one network: %s queried from %s resolves to %s',
+  (name, from, expected) => {
+    expect(askText('A', name, from, stacks)).toBe(expected)
+  },
+)
 
 test('members of a cluster find each other before they are healthy, but other tasks do not', () => {
   const known = newNames(
@@ -237,7 +240,7 @@ test('members of a cluster find each other before they are healthy, but other ta
   expect(askText('A', 'started.peer.front', '172.28.0.3', known)).toBe('10.0.1.3 10.0.1.4')
 })
 
-test('answerName() refuses outside names to a task without outside access', () => {
+test('answerName() refuses external names for a task without external access', () => {
   expect(askText('A', 'example.org', '172.28.0.3')).toBe('refused')
   expect(askText('A', 'db', '172.28.0.3')).toBe('10.0.2.2')
 })

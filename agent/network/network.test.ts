@@ -261,13 +261,16 @@ test.each<[Exclude<NetworkChange, LinkChange | SegmentLinkChange>, readonly stri
 test.each([
   ['its own links alone', ['lo', 'eth0', 'tsabc1234-2'], true],
   ['a link that came later', ['lo', 'eth0', 'docker0'], false],
-])('a host that forwarded for tasks only, and has %s, stops: %s', (_what, names, isEnded) => {
-  const closedLinks = { links: ['eth0'], bridges: [] }
+])(
+  'a host that forwarded only for tasks and has %s stops forwarding: %s',
+  (_what, names, isEnded) => {
+    const closedLinks = { links: ['eth0'], bridges: [] }
 
-  expect(removeNetwork(plan({ closedLinks }), names)).toContainEqual(
-    expect.objectContaining({ kind: 'remove-gateway', isForwardingEnded: isEnded }),
-  )
-})
+    expect(removeNetwork(plan({ closedLinks }), names)).toContainEqual(
+      expect.objectContaining({ kind: 'remove-gateway', isForwardingEnded: isEnded }),
+    )
+  },
+)
 
 test('a host that was not a router forwards only within its bridges', () => {
   const closed = { links: ['br0', 'br1', 'eth0'], bridges: ['br0', 'br1'] }

@@ -40,7 +40,7 @@ test.each([
   ],
   ['a task', newTaskTable('172.28.0.1'), ['nat output']],
 ])(
-  'a packet that slips through while the table of %s is replaced meets its rules again',
+  'the table of %s hooks its rules twice, to catch packets missed while it is replaced',
   (_, { text }, hooks) => {
     for (const hook of hooks) {
       const chains = listBaseChains(text, hook)

@@ -39,7 +39,7 @@ test.each([
     ['firewalld'],
     ['firewalld'],
   ],
-])('a host with %s', (_what, iptables, droppingFirewalls, openedFirewalls) => {
+])('readFirewalls() with %s', (_what, iptables, droppingFirewalls, openedFirewalls) => {
   expect(readFirewalls({ iptables, firewalld: '' }, 'tsx-')).toEqual({
     ...{ droppingFirewalls, openedFirewalls },
   })

@@ -13,17 +13,17 @@ test.each([
   ['and the first of 192.168', ['172.16.0.0/12', '192.168.1.7/32'], '192.168.16.0/20'],
   ['everything but 10.128', ['172.16.0.0/12', '192.168.0.0/16'], '10.128.0.0/20'],
   ['IPv6 and nonsense', ['fd00::/8', 'unreachable'], '172.29.0.0/20'],
-])('choosePool() with %s takes the first free one', (_name, routes, expected) => {
+])('choosePool() with %s picks the first free subnet', (_name, routes, expected) => {
   expect(choosePool(routes)).toBe(expected)
 })
 
-test('choosePool() refuses a node whose routes take every private network', () => {
+test('choosePool() fails if the node’s routes cover every private network', () => {
   const routes = ['172.16.0.0/12', '192.168.0.0/16', '10.0.0.0/8']
 
   expect(() => choosePool(routes)).toThrow(/no private \/20 is free/)
 })
 
-test('findFreeAddress() begins after the gateway, goes on from the last and goes round', () => {
+test('findFreeAddress() starts after the gateway, continues from the last address and wraps around', () => {
   const pool = '172.28.16.0/20'
 
   expect(gatewayOf(pool)).toBe('172.28.16.1')
@@ -32,7 +32,7 @@ test('findFreeAddress() begins after the gateway, goes on from the last and goes
   expect(findFreeAddress(pool, new Set(), '172.28.31.254')).toBe('172.28.16.2')
 })
 
-test('findFreeAddress() gives every address but three of the pool, then none', () => {
+test('findFreeAddress() allocates all but three reserved addresses, then returns undefined', () => {
   const taken = new Set<string>()
   let last: string | undefined
   for (;;) {
@@ -47,7 +47,7 @@ test('findFreeAddress() gives every address but three of the pool, then none', (
     expect(taken.has(reserved)).toBe(false)
 })
 
-test('an address tells its pool and its place', () => {
+test('pool and index are derived from an address', () => {
   expect(poolOf('172.28.17.9')).toBe('172.28.16.0/20')
   expect(indexIn('172.28.16.0/20', '172.28.17.9')).toBe(265)
 })

@@ -50,7 +50,7 @@ test.each<[string, Partial<PublishedPort>, readonly string[]]>([
     ],
   ],
   ['addresses that are passed on', { openOn: ['::1', '127.0.0.1'] }, []],
-])('a port has a rule of its own or stands in the map: %s', (_name, part, expected) => {
+])('a port gets its own DNAT rule or an entry in the map: %s', (_name, part, expected) => {
   const port = publishedPort(part)
 
   expect(formatDnatRules([port])).toEqual(expected)

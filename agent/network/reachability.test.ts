@@ -151,7 +151,7 @@ const servingIn = (tables: readonly NetworkTable[]): readonly string[] =>
     .flatMap(({ endpoints }) => [...endpoints.values()].filter((each) => each.serving))
     .map(({ id }) => id)
 
-test('tasks of unreachable nodes are skipped while others of the service serve', () => {
+test('tasks on unreachable nodes are skipped if the service has other serving tasks', () => {
   const tables = [
     table([
       ['web', '192.0.2.1'],

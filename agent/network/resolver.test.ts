@@ -32,7 +32,7 @@ test.each([
     'nameserver 127.0.0.11\nsearch lan\noptions rotate\noptions ndots:0\n',
   ],
   ['options edns0 ndots:2\n', 'nameserver 127.0.0.11\noptions edns0 ndots:2\n'],
-])('planNamedResolvConf(): of %j', (own, expected) => {
+])('planNamedResolvConf() rewrites %j', (own, expected) => {
   expect(planNamedResolvConf(own)).toBe(expected)
 })
 

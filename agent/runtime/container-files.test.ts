@@ -57,7 +57,7 @@ test.each([
     '{{env "HOME"}}',
     'config "motd": template parsing error: line 1, column 3: the task has no such env',
   ],
-])('the template %s fails with its position', (text, message) => {
+])('the template %s fails with line and column', (text, message) => {
   const contents = new Map([
     ['s1', holding('a')],
     ['c1', holding(text, true)],

@@ -193,7 +193,7 @@ test('a prepared task is listed as created, a started one as running, with its p
   expect(await runtime.list()).toMatchObject([{ state: 'running', pid: 101 }])
 })
 
-test('the process gets command, arguments and variables; K removes a variable', async () => {
+test('the process gets command, arguments and variables; a name without a value is unset', async () => {
   const env = ['A=1', 'B=x=y', 'HOME']
 
   await runtime.start(task({ command: ['sh', '-c'], args: ['env'], env, dir: '/tmp' }))

@@ -39,7 +39,7 @@ test('show tasks instead of containers by default, in docker’s format or a tem
   expect(formatted.out).toContain('task\tupdate running\n')
 })
 
-describe('where a connection ends', () => {
+describe('when a connection ends', () => {
   test('the stream continues after the last event', async () => {
     const answers = [linesOf(event('1.5.1'), event('1.7.9')), linesOf(event('1.8.1', 'db'))]
     const daemon = await ScriptedDaemon.start(() => ({ body: answers.shift() ?? Buffer.of() }))

@@ -74,7 +74,7 @@ test('an image is removed from all nodes that have it', async () => {
   expect(missing).toMatchObject({ code: 1, err: expect.stringContaining('No such image') })
 })
 
-test('copies that nodes got for services are listed and removed with the tag', async () => {
+test('image copies that nodes fetched for services are listed and removed with the tag', async () => {
   const daemon = await ScriptedDaemon.start((asked) => {
     if (asked.headers['tsswarm-node'] !== 'id-h1') return answer(asked)
     if (asked.call === 'GET /images/json') return { body: [newImage(OTHER)] }

@@ -171,7 +171,7 @@ describe('signals', () => {
     expect(containers.signals).toEqual([2])
   })
 
-  test('detach from a process that survives two of them', async () => {
+  test('detach the client if the process survives two of them', async () => {
     containers.isDeaf = true
     const { running, send } = await attach()
 
@@ -206,7 +206,7 @@ describe('signals', () => {
     expect(containers.signals).toEqual([])
   })
 
-  test('and a grace period can be set for task stop', async () => {
+  test('and the grace period are options of task stop', async () => {
     await runCli(swarm.host, ['task', 'stop', '-s', 'INT', '-t', '5', 'web.1'])
     await runCli(swarm.host, ['task', 'stop', 'web.1'])
 

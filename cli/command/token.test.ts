@@ -21,7 +21,7 @@ function cli(line: string, env: Readonly<Record<string, string>> = {}): Promise<
   return runCli(`unix://${path}`, line.split(' '), { env: { DOCKER_CONFIG: folder, ...env } })
 }
 
-test('a token with a role of the user is created, used, listed and removed', async () => {
+test('a token with a custom role is created, used, listed and removed', async () => {
   expect((await cli('role create support --allow service:read,logs --allow node:read')).code).toBe(
     0,
   )
@@ -56,7 +56,7 @@ test.each([
   expect(existsSync(join(folder, 'contexts'))).toBe(false)
 })
 
-test('a new certificate authority ends all tokens', async () => {
+test('rotating the certificate authority invalidates all tokens', async () => {
   const env = { TSSWARM_TOKEN: (await cli('token create old --role view')).out }
   const before = (await cli('token ca')).out
 

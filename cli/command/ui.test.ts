@@ -117,7 +117,7 @@ test('signing out ends the session and its open streams', async () => {
   await expect(events.text()).rejects.toThrow('terminated')
 })
 
-test('Ctrl-C ends the session, and the output explains the way through SSH', async () => {
+test('Ctrl-C ends the session, and the output shows the SSH tunnel command', async () => {
   const link = await start()
   const { ask } = await signIn(link)
 
@@ -151,7 +151,7 @@ test('a terminal works over a WebSocket, but only with the session', async () =>
   await expect.poll(inspect).toMatchObject({ Running: false })
 })
 
-test('with --ssh, the command uses the socket that ssh forwards, and reports its end', async () => {
+test('with --ssh, the command uses the forwarded socket, and reports when ssh exits', async () => {
   // A mock of ssh that connects the two sockets given with -L. For the hostname `down`, the mock
   // fails instead.
   const script = [
@@ -191,7 +191,7 @@ test.each([
   expect(err).toContain(message)
 })
 
-test('a port that is in use is named', async () => {
+test('the error names a port that is in use', async () => {
   const { port } = await start()
 
   expect((await swarm.run('ui', '--port', port)).err).toContain(`port ${port} cannot be opened`)

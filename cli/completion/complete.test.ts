@@ -31,7 +31,7 @@ test.each([
   ['node promote node-2 ', ['node-1']],
   ['node update node-1 ', []],
   ['nonsense ', []],
-])('"%s" goes on with %j', async (line, texts) => {
+])('"%s" completes to %j', async (line, texts) => {
   const { candidates } = await complete(line.split(' '), { tree, listNames })
 
   expect(candidates.map(({ text }) => text)).toEqual(texts)
@@ -44,7 +44,7 @@ test.each([
   ['task cp ', true],
   ['service create nginx ', true],
   ['service rm ', false],
-])('after "%s" a file may stand: %s', async (line, hasFiles) => {
+])('file names are offered after "%s": %s', async (line, hasFiles) => {
   expect((await complete(line.split(' '), { tree, listNames })).hasFiles).toBe(hasFiles)
 })
 
@@ -59,7 +59,7 @@ test('the values of flags are those in their help', () => {
   }
 })
 
-test('names come from the daemon in the command line, and are omitted if it does not answer', async () => {
+test('names come from the daemon given on the command line, and are omitted if it does not answer', async () => {
   const daemon = await ScriptedDaemon.start(({ call }) => ({
     body: call.startsWith('GET /tasks')
       ? [{ ServiceID: 's1', Slot: 1 }]
@@ -90,7 +90,7 @@ printf '<%s>' "\${COMPREPLY[@]}"`
   expect([status, stdout]).toEqual([0, '<web><worker 1>'])
 })
 
-test('an unknown shell is refused with the supported ones', async () => {
+test('the error for an unknown shell lists the supported shells', async () => {
   expect(await runCli('', ['completion', 'tcsh'])).toMatchObject({
     code: 125,
     err: expect.stringContaining('unknown shell "tcsh": use bash, zsh, fish'),

@@ -11,7 +11,7 @@ const finding = (Check: string, Result: string, Message = '', Advice = '') => ({
 const format = (nodes: readonly ExaminedNode[]): string =>
   formatExamination(nodes, newPaint({ columns: undefined, env: {} }))
 
-test('passed checks share a line, and a problem has its remedy', () => {
+test('passed checks share a line, and a problem is shown with its fix', () => {
   const text = format([
     {
       ...{ id: 'n1', name: 'h1', role: 'manager' },

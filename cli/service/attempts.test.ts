@@ -91,7 +91,7 @@ describe('the wait for a service', () => {
     ['crashes', 'failed', CRASH],
     ['ends at once', 'complete', ''],
     ['cannot be pulled', 'rejected', 'no such image'],
-  ])('ends where a program %s again and again', (_name, state, err) => {
+  ])('ends if a program %s repeatedly', (_name, state, err) => {
     const steps = play(service(), [
       [],
       ...times(20, (second) => [
@@ -118,7 +118,7 @@ describe('the wait for a service', () => {
   test.each([
     ['no node takes a task', 'pending'],
     ['an image cannot be pulled', 'preparing'],
-  ])('ends where %s for half a minute', (_name, state) => {
+  ])('ends if %s for 30 seconds', (_name, state) => {
     const pending = task({ state, err: 'this is why' })
 
     expect(
@@ -169,7 +169,7 @@ test('the last error is the latest failure, or the reason why a task waits', () 
   expect(findLastError([task({ state: 'running' })], NODES)).toBeUndefined()
 })
 
-test('service create ends with the last error and names the logs', async () => {
+test('service create fails with the last error and suggests service logs', async () => {
   const failed = task({ state: 'failed', desired: 'shutdown', err: CRASH })
   const daemon = await ScriptedDaemon.start(({ call }) => {
     if (call.startsWith('POST /services/create')) return { body: { ID: 's1' } }

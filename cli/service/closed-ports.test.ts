@@ -7,7 +7,7 @@ const closedOn = (node: string) => ({
   Reason: 'httpd (pid 77) uses it',
 })
 
-test('some nodes are named after the ports, and the others are counted', () => {
+test('the closed-port note names up to three nodes and counts the rest', () => {
   expect(formatClosedNote({})).toBe('')
   expect(formatClosedNote({ ClosedPorts: [closedOn('h2')] })).toBe(
     ' (not open on h2: httpd (pid 77) uses it)',

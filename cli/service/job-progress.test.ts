@@ -47,14 +47,14 @@ describe('a job', () => {
     })
   })
 
-  test('without a task has not failed yet when the wait for an unchanged one begins', () => {
+  test('does not fail immediately if it is unchanged and has no tasks yet', () => {
     const service = { Spec: { Mode: REPLICATED }, JobStatus: { JobIteration: { Index: 7 } } }
     const sight = { service, tasks: [], nodes: [], nowMs: 1_700_000_000_000 }
 
     expect(progressOf({ ...newWatch, convergedAtMs: 0 }, sight, 'job').end).toBeUndefined()
   })
 
-  test('on all nodes counts the nodes with a task', () => {
+  test('in global mode counts the nodes that have a task', () => {
     const onNode = (id: string, state: string): Json => ({
       ...task(0, state),
       Slot: undefined,

@@ -99,7 +99,7 @@ describe('service logs', () => {
     expect((await swarm.run('service', 'logs', ...flags, 'web')).out).toMatch(out)
   })
 
-  test('--json is an object a line', async () => {
+  test('--json prints one object per line', async () => {
     const { out } = await swarm.run('service', 'logs', '--json', 'web')
 
     expect(

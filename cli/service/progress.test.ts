@@ -46,7 +46,7 @@ const texts = (progress: Progress): readonly string[] => [...progress.lines.valu
 const RUNNING = [task(1, 'running'), task(2, 'running')]
 
 describe('progress', () => {
-  test('shows one line for all and one with a bar for each task', () => {
+  test('shows an overall line and a progress bar for each task', () => {
     const progress = play(replicated(3), [[task(2, 'running'), task(1, 'preparing')]])
 
     expect(progress.end).toBeUndefined()
@@ -113,7 +113,7 @@ describe('progress', () => {
     expect(texts(progress)).toEqual(['overall progress: 0 out of 1 tasks', '1/1:'])
   })
 
-  test('the desired task of a slot counts', () => {
+  test('counts only the current task of a slot', () => {
     const old = task(1, 'running', { desired: 'shutdown' })
 
     expect(texts(play(replicated(1), [[old, task(1, 'starting')]]))[0]).toBe(
@@ -215,7 +215,7 @@ describe('progress', () => {
 test.each([
   ['updating', undefined],
   ['paused', { kind: 'failed', message: 'service update paused: why' }],
-])('the wait for a service that waits for another one and is %s', (State, end) => {
+])('the wait for a service with a pending dependency whose update is %s', (State, end) => {
   const WaitsFor = [{ Service: 'db', Condition: 'healthy' }]
   const service = replicated(1, { WaitsFor, UpdateStatus: { State, Message: 'why' } })
 

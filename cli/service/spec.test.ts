@@ -369,7 +369,7 @@ describe('service create', () => {
     expect(err).toContain(message)
   })
 
-  test('--env-file is read, and keys alone come from the environment', async () => {
+  test('--env-file is read, and names without a value come from the environment', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'tsswarm-cli-'))
     writeFileSync(join(folder, 'env'), 'A=1\nB\n')
     daemon.asked.length = 0
@@ -416,7 +416,7 @@ describe('service create', () => {
     ])
   })
 
-  test('--with-registry-auth sends what docker login left', async () => {
+  test('--with-registry-auth sends the credentials from docker login', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'tsswarm-cli-'))
     const auth = Buffer.from('me:se:cret').toString('base64')
     writeFileSync(

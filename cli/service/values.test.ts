@@ -229,7 +229,7 @@ describe('labels and environment', () => {
     })
   })
 
-  test('readEnv() reads files, then entries; keys alone come from the environment', () => {
+  test('readEnv() reads files, then entries; names without a value come from the environment', () => {
     const folder = mkdtempSync(join(tmpdir(), 'tsswarm-env-'))
     const file = join(folder, 'env')
     writeFileSync(file, '\uFEFF# remark\n\n  A=from file\r\nB=2\nHOME\nGONE\n')

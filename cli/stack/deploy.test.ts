@@ -172,7 +172,7 @@ describe('stack', () => {
     ])
   })
 
-  test('a stack of the docker command is a stack too', async () => {
+  test('a stack created by docker can be listed and removed', async () => {
     const label = ['--label', 'com.docker.stack.namespace=old']
     await swarm.run('service', 'create', '--detach', ...label, '--name', 'old_web', 'nginx')
 
@@ -180,7 +180,7 @@ describe('stack', () => {
     expect((await swarm.run('stack', 'rm', 'old')).out).toBe('service old_web: removed\n')
   })
 
-  test('the revisions end with the last service, as after docker stack rm', async () => {
+  test('revisions are deleted with the last service, as after docker stack rm', async () => {
     await deploy()
     await swarm.run('service', 'rm', 'shop_web', 'shop_db')
 

@@ -25,7 +25,7 @@ test.each([
   [60 * DAY, '2 months'],
   [729 * DAY, '24 months'],
   [730 * DAY, '2 years'],
-])('formatElapsed() says of %d ms: %s', (elapsedMs, text) => {
+])('formatElapsed() formats %d ms as %s', (elapsedMs, text) => {
   expect(formatElapsed(elapsedMs)).toBe(text)
 })
 

@@ -73,7 +73,7 @@ describe('on a terminal', () => {
     expect(full.length).toBeGreaterThan(narrow.length)
   })
 
-  test('the columns that matter most are left', async () => {
+  test('only the most important columns are kept', async () => {
     const out = stripVTControlCharacters(await print('service ps web', { columns: 80 }))
 
     expect(out.split('\n')[0]?.split(/ {2,}/)).toEqual(['NAME', 'NODE', 'CURRENT STATE', 'ERROR'])
@@ -103,7 +103,7 @@ describe('on a terminal', () => {
       expect(await print(command, options)).not.toContain('\x1b')
   })
 
-  test('texts of others are escaped next to colours', async () => {
+  test('untrusted text is escaped in coloured output', async () => {
     const evil = await ScriptedDaemon.start(() => ({
       body: [
         { ID: 'n1', Status: { State: '\x1b[2Jdown' }, Description: { Hostname: 'a\x1b]0;b\n' } },

@@ -69,7 +69,7 @@ describe.each(KINDS)('$name', (kind) => {
       expect([form, await send(kind, bytes)]).toEqual([form, wanted])
   })
 
-  test('is named if it does not exist', async () => {
+  test('is named in the error if it does not exist', async () => {
     const { code, err } = await daemon.run(kind.args(join(folder, 'nowhere')))
 
     expect(code).toBe(125)
@@ -77,7 +77,7 @@ describe.each(KINDS)('$name', (kind) => {
   })
 })
 
-test('Docker’s config.json is read in every form, and its errors have a line', async () => {
+test('Docker’s config.json is read in every encoding, and its errors give the line', async () => {
   const read = async (bytes: Uint8Array): Promise<string> => {
     writeFileSync(join(folder, 'config.json'), bytes)
     const { out, err } = await daemon.run(['node', 'ls'], { env: { DOCKER_CONFIG: folder } })

@@ -158,7 +158,7 @@ describe('files that would grow without limit are refused quickly', () => {
   })
 })
 
-test('names like those of objects in JavaScript are ordinary names', () => {
+test('names such as constructor and __proto__ are treated as ordinary names', () => {
   const text =
     'services:\n  constructor:\n    image: a\n    environment: { __proto__: x, toString: y }\n'
   const { model } = load({ 'compose.yaml': text })

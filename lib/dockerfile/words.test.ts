@@ -22,7 +22,7 @@ test.each([
   expect(expandWord(text, expansion)).toBe(expected)
 })
 
-test('words of a variable are separate unless they are quoted', () => {
+test('a variable’s value is split into words unless it is quoted', () => {
   expect(expandWords('a  $TWO "$TWO" ""', expansion)).toEqual(['a', 'x', 'y', 'x y', ''])
 })
 

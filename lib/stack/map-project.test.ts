@@ -188,7 +188,7 @@ describe('keys of a service', () => {
   })
 })
 
-test('keys without meaning cause one note for all services', () => {
+test('a key that has no effect causes one note for all services', () => {
   const { notes } = map(
     'services:\n  a: { image: x, expose: [80] }\n  b: { image: x, expose: [80] }\n',
   )

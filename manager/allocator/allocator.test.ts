@@ -234,7 +234,7 @@ test('on macvlan networks the nodes assign addresses, and services have none', (
   })
 })
 
-test('ports are chosen, and kept while the same port of the tasks is published', () => {
+test('published ports are auto-assigned, and kept while the target port is the same', () => {
   const networks = [network({ id: 'in', spec: { ingress: true } })]
   const publish = (id: string, ...ports: readonly PortConfig[]) =>
     service({ id, spec: { endpoint: { ports } } })
@@ -296,7 +296,7 @@ test.each<[string, Part<Task>, string]>([
   })
 })
 
-test('a waiting task gets an address when the task that used it has ended', () => {
+test('a waiting task gets an address once the task that held it has ended', () => {
   const ipam = [{ ...emptyIpamConfig, subnet: '10.9.0.0/30', gateway: '10.9.0.1' }]
   const tasks = [
     task({ id: 'a', spec: on('small') }),
@@ -333,7 +333,7 @@ test('nodes have an address on the ingress network while it exists', () => {
   expect(ends()).toEqual([undefined, undefined])
 })
 
-test('standalone containers have an address on attachable networks while they want one', () => {
+test('standalone containers have an address on attachable networks while they request one', () => {
   const networks = [
     network({ id: 'front', spec: { attachable: true, annotations: { name: 'shop' } } }),
     network({ id: 'back' }),

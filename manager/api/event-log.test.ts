@@ -169,7 +169,7 @@ test('a config that is created again with another name frees its old name', () =
   expect(follower.all().at(-1)).toMatchObject({ id: 'b', action: 'create' })
 })
 
-describe('of a task', () => {
+describe('events of a task', () => {
   const container = { containerId: 'c1', pid: 7 }
   const health = (state: 'starting' | 'healthy' | 'unhealthy') => ({ health: { state } })
   const lives: readonly (readonly [string, readonly Part<TaskStatus>[], readonly string[]])[] = [

@@ -90,7 +90,7 @@ test.each<readonly [readonly ProbedPeer[], string]>([
     [{ nodeId: 'n2', largest: 1_350 }],
     'to 1500, or recreate the networks with --opt com.docker.network.driver.mtu=1350',
   ],
-])('peers %j', (peers, wanted) => {
+])('checkPeers() for %j', (peers, wanted) => {
   const [finding] = checkPeers(peers, way)
 
   expect(`${finding?.message} ${finding?.advice}`).toContain(wanted)

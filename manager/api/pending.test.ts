@@ -101,7 +101,7 @@ test.each<[string, string, Part<Task>, string]>([
     'at most 1 per node, and 2 nodes take tasks of this service',
   ],
   ['drained nodes', '1 node not available for new tasks', {}, 'h3 is drained'],
-])('a task that waits says more about %s', (_name, reason, part, details) => {
+])('a pending task’s error has details about %s', (_name, reason, part, details) => {
   const error = `no suitable node (${reason})`
   const pending = task({
     id: 'new',

@@ -121,13 +121,13 @@ describe.each(KINDS)('$kind', ({ kind, bytesMax, create, update, remove }) => {
     }
   })
 
-  test('is not changed by the same labels', () => {
+  test('is unchanged by an update with the same labels', () => {
     const request = { id: 'key', version: 4, spec: specOf('key', 0) }
 
     expect(update(view, request)).toEqual({ changes: [], reply: { id: 'key' } })
   })
 
-  test('changes nothing else', () => {
+  test('refuses updates of other fields', () => {
     const message = 'only updates to Labels are allowed'
 
     for (const spec of [specOf('other', 0), specOf('key', 2), specOf('KEY', 0)])
@@ -137,7 +137,7 @@ describe.each(KINDS)('$kind', ({ kind, bytesMax, create, update, remove }) => {
     )
   })
 
-  test('with other data it becomes a new version, and its services are updated', () => {
+  test('gets a new version when its data changes, and its services are updated', () => {
     const reference = { ...emptyFileReference, id: 'key', name: 'key', target: '/key' }
     const users = (['web', 'job', 'other'] as const).map((id) => {
       const references = id === 'other' ? [] : [reference]

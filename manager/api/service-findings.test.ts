@@ -61,7 +61,7 @@ test('a registry that cannot be reached is a problem while tasks still wait for 
   ])
 })
 
-test('tasks on their way, and those that wait for a node that is down, are no problem of their own', () => {
+test('starting tasks, and tasks that wait for a down node, are only a warning', () => {
   const error = 'no suitable node (1 node not available for new tasks)'
 
   expect(judge([of('t1', { state: 'preparing' })])).toEqual([
@@ -90,7 +90,7 @@ test('a paused update is a problem', () => {
   ])
 })
 
-test('without a leader the managers are counted, and the way out is named', () => {
+test('without a leader the finding counts the managers and explains how to recover', () => {
   const lost = newQuorumFinding({ total: 3, missing: ['h2', 'h3'] })
 
   expect(lost.message).toBe(

@@ -21,7 +21,7 @@ const CONTEXT: HandlerContext = {
 }
 
 describe('handleServiceCreate()', () => {
-  test('makes a service of version 1 of its spec', () => {
+  test('creates a service with spec version 1', () => {
     const view = storeWith().view()
 
     const { changes, reply } = handleServiceCreate(view, { spec: specOf({}) }, CONTEXT)
@@ -62,7 +62,7 @@ describe('handleServiceCreate()', () => {
 })
 
 describe('handleServiceUpdate()', () => {
-  test('keeps the former spec, counts the specs and forgets the update status', () => {
+  test('keeps the previous spec, bumps the spec version and clears the update status', () => {
     const view = storeWith({
       services: [
         service({
@@ -87,7 +87,7 @@ describe('handleServiceUpdate()', () => {
     ['one whose update paused goes on with it', { updateStatus: { state: 'paused' } }, 1],
     ['a job runs it anew', { jobStatus: { iteration: 1 } }, 1],
   ]
-  test.each(repeated)('the spec that %s', (_name, state, count) => {
+  test.each(repeated)('resubmitting the spec of %s', (_name, state, count) => {
     const web = service({ id: 'web', ...state })
     const request = { ...emptyServiceUpdate, id: 'web', version: 1, spec: web.spec }
 
@@ -101,7 +101,7 @@ describe('handleServiceUpdate()', () => {
     expect(reply).toEqual({ id: 'web' })
   })
 
-  test('a rollback changes the two specs over and says so, and a second one takes it back', () => {
+  test('a rollback swaps the two specs and sets the status, and a second one swaps them back', () => {
     const now = specOf({ task: { container: { image: 'nginx:2' } } }, 'web')
     const before = specOf({ task: { container: { image: 'nginx:1' } } }, 'web')
     const web = service({ id: 'web', spec: now, previousSpec: before, specVersion: 4 })

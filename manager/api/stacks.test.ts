@@ -108,7 +108,7 @@ describe('handleStackDeploy()', () => {
     expect(listRevisions(store.view(), 'shop')).toEqual([])
   })
 
-  test('continues to count revisions after a removal, but only there', () => {
+  test('continues revision numbers after a stack is removed and redeployed', () => {
     const store = storeWith()
     const revisionOf = (name: string): number | undefined =>
       listRevisions(store.view(), name)[0]?.revision
@@ -141,7 +141,7 @@ describe('handleStackDeploy()', () => {
     expect(find(store, 'web').spec?.task?.container?.image).toBe('other')
   })
 
-  test('gives a removed service its registry credentials again', () => {
+  test('a rollback restores a removed service’s registry credentials', () => {
     const store = storeWith()
     const withAuth = (registryAuth: string): ServiceSpec =>
       withTask(specOf('web', []), { container: { registryAuth } })

@@ -32,7 +32,7 @@ describe('handleClusterCreate()', () => {
     expect(reply.id).toBe('cluster1')
   })
 
-  test('refuses a second cluster and half a request', () => {
+  test('refuses a second cluster and an incomplete request', () => {
     const request = { cluster: cluster(), node: node() }
     const empty = storeWith().view()
 
@@ -52,7 +52,7 @@ describe('handleClusterUpdate()', () => {
     expect(update({ spec })).toMatchObject({ spec, rootCa: ROOT })
   })
 
-  test('rotates the tokens that it is asked to', () => {
+  test('rotates only the requested tokens', () => {
     const { rootCa } = update({ spec: defaultClusterSpec, rotateWorkerToken: true })
 
     expect(rootCa?.workerToken).toMatch(/^SWMTKN-1-d{50}-[0-9a-z]{25}$/)

@@ -53,7 +53,7 @@ test('the history covers the last day, and forgets older days', () => {
   ])
 })
 
-test('the time in which a node was silent is a gap, and shows no values of an hour before', () => {
+test('a period without samples from a node is a gap, not stale values from an hour before', () => {
   const history = new UsageHistory()
   run(history, 0, 3_600_000, () => 1_000)
   history.sample(view, 3_630_000)

@@ -100,7 +100,7 @@ test('network sysctls are for containers with a network of their own', () => {
   expect(() => check({ sysctls }, front)).not.toThrow()
 })
 
-test('sysctls of shared memory are for containers with one of their own', () => {
+test('shared memory sysctls are refused in the host IPC namespace', () => {
   const sysctls = new Map([['kernel.shmmax', '1']])
 
   expect(() => check({ sysctls, ipcHost: true })).toThrow('not allowed in host ipc namespace')

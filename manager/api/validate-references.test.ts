@@ -39,7 +39,7 @@ test.each<[string, readonly FileReference[], readonly FileReference[], string]>(
   expect(() => checkReferences({ ...emptyContainerSpec, secrets, configs })).toThrow(message)
 })
 
-test('a service may refer to what there is, by its id and its name', () => {
+test('a service may refer to existing objects by id and name', () => {
   const view = storeWith({ secrets: [secret({ id: 'a' })], configs: [config({ id: 'b' })] }).view()
   const check = (secrets: readonly FileReference[], configs: readonly FileReference[]) =>
     checkReferenced(

@@ -61,7 +61,7 @@ test.each([
   ['manager', 0],
   ['promoted', 0],
   ['unheard of', 0],
-])('certificates of node %s that end by %d give no manager role', (nodeId, untilMs) => {
+])('certificates of node %s that expire by %d do not grant the manager role', (nodeId, untilMs) => {
   expect(barredUntilMs(view, nodeId)).toBe(untilMs)
 })
 

@@ -76,7 +76,7 @@ describe('a new cluster', () => {
     [false, true],
     [true, true],
     [false, false],
-  ])('rotates the tokens that it is told to (worker %s, manager %s)', (worker, manager) => {
+  ])('rotates only the requested tokens (worker %s, manager %s)', (worker, manager) => {
     const before = getRootCa(view)
 
     const after = rotateTokens(before, { worker, manager }, random)
@@ -202,7 +202,7 @@ describe('a renewal', () => {
     expect(codeOf(() => issue({ ...wanted, expiresMs: WALL_MS + 1 }))).toBe('allowed')
   })
 
-  test('with an earlier end does not shorten the revocation of the node', () => {
+  test('with an earlier expiry keeps the node’s later recorded expiry', () => {
     const held = node({ id: 'worker', spec: { role: 'worker' }, certificateExpiresMs: 9 * WALL_MS })
     const at = storeWith({ clusters: [fresh], nodes: [held] }).view()
 

@@ -30,19 +30,16 @@ function signed(aheadDays: number, role: CertificateClaims['role'] = 'worker'): 
 }
 
 describe('certificateLife()', () => {
-  test.each([90 * DAY_MS, HOUR_MS])(
-    'ends an expiry of %i ms from now, and began long ago',
-    (expiry) => {
-      const part: Part<Parameters<typeof certificateLife>[0]> = {
-        spec: { nodeCertExpiryMs: expiry },
-      }
+  test.each([90 * DAY_MS, HOUR_MS])('expires %i ms from now, and is backdated', (expiry) => {
+    const part: Part<Parameters<typeof certificateLife>[0]> = {
+      spec: { nodeCertExpiryMs: expiry },
+    }
 
-      expect(certificateLife(cluster(part), NOW_MS)).toEqual({
-        notBeforeMs: NOW_MS - BACKDATE_MS,
-        notAfterMs: NOW_MS + expiry,
-      })
-    },
-  )
+    expect(certificateLife(cluster(part), NOW_MS)).toEqual({
+      notBeforeMs: NOW_MS - BACKDATE_MS,
+      notAfterMs: NOW_MS + expiry,
+    })
+  })
 
   test.each([0, 1, 5, 1_000, 3_650])(
     'is valid at once where the clock is %i days ahead',
@@ -71,7 +68,7 @@ test.each([
   ['when it begins', 0, true],
   ['when it ends', 10, true],
   ['after it has ended', 11, false],
-])('a certificate %s', (_, wallMs, isValid) => {
+])('validity of a certificate %s', (_, wallMs, isValid) => {
   expect(isValidAt({ notBeforeMs: 0, notAfterMs: 10 }, wallMs)).toBe(isValid)
 })
 

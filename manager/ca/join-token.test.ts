@@ -22,7 +22,7 @@ test('a token has Swarm’s format and can be parsed', () => {
 test.each([
   [0x00, '0'.repeat(25)],
   [0xff, 'f5lxx1zz5pnorynqglhzmsp33'],
-])('a secret of bytes %i is 25 characters', (byte, secret) => {
+])('a secret with all bytes %i has 25 characters', (byte, secret) => {
   const constant = { ...random, bytes: (length: number) => new Uint8Array(length).fill(byte) }
 
   expect(parseJoinToken(newJoinToken(digest, constant)).secret).toBe(secret)
@@ -44,7 +44,7 @@ test.each([
   `SWMTKN-1-${digest.slice(1)}-${'0'.repeat(25)}`,
   `SWMTKN-1-${digest}-${'A'.repeat(25)}`,
   `x SWMTKN-1-${digest}-${'0'.repeat(25)}`,
-])('%j is no token', (text) => {
+])('%j is not a valid token', (text) => {
   expect(() => parseJoinToken(text)).toThrow(/^invalid join token/)
 })
 

@@ -37,7 +37,7 @@ test.each([
   ['one node has a certificate of the old one', next, ['NEW\nOLD', 'OLD\nNEW'], false],
   ['one node has not said what it has', next, ['NEW\nOLD', ''], false],
   ['all nodes say that they have one of the next', next, ['NEW\nOLD', 'NEW\nOLD'], true],
-])('where %s', (_, nextRoot, trusted, isDone) => {
+])('rotation state when %s', (_, nextRoot, trusted, isDone) => {
   const store = storeWith({
     clusters: [cluster({ rootCa: { ...old, next: nextRoot } })],
     nodes: trusted.map((trustRootPem, at) => node({ id: `n${at}`, description: { trustRootPem } })),

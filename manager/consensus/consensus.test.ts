@@ -389,7 +389,7 @@ test('once a membership change is settled, any quorum of the new members can ele
   }
 })
 
-test('nothing is appended behind a pending membership change, so a leaving member has no longer log than the others', () => {
+test('nothing is appended after a pending membership change, so a leaving member’s log is never the longest', () => {
   const group = new Group([1, 2])
   const leader = group.leader()
   const leaving = group.peers.find((peer) => peer !== leader)
@@ -623,7 +623,7 @@ function isVoter(peer: Peer, raftId: number): boolean {
   return last?.members.some((member) => member.raftId === raftId && member.isVoter) ?? false
 }
 
-test('an own snapshot is not written after a later one of the leader', () => {
+test('a local snapshot is not written after a newer one from the leader', () => {
   const { consensus } = new Peer(1, [1, 2, 3])
   const entry = { term: 2, type: 'normal' as const, data: bytes('x'), confChange: undefined }
   const entries = [2, 3, 4, 5].map((index) => ({ ...entry, index }))

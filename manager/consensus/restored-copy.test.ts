@@ -15,7 +15,7 @@ const heartbeat = (change: Partial<Message> = {}): Message => ({
 test.each([
   ['of this term', heartbeat()],
   ['of a later term', heartbeat({ term: 4 })],
-])('a heartbeat %s that names more than the log holds is refused', (_, message) => {
+])('a heartbeat %s whose commit index is beyond the log is refused', (_, message) => {
   expect(() => refuseRestoredCopy(message, OWN)).toThrow(
     /acknowledged entry 11.*ends at entry 10.*--rebuild/,
   )
@@ -25,6 +25,6 @@ test.each([
   ['a heartbeat that names what is there', heartbeat({ commit: 10 })],
   ['a heartbeat of an earlier term, which Raft ignores', heartbeat({ term: 2 })],
   ['an append, which brings what it names', heartbeat({ type: 'append' })],
-])('%s is taken', (_, message) => {
+])('%s is accepted', (_, message) => {
   expect(() => refuseRestoredCopy(message, OWN)).not.toThrow()
 })

@@ -36,7 +36,7 @@ function update(store: Store, set: AssignmentSet, object: Task): void {
   set.touch(object.id)
 }
 
-test('the first message contains all tasks of the node from the state assigned on', () => {
+test('the first message contains all of the node’s tasks in state assigned or later', () => {
   const set = new AssignmentSet('n1', NO_NETWORKS)
 
   const message = set.next(world().view())
@@ -76,7 +76,7 @@ test('a task that an update takes over is sent again, so that its agent limits t
   expect(set.next(store.view())?.updates).toMatchObject([{ id: 't1', madeByUpdate: true }])
 })
 
-test('a task that gets its node is new', () => {
+test('a task is sent once it is assigned to the node', () => {
   const store = world()
   const set = new AssignmentSet('n1', NO_NETWORKS)
   set.next(store.view())

@@ -247,7 +247,7 @@ test('a session ends if the manager does not catch up in time', () => {
 test.each([
   [{ epoch: 1, index: 1 }, 'n1', 'close 1: failed-precondition'],
   [{ epoch: 0, index: 1 }, 'stranger', 'close 1: not-found'],
-])('an agent that has seen %o as %s is refused', (seen, nodeId, expected) => {
+])('an agent with the mark %o and node ID %s is refused', (seen, nodeId, expected) => {
   const desk = new Desk()
   const reads = desk.open(1, { ...HELLO, seen }, nodeId)
 
@@ -420,7 +420,7 @@ test('the last heartbeat before a stream broke still reaches the leader once', (
   expect([lost, desk.wait(1_000)]).toEqual([[], []])
 })
 
-test('an agent that says goodbye is not reported as heard afterwards', () => {
+test('no heartbeat is relayed for an agent after its goodbye', () => {
   const desk = new Desk()
   desk.run(1)
   beatFor(desk, 500, 10, [1])
@@ -689,7 +689,7 @@ test('a replaced store is compared with everything that was sent', () => {
   })
 })
 
-test('a session ends if the store goes back', () => {
+test('a session ends if the store’s index decreases', () => {
   const desk = new Desk()
   desk.run(1)
   const older = storeWith({ index: 5, clusters: [cluster()], nodes: [node({ id: 'n1' })] })
@@ -944,7 +944,7 @@ test('the data of a config is sent before the tasks that need it', () => {
   expect(kinds.slice(-2)).toEqual(['dependency', 'assignments'])
 })
 
-test('secrets and configs for many nodes at once wait until some have arrived', () => {
+test('secrets and configs sent to many nodes at once are throttled', () => {
   const desk = new Desk(worldOfConfigs(70))
   const given = new Set<number>()
   const note = (outputs: readonly DispatcherOutput[]): void => {

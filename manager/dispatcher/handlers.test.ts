@@ -49,7 +49,7 @@ function report(state: TaskState, reported: TaskState): Task | undefined {
   return change?.kind === 'update' && change.table === 'tasks' ? change.object : undefined
 }
 
-test('a registration makes the node ready and described, once', () => {
+test('a registration marks the node ready and stores its description, once', () => {
   const down = node({ id: 'n1', status: { state: 'down', message: 'x' }, returnUntilMs: 9 })
   const { changes } = handleNodeRegister(storeWith({ nodes: [down] }).view(), REGISTER, CONTEXT)
 
@@ -132,7 +132,7 @@ test('a node that left and joined again takes its standalone containers along', 
 test.each([
   [{ announceReturn: true, returnMs: 60_000 }, 1],
   [{ announceReturn: false, returnMs: 0 }, 0],
-])('after a leave with %o, %i containers keep their places', (leave, count) => {
+])('after a leave with %o, %i containers keep their attachments', (leave, count) => {
   const description = { ...emptyNodeDescription, attachments: [GUEST] }
   const view = storeWith({ nodes: [node({ id: 'n1', description })] }).view()
 

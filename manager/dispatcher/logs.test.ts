@@ -147,7 +147,7 @@ test('a subscription that follows the logs requests all lines of new tasks once 
   ])
 })
 
-test('a followed task is requested again from its last line on when its node has returned', () => {
+test('a followed task’s logs resume from the last line when its node returns', () => {
   const store = world()
   const logs = logsOf(store)
   const selector = { serviceIds: [], nodeIds: [], taskIds: ['t1'] }

@@ -99,7 +99,7 @@ class Leader {
   }
 }
 
-test('for a new leader every node counts as heard one period after the election', () => {
+test('a new leader gives every node one extra heartbeat period after the election', () => {
   const leader = new Leader([node({ id: 'n1' })])
 
   const nextMs = leader.round(ELECTED_MS)
@@ -315,7 +315,7 @@ test('a refused instance is accepted when the other one has died, and the status
   expect(leader.state()).toBe('ready')
 })
 
-test('a refused instance can register when the other one has died, and is heard from then on', () => {
+test('a refused instance can register when the other one has died, and its heartbeats then count', () => {
   const leader = new Leader([node({ id: 'n1' })])
   leader.round(ELECTED_MS)
   for (const nowMs of [20_000, 23_000, 26_000]) {
@@ -343,7 +343,7 @@ test('a refused instance can register when the other one has died, and is heard 
   expect(leader.state()).toBe('ready')
 })
 
-test('a leader that stood still marks no node as down because of that time', () => {
+test('a stalled leader does not count the stall against node heartbeats', () => {
   const leader = new Leader([node({ id: 'n1' })])
   leader.round(ELECTED_MS)
   leader.beat(13_000, 'a')

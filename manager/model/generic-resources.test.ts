@@ -15,7 +15,7 @@ const gpu = (name: string): GenericResource => ({ kind: 'GPU', name, count: 1 })
 const ssd = (count: number): GenericResource => ({ kind: 'SSD', name: '', count })
 
 describe('parseGenericResources()', () => {
-  test('a number is how many there are, anything else the name of one', () => {
+  test('a number is a count, and any other value is a resource name', () => {
     expect(parseGenericResources(['GPU=a,GPU=b', 'SSD=3', 'GPU=c'])).toEqual([
       ...['a', 'b', 'c'].map(gpu),
       ssd(3),
@@ -36,10 +36,10 @@ describe('parseGenericResources()', () => {
   })
 })
 
-describe('a node gives', () => {
+describe('a node allocates', () => {
   const total = [gpu('a'), gpu('b'), gpu('c'), ssd(3)]
 
-  test('names that nobody has, in its order, and numbers', () => {
+  test('unclaimed named resources in order, and counted ones', () => {
     const claims = withClaims(NO_CLAIMS, [gpu('b'), ssd(1)], 1)
 
     expect(claimGeneric([{ ...gpu(''), count: 2 }, ssd(2)], total, claims)).toEqual([
@@ -51,7 +51,7 @@ describe('a node gives', () => {
     expect(fitsGeneric([{ kind: 'FPGA', name: '', count: 1 }], total, claims)).toBe(false)
   })
 
-  test('those that are asked for by name, and others beside them', () => {
+  test('resources requested by name, along with unnamed requests', () => {
     const claims = withClaims(NO_CLAIMS, [gpu('b')], 1)
 
     expect(claimGeneric([{ ...gpu(''), count: 1 }, gpu('a')], total, claims)).toEqual([
@@ -63,7 +63,7 @@ describe('a node gives', () => {
     expect(fitsGeneric([{ ...ssd(1), name: 'fast' }], total, claims)).toBe(false)
   })
 
-  test('as much of a kind whose names have changed, or that was a number before', () => {
+  test('the right amount after resources were renamed or changed from a count to names', () => {
     const renamed = withClaims(NO_CLAIMS, [gpu('old')], 1)
     const counted = withClaims(NO_CLAIMS, [{ ...gpu(''), count: 2 }], 1)
 
@@ -72,7 +72,7 @@ describe('a node gives', () => {
     expect(fitsGeneric([{ ...gpu(''), count: 2 }], total, counted)).toBe(false)
   })
 
-  test('nothing twice, and all of it back', () => {
+  test('nothing twice, and reclaims released resources', () => {
     const wanted = fc.record({ gpus: fc.integer({ min: 0, max: 2 }), ssds: fc.nat(2) })
     fc.assert(
       fc.property(fc.array(fc.tuple(wanted, fc.boolean()), { maxLength: 20 }), (steps) => {

@@ -10,7 +10,7 @@ test.each([
   [9_000, 2_000, 5_000],
   [4_001, 30_000, 30_000],
 ])(
-  'agents of %i nodes, with a period of %i ms, beat every %i ms',
+  'with %i nodes and a period of %i ms, agents send a heartbeat every %i ms',
   (count, heartbeatPeriodMs, expected) => {
     const nodes = Array.from({ length: count }, (_, at) => node({ id: `n${at}` }))
     const store = storeWith({ nodes, clusters: [cluster({ spec: { heartbeatPeriodMs } })] })

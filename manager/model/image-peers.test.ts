@@ -48,7 +48,7 @@ function peersOf(view: View, nodeId: string, image = IMAGE): readonly string[] {
   return listImagePeers(view, nodeId, image).map((peer) => peer.nodeId)
 }
 
-test('of nodes that need an image at once, one asks the registry and each serves two at most', () => {
+test('when many nodes need an image, one pulls from the registry and each serves at most two', () => {
   const view = viewOf(new Array<TaskState>(40).fill('preparing'))
   const ids = Array.from({ length: 40 }, (_, at) => `n${at + 1}`)
   const readers = new Map<string, number>()
@@ -65,7 +65,7 @@ test('of nodes that need an image at once, one asks the registry and each serves
   for (const id of ids) if (id !== first[0]) expect(peersOf(view, id).at(-1)).toBe(first[0])
 })
 
-test('a node reads from one that has the image, and then from others that have it', () => {
+test('a node can fetch an image from every node that has it', () => {
   const view = viewOf(['running', 'preparing', 'ready', 'running'])
 
   expect(peersOf(view, 'n2').toSorted()).toEqual(['n1', 'n3', 'n4'])
@@ -135,7 +135,7 @@ test('a node may read the images of its own tasks only', () => {
   expect(findImageReader(view, 'n1', '')).toEqual({ allowed: false, credentials: false })
 })
 
-test('a name means the image that was loaded into managers, or else into workers', () => {
+test('a name resolves to the image loaded on managers, or else on workers', () => {
   const other = { ...LOADED, digest: `sha256:${'cd'.repeat(32)}` }
   const worker = newNode('n1', { description: { loadedImages: [other] } })
   const member = { raftId: 1, nodeId: 'n2', addr: '10.0.0.2:2377' }

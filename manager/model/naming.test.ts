@@ -28,7 +28,7 @@ test.each(['', '.a', 'a.', 'a b', 'a/b', 'x'.repeat(65)])('a config may not be %
   expect(() => checkSecretName(name)).toThrow(/name(?: must be provided$|, .*: ")/)
 })
 
-test('service names are those of the rule as Swarm writes it', () => {
+test('service names are validated by Swarm’s regular expression', () => {
   const unit = fc.constantFrom('a', 'Z', '0', '-', '_', '.')
 
   fc.assert(

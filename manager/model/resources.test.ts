@@ -18,7 +18,7 @@ test.each([
   // A request for 0 of a resource always fits, even if the node is already overcommitted.
   [of(0, 1), of(-1, 1), true],
   [of(0, 0), of(-1, -1), true],
-])('%j into %j fits: %s', (wanted, available, expected) => {
+])('%j fits into %j: %s', (wanted, available, expected) => {
   expect(fitsResources(wanted, available)).toBe(expected)
 })
 

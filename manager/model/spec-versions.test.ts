@@ -85,7 +85,7 @@ test('the refusal names the field, both versions, and the managers to upgrade', 
   )
 })
 
-test('log drivers with a server, and options beside sizes, are of version 3', () => {
+test('remote log drivers and non-size log options need cluster version 3', () => {
   const withLog = (name: string, options: Readonly<Record<string, string>>) =>
     specOf({ task: { logDriver: { name, options: new Map(Object.entries(options)) } } })
 

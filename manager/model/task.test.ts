@@ -103,6 +103,6 @@ test.each<[TaskState, TaskState, boolean]>([
   ['shutdown', 'assigned', false],
   ['shutdown', 'running', false],
   ['remove', 'orphaned', true],
-])('a task wanted %s that is %s is dead: %s', (desiredState, state, expected) => {
+])('a task with desired state %s and state %s is dead: %s', (desiredState, state, expected) => {
   expect(isDead(task({ desiredState, status: { state } }))).toBe(expected)
 })

@@ -70,7 +70,7 @@ test.each<[string, number | undefined, readonly Task[], number]>([
 test.each<[string, number, number]>([
   ['serves while its drain waits', 2_000, 1],
   ['is as good as gone when its drain waits no longer', 1_000, 0],
-])('what runs on a drained node %s', (_name, drainUntilMs, expected) => {
+])('a task on a drained node %s', (_name, drainUntilMs, expected) => {
   const drained = node({ id: 'n2', spec: { availability: 'drain' }, drainUntilMs })
   const tasks = [slot(1), slot(2, { nodeId: 'n2' })]
   const view = storeWith({ services: [web(2, 1)], nodes: [drained], tasks }).view()
@@ -125,7 +125,7 @@ test.each<['original' | 'replacement', number]>([
   ['original', 1],
   ['replacement', 0],
 ])(
-  'a node that is down, of a global service that keeps the %s, leaves %i of a budget of one',
+  'a down node of a global service that keeps the %s task leaves %i of a budget of one',
   (keep, expected) => {
     const of = service({
       id: 'web',

@@ -33,7 +33,7 @@ describe.each([
   ['one leader', false],
   ['a new leader after every event', true],
 ] as const)('with %s', (_name, isNewLeader) => {
-  test('start-first, the replacement runs before the old task ends', () => {
+  test('with start-first, the replacement runs before the old task ends', () => {
     const story = begin(START_FIRST, 1)
     const [old] = story.wanted()
     story.set(old?.nodeId, 'drain')
@@ -47,7 +47,7 @@ describe.each([
     expect(story.updateState()).toBeUndefined()
   })
 
-  test('start-first, a task that is not running yet is replaced at once', () => {
+  test('with start-first, a task that is not running yet is replaced at once', () => {
     const story = begin(START_FIRST, 1)
     const [old] = story.wanted()
     story.set(old?.nodeId, 'drain')
@@ -63,7 +63,7 @@ describe.each([
   test.each<[string, 'failed' | 'rejected', 'any' | 'none']>([
     ['that fails', 'failed', 'any'],
     ['that fails and would not be restarted', 'rejected', 'none'],
-  ])('start-first, a successor %s is tried again after the delay', (_what, state, condition) => {
+  ])('with start-first, a successor %s is retried after the delay', (_what, state, condition) => {
     const story = begin({ ...START_FIRST, task: { restart: { condition, delayMs: 5_000 } } }, 1)
     const [old] = story.wanted()
     story.set(old?.nodeId, 'drain')
@@ -76,7 +76,7 @@ describe.each([
     expect(story.wanted()).toMatchObject([{ id: old?.id }, { desiredState: 'running' }])
   })
 
-  test('start-first, a node that is active again keeps its task', () => {
+  test('with start-first, a node that is active again keeps its task', () => {
     const story = begin(START_FIRST, 1)
     const [old] = story.wanted()
     story.set(old?.nodeId, 'drain')
@@ -86,7 +86,7 @@ describe.each([
     expect(story.updateState()).toBeUndefined()
   })
 
-  test('start-first, a held-back successor ends if the node is active again', () => {
+  test('with start-first, a delayed successor ends if the node is active again', () => {
     const story = begin(START_FIRST, 1)
     const [old] = story.wanted()
     story.set(old?.nodeId, 'drain')
@@ -96,7 +96,7 @@ describe.each([
     expect(story.wanted().map(({ id }) => id)).toEqual([old?.id])
   })
 
-  test('a budget lets go one after the other, as their successors come up', () => {
+  test('a disruption budget stops tasks one at a time, as their successors start', () => {
     const story = begin({ ...ONE_AWAY, ...FENCED }, 3)
     for (const id of ['n1', 'n2', 'n3']) story.set(id, 'drain')
 
@@ -135,7 +135,7 @@ describe.each([
   test.each([
     ['start-first', START_FIRST],
     ['a budget', ONE_AWAY],
-  ])('%s: when the time is over the rest ends', (_what, spec) => {
+  ])('%s: remaining tasks stop at the drain deadline', (_what, spec) => {
     const story = begin(spec, 2)
     for (const id of ['n1', 'n2', 'n3', 'n4']) story.set(id, 'drain')
     const old = story.wanted().filter((task) => getState(task) === 'running')
@@ -168,7 +168,7 @@ describe.each([
     ])
   })
 
-  test('without having asked for it, a task beside it runs before the old one ends', () => {
+  test('by default, the replacement runs before the old task ends', () => {
     const story = begin({}, 1)
     const [old] = story.wanted()
     story.set(old?.nodeId, 'drain')
@@ -231,7 +231,7 @@ describe.each([
       true,
     ],
     ['a fence', FENCED, false],
-  ])('the only task, with %s: its successor runs beside it: %s', (_what, spec, isBeside) => {
+  ])('for a single replica with %s, old and new tasks overlap: %s', (_what, spec, isBeside) => {
     const story = begin(spec, 1)
     const [old] = story.wanted()
     story.isPreparing = false
@@ -247,7 +247,7 @@ describe.each([
     expect(story.get(made).desiredState).toBe('running')
   })
 
-  test('a task whose successor cannot be prepared goes on until the drain waits no longer', () => {
+  test('a task whose successor cannot be prepared keeps running until the drain deadline', () => {
     const story = begin({}, 1)
     const [old] = story.wanted()
     story.isPreparing = false

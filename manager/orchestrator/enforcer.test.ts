@@ -173,7 +173,7 @@ test('a changed constraint rejects nothing: the update replaces tasks slot by sl
 })
 
 test.each(['any', 'none'] as const)(
-  'a service with a budget loses no more at once than that, restarted %s',
+  'evictions stay within the disruption budget, with restart condition %s',
   (condition) => {
     // Tasks t1 and t2 must both leave the shrunken node, but `maxUnavailable` is 1. One task is
     // evicted now, and the other once the replacement runs. Even the restart condition `none` must
@@ -192,7 +192,7 @@ test.each(['any', 'none'] as const)(
 )
 
 test.each(['any', 'none'] as const)(
-  'of fenced tasks it loses no more either, restarted %s, and each has a successor that waits for it',
+  'evictions of fenced tasks stay within the budget (restart condition %s), and each successor waits',
   (condition) => {
     // Both tasks must leave the shrunken node, but `maxUnavailable` is 1. One task, t2, stops now.
     // Task t1 runs until t2's replacement is running. Even the restart condition `none` must not

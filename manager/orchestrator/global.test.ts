@@ -26,7 +26,7 @@ function changeNode(world: Orchestration, id: string, part: Part<Node>): void {
   world.setNode(node({ ...world.getNode(id), ...part }))
 }
 
-test('global makes one task for each node, and one for a node that joins', () => {
+test('a global service has one task per node, including nodes that join', () => {
   const world = running()
   expect(nodesOf(world)).toEqual(['n1', 'n2', 'n3'])
   expect(world.tasksOf('agent').map((task) => task.slot)).toEqual([0, 0, 0])
@@ -39,22 +39,25 @@ test('global makes one task for each node, and one for a node that joins', () =>
 test.each<[string, Part<Node>]>([
   ['drained', { spec: { availability: 'drain' } }],
   ['down', { status: { state: 'down' } }],
-])('global shuts down the task of a node that is %s and creates a new one later', (_what, part) => {
-  const world = running()
-  const before = world.getNode('n2')
+])(
+  'a global service shuts down the task of a node that is %s and creates a new one later',
+  (_what, part) => {
+    const world = running()
+    const before = world.getNode('n2')
 
-  changeNode(world, 'n2', part)
-  world.advance(SHORT_OUTAGE_MS)
-  expect(nodesOf(world)).toEqual(['n1', 'n3'])
-  expect(world.tasksOf('agent').length).toBe(3)
+    changeNode(world, 'n2', part)
+    world.advance(SHORT_OUTAGE_MS)
+    expect(nodesOf(world)).toEqual(['n1', 'n3'])
+    expect(world.tasksOf('agent').length).toBe(3)
 
-  const ended = world.tasksOf('agent').find((task) => task.nodeId === 'n2')
-  world.report(ended?.id ?? '', 'shutdown')
-  world.setNode(node({ ...before }))
-  expect(nodesOf(world)).toEqual(['n1', 'n2', 'n3'])
-})
+    const ended = world.tasksOf('agent').find((task) => task.nodeId === 'n2')
+    world.report(ended?.id ?? '', 'shutdown')
+    world.setNode(node({ ...before }))
+    expect(nodesOf(world)).toEqual(['n1', 'n2', 'n3'])
+  },
+)
 
-test('global holds a new task back until the one before has ended', () => {
+test('a global service delays a new task until the previous one has ended', () => {
   const world = running()
   changeNode(world, 'n2', { spec: { availability: 'drain' } })
 
@@ -67,7 +70,7 @@ test('global holds a new task back until the one before has ended', () => {
 })
 
 test.each(['unknown', 'disconnected'] as const)(
-  'global keeps the task of a node that is %s',
+  'a global service keeps the task of a node that is %s',
   (state) => {
     const world = running()
 
@@ -77,7 +80,7 @@ test.each(['unknown', 'disconnected'] as const)(
   },
 )
 
-test('global leaves a paused node what runs, and gives it nothing new', () => {
+test('a global service keeps its task on a paused node, but starts no new one', () => {
   const world = running()
   changeNode(world, 'n2', { spec: { availability: 'pause' } })
   expect(nodesOf(world)).toEqual(['n1', 'n2', 'n3'])
@@ -91,7 +94,7 @@ test('global leaves a paused node what runs, and gives it nothing new', () => {
   expect(nodesOf(world)).toEqual(['n1', 'n2', 'n3'])
 })
 
-test('global makes no task on a node that joins paused', () => {
+test('a global service creates no task on a node that joins paused', () => {
   const world = running()
 
   world.setNode(node({ id: 'n4', spec: { availability: 'pause' } }))
@@ -99,7 +102,7 @@ test('global makes no task on a node that joins paused', () => {
   expect(nodesOf(world)).toEqual(['n1', 'n2', 'n3'])
 })
 
-test('global follows the constraints and the labels', () => {
+test('a global service follows constraints and node labels', () => {
   const world = running({ task: { placement: { constraints: ['node.labels.zone==a'] } } })
   expect(nodesOf(world)).toEqual(['n1', 'n2', 'n3'])
 
@@ -111,7 +114,7 @@ test('global follows the constraints and the labels', () => {
   expect(nodesOf(world)).toEqual(['n2', 'n3', 'n4'])
 })
 
-test('global restarts a task on its own node after the delay', () => {
+test('a global service restarts a task on the same node after the delay', () => {
   const world = running()
   const [first] = world.wantedOf('agent')
 
@@ -123,7 +126,7 @@ test('global restarts a task on its own node after the delay', () => {
   expect(world.getTask(held?.id ?? '').desiredState).toBe('running')
 })
 
-test('global counts attempts for each node', () => {
+test('a global service counts restart attempts per node', () => {
   const world = running({ task: { restart: { maxAttempts: 1, delayMs: 0 } } }, ['n1', 'n2'])
   const fail = (nodeId: string): void => {
     const task = world.wantedOf('agent').find((wanted) => wanted.nodeId === nodeId)
@@ -137,7 +140,7 @@ test('global counts attempts for each node', () => {
   expect(nodesOf(world)).toEqual(['n2'])
 })
 
-test('global does not restart a finished task', () => {
+test('a global service does not restart a finished task', () => {
   const world = running({ task: { restart: { condition: 'none' } } }, ['n1'])
 
   world.report(world.wantedOf('agent')[0]?.id ?? '', 'complete')
@@ -147,7 +150,7 @@ test('global does not restart a finished task', () => {
   expect(nodesOf(world)).toEqual([])
 })
 
-test('global gives no task to a node that has joined but never connected', () => {
+test('a global service creates no task on a node that joined but never connected', () => {
   const world = running()
 
   world.setNode(node({ id: 'n4', status: { state: 'unknown' } }))
@@ -166,7 +169,7 @@ test('the tasks of a global service on a removed node are deleted after a day', 
   expect(world.tasksOf('agent').map(({ nodeId }) => nodeId)).toEqual(['n1', 'n2'])
 })
 
-test('global orphans the task of a node that is removed', () => {
+test('a global service orphans the task of a removed node', () => {
   const world = running()
 
   world.write([{ kind: 'remove', table: 'nodes', id: 'n3' }])

@@ -93,7 +93,7 @@ test('a rollback that cannot be prepared leaves the task with the host port runn
 })
 
 test.each([1, 2])(
-  'an update of %i replicas pauses if an old task never frees its room',
+  'an update of %i replicas pauses if an old task never frees its resources',
   (count) => {
     const nodes = [host(8), { ...host(8), id: 'n2' }].slice(0, count)
     const spec = { ...HOST_PORT, ...replicas(count), update: { parallelism: 1 } }

@@ -12,7 +12,7 @@ import { Orchestration } from '../../test/orchestration.ts'
 import { getState } from '../model/task.ts'
 
 describe('a replicated job', () => {
-  test('runs as many tasks at once as it may, until so many are done as it wants', () => {
+  test('runs up to maxConcurrent tasks at once, until totalCompletions is reached', () => {
     const world = replicatedJob({ maxConcurrent: 2, totalCompletions: 5 })
     const seen: number[] = []
     for (let round = 0; round < 5; round++) {
@@ -43,7 +43,7 @@ describe('a replicated job', () => {
     expect(slots(world, 'complete')).toEqual([1, 2])
   })
 
-  test('the attempts of each task are counted, and the others go on', () => {
+  test('attempts are counted per task, and the other tasks continue', () => {
     const restart = { condition: 'any', maxAttempts: 2, delayMs: 0 } as const
     const world = replicatedJob({ maxConcurrent: 1, totalCompletions: 2 }, restart)
     for (let attempt = 0; attempt < 3; attempt++) world.report(active(world)[0]?.id ?? '', 'failed')
@@ -105,7 +105,7 @@ describe('a replicated job', () => {
     expect(slots(world, 'complete')).toEqual([1])
   })
 
-  test('an update runs it anew: what is left of the iteration before is removed first', () => {
+  test('an update reruns it, after removing the tasks of the previous iteration', () => {
     const world = replicatedJob({ maxConcurrent: 1, totalCompletions: 2 })
     world.report(active(world)[0]?.id ?? '', 'complete')
     const running = active(world)[0]
@@ -165,7 +165,7 @@ describe('a replicated job', () => {
 })
 
 describe('a global job', () => {
-  test('runs once on each node, also on one that comes later', () => {
+  test('runs once on each node, including one that joins later', () => {
     const world = globalJob()
     expect(active(world).map((task) => task.nodeId)).toEqual(['n1', 'n2'])
     for (const task of active(world)) world.report(task.id, 'complete')
@@ -189,7 +189,7 @@ describe('a global job', () => {
     expect(active(world).map((task) => task.nodeId)).toEqual(['n2'])
   })
 
-  test('a drained node is done when it is active again', () => {
+  test('runs again on a drained node once it is active again', () => {
     const world = globalJob()
     const task = active(world)[0]
     world.setNode(node({ id: 'n1', spec: { availability: 'drain' } }))
@@ -216,7 +216,7 @@ describe('a global job', () => {
     expect(wanted(world).map((task) => task.nodeId)).toEqual(['n2'])
   })
 
-  test('an update runs it anew on all nodes', () => {
+  test('an update reruns it on all nodes', () => {
     const world = globalJob()
     for (const task of active(world)) world.report(task.id, 'complete')
 

@@ -44,7 +44,7 @@ const first = (world: Orchestration): Task => {
   return task
 }
 
-test('without a rule a task is replaced as soon as its node is down', () => {
+test('without a disconnect policy a task is replaced as soon as its node is down', () => {
   const world = running({})
 
   world.turnNode('n1', 'down')
@@ -63,7 +63,7 @@ test('a scale-down removes a task on a down node before any task that serves', (
   expect(world.wantedOf('web').map(({ nodeId }) => nodeId)).toEqual(['n2', 'n2'])
 })
 
-test('a task that ran counts as running until it is lost, whoever leads', () => {
+test('a running task counts as running until it is lost, even across a leader change', () => {
   const world = running({ lostAfterMs: 60_000 })
   world.turnNode('n1', 'down')
   world.advance(59_999)
@@ -88,7 +88,7 @@ test('a node that is back in time changes nothing', () => {
   expect(states(world)).toEqual(['n1 running'])
 })
 
-test('an announced return is waited for before it', () => {
+test('the lost timeout starts only once the node is down', () => {
   const world = running({ lostAfterMs: 60_000 })
   world.turnNode('n1', 'disconnected')
   world.advance(50_000)
@@ -136,7 +136,7 @@ test('an update does not wait for a task on a node that is down', () => {
   expect(states(world)).toEqual(['n1 shutdown', 'n2 running'])
 })
 
-test('it counts against the disruption budget', () => {
+test('a task on a down node uses the disruption budget', () => {
   const world = running(
     { lostAfterMs: 60_000 },
     {
@@ -153,7 +153,7 @@ test('it counts against the disruption budget', () => {
   expect(states(world)).toEqual(['n1 running', 'n2 running', ' ready'])
 })
 
-test('a global task goes on when its node is back in time, and is made anew after that', () => {
+test('a global task keeps running until the lost timeout, and is recreated if its node returns later', () => {
   const world = running({ lostAfterMs: 60_000 }, { mode: { kind: 'global', global: {} } })
   world.turnNode('n1', 'down')
   world.advance(59_999)
@@ -190,7 +190,7 @@ test.each<[string, (world: Orchestration) => void]>([
     },
   ],
   ['a drain', (world) => world.turnNode('n1', 'down', { spec: { availability: 'drain' } })],
-])('%s does not start a task that a fenced one on a node that is down blocks', (_name, act) => {
+])('%s does not start a task while a fenced task on a down node blocks it', (_name, act) => {
   const world = running(FENCED)
   world.turnNode('n1', 'down')
   world.advance(10_000)
@@ -204,7 +204,7 @@ test.each<[string, (world: Orchestration) => void]>([
   expect(world.tasksOf('web').at(-1)?.desiredState).toBe('running')
 })
 
-test('for a fenced task the time starts when its node is removed, and the task is kept until its end', () => {
+test('the fence timeout starts when the node is removed, and the task is kept until it expires', () => {
   const world = running(FENCED)
   setSpec(world, { mode: { kind: 'replicated', replicated: { replicas: 0 } } })
   world.advance(300_000)

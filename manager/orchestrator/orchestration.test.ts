@@ -104,7 +104,7 @@ const setups = fc.record<Setup>({
   ),
 })
 
-test('orchestration keeps its invariants at every step and comes to rest', () => {
+test('orchestration keeps its invariants at every step and converges', () => {
   fc.assert(
     fc.property(setups, events, (setup, list) => {
       const play = new Play(setup)

@@ -30,7 +30,7 @@ test.each<[boolean, string, Part<Task>, Part<Task>, Part<Task>]>([
   [false, 'another task has the rest', reserving(GIB), reserving(7 * GIB), reserving(2 * GIB)],
   [false, 'another task has the port', {}, PORT, PORT],
   [false, 'the constraints have changed', PORT, { ...PORT, ...constrained() }, {}],
-])('makes room: %s, where %s', (isNeeded, _why, before, after, other) => {
+])('needsRoomOf() is %s when %s', (isNeeded, _why, before, after, other) => {
   const running = { nodeId: 'n1', status: { state: 'running' } } as const
   const old = task({ id: 't1', ...before, ...running })
   const made = task({
@@ -45,7 +45,7 @@ test.each<[boolean, string, Part<Task>, Part<Task>, Part<Task>]>([
   expect(needsRoomOf(view, old, made)).toBe(isNeeded)
 })
 
-test('nothing makes room for a task that has a node, or was not tried yet', () => {
+test('needsRoomOf() is false for a new task that is assigned or was not tried yet', () => {
   const old = task({ id: 't1', ...PORT, nodeId: 'n1', status: { state: 'running' } })
   const untried = task({ id: 't2', ...PORT, status: { state: 'pending' } })
   const placed = task({ id: 't3', ...PORT, nodeId: 'n2', status: { state: 'assigned' } })

@@ -57,11 +57,11 @@ test.each([
   [3, 1, ['d3', 'live']],
   [3, 0, ['live']],
   [3, -1, ['d1', 'd2', 'd3', 'live']],
-])('of %i dead tasks a limit of %i keeps %j', (count, limit, expected) => {
+])('with %i dead tasks, a history limit of %i keeps %j', (count, limit, expected) => {
   expect(idsOf(withDead(count, limit))).toEqual(expected)
 })
 
-test('the limit is raised to what restart attempts are counted by', () => {
+test('the history limit is raised so that restart attempts can be counted', () => {
   const world = withDead(7, 2, { spec: { restart: { maxAttempts: 3 } } })
 
   expect(idsOf(world)).toEqual(['d4', 'd5', 'd6', 'd7', 'live'])
@@ -111,7 +111,7 @@ test('the last task of a slot without a wanted task is kept', () => {
   expect(idsOf(world)).toEqual([only?.id])
 })
 
-test('the last task of a slot that is kept does not protect older ones', () => {
+test('keeping the last task of a slot does not protect older tasks', () => {
   const restart = { condition: 'none', maxAttempts: 1 } as const
   const world = new Orchestration({
     clusters: [cluster({ spec: { taskHistoryLimit: 2 } })],
@@ -181,7 +181,7 @@ test('tasks of updates are removed after a spec without changes ends the last up
   expect(idsOf(world)).toEqual([last?.id])
 })
 
-test('a limit that falls with the tasks that raised it takes effect at once', () => {
+test('the history limit drops at once when the tasks that raised it are deleted', () => {
   const world = withDead(0, 0)
   const dead = (id: string, at: number, maxAttempts: number): Task =>
     task({
@@ -266,7 +266,7 @@ test('a task that should have ended is orphaned when its node has been down for 
   })
 })
 
-test('a node that comes back in time reports for itself', () => {
+test('tasks are not orphaned if their node returns within a day', () => {
   const world = withDead(0, 5)
   world.setNode(node({ id: 'n1', status: { state: 'down' } }))
   world.advance(23 * HOUR_MS)
@@ -277,7 +277,7 @@ test('a node that comes back in time reports for itself', () => {
   expect(world.getTask('live').status?.state).toBe('running')
 })
 
-test('a new leader goes on counting the day', () => {
+test('a leader change does not reset the orphan timeout', () => {
   const world = withDead(0, 5)
   world.setNode(node({ id: 'n1', status: { state: 'down' } }))
   world.advance(SHORT_OUTAGE_MS + 23 * HOUR_MS)
@@ -300,7 +300,7 @@ test('tasks of a removed node are orphaned at once', () => {
   })
 })
 
-test('a task that is deleted from its slot is not changed as well when its service is removed', () => {
+test('the reaper does not both delete and update a task when its service is removed', () => {
   const tasks = ['d1', 'd2', 'd3'].map((id, at) =>
     task({
       ...{ id, serviceId: 'web', desiredState: 'shutdown', createdClusterMs: at },

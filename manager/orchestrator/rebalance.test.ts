@@ -38,7 +38,7 @@ describe.each([
     expect(story.wanted().every((task) => getState(task) === 'running')).toBe(true)
   })
 
-  test('without having asked for it, tasks stay', () => {
+  test('tasks do not move unless rebalancing is enabled', () => {
     const story = begin({}, 6)
     story.world.turnNode('n3', 'ready')
     story.advance(RETRY_MS)
@@ -46,7 +46,7 @@ describe.each([
     expect(story.spread()).toEqual({ n1: 3, n2: 3 })
   })
 
-  test('a difference of one task is none', () => {
+  test('an imbalance of one task is tolerated', () => {
     const story = begin({ rebalance: true }, 2)
     story.world.turnNode('n3', 'ready')
     story.advance(RETRY_MS)
@@ -54,7 +54,7 @@ describe.each([
     expect(story.spread()).toEqual({ n1: 1, n2: 1 })
   })
 
-  test('labels of preferences come before nodes', () => {
+  test('spreading by label outranks spreading by node', () => {
     const zones = { n1: 'a', n2: 'a', n3: 'b' }
     const preferences = [{ label: 'node.labels.zone' }]
     const story = begin({ rebalance: true, preferences }, 2, zones)
@@ -87,7 +87,7 @@ describe.each([
     expect(story.spread()['n3']).toBe(1)
   })
 
-  test('a task that is being moved stays if the service no longer asks for it', () => {
+  test('a move in progress is cancelled if rebalancing is turned off', () => {
     const story = begin({ rebalance: true }, 6)
     story.world.turnNode('n3', 'ready')
     story.advance(STEADY_MS)

@@ -88,7 +88,7 @@ test('tasks are replaced one after the other, and the former version is kept for
   expect(versions()).toEqual([newest])
 })
 
-test('an update that fails with the new data goes back to the former', () => {
+test('an update that fails with new secret data rolls back to the old version', () => {
   const { world, versions, replace, comeUp, idsInUse } = begin()
   comeUp()
   const newer = replace('new')
@@ -108,7 +108,7 @@ test('an update that fails with the new data goes back to the former', () => {
   expect(world.getService('web').spec?.task?.container?.secrets).toMatchObject([{ id: newer }])
 })
 
-test('it is kept for a task that has not started yet, even if no service needs it', () => {
+test('the old version is kept for an unstarted task, even if no service needs it', () => {
   const { world, versions, replace } = begin()
   world.write(handleServiceRemove(world.view, { id: 'web' }, CONTEXT).changes)
   // The update is paused, so a task with the previous spec keeps running.

@@ -20,7 +20,7 @@ function scaled(world: Orchestration, replicas: number): void {
   if (spec !== undefined) world.setSpec('web', { ...spec, ...replicated(replicas) })
 }
 
-test('replicated makes a task for each slot from 1 on, wanted to run', () => {
+test('a replicated service gets one task per slot, numbered from 1', () => {
   const world = new Orchestration({
     nodes: three,
     services: [service({ id: 'web', spec: replicated(3) })],
@@ -34,7 +34,7 @@ test('replicated makes a task for each slot from 1 on, wanted to run', () => {
   expect(new Set(tasks.map((each) => each.nodeId)).size).toBe(3)
 })
 
-test('replicated fills the lowest free numbers', () => {
+test('scaling up fills the lowest free slot numbers', () => {
   const world = new Orchestration({
     nodes: three,
     services: [service({ id: 'web', spec: replicated(4) })],
@@ -46,7 +46,7 @@ test('replicated fills the lowest free numbers', () => {
   expect(slots(world.wantedOf('web'))).toEqual([1, 2, 3, 5])
 })
 
-test('replicated removes slots without a running task first', () => {
+test('scaling down removes slots without a running task first', () => {
   const world = new Orchestration({
     nodes: three,
     services: [service({ id: 'web', spec: replicated(3) })],
@@ -60,7 +60,7 @@ test('replicated removes slots without a running task first', () => {
   expect(slots(world.wantedOf('web'))).toEqual([2, 3])
 })
 
-test('replicated removes slots from the node with most of them', () => {
+test('scaling down removes slots from the node with the most tasks', () => {
   const placed = (slot: number, nodeId: string): Task =>
     task({ id: `t${slot}`, serviceId: 'web', slot, nodeId, status: { state: 'running' } })
   const world = new Orchestration({
@@ -75,7 +75,7 @@ test('replicated removes slots from the node with most of them', () => {
   expect(world.getTask('t2').desiredState).toBe('remove')
 })
 
-test('replicated holds a task back while the old one is still stopping', () => {
+test('a new task waits while the old task in its slot is still stopping', () => {
   const world = new Orchestration({
     nodes: three,
     services: [service({ id: 'web', spec: replicated(2) })],
@@ -93,7 +93,7 @@ test('replicated holds a task back while the old one is still stopping', () => {
   expect(world.tasksOf('web')).toHaveLength(2)
 })
 
-test('replicated scales to nothing and back', () => {
+test('a replicated service scales to zero and back', () => {
   const world = new Orchestration({
     nodes: three,
     services: [service({ id: 'web', spec: replicated(3) })],
@@ -109,7 +109,7 @@ test('replicated scales to nothing and back', () => {
   expect(slots(world.wantedOf('web'))).toEqual([1, 2])
 })
 
-test('replicated does not fill a slot whose task has finished', () => {
+test('a slot whose task has completed is not refilled', () => {
   const world = new Orchestration({
     nodes: three,
     services: [service({ id: 'web', spec: { task: { restart: { condition: 'on-failure' } } } })],
@@ -124,7 +124,7 @@ test('replicated does not fill a slot whose task has finished', () => {
   expect(world.tasksOf('web').map((each) => each.desiredState)).toEqual(['shutdown'])
 })
 
-test('replicated fills a slot whose task was stopped for another reason', () => {
+test('a slot is refilled if its task was stopped before it completed', () => {
   const world = new Orchestration({ nodes: three, services: [service({ id: 'web' })] })
   world.settle()
   run(world)

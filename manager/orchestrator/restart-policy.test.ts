@@ -64,14 +64,14 @@ test.each<[string, readonly Task[], boolean]>([
     [made(91_000), made(99_000, { status: { state: 'failed', fenced: true } })],
     true,
   ],
-])('after %s the answer is as given', (_what, slot, expected) => {
+])('decides whether to restart after %s', (_what, slot, expected) => {
   const [last] = slot.slice(-1)
   if (last === undefined) throw new Error('a slot has tasks')
 
   expect(shouldRestart(last, slot, 100_000)).toBe(expected)
 })
 
-test('for a stopped task, the time of the order counts, however much later it ended', () => {
+test('the restart window uses the time of the stop request, not the time the task ended', () => {
   const slot = [made(91_000), made(99_000)]
   const told = { desiredState: 'shutdown', desiredClusterMs: 100_000 } as const
   const ended = made(99_000, { ...told, endedClusterMs: 150_000 })
@@ -80,14 +80,14 @@ test('for a stopped task, the time of the order counts, however much later it en
   expect(shouldRestart(ended, slot, 160_000)).toBe(false)
 })
 
-test('a task that was held back and lost with its node is one attempt with its replacement', () => {
+test('a delayed task lost with its node and its replacement count as one attempt', () => {
   const held = made(91_000, { startAfterMs: 95_000, status: { state: 'ready' } })
   const replacement = made(92_000, { startAfterMs: 95_000, replaces: held.id })
 
   expect(shouldRestart(replacement, [held, replacement], 100_000)).toBe(true)
 })
 
-test('the decision about an ended task stays the same', () => {
+test('the restart decision for an ended task never changes', () => {
   const time = fc.integer({ min: 90_000, max: 100_000 })
 
   fc.assert(

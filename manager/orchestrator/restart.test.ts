@@ -35,7 +35,7 @@ function changeNode(world: Orchestration, id: string, part: Part<Node>): void {
   world.setNode(node({ ...present, ...part }))
 }
 
-test('what ended is told so at once, and its successor is held back for the delay', () => {
+test('a failed task is marked for shutdown at once, and its successor waits for the delay', () => {
   const world = running()
   const first = newest(world)
 
@@ -56,7 +56,7 @@ test('what ended is told so at once, and its successor is held back for the dela
 })
 
 test.each(['replicated', 'global'] as const)(
-  'what went with its daemon or its host does not wait for the delay, once (%s)',
+  'a task lost with its daemon or host skips the restart delay, but only once (%s)',
   (kind) => {
     const mode = kind === 'global' ? { kind, global: {} } : undefined
     const world = running({}, mode && { mode })
@@ -93,7 +93,7 @@ test.each<[string, Part<ServiceSpec>]>([
   expect([fail(false), fail(true), fail(true), fail(false)]).toEqual([1, 1, 1, 0])
 })
 
-test('the delay grows with each restart in a row, and an update begins anew', () => {
+test('the delay grows with each consecutive restart, and an update resets it', () => {
   const world = running({ delayMs: 1_000, maxDelayMs: 3_000 })
   const waits: number[] = []
   for (let round = 0; round < 4; round++) {
@@ -109,7 +109,7 @@ test('the delay grows with each restart in a row, and an update begins anew', ()
   expect(newest(world).restartsInRow).toBe(0)
 })
 
-test('a restart in a row is not one for which its node was lost', () => {
+test('the loss of a node does not count as a consecutive restart', () => {
   const world = running({ delayMs: 1_000, maxDelayMs: 3_000 })
   world.report(newest(world).id, 'failed')
   world.advance(1_000)
@@ -147,7 +147,7 @@ test.each<[RestartPolicy['condition'], TaskState, boolean]>([
   expect(world.tasksOf('web').length).toBe(expected ? 2 : 1)
 })
 
-test('a successor that fails while it is held back waits for the delay it had', () => {
+test('a successor that fails during its restart delay is replaced only after that delay', () => {
   const world = running({ delayMs: 5_000 })
   world.report(newest(world).id, 'failed')
   const second = newest(world)
@@ -268,15 +268,18 @@ test.each([
   // the restarts go on forever. With a 15 s window, the limit is reached and the restarts stop.
   [{ maxAttempts: 3, delayMs: 0, windowMs: 10_000 }, 4_000, Number.POSITIVE_INFINITY],
   [{ maxAttempts: 3, delayMs: 0, windowMs: 15_000 }, 4_000, 4],
-])('with policy %j a task that fails every %i ms is made %i times', (policy, pauseMs, expected) => {
-  const world = running(policy)
+])(
+  'with policy %j a task that fails every %i ms is created %i times',
+  (policy, pauseMs, expected) => {
+    const world = running(policy)
 
-  expect(crash(world, pauseMs)).toBe(expected)
-  const { index } = world.view
-  world.changeLeader()
-  world.advance(3_600_000)
-  if (Number.isFinite(expected)) expect(world.view.index).toBe(index)
-})
+    expect(crash(world, pauseMs)).toBe(expected)
+    const { index } = world.view
+    world.changeLeader()
+    world.advance(3_600_000)
+    if (Number.isFinite(expected)) expect(world.view.index).toBe(index)
+  },
+)
 
 test('attempts are counted for each spec version', () => {
   const world = running({ maxAttempts: 2, delayMs: 0 })
@@ -293,7 +296,7 @@ test('attempts are counted for each spec version', () => {
   expect(world.wantedOf('web')).toEqual([])
 })
 
-test('a held-back task beside an up-to-date one ends, whichever is older', () => {
+test('a held-back task is shut down if its slot has an up-to-date task of any age', () => {
   const world = new Orchestration({
     nodes: three,
     services: [service({ id: 'web' })],

@@ -39,14 +39,14 @@ const first = (world: Orchestration): Task => {
   return task
 }
 
-test('the original stays wanted beside its replacement', () => {
+test('the original task is kept alongside its replacement', () => {
   const world = replaced()
 
   expect(states(world)).toEqual(['n1 running', 'n2 running'])
   expect(first(world).lostClusterMs).toBe(world.now)
 })
 
-test('it has its slot back when its node has been back for some seconds, whoever leads', () => {
+test('the original regains its slot 5 s after its node returns, even across a leader change', () => {
   const world = replaced()
   world.turnNode('n1', 'ready')
   world.advance(4_999)
@@ -61,7 +61,7 @@ test('it has its slot back when its node has been back for some seconds, whoever
   expect(first(world).lostClusterMs).toBe(0)
 })
 
-test('it is given up if it has ended', () => {
+test('the original is shut down if it has failed', () => {
   const world = replaced()
   world.turnNode('n1', 'ready')
 
@@ -78,7 +78,7 @@ test.each<[string, (world: Orchestration) => void]>([
   ],
   ['its node is removed', (world) => world.write([{ kind: 'remove', table: 'nodes', id: 'n1' }])],
   ['its node was down for a day', (world) => world.advance(DAY_MS)],
-])('it is given up if %s', (_name, act) => {
+])('the original is shut down if %s', (_name, act) => {
   const world = replaced()
 
   act(world)
@@ -87,7 +87,7 @@ test.each<[string, (world: Orchestration) => void]>([
   expect(states(world).at(-1)).toBe('n2 running')
 })
 
-test('it is given up at once if its spec is outdated', () => {
+test('the original is shut down at once if its spec is outdated', () => {
   const world = replaced()
   const { spec } = world.getService('web')
   if (spec?.task === undefined) throw new Error('web has a spec')
@@ -132,7 +132,7 @@ test('the original can still return after its lost replacement has returned', ()
   expect(states(world)).toEqual(['n1 running', 'n2 shutdown', 'n3 shutdown'])
 })
 
-test('it stays if no replacement may be created', () => {
+test('the original is kept if no replacement may be created', () => {
   const world = replaced({ task: { restart: { condition: 'none' } } })
   world.advance(600_000)
 

@@ -75,7 +75,7 @@ describe.each([
     })
   })
 
-  test('an update that fails goes back to the spec before, which runs again everywhere', () => {
+  test('a failed update rolls all slots back to the previous spec', () => {
     const story = begin({ replicas: 3, update: { failureAction: 'rollback' } })
     const before = story.tasks('old').map((task) => task.id)
     story.update()
@@ -139,7 +139,7 @@ describe.each([
     expect(story.status()?.failedTaskIds).toHaveLength(1)
   })
 
-  test('a rollback goes by its own config', () => {
+  test('a rollback uses the rollback config', () => {
     const story = begin({
       replicas: 4,
       update: { parallelism: 4, failureAction: 'rollback' },
@@ -219,7 +219,7 @@ describe.each([
     })
   })
 
-  test('on request: tasks return to the previous spec, and back again', () => {
+  test('a manual rollback restores the previous spec, and a second one undoes it', () => {
     const story = begin({ replicas: 2 })
     story.update()
     for (let step = 0; step < 3; step++) story.comeUp()
@@ -241,7 +241,7 @@ describe.each([
     expect(story.tasks('new').map((task) => task.spec?.forceUpdate)).toEqual([1, 1])
   })
 
-  test('on request during an update: slots that were not replaced yet stay', () => {
+  test('a manual rollback during an update keeps tasks that were not replaced yet', () => {
     const story = begin({ replicas: 3 })
     const before = story.tasks('old').map((task) => task.id)
     story.update()
@@ -345,7 +345,7 @@ describe.each([
     expect([story.tasks('new').length, story.running()]).toEqual([2, 2])
   })
 
-  test('no running task ends for a failed one that is not restarted', () => {
+  test('a rollback stops no extra running task if a failed task is not restarted', () => {
     const story = begin({
       replicas: 3,
       maxUnavailable: 1,

@@ -76,7 +76,7 @@ test.each<[string, Part<ServiceSpec>, number]>([
   expect(idsOf(world.wantedOf('web'))).toEqual(before)
 })
 
-test('a node that returns later must stop them', () => {
+test('tasks are shut down if their node returns too late', () => {
   const world = running(replicas(3))
   const lost = world.tasksOf('web').filter(({ nodeId }) => nodeId === 'n2')
   world.turnNode('n2', 'down')
@@ -88,7 +88,7 @@ test('a node that returns later must stop them', () => {
   expect(world.wantedOf('web')).toHaveLength(3)
 })
 
-test('a task without a replacement is given up when the time for its return is over', () => {
+test('a task without a replacement is shut down if its node does not return in time', () => {
   const world = running({ task: { restart: { condition: 'none' } } })
   const [task] = world.tasksOf('web')
   world.turnNode(task?.nodeId ?? '', 'down')
@@ -98,7 +98,7 @@ test('a task without a replacement is given up when the time for its return is o
   expect(world.wantedOf('web')).toEqual([])
 })
 
-test('a task that ended with the power of its host does not get its slot back', () => {
+test('a task that died in a power failure does not get its slot back', () => {
   const world = running()
   const [task] = world.tasksOf('web')
   world.turnNode(task?.nodeId ?? '', 'down')
@@ -151,7 +151,7 @@ test.each<[string, Part<ServiceSpec>]>([
     'the task of a job',
     { mode: { kind: 'replicatedJob', replicatedJob: { maxConcurrent: 1, totalCompletions: 1 } } },
   ],
-])('%s is not kept for its node', (_name, spec) => {
+])('%s is shut down when its node is down', (_name, spec) => {
   const world = running(spec)
   const [task] = world.tasksOf('web')
   world.turnNode(task?.nodeId ?? '', 'down')

@@ -35,7 +35,7 @@ test.each<[string, Task, number | undefined]>([
   ['is wanted', told({ desiredState: 'running' }), undefined],
   ['is wanted later', told({ desiredState: 'ready' }), undefined],
   ['is to be removed', told({ desiredState: 'remove' }), 60_500],
-])('a task that %s blocks its slot until', (_what, other, expected) => {
+])('getFreeMs() for a slot with a task that %s', (_what, other, expected) => {
   expect(getFreeMs(view, [other])).toBe(expected)
 })
 

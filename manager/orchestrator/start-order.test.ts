@@ -21,27 +21,30 @@ const JOB: ServiceSpec['mode'] = {
   replicatedJob: { maxConcurrent: 1, totalCompletions: 1 },
 }
 
-describe('a service that waits', () => {
+describe('a service with dependencies', () => {
   test.each<[DependencyCondition, Part<Task>['status'], boolean]>([
     ['started', { state: 'starting' }, false],
     ['started', { state: 'starting', container: { containerId: 'c' } }, true],
     ['healthy', { state: 'starting', container: { containerId: 'c' } }, false],
     ['healthy', { state: 'running' }, true],
     ['completed', { state: 'running' }, false],
-  ])('until the other is %s, with a task that is %o: %s', (condition, status, isMet) => {
-    const world = newWorld({ db: {}, web: { dependencies: [on('db', { condition })] } })
-    expect(desiredOf(world, 'web')).toEqual(['ready'])
-    world.changeLeader()
-    const { state = 'new', container } = status ?? {}
-    world.report(newest(world, 'db').id, state, {
-      container: container && {
-        ...{ containerId: 'c', pid: 1, exitCode: 0, startedMs: 1 },
-      },
-    })
+  ])(
+    'with condition %s and a dependency task that is %o, starts: %s',
+    (condition, status, isMet) => {
+      const world = newWorld({ db: {}, web: { dependencies: [on('db', { condition })] } })
+      expect(desiredOf(world, 'web')).toEqual(['ready'])
+      world.changeLeader()
+      const { state = 'new', container } = status ?? {}
+      world.report(newest(world, 'db').id, state, {
+        container: container && {
+          ...{ containerId: 'c', pid: 1, exitCode: 0, startedMs: 1 },
+        },
+      })
 
-    expect(desiredOf(world, 'web')).toEqual([isMet ? 'running' : 'ready'])
-    expect(world.getService('web').waitsFor).toEqual(isMet ? [] : ['db'])
-  })
+      expect(desiredOf(world, 'web')).toEqual([isMet ? 'running' : 'ready'])
+      expect(world.getService('web').waitsFor).toEqual(isMet ? [] : ['db'])
+    },
+  )
 
   test('starts all tasks of a chain in order, and then never waits again', () => {
     const world = newWorld({
@@ -102,7 +105,7 @@ test('does not wait for an optional service that waits for a failed one', () => 
   expect([...desiredOf(world, 'api'), ...desiredOf(world, 'web')]).toEqual(['ready', 'running'])
 })
 
-test('a global service without suitable nodes holds nobody back', () => {
+test('does not wait for a global service without suitable nodes', () => {
   const task = { placement: { constraints: ['node.labels.none==x'] } }
   const world = newWorld({
     agent: { mode: { kind: 'global', global: {} }, task },
@@ -112,7 +115,7 @@ test('a global service without suitable nodes holds nobody back', () => {
   expect(desiredOf(world, 'web')).toEqual(['running'])
 })
 
-describe('an update that waits', () => {
+describe('an update with dependencies', () => {
   test('accepts the last run of a job whose settings have changed without another run', () => {
     const world = newWorld({
       migrate: { mode: JOB },
@@ -157,7 +160,7 @@ describe('an update that waits', () => {
     expect(newest(world, 'web').spec?.container?.image).toBe('v2')
   })
 
-  test('continues the old version if the migration fails for good', () => {
+  test('keeps the old version running if the migration fails permanently', () => {
     const task = { restart: { condition: 'none' as const } }
     const world = newWorld({
       migrate: { mode: JOB, task },

@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { earlier, Timers } from './timers.ts'
 
-test('Timers return each object at its time and not earlier', () => {
+test('Timers return each id when it is due and not earlier', () => {
   const step = fc.record({
     kind: fc.constantFrom('set', 'set', 'unset', 'take'),
     id: fc.constantFrom('a', 'b', 'c'),

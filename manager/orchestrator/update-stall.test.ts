@@ -88,7 +88,7 @@ describe.each([
     expect(story.world.wantedOf('web')).toEqual(before)
   })
 
-  test('a long delay and a slow start of a new task are no stall', () => {
+  test('a long delay and a slow start of a new task do not count as a stall', () => {
     const update = { delayMs: 60 * MINUTE_MS }
     const story = new UpdateStory({ replicas: 2, maxUnavailable: 1, update }, isNewLeader)
     story.update()

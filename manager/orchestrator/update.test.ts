@@ -33,7 +33,7 @@ describe.each([
   test.each<[UpdateConfig['order'], string]>([
     ['stop-first', 'ready'],
     ['start-first', 'running'],
-  ])('%s, the old task runs on while the new one is prepared', (order, desired) => {
+  ])('with %s, the old task keeps running while the new one is prepared', (order, desired) => {
     const story = begin({ replicas: 2, update: { order }, isPreparing: false })
     const [old] = story.tasks('old')
     story.update()
@@ -55,7 +55,7 @@ describe.each([
     ['pause', 'paused', 'update paused due to'],
     ['rollback', 'rollback-completed', 'rollback completed'],
     ['continue', 'completed', 'update completed, but 3 old tasks keep running: no such image'],
-  ])('what cannot be prepared ends no task that runs: %s', (failureAction, state, message) => {
+  ])('a task that fails to prepare stops no running task: %s', (failureAction, state, message) => {
     const story = begin({ replicas: 3, update: { failureAction }, isPreparing: false })
     const before = story.tasks('old')
     story.update()
@@ -89,7 +89,7 @@ describe.each([
   })
 
   test.each<[UpdateConfig['order']]>([['stop-first'], ['start-first']])(
-    '%s, an old task ends first where no node has room for both, one after the other',
+    'with %s, old tasks stop first, one at a time, if no node has room for both',
     (order) => {
       const story = begin({ replicas: 3, maxReplicas: 1, update: { order } })
       story.update()
@@ -172,7 +172,7 @@ describe.each([
     [4, 4],
     [9, 6],
     [0, 6],
-  ])('parallelism %i begins %i of six slots', (parallelism, expected) => {
+  ])('parallelism %i starts updating %i of six slots', (parallelism, expected) => {
     const story = begin({ replicas: 6, update: { parallelism } })
 
     story.update()
@@ -254,7 +254,7 @@ describe.each([
     expect(story.tasks('old')).toEqual([])
   })
 
-  test('a worker waits for the delay, each for its own', () => {
+  test('each update worker waits for the delay independently', () => {
     const story = begin({ replicas: 4, update: { parallelism: 2, delayMs: 10_000 } })
     story.update()
     const [first, second] = story.tasks('new')
@@ -338,7 +338,7 @@ describe.each([
     expect(story.status()).toMatchObject({ state: 'updating', failedTaskIds: [] })
   })
 
-  test('failures up to the ratio are put up with, each task counted once', () => {
+  test('failures up to the ratio are tolerated, and each task counts once', () => {
     const story = begin({ replicas: 4, update: { maxFailureRatio: 0.5 }, restart: { delayMs: 0 } })
     story.update()
 
@@ -480,7 +480,7 @@ describe.each([
     expect(story.running()).toBe(12)
   })
 
-  test('continue goes on whatever fails, and ends', () => {
+  test('failure action continue completes despite failures', () => {
     const story = begin({
       replicas: 3,
       update: { failureAction: 'continue' },
@@ -664,7 +664,7 @@ describe.each([
     expect(story.tasks('new').map((task) => task.slot)).toEqual([3])
   })
 
-  test('an old task that never gets beyond its start is replaced too', () => {
+  test('an old task that is stuck in starting is replaced too', () => {
     const story = begin({ replicas: 1 })
     story.report(story.tasks('old')[0], 'failed')
     story.advance(5_000)

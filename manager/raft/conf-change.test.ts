@@ -100,7 +100,7 @@ describe('one change', () => {
     expect(members(node)).toBe('1 2 3')
   })
 
-  test('the second before the first is applied becomes an empty entry', () => {
+  test('becomes an empty entry if the previous change is not applied yet', () => {
     const node = new TestNode({ voters: [1, 2] })
     node.lead()
     node.step({ type: 'append-response', from: 2, term: 1, index: 1 })
@@ -116,14 +116,14 @@ describe('one change', () => {
     ])
   })
 
-  test('a new leader accepts none before its first entry is applied', () => {
+  test('is ignored by a new leader until its first entry is applied', () => {
     const node = new TestNode({ voters: [1, 2], terms: [1], hardState: { term: 1 } })
     node.lead()
     node.raw.proposeConfChange(change('v3'))
     expect(node.traced('conf-change-ignored')).toHaveLength(1)
   })
 
-  test('may be in the older form', () => {
+  test('may use the v1 format', () => {
     const cluster = new TestCluster(1)
     cluster.elect(1)
     cluster.node(1).raw.proposeConfChange(change('v2'), { v1: true })
@@ -146,7 +146,7 @@ describe('one change', () => {
     expect(node.applied).toEqual(['x'])
   })
 
-  test('an invalid one in the log stops the node', () => {
+  test('stops the node if it is in the log but invalid', () => {
     const node = new TestNode({ voters: [1] })
     expect(() => node.raw.applyConfChange(change('r1'))).toThrow(/all-voters-removed/)
   })
@@ -183,7 +183,7 @@ describe('several changes', () => {
     expect(cluster.node(1).applied).toEqual(['x', 'y'])
   })
 
-  test('with explicit leave end by an empty change, and other changes are refused before', () => {
+  test('in explicit joint mode need an empty change to leave, and block other changes until then', () => {
     const cluster = new TestCluster(3)
     cluster.elect(1)
     proposeChange(cluster, 1, change('r3 l2', 'joint-explicit'))

@@ -229,7 +229,7 @@ describe('votes', () => {
   })
 })
 
-describe('answers that come late', () => {
+describe('late responses', () => {
   /**
    * Returns the message that the node sends to itself after its next disk write. A candidate sends
    * itself a vote, and a leader an acknowledgement.
@@ -243,7 +243,7 @@ describe('answers that come late', () => {
   }
 
   test.each([false, true])(
-    'its own vote of a lost election is ignored (pre-vote %s)',
+    'a node’s own vote in a lost election is ignored (pre-vote %s)',
     (preVote) => {
       const node = new TestNode({ preVote, asyncStorageWrites: true })
       node.raw.campaign()
@@ -259,7 +259,7 @@ describe('answers that come late', () => {
     },
   )
 
-  test('its pre-vote does not count as a vote', () => {
+  test('a node’s own pre-vote does not count as a vote', () => {
     const node = new TestNode({ preVote: true, asyncStorageWrites: true })
     node.raw.campaign()
     const own = ownResponse(node)
@@ -272,7 +272,7 @@ describe('answers that come late', () => {
     expect(node.traced('votes-counted').at(-1)).toMatchObject({ granted: 0, rejected: 1 })
   })
 
-  test('its own acknowledgement of an older term commits nothing', () => {
+  test('a node’s own acknowledgement from an older term commits nothing', () => {
     const node = new TestNode({ asyncStorageWrites: true, voters: [1, 2, 3] })
     node.raw.campaign()
     node.raw.step(ownResponse(node))
@@ -314,7 +314,7 @@ describe('CheckQuorum', () => {
     expect(answer).toMatchObject({ type: 'vote-response', reject: false, term: 2 })
   })
 
-  test('a stuck candidate of a higher term is freed by answering the leader', () => {
+  test('a stuck candidate with a higher term makes the leader step down', () => {
     const cluster = new TestCluster(3, { checkQuorum: true })
     cluster.elect(1)
     cluster.isolate(3)
@@ -344,8 +344,8 @@ describe('CheckQuorum', () => {
   })
 })
 
-describe('who may campaign', () => {
-  test('neither a learner nor a node without a configuration', () => {
+describe('campaigning', () => {
+  test('is refused on a learner and on a node without a configuration', () => {
     const learner = new TestNode({ voters: [2, 3], learners: [1] })
     const stranger = new TestNode({ voters: [2, 3] })
 
@@ -362,7 +362,7 @@ describe('who may campaign', () => {
     expect(answer).toMatchObject({ type: 'vote-response', reject: false })
   })
 
-  test('no node that has committed but not applied a membership change', () => {
+  test('is refused while a committed membership change is not applied', () => {
     const node = new TestNode({ asyncStorageWrites: true })
     const change = {
       ...entry(1, 1),
@@ -402,7 +402,7 @@ describe('forgetting the leader', () => {
     expect(cluster.leader()?.raw.basicStatus().term).toBe(2)
   })
 
-  test('without need changes neither leader nor term, and the normal timeout returns', () => {
+  test('while it is healthy changes neither leader nor term, and the normal timeout returns', () => {
     const cluster = new TestCluster(3, { preVote: true, checkQuorum: true })
     cluster.elect(1)
     cluster.tick(1)
@@ -415,7 +415,7 @@ describe('forgetting the leader', () => {
     expect(cluster.roles()).toBe('leader@1 follower@1 follower@1')
   })
 
-  test('restores the normal timeout at once if the leader is heard in time', () => {
+  test('restores the normal timeout at once if a heartbeat arrives in time', () => {
     const node = new TestNode()
     node.step({ type: 'heartbeat', from: 2, term: 1 })
     node.raw.forgetLeader({ electionTicks: 2 })
@@ -424,7 +424,7 @@ describe('forgetting the leader', () => {
     expect(node.raw.basicStatus()).toMatchObject({ role: 'follower', leader: 2 })
   })
 
-  test('starts the short timeout now', () => {
+  test('starts the short timeout immediately', () => {
     const nodes = Array.from(
       { length: 30 },
       (_, i) => new TestNode({ id: i + 1, voters: [i + 1, 99] }),

@@ -35,7 +35,7 @@ describe('log', () => {
     { stable: [1, 2], add: [entry(2, 3)], expected: [1, 2, 2], offset: 3 },
     { stable: [1, 2], add: [entry(2, 1)], expected: [2], offset: 1 },
     { stable: [1, 2], add: [entry(3, 2), entry(3, 3)], expected: [1, 3, 3], offset: 2 },
-  ])('append of $add.length to $stable', ({ stable, add, expected, offset }) => {
+  ])('appends $add.length entries to the log $stable', ({ stable, add, expected, offset }) => {
     const log = newLog(stable)
     log.append(add)
     expect(terms(log)).toEqual(expected)
@@ -192,7 +192,7 @@ describe('unstable', () => {
       next: 2,
     },
     { name: 'over the second', add: [entry(2, 6)], terms: [1, 2], offset: 5, next: 1 },
-  ])('entries $name must be written again', ({ add, terms: expected, offset, next }) => {
+  ])('appended entries ($name) must be written again', ({ add, terms: expected, offset, next }) => {
     const unstable = withEntries(entry(1, 5), entry(1, 6))
     unstable.acceptInProgress()
 
@@ -210,7 +210,7 @@ describe('unstable', () => {
     { stable: { term: 2, index: 6 }, left: 2 },
     { stable: { term: 1, index: 4 }, left: 2 },
     { stable: { term: 1, index: 9 }, left: 2 },
-  ])('stableTo($stable) leaves $left of two', ({ stable, left }) => {
+  ])('stableTo($stable) leaves $left of two entries', ({ stable, left }) => {
     const unstable = withEntries(entry(1, 5), entry(1, 6))
     unstable.acceptInProgress()
     unstable.stableTo(stable)
@@ -283,7 +283,7 @@ describe('MemoryStorage', () => {
     expect(storage.applySnapshot({ ...emptySnapshot, index: 9, term: 7 })).toBe(false)
   })
 
-  test('a snapshot of its own state keeps the log', () => {
+  test('a local snapshot keeps the log entries', () => {
     const storage = stored()
     storage.setSnapshot({ ...emptySnapshot, index: 4, term: 5 })
     storage.setSnapshot({ ...emptySnapshot, index: 3, term: 4 })

@@ -84,7 +84,7 @@ describe('sizes', () => {
     { bytesMax: 22, count: 2 },
     { bytesMax: 32, count: 2 },
     { bytesMax: Number.POSITIVE_INFINITY, count: 3 },
-  ])('limitSize() to $bytesMax takes $count of three', ({ bytesMax, count }) => {
+  ])('limitSize() to $bytesMax bytes keeps $count of three entries', ({ bytesMax, count }) => {
     const entries = [entry(1, 1, 'aaa'), entry(1, 2, 'bbb'), entry(1, 3, 'ccc')]
     expect(limitSize(entries, bytesMax)).toHaveLength(count)
     expect(limitSize([], bytesMax)).toEqual([])

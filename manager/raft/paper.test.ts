@@ -93,7 +93,7 @@ describe('leader election (section 5.2)', () => {
     { size: 5, granted: [2, 3], denied: [], role: 'leader' },
     { size: 5, granted: [], denied: [2, 3, 4], role: 'follower' },
     { size: 5, granted: [2], denied: [3, 4], role: 'candidate' },
-  ])('with $size voters, yes of $granted and no of $denied make a $role', (row) => {
+  ])('with $size voters, votes from $granted and rejections from $denied make a $role', (row) => {
     const voters = Array.from({ length: row.size }, (_, i) => i + 1)
     const node = nodeAs('candidate', { voters })
 
@@ -270,7 +270,7 @@ describe('log replication (section 5.3)', () => {
     { index: 1, logTerm: 1, entries: [entry(3, 2), entry(4, 3)], log: ['1', '3', '4'] },
     { index: 0, logTerm: 0, entries: [entry(1, 1)], log: ['1', '2'] },
     { index: 0, logTerm: 0, entries: [entry(3, 1)], log: ['3'] },
-  ])('a follower with terms 1, 2 that gets $entries.length after $index', (row) => {
+  ])('a follower with terms 1, 2 merges $entries.length entries after index $index', (row) => {
     const node = nodeAs('follower', { terms: [1, 2], hardState: { term: 4 } })
 
     node.step({ type: 'append', from: 2, term: 4, ...row })
@@ -330,14 +330,17 @@ describe('safety (section 5.4)', () => {
     { terms: [2], logTerm: 1, index: 1, reject: true },
     { terms: [2], logTerm: 1, index: 2, reject: true },
     { terms: [2, 1], logTerm: 1, index: 1, reject: true },
-  ])('a voter with $terms and a candidate with $logTerm at $index (5.4.1)', (row) => {
-    const { terms, logTerm, index, reject } = row
-    const node = nodeAs('follower', { terms, hardState: { term: 2 } })
+  ])(
+    'a voter with terms $terms answers a candidate with term $logTerm at $index (5.4.1)',
+    (row) => {
+      const { terms, logTerm, index, reject } = row
+      const node = nodeAs('follower', { terms, hardState: { term: 2 } })
 
-    const [answer] = node.step({ type: 'vote', from: 2, term: 3, logTerm, index })
+      const [answer] = node.step({ type: 'vote', from: 2, term: 3, logTerm, index })
 
-    expect(answer).toMatchObject({ type: 'vote-response', reject })
-  })
+      expect(answer).toMatchObject({ type: 'vote-response', reject })
+    },
+  )
 
   test.each([
     { index: 1, commit: 0 },

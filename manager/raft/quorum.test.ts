@@ -41,7 +41,7 @@ describe('quorum', () => {
     )
   })
 
-  test('is won with majorities of both halves, and lost when one is impossible', () => {
+  test('a vote is won with majorities of both halves, and lost when either is impossible', () => {
     fc.assert(
       fc.property(quorum, votes, (halves, cast) => {
         const both = [halves.voters, halves.votersOutgoing]

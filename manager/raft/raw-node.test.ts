@@ -45,7 +45,7 @@ describe('step', () => {
     'pre-vote-response',
     'heartbeat-response',
     'read-index-response',
-  ] satisfies readonly MessageType[])('refuses %s from a stranger', (type) => {
+  ] satisfies readonly MessageType[])('refuses %s from an unknown peer', (type) => {
     expect(new TestNode().raw.step(message({ type, from: 9 }))).toBe('peer-unknown')
   })
 

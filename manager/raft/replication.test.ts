@@ -144,7 +144,7 @@ describe('log replication', () => {
   })
 })
 
-describe('refusals (one round for each term)', () => {
+describe('rejected appends (one round trip per term)', () => {
   test.each([
     {
       name: 'the follower has a long tail of a lower term',
@@ -394,13 +394,13 @@ describe('uncommitted proposals', () => {
     expect(node.raw.propose(encode('c'))).toBe('ok')
   })
 
-  test('one of any size is accepted if none is waiting', () => {
+  test('a proposal of any size is accepted if none is pending', () => {
     const node = leader({ uncommittedBytesMax: 10 })
     expect(node.raw.propose(encode('x'.repeat(100)))).toBe('ok')
     expect(node.raw.propose(encode('y'))).toBe('proposal-dropped')
   })
 
-  test('an empty one is accepted even beyond the limit', () => {
+  test('an empty proposal is accepted even beyond the limit', () => {
     const node = leader({ uncommittedBytesMax: 10 })
     node.raw.propose(encode('x'.repeat(100)))
     expect(node.raw.propose(encode(''))).toBe('ok')

@@ -44,7 +44,7 @@ describe.each(ROLES)('a %s', (role) => {
   })
 
   test.each(['append', 'heartbeat', 'vote', 'append-response', 'vote-response'] as const)(
-    'of a term that is over follows when a message of type %s has a higher one',
+    'becomes a follower when a message of type %s has a higher term',
     (type) => {
       const node = nodeAs(role)
 
@@ -57,7 +57,7 @@ describe.each(ROLES)('a %s', (role) => {
     },
   )
 
-  test('takes no message of an older term', () => {
+  test('ignores messages from an older term', () => {
     const node = nodeAs(role, { terms: [1], hardState: { term: 6 } })
     const before = { status: node.raw.basicStatus(), log: node.log() }
 
@@ -167,7 +167,7 @@ describe.each(['follower', 'candidate'] as const)('the election timeout of a %s'
 })
 
 describe('a candidate that was cut off', () => {
-  test.each(['heartbeat', 'append'] as const)('is brought back by the leader’s %s', (type) => {
+  test.each(['heartbeat', 'append'] as const)('becomes a follower on the leader’s %s', (type) => {
     const cluster = new TestCluster(3)
     cluster.elect(1)
     cluster.isolate(3)
@@ -182,7 +182,7 @@ describe('a candidate that was cut off', () => {
   })
 })
 
-describe('rivals', () => {
+describe('competing candidates', () => {
   test('without pre-votes: the longer log wins, regardless of the other’s term', () => {
     const cluster = new TestCluster(3)
     // Nodes 1 and 3 cannot reach each other. Node 1 wins with the vote of node 2, and node 3
@@ -249,7 +249,7 @@ describe('CheckQuorum', () => {
   })
 })
 
-test('a stuck pre-candidate of a higher term is freed by answering the leader', () => {
+test('a stuck pre-candidate with a higher term makes the leader step down', () => {
   const cluster = new TestCluster(0)
   const options = { voters: [1, 2, 3], checkQuorum: true, preVote: true }
   for (const id of [1, 2, 3]) cluster.add({ ...options, id })
@@ -271,7 +271,7 @@ test('a stuck pre-candidate of a higher term is freed by answering the leader', 
   expect(cluster.roles()).toBe('leader@8 follower@8 follower@8')
 })
 
-describe('beats', () => {
+describe('heartbeats', () => {
   test('only a leader sends heartbeats, and it sends no entries with them', () => {
     const sent = ROLES.map((role) =>
       nodeAs(role)

@@ -46,7 +46,7 @@ describe('a follower', () => {
       state: { voters: [2], votersOutgoing: [1, 2], learnersNext: [1] },
       role: 'voter',
     },
-  ])('that is $name in it accepts it', ({ state, role }) => {
+  ])('accepts a snapshot in which it is $name', ({ state, role }) => {
     const node = new TestNode({ voters: [], learners: [] })
 
     node.step({ type: 'snapshot', from: 2, term: 1, snapshot: snapshot(5, 1, state) })
@@ -67,7 +67,7 @@ describe('a follower', () => {
       before: { voters: [2, 3], learners: [1] },
       after: { voters: [1, 2, 3] },
     },
-  ])('that has become $name accepts it and its new role', ({ before, after }) => {
+  ])('accepts a snapshot in which it was $name', ({ before, after }) => {
     const node = new TestNode(before)
 
     node.step({ type: 'snapshot', from: 2, term: 1, snapshot: snapshot(5, 1, after) })
@@ -78,7 +78,7 @@ describe('a follower', () => {
     expect(node.raw.basicStatus().role).toBe(isVoter ? 'candidate' : 'follower')
   })
 
-  test('that is not a member in it refuses it', () => {
+  test('refuses a snapshot in which it is not a member', () => {
     const node = new TestNode({ voters: [] })
 
     const answers = node.step({
@@ -92,7 +92,7 @@ describe('a follower', () => {
     expect(node.traced('restore-refused')).toHaveLength(1)
   })
 
-  test('ignores one that its log contains, but commits up to its index', () => {
+  test('ignores a snapshot that its log contains, but commits up to its index', () => {
     const node = new TestNode({ terms: [1, 1, 1], hardState: { term: 1, commit: 1 } })
     const state = { voters: [1, 2, 3] }
 
@@ -109,7 +109,7 @@ describe('a follower', () => {
     expect(node.log()).toEqual(['1', '1', '1'])
   })
 
-  test('ignores one from before its own', () => {
+  test('ignores a snapshot older than its own', () => {
     const node = new TestNode({ storage: storageAt(11, 1, { voters: [1, 2, 3] }) })
     const old = snapshot(5, 1, { voters: [1, 2, 3] })
     const [answer] = node.step({ type: 'snapshot', from: 2, term: 1, snapshot: old })
@@ -173,13 +173,13 @@ describe('a leader', () => {
     return node.raw.status().progress.get(2)
   }
 
-  test('sends one to a peer that needs compacted entries, and no appends after it', () => {
+  test('sends a snapshot to a peer that needs compacted entries, and no appends after it', () => {
     const node = leaderAt11()
     node.raw.propose(encode('x'))
     expect(node.work()).toEqual([])
   })
 
-  test('does not send one to an inactive peer', () => {
+  test('does not send a snapshot to an inactive peer', () => {
     const storage = storageAt(11, 1, { voters: [1, 2, 3] })
     const node = new TestNode({ storage, checkQuorum: true })
     node.lead()
@@ -241,7 +241,7 @@ describe('a leader', () => {
     expect(cluster.node(1).raw.status().progress.get(2)).toMatchObject({ state: 'replicate' })
   })
 
-  test('sends one to a new learner if the log is compacted', () => {
+  test('sends a snapshot to a new learner if the log is compacted', () => {
     const storage = storageAt(11, 1, { voters: [1], learners: [2] })
     const cluster = new TestCluster(0)
     cluster.add({ id: 1, storage })
@@ -255,7 +255,7 @@ describe('a leader', () => {
     expect(progressOf2(cluster.node(1))).toMatchObject({ isLearner: true, match: 13 })
   })
 
-  test('sends one to a member that was away while the log was compacted', () => {
+  test('sends a snapshot to a member that was away while the log was compacted', () => {
     const cluster = new TestCluster(3)
     cluster.elect(1)
     cluster.isolate(3)

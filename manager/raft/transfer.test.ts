@@ -105,7 +105,7 @@ describe('leadership transfer (thesis 3.10)', () => {
     expect(node.raw.basicStatus().role).toBe('follower')
   })
 
-  test('and back again', () => {
+  test('to another node and back', () => {
     const cluster = clusterLedBy1()
 
     for (const target of [3, 1]) {

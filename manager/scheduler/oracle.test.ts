@@ -482,7 +482,7 @@ class Play {
   }
 }
 
-test('scheduler places every task where a naive one would, and says what it would', () => {
+test('scheduler gives the same placements and messages as a naive implementation', () => {
   fc.assert(
     fc.property(
       fc.array(specs, { minLength: 6, maxLength: 6 }),

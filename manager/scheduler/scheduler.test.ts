@@ -103,7 +103,7 @@ function errorOf(store: Store, id: string): string {
   return store.view().tasks.get(id)?.status?.error ?? ''
 }
 
-describe('scheduler says why a task fits nowhere', () => {
+describe('scheduler explains why no node fits a task', () => {
   const cases: readonly (readonly [string, readonly Node[], Part<Task>, string])[] = [
     [
       'nodes that take no tasks',
@@ -173,7 +173,7 @@ describe('scheduler says why a task fits nowhere', () => {
   })
 })
 
-test('scheduler spreads a service over nodes, then by all tasks', () => {
+test('scheduler spreads by the service’s task count, then by total count', () => {
   const other = pending('other', {
     serviceId: 'db',
     nodeId: 'n1',
@@ -199,7 +199,7 @@ test('scheduler treats x86_64 and amd64 as one platform', () => {
   expect(store.view().tasks.get('t1')?.nodeId).toBe('n1')
 })
 
-test('scheduler keeps max replicas per node', () => {
+test('scheduler respects max replicas per node', () => {
   const part: Part<Task> = { spec: { placement: { maxReplicas: 1 } } }
   const store = schedule(
     [ready('n1'), ready('n2')],
@@ -209,7 +209,7 @@ test('scheduler keeps max replicas per node', () => {
   expect(errorOf(store, 't3')).toBe('no suitable node (max replicas per node limit exceed)')
 })
 
-test('scheduler places one task a node where a port is published in mode host', () => {
+test('scheduler places one task per node if a port is published in host mode', () => {
   const ports = [
     { ...emptyPortConfig, targetPort: 80, publishedPort: 80, publishMode: 'host' as const },
   ]
@@ -221,7 +221,7 @@ test('scheduler places one task a node where a port is published in mode host', 
   expect(errorOf(store, 't3')).toBe('no suitable node (host-mode port already in use on 2 nodes)')
 })
 
-test('scheduler only checks a task that has its node already', () => {
+test('scheduler only validates the node of a preassigned task', () => {
   const store = schedule(
     [ready('n1'), ready('n2')],
     [
@@ -268,7 +268,7 @@ test('scheduler avoids a node on which the spec failed five times in five minute
   expect(later.view().tasks.get('t1')?.nodeId).toBe('n1')
 })
 
-test('scheduler avoids a node on which the delay of restarts grew to its most', () => {
+test('scheduler avoids a node on which the restart delay reached its maximum', () => {
   const spec = { restart: { delayMs: 1_000, maxDelayMs: 2_000 } }
   const after = (restartsInRow: number) =>
     schedule(
@@ -285,7 +285,7 @@ test('scheduler avoids a node on which the delay of restarts grew to its most', 
   expect([after(0), after(1)]).toEqual(['n1', 'n2'])
 })
 
-test('scheduler gives generic resources, names that nobody has, and takes them back', () => {
+test('scheduler assigns free generic resources, including named ones, and releases them', () => {
   const generic = [
     ...['u1', 'u2'].map((name) => ({ kind: 'GPU', name, count: 1 })),
     { kind: 'SSD', name: '', count: 3 },
@@ -328,7 +328,7 @@ test('scheduler gives generic resources, names that nobody has, and takes them b
   expect(given('t3')?.[0]).toEqual(generic[0])
 })
 
-test('scheduler with strategy binpack fills the node of which most is reserved', () => {
+test('scheduler with strategy binpack fills the node with the most reservations', () => {
   const part = (cpus: number): Part<Task> => ({
     spec: {
       resources: { reservations: { nanoCpus: cpus * 1e9 } },
@@ -360,7 +360,7 @@ describe('scheduler places tasks with affinities', () => {
   const db = (nodeId: string, part: Part<Task> = {}): Task =>
     pending(`db-${nodeId}`, { serviceId: 'db', nodeId, status: { state: 'running' }, ...part })
 
-  test('only beside the service that is to be near', () => {
+  test('only on nodes that run the service named in the affinity', () => {
     const store = place([db('n3'), ...[1, 2].map((n) => pending(`t${n}`, near('DB')))])
 
     expect([1, 2].map((n) => store.view().tasks.get(`t${n}`)?.nodeId)).toEqual(['n3', 'n3'])
@@ -374,14 +374,14 @@ describe('scheduler places tasks with affinities', () => {
     )
   })
 
-  test('all on the node of the first task', () => {
+  test('all on one node with a self-affinity', () => {
     const store = place([1, 2, 3].map((slot) => pending(`t${slot}`, { ...near('web'), slot })))
 
     const nodes = [1, 2, 3].map((slot) => store.view().tasks.get(`t${slot}`)?.nodeId)
     expect(new Set(nodes)).toEqual(new Set(['n1']))
   })
 
-  test('never beside the service that is to be far, whichever of the two says so', () => {
+  test('never beside an anti-affine service, whichever of the two declares the rule', () => {
     const store = place([
       db('n1'),
       db('n2', { ...near('web', true) }),
@@ -445,7 +445,7 @@ test('scheduler spreads over labels, level by level, then over nodes', () => {
   )
 })
 
-test('scheduler treats every ARM of 32 bits as one platform, and an empty word as any', () => {
+test('scheduler treats all 32-bit ARM variants as one platform, and an empty field as a wildcard', () => {
   const arm = { architecture: 'armv7l', os: 'Linux' }
   const wants = (architecture: string, os: string): string => {
     const platforms: readonly Platform[] = [{ architecture, os }]
@@ -472,7 +472,7 @@ test('scheduler skips a service with an unreadable spec, and places the others',
   expect(changes).toMatchObject([{ object: { id: 't1', nodeId: 'n1' } }])
 })
 
-test('scheduler reads and places a bounded number in a round', () => {
+test('scheduler reads and places a bounded number of tasks per round', () => {
   const tasks = Array.from({ length: 20 }, (_, slot) => pending(`t${slot}`, { slot }))
   const store = storeWith({ nodes: [ready('n1')], tasks })
   const scheduler = new Scheduler({ work: 6, loads: 15 })

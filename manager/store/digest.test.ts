@@ -13,7 +13,7 @@ import { SCHEMA } from './schema.ts'
 import { DIGEST_INTERVAL, HASHES_PER_ENTRY, Store } from './store.ts'
 import type { View } from './view.ts'
 
-test('the digest after any entries is that of the contents counted anew', () => {
+test('the incremental digest always equals one computed from scratch', () => {
   const step = fc.record({
     wishes: fc.array(wish, { maxLength: 9, size: 'max' }),
     read: fc.boolean(),
@@ -31,7 +31,7 @@ test('the digest after any entries is that of the contents counted anew', () => 
   fc.assert(property, { numRuns: 60 })
 })
 
-test('the digest of nothing is zero, and zero again when all is removed', () => {
+test('the digest is zero for a new store, and after all objects are removed', () => {
   const store = storeWith({ nodes: [node()], tasks: [task()] })
   const full = store.digest()
 
@@ -45,7 +45,7 @@ test('the digest of nothing is zero, and zero again when all is removed', () => 
   expect(new Store().digest()).toEqual(new Uint8Array(16))
 })
 
-test('the order in which objects came does not matter', () => {
+test('the digest does not depend on insertion order', () => {
   const tasks = Array.from({ length: 40 }, (_, i) => task({ id: `t${i}` }))
 
   expect(storeWith({ tasks }).digest()).toEqual(storeWith({ tasks: tasks.toReversed() }).digest())
@@ -57,11 +57,11 @@ test.each([
   ['a version', storeWith({ tasks: [task()], index: 2 })],
   ['a time', storeWith({ tasks: [task()], wallMs: 2 })],
   ['an object more', storeWith({ tasks: [task()], nodes: [node()] })],
-])('the digest differs by %s', (_, other) => {
+])('the digest detects a difference in %s', (_, other) => {
   expect(other.digest()).not.toEqual(storeWith({ tasks: [task()] }).digest())
 })
 
-test('a cut is of its moment, however late it is counted and whatever changes meanwhile', () => {
+test('a requested digest reflects the state at the time of the request, despite later changes', () => {
   const step = fc.record({
     wishes: fc.array(wish, { maxLength: 9, size: 'max' }),
     act: fc.constantFrom('cut', 'hash', 'digest', 'none', 'none'),
@@ -83,7 +83,7 @@ test('a cut is of its moment, however late it is counted and whatever changes me
   fc.assert(property, { numRuns: 60 })
 })
 
-test('a store hashes a bounded number of objects with each entry, until its digest is counted', () => {
+test('a store hashes a bounded number of objects per entry until its digest is complete', () => {
   const store = new Store()
   const tasks = Array.from({ length: 2 * HASHES_PER_ENTRY + 1 }, (_, i) => task({ id: `t${i}` }))
   const makeAll = tasks.map((object): Change => ({ kind: 'create', table: 'tasks', object }))
@@ -101,7 +101,7 @@ test('a store hashes a bounded number of objects with each entry, until its dige
   expect(store.lastDigest()).toMatchObject({ index: DIGEST_INTERVAL, digest })
 })
 
-test('a digest that another manager asks for is counted at once', () => {
+test('a digest that another manager asks for is computed at once', () => {
   const store = new Store()
   const tasks = Array.from({ length: 2 * HASHES_PER_ENTRY }, (_, i) => task({ id: `t${i}` }))
   const makeAll = tasks.map((object): Change => ({ kind: 'create', table: 'tasks', object }))

@@ -19,7 +19,7 @@ import type { TableName, Tables } from './view.ts'
 
 const STAMP = { timeMs: 2, wallMs: 3 }
 
-test('an entry carries changes of every table there and back, without meta', () => {
+test('changes of every table survive encoding and decoding, without meta', () => {
   const changes: readonly Change[] = [
     { kind: 'create', table: 'clusters', object: cluster() },
     { kind: 'update', table: 'nodes', object: node({ meta: { version: 4 } }) },
@@ -44,7 +44,7 @@ test('an entry carries changes of every table there and back, without meta', () 
   )
 })
 
-test('a newer kind of change or object is refused with what to do', () => {
+test('an unknown kind of change or object is refused with advice to upgrade', () => {
   // Hand-written protobuf bytes for two log entries from a future version of tsswarm. `newerKind`
   // contains a change whose kind has the unknown value 9. `newerObject` contains a change with the
   // unknown field 15, which stands for a new object type.
@@ -85,7 +85,7 @@ test('splitChanges() fills entries up to the limit of changes', () => {
   expect(entries.flat()).toEqual(groups.flat())
 })
 
-test('splitChanges() cuts between groups only, and no entry is too large', () => {
+test('splitChanges() splits only between groups, and no entry is too large', () => {
   const large = (id: string): Change =>
     put('configs', config({ id, spec: { data: new Uint8Array(400_000) } }))
   const groups = [[large('a'), large('b')], [large('c'), large('d')], [large('e')]]
@@ -97,7 +97,7 @@ test('splitChanges() cuts between groups only, and no entry is too large', () =>
     expect(encodeStoreEntry(newEntry(entry, STAMP)).length).toBeLessThanOrEqual(ENTRY_BYTES_MAX)
 })
 
-test('a group that fills an entry exactly is taken, one byte more is refused', () => {
+test('a group that fills an entry exactly is accepted, and one byte more is refused', () => {
   const withBytes = (bytes: number): Change =>
     put('configs', config({ id: 'c', spec: { data: new Uint8Array(bytes) } }))
   let low = 1_000_000
@@ -109,13 +109,13 @@ test('a group that fills an entry exactly is taken, one byte more is refused', (
   expect(() => splitChanges([[withBytes(low + 1)]])).toThrow('do not fit in one log entry')
 })
 
-test('a config of the largest size that users may have fits', () => {
+test('a config of the maximum allowed size fits in one entry', () => {
   const data = new Uint8Array(1_024_000)
 
   expect(splitChanges([[put('configs', config({ spec: { data } }))]])).toHaveLength(1)
 })
 
-test('splitChanges() of nothing is no entry', () => {
+test('splitChanges() returns no entries for no changes', () => {
   expect(splitChanges([])).toEqual([])
 })
 

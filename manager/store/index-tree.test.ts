@@ -29,7 +29,7 @@ const command = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('ask' as const), ...picks() }) },
 )
 
-test('a late index has what a prompt one has, on every fork', () => {
+test('a lazy index has the same contents as an eager one, on every fork', () => {
   const property = fc.property(fc.array(command, { maxLength: 300, size: 'max' }), (commands) => {
     const forks: Fork[] = [{ late: newLazyIndex(), prompt: newTree(), edit: newEdit() }]
 
@@ -49,7 +49,7 @@ test('a late index has what a prompt one has, on every fork', () => {
   fc.assert(property, { numRuns: 200 })
 })
 
-test('a late index that nobody asks for holds a bounded number of links', () => {
+test('a lazy index that is never read buffers a bounded number of links', () => {
   let late = newLazyIndex()
 
   for (let i = 0; i < 20_000; i++)

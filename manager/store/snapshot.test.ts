@@ -9,7 +9,7 @@ import { changeFor, modelOf, wish } from '../../test/changes.ts'
 import { CHUNK_BYTES_MAX, SnapshotReader, saveSnapshot } from './snapshot.ts'
 import { Store } from './store.ts'
 
-test('restore gives what was saved, however the bytes are cut', () => {
+test('restore returns the saved state, however the bytes are chunked', () => {
   const cuts = fc.array(fc.integer({ min: 1, max: 400 }), { minLength: 1 })
   const property = fc.property(
     fc.array(wish, { maxLength: 80, size: 'max' }),
@@ -35,7 +35,7 @@ test('restore gives what was saved, however the bytes are cut', () => {
   fc.assert(property, { numRuns: 60 })
 })
 
-test('a snapshot is of the state when it was asked for, in chunks that are full but the last', () => {
+test('a snapshot captures the state at the time of the call, and all chunks but the last are full', () => {
   const data = new Uint8Array(600_000).fill(7)
   const store = storeWith({
     clusters: [cluster()],
@@ -56,7 +56,7 @@ test('a snapshot is of the state when it was asked for, in chunks that are full 
   expect(reader.finish().view().configs.size).toBe(2)
 })
 
-test('a restored store goes on as the saved one does', () => {
+test('a restored store applies later changes like the original', () => {
   const store = storeWith({ nodes: [node({ id: 'n1' })], tasks: [task()], index: 1_020 })
   const restored = restore(bytesOf(store), [1_000])
 
@@ -73,7 +73,7 @@ test('a restored store goes on as the saved one does', () => {
   expect(restored.digest()).toEqual(store.digest())
 })
 
-test('any changed byte of the objects is found', () => {
+test('corruption of any byte of the objects is detected', () => {
   const bytes = bytesOf(storeWith({ nodes: [node({ description: undefined })], index: 3 }))
   const missed: number[] = []
 

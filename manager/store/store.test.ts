@@ -14,7 +14,7 @@ import type { TableName, Tables, TableView, View } from './view.ts'
 
 const STAMP = { timeMs: 1_000, wallMs: 5_000 }
 
-test('views stay as they were whatever is applied after', () => {
+test('views are not affected by later changes', () => {
   const property = fc.property(
     fc.array(fc.array(wish, { maxLength: 8, size: 'max' }), { maxLength: 40, size: 'max' }),
     (rounds) => {
@@ -39,7 +39,7 @@ test('views stay as they were whatever is applied after', () => {
   fc.assert(property, { numRuns: 60 })
 })
 
-test('the store holds what its entries say, in ascending order of id', () => {
+test('the store holds the objects from its entries, sorted by id', () => {
   const property = fc.property(fc.array(wish, { maxLength: 200, size: 'max' }), (wishes) => {
     const store = new Store()
     const model = new Map<string, unknown>()
@@ -116,7 +116,7 @@ test('apply() asserts that a removed object is there', () => {
   )
 })
 
-test('apply() refuses what it does not know, and applies nothing of it', () => {
+test('apply() refuses an entry with an unknown change, and applies none of it', () => {
   const store = storeWith()
   const entry = newEntry([{ kind: 'create', table: 'nodes', object: node() }], STAMP)
   const unknown = { ...entry, changes: [...entry.changes, emptyStoreChange] }
@@ -125,7 +125,7 @@ test('apply() refuses what it does not know, and applies nothing of it', () => {
   expect([store.view().index, store.view().nodes.size]).toEqual([1, 0])
 })
 
-test('a list may be read while the working view below it changes, and again', () => {
+test('a list can be iterated repeatedly while its working view changes', () => {
   const store = storeWith({ tasks: [task({ id: 't1' }), task({ id: 't2' })] })
   const working = store.working()
   const tasks = working.view.tasks.by('service', 'service1')
@@ -164,7 +164,7 @@ test('by() asserts that the index exists', () => {
   expect(() => storeWith().view().tasks.by('colour', 'red')).toThrow('an index is in the schema')
 })
 
-test('names are found in lower case', () => {
+test('names are indexed in lower case', () => {
   const view = storeWith({
     services: [service({ id: 's1', spec: { annotations: { name: 'Web' } } })],
   }).view()
@@ -173,7 +173,7 @@ test('names are found in lower case', () => {
   expect([...view.services.by('name', 'Web')]).toEqual([])
 })
 
-test('digests are taken at the same indexes by all, and a check finds a difference', () => {
+test('all stores take digests at the same indexes, and a check detects a mismatch', () => {
   const stores = [storeWith({ index: 2 }), storeWith({ index: 2 })] as const
   for (const store of stores) store.apply(DIGEST_INTERVAL + 3, emptyEntry())
   const check = stores[0].lastDigest()

@@ -32,7 +32,7 @@ const anyTask = fc
   } as const)
   .map((fields) => task({ id: 't1', ...fields }))
 
-test('steps of a task lead to what whole objects lead to', () => {
+test('task deltas produce the same state as whole objects', () => {
   let steps = 0
   const property = fc.property(fc.array(anyTask, { minLength: 2, maxLength: 6 }), (tasks) => {
     const [bySteps, whole] = [storeWith({ tasks: [MADE] }), storeWith({ tasks: [MADE] })]
@@ -56,7 +56,7 @@ test('steps of a task lead to what whole objects lead to', () => {
   expect(steps).toBeGreaterThan(10)
 })
 
-test('a change of the status goes without what stays', () => {
+test('a status change is encoded without unchanged fields', () => {
   const before = task({ id: 't1', serviceId: 's1', nodeId: 'n1', desiredState: 'running' })
   const object = { ...before, status: { ...emptyTaskStatus, state: 'running' } } as const
   const change = { kind: 'update', table: 'tasks', object } as const

@@ -23,7 +23,7 @@ import {
   walkValues,
 } from './tree.ts'
 
-test('orderedKey() has ranks in the order of texts', () => {
+test('orderedKey() ranks preserve string order', () => {
   const texts = fc.oneof(
     fc.string({ unit: fc.constantFrom('0', '9', 'a', 'z', '-', 'A', '~', ' ', '\u{1f600}') }),
     fc.string({ unit: 'binary' }),
@@ -59,7 +59,7 @@ const command = fc.record({
 test.each([
   ['ordered', orderedKey],
   ['hashed', hashedKey],
-])('tree with %s keys holds what a map holds, and old roots do not change', (_, keyOf) => {
+])('tree with %s keys behaves like a Map, and old roots do not change', (_, keyOf) => {
   const property = fc.property(fc.array(command, { maxLength: 900, size: 'max' }), (commands) => {
     const kept: [Node<number>, ReadonlyMap<string, number>][] = []
     const model = new Map<string, number>()
@@ -85,7 +85,7 @@ test.each([
 test.each([
   ['ordered', orderedKey],
   ['hashed', hashedKey],
-])('tree with %s keys stays in shape while it grows and shrinks in any order', (_, keyOf) => {
+])('tree with %s keys stays valid while it grows and shrinks in any order', (_, keyOf) => {
   const random = newSeededRandom('tree')
   const names = Array.from({ length: 6_000 }, () => newId(random))
   const model = new Map<string, number>()
@@ -120,7 +120,7 @@ test('tree keeps ascending keys in nodes that are nearly full', () => {
   expect(leaves).toBeLessThanOrEqual(30_000 / 30)
 })
 
-test('tree asserts that an inserted key is new and that others are there', () => {
+test('tree asserts that an inserted key is new and a replaced or removed key exists', () => {
   const edit = newEdit()
   const root = insertValue(newTree<number>(), orderedKey('a'), 1, edit)
 
@@ -129,7 +129,7 @@ test('tree asserts that an inserted key is new and that others are there', () =>
   expect(() => removeValue(root, orderedKey('b'), edit)).toThrow('a removed key is there')
 })
 
-test('a set gives its texts in ascending order', () => {
+test('a set yields its strings in ascending order', () => {
   const edit = newEdit()
   let root: Node<never> = newTree()
   for (let i = 99; i >= 0; i--) root = insertKey(root, orderedKey(String(i).padStart(3, '0')), edit)

@@ -59,7 +59,7 @@ test('an entry is delivered whole, with the objects before and after', () => {
   expect(feed.drain()).toEqual([])
 })
 
-test('a queue that is full becomes one reset until it is drained', () => {
+test('a full queue collapses into one reset event until it is drained', () => {
   const store = storeWith()
   const feed = store.feed.subscribe({ eventsMax: 2 })
 
@@ -71,7 +71,7 @@ test('a queue that is full becomes one reset until it is drained', () => {
   expect(feed.drain()).toMatchObject([{ kind: 'entry', index: 6 }])
 })
 
-test('a replaced state is a reset, and old views stay as they were', () => {
+test('replacing the state emits a reset event, and old views do not change', () => {
   const store = storeWith({ tasks: [task({ id: 't1' })] })
   const feed = store.feed.subscribe({ eventsMax: 10 })
   const before = store.view()
@@ -84,7 +84,7 @@ test('a replaced state is a reset, and old views stay as they were', () => {
   expect(before.tasks.size).toBe(1)
 })
 
-test('a state is not replaced by an older one, nor under a working view', () => {
+test('the state cannot be replaced by an older one, or while a working view exists', () => {
   const store = storeWith({ index: 5 })
 
   expect(() => store.replaceBy(storeWith({ index: 4 }))).toThrow('does not lead back')

@@ -18,7 +18,7 @@ const command = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('commit' as const) }) },
 )
 
-test('a working view is the applied state with what is pending, whatever commits or is rolled back', () => {
+test('a working view equals the applied state plus pending changes, across commits and rollbacks', () => {
   const property = fc.property(fc.array(command, { maxLength: 120, size: 'max' }), (commands) => {
     const store = new Store()
     const working = store.working()
@@ -104,7 +104,7 @@ test('an object with a later change pending stays pending when the earlier one c
   expect(working.view.nodes.get('n1')).toBe(store.view().nodes.get('n1'))
 })
 
-test('an object whose change commits is the applied one, while others stay pending', () => {
+test('a committed object is read from the applied state, while others stay pending', () => {
   const store = storeWith({ nodes: [node({ id: 'n1' }), node({ id: 'n2' })] })
   const working = store.working()
   const drain = (id: string): Change => ({
@@ -122,7 +122,7 @@ test('an object whose change commits is the applied one, while others stay pendi
   expect(working.view.nodes.get('n2')?.meta?.version).toBe(0)
 })
 
-test('takeChanges() gives one change for each object, and none for what came and went', () => {
+test('takeChanges() returns one change per object, and none if it was created and then removed', () => {
   const store = storeWith({ nodes: [node({ id: 'n1' })], services: [service({ id: 's1' })] })
   const working = store.working()
   working.apply([
@@ -147,7 +147,7 @@ test('takeChanges() gives one change for each object, and none for what came and
   expect(working.takeChanges()).toEqual([])
 })
 
-test('an assertion in apply() leaves what rollback() can undo', () => {
+test('rollback() undoes an apply() that failed an assertion', () => {
   const store = storeWith({
     services: [service({ id: 's1', spec: { annotations: { name: 'web' } } })],
   })
@@ -167,7 +167,7 @@ test('an assertion in apply() leaves what rollback() can undo', () => {
   expect(working.takeChanges()).toEqual([])
 })
 
-test('rollback() goes no further back than what was taken', () => {
+test('rollback() cannot undo changes returned by takeChanges()', () => {
   const working = storeWith().working()
   const savepoint = working.savepoint()
   working.apply([{ kind: 'create', table: 'tasks', object: task() }])

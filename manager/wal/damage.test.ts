@@ -179,7 +179,7 @@ test('an older copy of the directory, or of any file in it, is refused, or chang
   expect(verdict(member, whole)).toBe('refused')
 })
 
-test('any file of another member, under its own name or another\u2019s, is refused', () => {
+test('a segment replaced by any file of another member is refused', () => {
   const member = newMember()
   const whole = member.look()
   const now = member.disk.snapshotDirectory(DIRECTORY)
@@ -193,7 +193,7 @@ test('any file of another member, under its own name or another\u2019s, is refus
     }
 })
 
-test('a block of any file in the place of another is refused, or changes nothing', () => {
+test('a block overwritten with any other block is refused, or changes nothing', () => {
   const member = newMember()
   const whole = member.look()
   const copy = member.disk.snapshotDirectory(DIRECTORY)
@@ -215,7 +215,7 @@ test('a block of any file in the place of another is refused, or changes nothing
   expect(member.look()).toEqual(whole)
 })
 
-test('a damaged mark is refused, and one of another member says nothing', () => {
+test('a damaged mark file is refused, and another member’s is ignored', () => {
   const member = newMember()
   const whole = member.look()
 

@@ -116,7 +116,7 @@ const operation = fc.oneof(
 )
 type Operation = typeof operation extends fc.Arbitrary<infer T> ? T : never
 
-test('whatever happens, a restart gives all that was synced, and at most all that was written', () => {
+test('after any operations, a restart recovers all synced data and nothing that was not written', () => {
   fc.assert(
     fc.property(fc.nat(), fc.array(operation, { maxLength: 40 }), (seed, operations) => {
       const run = new OracleRun(seed)

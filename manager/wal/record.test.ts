@@ -9,7 +9,7 @@ import { type DataKeys, FileCipher, newFileStart, openFileStart, SECTOR_BYTES } 
 const keys: DataKeys = { currentId: 3, keys: new Map([[3, new Uint8Array(32).fill(1)]]) }
 const newCipher = (): FileCipher => new FileCipher(3, new Uint8Array(32).fill(5))
 
-test.each([0, 1, 471, 472, 473, 5000])('a record of %i bytes comes back', (length) => {
+test.each([0, 1, 471, 472, 473, 5000])('a record of %i bytes survives a round trip', (length) => {
   const plaintext = new Uint8Array(length).fill(9)
   const cipher = newCipher()
 
@@ -24,7 +24,7 @@ test.each([0, 1, 471, 472, 473, 5000])('a record of %i bytes comes back', (lengt
   expect(cipher.open(2 ** 50, frame.sealed, frame.associated)).toEqual(plaintext)
 })
 
-test('a record has the layout of the byte table', () => {
+test('a record has the documented byte layout', () => {
   const bytes = encodeRecord(
     { type: 'batch', sequence: 0x0102030405, plaintext: new Uint8Array(100) },
     newCipher(),
@@ -39,7 +39,7 @@ test('a record has the layout of the byte table', () => {
   expect(bytes.subarray(140).every((byte) => byte === 0xff)).toBe(true)
 })
 
-test('parseFrame() tells apart nothing, noise, a bad body and a body cut off', () => {
+test('parseFrame() detects blank space, a bad header, and a corrupt or truncated body', () => {
   const plaintext = new Uint8Array(1000)
   const record = encodeRecord({ type: 'batch', sequence: 4, plaintext }, newCipher())
   const changed = (at: number): Uint8Array => record.map((byte, i) => (i === at ? byte ^ 1 : byte))
@@ -53,7 +53,7 @@ test('parseFrame() tells apart nothing, noise, a bad body and a body cut off', (
   expect(parseFrame(record.subarray(0, 1024), 0)).toEqual(badBody)
 })
 
-test('a cipher refuses to seal a sequence that is not higher than the last', () => {
+test('a cipher refuses a sequence number that is not higher than the last', () => {
   const cipher = newCipher()
   cipher.seal(5, new Uint8Array(1), new Uint8Array(0))
 
@@ -62,7 +62,7 @@ test('a cipher refuses to seal a sequence that is not higher than the last', () 
   cipher.seal(6, new Uint8Array(1), new Uint8Array(0))
 })
 
-test('a record that was moved to another sequence, or altered with its checksums, stays shut', () => {
+test('a record cannot be decrypted with another sequence number or altered associated data', () => {
   const cipher = newCipher()
   const nothing = new Uint8Array(0)
   const sealed = cipher.seal(5, new Uint8Array(8), nothing)
@@ -72,7 +72,7 @@ test('a record that was moved to another sequence, or altered with its checksums
   expect(cipher.open(5, sealed, Uint8Array.of(1))).toBeUndefined()
 })
 
-test('each file has a key of its own, which its header leads to', () => {
+test('each file has its own key, which is derived from its header', () => {
   const random = newSeededRandom(1)
   const first = newFileStart('segment', keys, random)
   const second = newFileStart('segment', keys, random)

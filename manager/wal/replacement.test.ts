@@ -80,7 +80,7 @@ function world(seed: number): World {
   return made
 }
 
-test('a replaced log is the new member\u2019s, and what it appends stays', () => {
+test('a replaced log belongs to the new member, and its appends persist', () => {
   const made = world(1)
   expect(made.found()).toBe('old')
 
@@ -114,7 +114,7 @@ test('nothing of the old log is left once the new one has made a snapshot of its
 })
 
 test.each(['none', 'some', 'all', 'kill'] as const)(
-  'a machine that dies at any operation of a replacement has the old log or the new one (%s)',
+  'a crash at any point of a replacement leaves the old log or the new one (%s)',
   (keep: CrashKeep | 'kill') => {
     const seen = new Set<string>()
     let isDone = false

@@ -85,7 +85,7 @@ function placesOf(disk: SimDisk, path: string): readonly number[] {
 
 const zeros = (sectors: number): Uint8Array => new Uint8Array(sectors * SECTOR_BYTES)
 
-test('a flipped bit at any place is damage, unless nothing stands there', () => {
+test('a flipped bit is corruption, unless it is in unused space', () => {
   const disk = logOf([10, 600], [10, 1200])
   const whole = look(disk)
 
@@ -126,7 +126,7 @@ test('the last record is torn whichever of its sectors are missing, but not if a
   }
 })
 
-test('openWal() drops a torn record, names it, and goes on after it for good', () => {
+test('openWal() drops and reports a torn record, and later appends persist', () => {
   const disk = logOf([10, 1700])
   const at = placesOf(disk, segment(1))[2] ?? 0
   disk.corrupt(segment(1), at + SECTOR_BYTES, zeros(1))
@@ -142,7 +142,7 @@ test('openWal() drops a torn record, names it, and goes on after it for good', (
   expect(again.entries).toEqual([entry(1, 10), entry(2, 3)])
 })
 
-test('a torn record stays dropped if the machine dies before it is cut off', () => {
+test('a torn record stays dropped if the machine crashes before truncation', () => {
   const disk = logOf([10, 1700])
   const at = placesOf(disk, segment(1))[2] ?? 0
   disk.corrupt(segment(1), at + SECTOR_BYTES, zeros(1))
@@ -159,7 +159,7 @@ test.each([
   ['a sector of it', 1, 1],
   ['its header', 0, 1],
   ['all of it', 0, 4],
-])('a record before the last one that misses %s is damage', (_name, first, count) => {
+])('a record before the last one is corrupt if %s is missing', (_name, first, count) => {
   const disk = logOf([10], [1700, 10])
   const at = placesOf(disk, segment(2))[1] ?? 0
 
@@ -172,7 +172,7 @@ test.each([
   ['a sector of it', 1, 1],
   ['its header', 0, 1],
   ['all of it', 0, 4],
-])('the last record of an older segment that misses %s is damage', (_name, first, count) => {
+])('the last record of an older segment is corrupt if %s is missing', (_name, first, count) => {
   const disk = logOf([10, 1700], [10])
   const at = placesOf(disk, segment(1))[2] ?? 0
 
@@ -181,7 +181,7 @@ test.each([
   expect(verdict(disk)).toBe('damage')
 })
 
-test('a record with a zero sector is damage if anything follows it', () => {
+test('a record with a zeroed sector is corrupt if anything follows it', () => {
   const disk = logOf([10, 1700])
   const [, , at = 0, end = 0] = placesOf(disk, segment(1))
   disk.corrupt(segment(1), at + SECTOR_BYTES, zeros(1))
@@ -192,7 +192,7 @@ test('a record with a zero sector is damage if anything follows it', () => {
   expect(verdict(disk)).toBe('damage')
 })
 
-test('a segment that is cut off anywhere is damage', () => {
+test('a segment that is truncated anywhere is corrupt', () => {
   const disk = logOf([10, 1700], [10])
   const copy = disk.snapshotDirectory(DIRECTORY)
 
@@ -208,7 +208,7 @@ test('a segment that is cut off anywhere is damage', () => {
   }
 })
 
-test('a record in the place of another is damage: repeated, left out, of another segment', () => {
+test('a repeated record, a missing record, or one from another segment is corruption', () => {
   const disk = logOf([10, 10, 10], [10, 10])
   const copy = disk.snapshotDirectory(DIRECTORY)
   const record = (number: number, i: number): Uint8Array =>
@@ -232,7 +232,7 @@ test('a record in the place of another is damage: repeated, left out, of another
   expect(verdict(disk)).toBe('intact 5')
 })
 
-test.each([1, 2])('a log without its segment %i is damage', (number) => {
+test.each([1, 2])('a log without its segment %i is corrupt', (number) => {
   const disk = logOf([10], [10], [10])
 
   disk.remove(segment(number))
@@ -240,7 +240,7 @@ test.each([1, 2])('a log without its segment %i is damage', (number) => {
   expect(verdict(disk)).toBe('damage')
 })
 
-test('a segment under another name is damage', () => {
+test('a renamed segment is treated as corruption', () => {
   const disk = logOf([10], [10])
 
   disk.rename(segment(2), segment(9))
@@ -248,7 +248,7 @@ test('a segment under another name is damage', () => {
   expect(verdict(disk)).toBe('damage')
 })
 
-test('a segment that an older start wrote under the same number is damage', () => {
+test('a segment with the same number from another run is corruption', () => {
   const disk = logOf([10], [10, 10])
   const copy = disk.snapshotDirectory(DIRECTORY)
   const other = logOf([10, 10, 10], [10])
@@ -259,7 +259,7 @@ test('a segment that an older start wrote under the same number is damage', () =
   expect(verdict(disk)).toBe('damage')
 })
 
-test('a log whose recorded snapshot is missing is damage, and so is a snapshot without a log', () => {
+test('a log whose recorded snapshot is missing is corrupt, and so is a snapshot without a log', () => {
   const disk = logOf([10, 10])
   const { wal } = openWal(disk, DIRECTORY, options)
   const meta = { index: 2, term: 1, confState: undefined }

@@ -56,19 +56,22 @@ function refusal(act: () => unknown): unknown {
   return 'none'
 }
 
-test.each([0, 1, 1000, CHUNK_BYTES_MAX, CHUNK_BYTES_MAX + 1])('%i bytes come back', (length) => {
-  const disk = newDisk()
-  const bytes = new Uint8Array(length).map((_, i) => i % 251)
+test.each([0, 1, 1000, CHUNK_BYTES_MAX, CHUNK_BYTES_MAX + 1])(
+  '%i bytes survive a round trip',
+  (length) => {
+    const disk = newDisk()
+    const bytes = new Uint8Array(length).map((_, i) => i % 251)
 
-  save(disk, bytes.subarray(0, 10), bytes.subarray(10))
+    save(disk, bytes.subarray(0, 10), bytes.subarray(10))
 
-  const chunks = [...readSnapshotFile(disk, 'd', source)]
-  expect(Buffer.concat(chunks).equals(bytes)).toBe(true)
-  expect(chunks.every((chunk) => chunk.length <= CHUNK_BYTES_MAX)).toBe(true)
-  expect(checkSnapshotFile(disk, 'd', source)).toBe(1)
-})
+    const chunks = [...readSnapshotFile(disk, 'd', source)]
+    expect(Buffer.concat(chunks).equals(bytes)).toBe(true)
+    expect(chunks.every((chunk) => chunk.length <= CHUNK_BYTES_MAX)).toBe(true)
+    expect(checkSnapshotFile(disk, 'd', source)).toBe(1)
+  },
+)
 
-test('a finished file outlives a crash, an unfinished one has no name', () => {
+test('a finished file survives a crash, and an unfinished one is not a snapshot', () => {
   const disk = newDisk()
   save(disk, new Uint8Array(2000))
   disk.crash('none')
@@ -111,7 +114,7 @@ test('abort() removes the file, and does nothing to a finished one', () => {
   expect(disk.list('d')).toHaveLength(1)
 })
 
-test('a flipped bit at any place is damage', () => {
+test('a flipped bit anywhere is detected as corruption', () => {
   const disk = newDisk()
   save(disk, new Uint8Array(600), new Uint8Array(10))
 
@@ -123,7 +126,7 @@ test('a flipped bit at any place is damage', () => {
   expect(load(disk)).toHaveLength(610)
 })
 
-test('a file cut off anywhere, with something after its end, or without a chunk is damage', () => {
+test('a file that is truncated, has trailing data, or lacks a chunk is corrupt', () => {
   const disk = newDisk()
   save(disk, new Uint8Array(600), new Uint8Array(10))
   const copy = disk.snapshotDirectory('d')

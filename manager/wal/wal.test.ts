@@ -76,7 +76,7 @@ function errorOf(act: () => unknown): SwarmError {
   throw new Error('it was expected to throw')
 }
 
-test('openWal() makes an empty log, and gives back what was appended and synced', () => {
+test('openWal() creates an empty log, and returns synced entries when reopened', () => {
   const { open } = world()
   const first = open()
   expect(first).toMatchObject({ hardState: hardState(0, 0, 0), entries: [], torn: undefined })
@@ -93,7 +93,7 @@ test('openWal() makes an empty log, and gives back what was appended and synced'
   expect(second.wal.lastIndex).toBe(2)
 })
 
-test('append() of entries voids what stood at their index and after it', () => {
+test('append() replaces existing entries from the same index onward', () => {
   const { open } = world()
   const { wal } = open()
   append(wal, 1, 5)
@@ -133,7 +133,7 @@ test('append() does not defer a vote or a term', () => {
   expect(open().hardState).toEqual(hardState(2, 0, 0))
 })
 
-test('append() goes on in further segments, and takes a batch longer than a segment', () => {
+test('append() rolls over to new segments, and accepts a batch larger than a segment', () => {
   const { disk, open } = world()
   const { wal } = open()
   for (let index = 1; index <= 30; index++) append(wal, index, index)
@@ -176,7 +176,7 @@ test('openWal() begins a new segment each time, but restarts alone do not add fi
   expect(open().entries).toEqual(entries(1, 2))
 })
 
-test('openWal() cuts the old segment to what it holds', () => {
+test('openWal() truncates the old segment to its used size', () => {
   const { disk, open } = world()
   append(open().wal, 1, 1)
   open()
@@ -187,7 +187,7 @@ test('openWal() cuts the old segment to what it holds', () => {
   expect(sizes[1]).toBe(8192)
 })
 
-test('saveSnapshot() gives back snapshot and the entries after it', () => {
+test('after saveSnapshot(), openWal() returns it and later entries', () => {
   const { open } = world()
   const { wal } = open()
   wal.append({ hardState: hardState(1, 7, 3), entries: entries(1, 5) })
@@ -200,7 +200,7 @@ test('saveSnapshot() gives back snapshot and the entries after it', () => {
   expect(read(opened.wal)).toBe('the state')
 })
 
-test('saveSnapshot() of the leader voids the log, and later entries join it', () => {
+test('saveSnapshot() with a leader’s snapshot replaces the log, and appends continue', () => {
   const { open } = world()
   const { wal } = open()
   append(wal, 1, 5)
@@ -218,7 +218,7 @@ test('saveSnapshot() of the leader voids the log, and later entries join it', ()
   expect(read(opened.wal)).toBe('new')
 })
 
-test('openWal() takes what a snapshot contains as committed', () => {
+test('openWal() treats the entries in a snapshot as committed', () => {
   const { open } = world()
 
   open().wal.saveSnapshot(meta(9, 2), [text('x')], { snapshotReplacesLog: true })
@@ -226,7 +226,7 @@ test('openWal() takes what a snapshot contains as committed', () => {
   expect(open().hardState).toEqual(hardState(2, 0, 9))
 })
 
-test('newSnapshot() that is not recorded changes nothing, and no rest of it stays', () => {
+test('an unrecorded newSnapshot() changes nothing and leaves no temporary file', () => {
   const { disk, open } = world()
   const { wal } = open()
   append(wal, 1, 5)
@@ -242,7 +242,7 @@ test('newSnapshot() that is not recorded changes nothing, and no rest of it stay
   expect(disk.list(DIRECTORY).filter((name) => name.endsWith('.tmp'))).toEqual([])
 })
 
-test('compact() removes what the snapshot contains, and keeps what a restart needs', () => {
+test('compact() removes entries covered by the snapshot, and keeps those a restart needs', () => {
   const { disk, open } = world()
   const { wal } = open()
   for (let index = 1; index <= 60; index++) {
@@ -263,7 +263,7 @@ test('compact() removes what the snapshot contains, and keeps what a restart nee
   expect(read(opened.wal)).toBe('state 60')
 })
 
-test('compact() keeps as many old snapshots as it is told, and the one before the newest', () => {
+test('compact() keeps the requested number of old snapshots, and at least one', () => {
   const { disk, open } = world()
   const { wal } = open()
   append(wal, 1, 60)
@@ -306,7 +306,7 @@ test('openWal() refuses the log of another cluster, of another member, and a mis
   expect(key.message).toContain('data key 1, which this node does not hold')
 })
 
-test('openWal() refuses a key of the right id with other bytes', () => {
+test('openWal() refuses a key with the right id but the wrong bytes', () => {
   const { open } = world()
   append(open().wal, 1, 1)
 
@@ -317,7 +317,7 @@ test('openWal() refuses a key of the right id with other bytes', () => {
   expect(error.message).toContain('does not open with data key 1')
 })
 
-test('openWal() cannot tell an older copy of its own directory', () => {
+test('openWal() cannot detect an older copy of its own directory', () => {
   const { disk, open } = world()
   append(open().wal, 1, 1)
   const copy = disk.snapshotDirectory(DIRECTORY)
@@ -328,7 +328,7 @@ test('openWal() cannot tell an older copy of its own directory', () => {
   expect(open().entries).toEqual(entries(1, 1))
 })
 
-test('setKeys() seals what follows with the new key; compaction frees the old one', () => {
+test('setKeys() encrypts later writes with the new key, and compaction frees the old one', () => {
   const { open } = world()
   const { wal } = open()
   append(wal, 1, 3)
@@ -353,7 +353,7 @@ test('setKeys() seals what follows with the new key; compaction frees the old on
   expect(read(opened.wal)).toBe('new')
 })
 
-test('nothing that was appended or saved can be read in the files', () => {
+test('no appended or saved data appears as plaintext in the files', () => {
   const { disk, open } = world()
   const secret = 'SUPER-SECRET-VALUE'
   const { wal } = open()
@@ -454,7 +454,7 @@ test('saveSnapshot() on a failing disk stops the log', () => {
   expect(errorOf(() => append(wal, 6, 6))).toBe(first)
 })
 
-test('prepare() makes the next segment ahead, so that appending needs no room', () => {
+test('prepare() preallocates the next segment, so that appending needs no free space', () => {
   const { disk, open } = world()
   const { wal } = open()
   expect(wal.prepare()).toBe(false)
@@ -513,7 +513,7 @@ test.each([
   expect(later).toEqual(Array(5).fill(first))
 })
 
-test('openWal() makes safe what an earlier process wrote but did not sync', () => {
+test('openWal() syncs data that an earlier process wrote but did not sync', () => {
   const { disk, open } = world()
   const { wal } = open()
   append(wal, 1, 1)
@@ -539,7 +539,7 @@ test('openWal() refuses a log that two processes wrote to', () => {
   expect(errorOf(open).message).toContain('two processes wrote')
 })
 
-test('a segment whose making fails stops the log', () => {
+test('a failure to create a segment stops the log', () => {
   const { disk, open } = world()
   const { wal } = open()
   disk.inject({ operation: 'syncDirectory', kind: 'enospc' })
@@ -551,7 +551,7 @@ test('a segment whose making fails stops the log', () => {
   expect(error.facts).toMatchObject({ stopped: true, operation: 'syncDirectory' })
 })
 
-test('reading fails as the disk does', () => {
+test('openWal() propagates a disk read error', () => {
   const { disk, open } = world()
   append(open().wal, 1, 1)
 

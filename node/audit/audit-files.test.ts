@@ -56,7 +56,7 @@ test('the oldest entries are deleted when the log reaches its size', async () =>
   expect(kept).toEqual(objects.slice(-kept.length))
 })
 
-test('entries beyond the age are hidden, and their files are deleted', async () => {
+test('entries older than the maximum age are hidden, and their files are deleted', async () => {
   const oldMs = Date.now() - 2 * HOUR_MS
   expect(await run(['old'], oldMs)).toEqual([])
   const [old = ''] = listFiles()

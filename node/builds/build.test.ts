@@ -125,7 +125,7 @@ test('settings follow the rules of Docker', async () => {
   expect(builder.building.steps.at(-1)?.config['Healthcheck']).toEqual({ Test: ['CMD-SHELL', 'x'] })
 })
 
-test('with --cache-from, only the steps of these images are the cache', async () => {
+test('with --cache-from, only steps of the listed images are used as cache', async () => {
   const text = 'FROM base\nLABEL a=b\nLABEL c=d'
   await build(text)
   const [first = '', last = ''] = builder.building.steps.map(({ id }) => id)

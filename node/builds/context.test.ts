@@ -46,7 +46,7 @@ test.each(savedForms('# ü\nDockerfile\n'))('.dockerignore is read as %s', async
   expect(existsSync(join(context.root, '.dockerignore'))).toBe(true)
 })
 
-test('files in an unknown encoding are refused with the line', async () => {
+test('files in an unknown encoding are refused with the line number', async () => {
   const latin = Buffer.from('FROM a\n# ü\n', 'latin1')
   write('Dockerfile', latin)
   write('.dockerignore', latin)

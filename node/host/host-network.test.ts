@@ -597,7 +597,7 @@ test('a task on a node without an address does not prevent others from starting'
   expect(kernel.table('tsswarm-abc1234')).toContain('ip saddr != { 192.0.2.2 } drop')
 })
 
-test('tasks get their links and the kernel its rules, also for unusual tables', async () => {
+test('links and kernel rules are set up even for unusual tables', async () => {
   await fc.assert(
     fc.asyncProperty(strangeTables, strangeTables, async (first, second) => {
       const kernel = new SimKernel()

@@ -118,7 +118,7 @@ test('a port of an interface is open on its addresses, and a missing address is 
   expect(kernel.table('tsswarm-abc1234')).not.toContain('8080')
 })
 
-test('a port that another program has is reported with that program, until it is free', async () => {
+test('a port in use by another program is reported with that program until it is free', async () => {
   const onChange = vi.fn()
   ingressPorts.watch(onChange)
   taken.set(8_080, 'tcp LISTEN 0 9 *:8080 *:* users:(("httpd",pid=77,fd=3))')

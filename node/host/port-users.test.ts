@@ -30,7 +30,7 @@ tcp LISTEN 0 9 [::]:80 [::]:* users:(("my httpd",pid=7,fd=3),("my httpd",pid=9,f
   expect(await describeClosedPorts(keeper, [{ port, error }])).toEqual([{ ...port, reason }])
 })
 
-test('a task is told which program has its port, also where that cannot be found out', async () => {
+test('a task’s port conflict error names the program, or is unchanged if the lookup fails', async () => {
   const stdout = 'tcp LISTEN 0 9 *:80 *:* users:(("nginx",pid=7,fd=3))'
   const keeper = { run: () => Promise.resolve({ exitCode: 0, stdout, stderr: '' }) }
   const lacking = { run: () => Promise.reject(new SwarmError('not-found', 'no ss')) }

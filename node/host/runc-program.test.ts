@@ -58,7 +58,7 @@ test('a new container writes to the pipes of its task', async () => {
 test.each([
   ['whose pipes are not there', CREATE],
   ['that is there already', ['--root', '/r', 'exec', '--process', '/create', 't1']],
-])('for a container %s runc is run as it was asked for', async (_what, argv) => {
+])('for a container %s, runc gets its arguments unchanged', async (_what, argv) => {
   expect(await run(argv)).toEqual(argv)
 })
 

@@ -168,7 +168,7 @@ test('a node that is slow to find the image does not count as unreachable', asyn
   expect((await readAll(found.chunks)).toString()).toBe('late')
 })
 
-test('a node that makes no progress with its own download is given up', async () => {
+test('reading from a peer fails if the peer’s own download stalls', async () => {
   await serve(async function* () {
     for (;;) {
       yield { kind: 'waiting', progress: 5 }
@@ -196,7 +196,7 @@ test('a node gives up if the connection breaks or the other node is gone', async
   await expect(gone.read(part, signal)).rejects.toMatchObject({ code: 'unavailable' })
 })
 
-test('a node that cannot be reached counts as silent for the next images', async () => {
+test('an unreachable node is marked as silent in later image lookups', async () => {
   const identity = await identityOf('w2', root)
   await withReader(identity, '127.0.0.1:1', {}, async (reader) => {
     const [peer] = await reader.find('shop:7', signal)

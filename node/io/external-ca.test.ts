@@ -71,7 +71,7 @@ function signedBy(by: () => KeyAndCertificate, part: Partial<CertificateClaims> 
   }
 }
 
-test('a certificate is asked for in the words of CFSSL', async () => {
+test('a certificate is requested in CFSSL’s request format', async () => {
   const certificate = await sign(await serve(signedBy(() => root)))
 
   expect(readClaims(certificate)).toEqual(claims)
@@ -89,7 +89,7 @@ test.each([
   ['that it refuses', async () => '{"success":false,"errors":[{"code":1}]}', /\[\{"code":1\}\]/],
   ['that is none', async () => 'nonsense', /it answered "nonsense"/],
   ['without end', async () => 'x'.repeat(200_000), /too long/],
-])('a certificate %s is not taken', async (_, answer, message) => {
+])('a certificate %s is rejected', async (_, answer, message) => {
   await expect(sign(await serve(answer))).rejects.toThrow(message)
 })
 

@@ -38,7 +38,7 @@ test('the address with the most silent connections loses its oldest one', () => 
   expect(evicted.slice(0, 2)).toEqual(['idle 0', 'idle 1'])
 })
 
-test('turns are reserved for connections that name a manager', () => {
+test('handshake slots are reserved for connections that name a manager', () => {
   const arrivals = new HandshakeQueue<string>(TURN_MS)
   greet(arrivals, 'b', { count: 300, isNamed: false, nowMs: 0 })
   const strangers = takeTurns(arrivals, 0)
@@ -49,7 +49,7 @@ test('turns are reserved for connections that name a manager', () => {
   expect(takeTurns(arrivals, 1)).toEqual(['b 0'])
 })
 
-test('turns go to the address that has the fewest', () => {
+test('handshake slots go to the address that has the fewest', () => {
   const arrivals = new HandshakeQueue<string>(TURN_MS)
   greet(arrivals, 'b', { count: 300, isNamed: true, nowMs: 0 })
   greet(arrivals, 'a', { count: 1, isNamed: true, nowMs: 0 })

@@ -7,7 +7,7 @@ function newSink(): { readonly lines: string[]; write(line: string): void } {
   return { lines, write: (line) => void lines.push(line) }
 }
 
-test('log writes one JSON object a line with level, time, bindings and fields', () => {
+test('log writes one JSON object per line with level, time, bindings and fields', () => {
   const destination = newSink()
   const log = newLog({ level: 'info', destination }).child({ component: 'store', node: 'n1' })
 

@@ -11,7 +11,7 @@ afterEach(() => {
 })
 
 test.for(['127.0.0.1', '0.0.0.0'])(
-  'a port that is in use is named, with its program (%s)',
+  'the error names a port that is in use and its program (%s)',
   async (host) => {
     const server = createServer().listen(0, '127.0.0.1')
     servers.push(server)

@@ -147,7 +147,7 @@ test('members exchange messages and know of each other', async () => {
   expect([a.got[0]?.from, b.got[0]?.from]).toEqual([2, 1])
 })
 
-test('a member is dialled at the host where it answers, even if the group has another one', async () => {
+test('a member is dialled at its override address, even if the member list has another one', async () => {
   const [one, two] = [await newEnd(1), await newEnd(2)]
   const before = { ...two.member(), raftAddr: `127.0.0.9:${two.port}` }
   one.transport.setMembers([one.member(), before])
@@ -334,7 +334,7 @@ test('a lost peer is dialled until it is back', async () => {
   await until(() => again.got.length > 0)
 })
 
-test('a member of a replaced group learns that, and its messages are ignored', async () => {
+test('a member of a replaced Raft group learns the new epoch, and its messages are ignored', async () => {
   const old = await newEnd(1)
   const survivor = await new End(20, await identityOf('n2'), { epoch: 2 }).listen()
   survivor.transport.setMembers([survivor.member()])

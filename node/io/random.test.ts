@@ -12,7 +12,7 @@ test('systemRandom gives fresh bytes and whole numbers in the range', () => {
 })
 
 test.each([0, 1, 16, 20, 21, 4_096, 10_000])(
-  '%i bytes are as many, and none is drawn twice',
+  'bytes(%i) returns that many bytes, without repeats',
   (length) => {
     const drawn = Array.from({ length: 600 }, () => systemRandom.bytes(length))
 

@@ -43,7 +43,7 @@ describe('root', () => {
     expect(isKeyOf(root.keyPem, root.certificatePem)).toBe(true)
   })
 
-  test('has a digest of 50 characters as in join tokens, of its own', () => {
+  test('has a unique 50-character digest, as used in join tokens', () => {
     expect(digestOf(root.certificatePem)).toMatch(/^[0-9a-z]{50}$/)
     expect(digestOf(root.certificatePem)).toBe(
       digestOf(new X509Certificate(root.certificatePem).raw),
@@ -77,7 +77,7 @@ describe('certificate of a node', () => {
     expect(isIssuedBy(manager, foreignRoot.certificatePem)).toBe(false)
   })
 
-  test('has a serial number of its own, positive and of 16 bytes', () => {
+  test('has a unique, positive 16-byte serial number', () => {
     const numbers = [manager, worker].map((pem) => new X509Certificate(pem).serialNumber)
 
     expect(new Set(numbers).size).toBe(2)
@@ -149,7 +149,7 @@ async function speak({
   return role
 }
 
-test('two nodes connect by mutual TLS 1.3 with these certificates, by the role’s name', async () => {
+test('two nodes connect by mutual TLS 1.3, using the role as the server name', async () => {
   expect(await speak({ cert: manager, ca: root.certificatePem })).toBe('worker')
 })
 
@@ -194,7 +194,7 @@ describe('the next root', () => {
     ['no certificate', () => ({ ...root, certificatePem: 'x' }), /one certificate/],
     ['a key of another one', () => ({ ...root, keyPem: foreignRoot.keyPem }), /does not belong/],
     ['no key', () => ({ ...root, keyPem: 'x' }), /does not belong/],
-  ])('is not %s', async (_, given, message) => {
+  ])('is refused with %s', async (_, given, message) => {
     await expect(signer.readRoot(given(), NOW_MS)).rejects.toThrow(message)
   })
 

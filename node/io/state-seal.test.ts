@@ -8,7 +8,7 @@ import { newStateSeal } from './state-seal.ts'
 const key = new Uint8Array(32).fill(7)
 const text = new TextEncoder().encode('PASSWORD=letmein')
 
-test.each([0, 1, 16, 100_000])('a state of %i bytes comes out as it went in', (length) => {
+test.each([0, 1, 16, 100_000])('a state of %i bytes survives sealing and opening', (length) => {
   const plain = new Uint8Array(length).fill(3)
   const seal = newStateSeal(key)
 
@@ -30,7 +30,7 @@ test.each([
   ['cut off', (bytes: Uint8Array) => bytes.subarray(0, -1)],
   ['shorter than a tag', (bytes: Uint8Array) => bytes.subarray(0, 20)],
   ['empty', () => new Uint8Array()],
-])('a file %s is refused by its name', (_, damage) => {
+])('a file that is %s cannot be opened', (_, damage) => {
   const seal = newStateSeal(key)
 
   expect(seal.tryOpen(damage(seal.seal(text)))).toBeUndefined()

@@ -116,13 +116,13 @@ test('no more than sixteen commands run at a time', async () => {
   expect(Math.max(...overlaps)).toBeLessThanOrEqual(16)
 })
 
-test('a command that does not end in time is killed with what it started', async () => {
+test('a command that times out is killed along with its child processes', async () => {
   const lost = run(new CommandRunner(), 'sleep 60 & wait', { timeoutMs: 200 })
 
   await expect(lost).rejects.toMatchObject({ code: 'deadline-exceeded', retriable: true })
 })
 
-test('a command that writes without end is ended', async () => {
+test('a command with endless output is killed', async () => {
   await expect(run(new CommandRunner(), 'yes')).rejects.toMatchObject({
     code: 'resource-exhausted',
   })

@@ -43,7 +43,7 @@ function addContainer(pid: number): void {
 /** A process id that does not exist, because it is higher than the kernel allows. */
 const DEAD_PID = 99_999_999
 
-test('a keeper without a daemon and without tasks is useless after a minute', () => {
+test('a keeper without a daemon and without tasks is idle after a minute', () => {
   const nowMs = performance.now()
   const idle = watch()
 
@@ -51,7 +51,7 @@ test('a keeper without a daemon and without tasks is useless after a minute', ()
   expect(idle.check(nowMs + MINUTE_MS + 1_000)).toBe('idle')
 })
 
-test('each connected daemon restarts the minute', () => {
+test('a connected daemon resets the idle timer', () => {
   const nowMs = performance.now()
   let isConnected = true
   const idle = watch({ isConnected: () => isConnected })
@@ -80,7 +80,7 @@ test.each<[string, () => Partial<IdleWatchOptions>]>([
       return { hasContainerd: () => false }
     },
   ],
-])('it stays while %s', (_name, prepare) => {
+])('a keeper is not idle while %s', (_name, prepare) => {
   const idle = watch(prepare())
 
   expect(idle.check(performance.now() + 10 * MINUTE_MS)).toBeUndefined()
@@ -96,7 +96,7 @@ test.each<[string, (path: string) => void]>([
     },
   ],
 ])(
-  'it is abandoned at once when its state directory is %s, but not while a container lives',
+  'a keeper is abandoned at once when its state directory is %s, unless a container is running',
   (_name, change) => {
     const idle = watch()
     addContainer(process.pid)

@@ -65,7 +65,7 @@ function writer(path: string): { write(text: string): void; close(): void } {
   return { write: (text) => void writeSync(file, text), close: () => closeSync(file) }
 }
 
-test('what both streams wrote stands in the log with its time, as it was read', async () => {
+test('output of both streams is logged with timestamps, in the order it was read', async () => {
   const collector = newCollector()
   const { stdout, stderr } = await collector.open('t1', LOG_LIMITS)
 
@@ -83,7 +83,7 @@ test('what both streams wrote stands in the log with its time, as it was read', 
   expect(pieces[0]).toMatchObject({ timestampMs: 1_000, timestampNs: 250_000 })
 })
 
-test('a flood is read to its end, whole pipes at a time', async () => {
+test('heavy output is read completely, a full pipe at a time', async () => {
   const collector = newCollector()
   const { stdout } = await collector.open('t1', LOG_LIMITS)
   const out = writer(stdout)
@@ -99,7 +99,7 @@ test('a flood is read to its end, whole pipes at a time', async () => {
   expect(logged('t1')).toBe(`${line}\n`.repeat(20))
 })
 
-test('close() writes what is in the pipes and removes them', async () => {
+test('close() flushes the pipes to the log and removes them', async () => {
   const collector = newCollector()
   const { stdout } = await collector.open('t1', LOG_LIMITS)
   const out = writer(stdout)
@@ -112,7 +112,7 @@ test('close() writes what is in the pipes and removes them', async () => {
   expect(existsSync(stdout)).toBe(false)
 })
 
-test('a successor goes on where its predecessor stopped', async () => {
+test('a new collector resumes where the previous one stopped', async () => {
   const first = newCollector()
   const { stdout } = await first.open('t1', LOG_LIMITS)
   const out = writer(stdout)
@@ -131,7 +131,7 @@ test.each([
   ['before it wrote the piece', (size: number) => size],
   ['in the middle of writing it', (size: number) => size + 30],
   ['after it wrote it', (size: number) => size + 10_000],
-])('a piece read by a predecessor killed %s is there once', async (_name, cut) => {
+])('a piece is logged exactly once if the collector is killed %s', async (_name, cut) => {
   const first = newCollector()
   const { stdout } = await first.open('t1', LOG_LIMITS)
   const out = writer(stdout)
@@ -149,7 +149,7 @@ test.each([
   expect(logged('t1')).toBe('one\ntwo\nthree\nfo')
 })
 
-test('a journal that was being written is passed over', () => {
+test('a partially written journal is ignored', () => {
   const place = { taskId: 't1', stream: 'stdout', fileIndex: 1, offset: 0, timestampMs: 1 } as const
   mkdirSync(join(folder, 'logs', 't1'), { recursive: true })
   closeSync(openSync(join(folder, 'logs', 't1', '00000001.log'), 'w'))
@@ -164,7 +164,7 @@ test('a journal that was being written is passed over', () => {
   expect(readPieces('t1')).toEqual([])
 })
 
-test('no more is kept than was asked for, by a successor too; a writer is not stopped', async () => {
+test('log size limits still apply after a collector restart, and do not block the writer', async () => {
   const limits = { fileBytes: 3 * LOG_PIECE_BYTES, fileCount: 2 }
   const first = newCollector()
   const { stdout } = await first.open('t1', limits)
@@ -186,7 +186,7 @@ test('no more is kept than was asked for, by a successor too; a writer is not st
   expect(logged('t1').replaceAll(/ +/g, '')).toMatch(/^(?:7\n)?8\n9\n$/)
 })
 
-test('a task whose limits were not written down has the usual ones', async () => {
+test('a task whose limits file is truncated gets the default limits', async () => {
   const first = newCollector()
   const { stdout } = await first.open('t1', { fileBytes: 2 * LOG_PIECE_BYTES, fileCount: 2 })
   first.end()

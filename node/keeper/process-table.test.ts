@@ -131,7 +131,7 @@ test('a new keeper adopts running processes, and detects those that ended meanwh
   ])
 })
 
-test('the exit code of a process that disappeared is lost', () => {
+test('a process that disappeared is reported with "exit code lost"', () => {
   const first = newTable()
   start(first, 'sleep 60')
   const identity = JSON.parse(readFileSync(join(folder, 'processes', 't1', 'process.json'), 'utf8'))

@@ -74,7 +74,7 @@ test.each<KeeperRequest>([
   { kind: 'remove-process', taskId: 'abc' },
   { kind: 'list-processes' },
   { kind: 'end', forget: true },
-])('request $kind is read as it was written', (request) => {
+])('request $kind survives a JSON round trip', (request) => {
   expect(decodeRequest(new Fields(JSON.parse(JSON.stringify(request))))).toEqual(request)
 })
 
@@ -88,7 +88,7 @@ test.each([
     { kind: 'open-ports', taskId: 'a', backends: [], ports: [{ protocol: 'icmp' }] },
     /field "protocol" must be one of tcp, udp, sctp/,
   ],
-])('request %j is refused by name', (request, message) => {
+])('request %j is refused with a specific error', (request, message) => {
   expect(() => decodeRequest(new Fields(request))).toThrow(message)
 })
 

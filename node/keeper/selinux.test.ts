@@ -8,7 +8,7 @@ import { findSelinux } from './selinux.ts'
 test.each([
   ['enforcing', '1', 1],
   ['permissive', '0', 0],
-])('a host with %s SELinux', (_mode, text, count) => {
+])('a host with %s SELinux is checked', (_mode, text, count) => {
   const folder = mkdtempSync(join(tmpdir(), 'tsswarm-selinux-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
   writeFileSync(join(folder, 'enforce'), text)

@@ -46,7 +46,7 @@ describe('syslog', () => {
     expect(textOf(newSyslogFormat(protocol, source, place)(line))).toEqual([expected])
   })
 
-  test('errors have another severity', () => {
+  test('stderr lines have the error severity', () => {
     const protocol = { kind: 'syslog', facility: 16, format: '' } as const
     const place = { transport: 'udp', pid: 9, offsetMinutes: () => 0 } as const
     const [text] = textOf(newSyslogFormat(protocol, source, place)({ ...line, stream: 'stderr' }))
@@ -82,7 +82,7 @@ describe('gelf', () => {
     expect(textOf(tcp)).toEqual([`${plain[0]}\0`])
   })
 
-  test('a long message comes in numbered chunks, an empty one not at all', () => {
+  test('a long message is split into numbered chunks, and an empty one is dropped', () => {
     const format = newGelfFormat(protocol, source, datagrams)
     const { packets } = format({ ...line, data: Buffer.alloc(3_000, 'x') })
     const heads = packets.map((packet) => [...packet.subarray(0, 12)])
@@ -99,7 +99,7 @@ describe('fluentd', () => {
   const record =
     '\x84\xaccontainer_id\xa1i\xaecontainer_name\xa2/n\xa6source\xa6stdout\xa3log\xa5hello'
 
-  test('an event is tag, time, record and options', () => {
+  test('an event contains the tag, time, record and options', () => {
     const protocol = { kind: 'fluentd', hasNanoseconds: false, wantsAck: false } as const
     const [text] = textOf(newFluentdFormat(protocol, plain, random)(line))
 
@@ -107,7 +107,7 @@ describe('fluentd', () => {
     expect(text).toBe(`\x94\xa3web\xce\x69\x57\x35\xa5${record}\x80`)
   })
 
-  test('it has nanoseconds and a chunk id where they are asked for', () => {
+  test('an event has nanoseconds and a chunk id if they are enabled', () => {
     const protocol = { kind: 'fluentd', hasNanoseconds: true, wantsAck: true } as const
     const event = newFluentdFormat(protocol, plain, random)(line)
     const id = Buffer.alloc(16, 7).toString('base64')
@@ -120,7 +120,7 @@ describe('fluentd', () => {
     ])
   })
 
-  test('a part of a long line says which one it is', () => {
+  test('a part of a long line includes its id and ordinal', () => {
     const protocol = { kind: 'fluentd', hasNanoseconds: false, wantsAck: false } as const
     const part = { id: 'x', ordinal: 2, isLast: true }
     const [text] = textOf(newFluentdFormat(protocol, plain, random)({ ...line, part }))
@@ -130,7 +130,7 @@ describe('fluentd', () => {
   })
 })
 
-test('journald gets fields, and a length before what has newlines', () => {
+test('journald fields are encoded, with a length prefix for multiline values', () => {
   const attributes = new Map([
     ['_com.example.team', 'blue'],
     ['poem', 'a\nb'],

@@ -82,7 +82,7 @@ function words(): readonly string[] {
   return [...received.matchAll(/: (.+)\n/g)].map(([, word = '']) => word)
 }
 
-test('a server that is away and a daemon that restarts lose nothing and repeat nothing', async () => {
+test('no line is lost or duplicated across a server outage and a daemon restart', async () => {
   const first = await listen()
   const address = `tcp://127.0.0.1:${first.port}`
   shipping.begin(taskWith('syslog', { 'syslog-address': address }), origin)
@@ -108,7 +108,7 @@ test('a server that is away and a daemon that restarts lose nothing and repeat n
   expect(shipping.warnings).toEqual([])
 })
 
-test('lines above the buffer are dropped, the oldest first, and counted', async () => {
+test('when the buffer overflows, the oldest lines are dropped and counted', async () => {
   const server = await listen()
   server.end()
   const options = { mode: 'non-blocking', 'max-buffer-size': '2k' }
@@ -148,7 +148,7 @@ test('a Unix socket gets datagrams', async () => {
   )
 })
 
-test('full files are compressed, and no more are kept than may be', async () => {
+test('rotated files are compressed, and at most max-file files are kept', async () => {
   const options = { 'max-size': '1m', 'max-file': '3', compress: 'true' }
   for (let index = 1; index <= 5; index++) write(`${index}\n`, index)
   shipping.begin(taskWith('json-file', options), origin)

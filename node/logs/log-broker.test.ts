@@ -74,7 +74,7 @@ test('logs are accepted only from the requested node and about the requested tas
   expect((await reading).toSorted()).toEqual(['from n1', 'from n2'])
 })
 
-test('the id in a request to one node does not reveal those to other nodes', async () => {
+test('each node gets a different, long request id', async () => {
   const { broker, asks, read } = newWorld()
   const reading = read()
   await expect.poll(() => asks.size).toBe(2)

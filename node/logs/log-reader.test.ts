@@ -55,7 +55,7 @@ test('with follow lines are passed on at once, including those of later streams'
   expect(await events).toEqual(['a5', 'b4'])
 })
 
-test('a sender waits for a slow reader until it continues or has gone', async () => {
+test('a sender blocks until a slow reader reads or cancels', async () => {
   const reader = new LogReader(false)
   reader.open('s/1')
   const large = line('a', 1, 200_000)

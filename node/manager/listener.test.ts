@@ -115,7 +115,7 @@ test('the connection of a demoted manager ends, and that of a worker stays', asy
   expect(worker.destroyed).toBe(false)
 })
 
-test('a removed node can learn the reason, with the limits of a stranger', async () => {
+test('a removed node can connect, but with the limits for non-members', async () => {
   const { port } = await listening(new Map())
   const identity = await identityOf('n1', 'worker')
 
@@ -135,7 +135,7 @@ test('a connection ends when its certificate expires', async () => {
   expect(wasOpen).toBe(true)
 })
 
-test('silent connections do not keep members out', async () => {
+test('idle connections do not block members from connecting', async () => {
   const { port } = await listening(new Map([['n1', 'worker']]))
   const silent = Array.from({ length: 1_100 }, () => connectTcp(port, '127.0.0.1'))
   for (const socket of silent) socket.on('error', () => undefined)
@@ -147,7 +147,7 @@ test('silent connections do not keep members out', async () => {
   for (const socket of silent) socket.destroy()
 })
 
-test('each address has at most four strangers, and each stranger has its time', async () => {
+test('each address gets at most four non-member connections, and each one times out', async () => {
   const { port } = await listening(new Map())
 
   const strangers = await Promise.all(Array.from({ length: 6 }, () => dial(port)))
@@ -160,7 +160,7 @@ test('each address has at most four strangers, and each stranger has its time', 
   await until(() => strangers.every((socket) => socket.destroyed) && next.destroyed)
 })
 
-test('old strangers make room for new ones from the same address', async () => {
+test('a new non-member connection evicts an old one from the same address', async () => {
   const { port } = await listening(new Map())
   const idle = await Promise.all(Array.from({ length: 4 }, () => dial(port)))
 
@@ -171,7 +171,7 @@ test('old strangers make room for new ones from the same address', async () => {
   expect(next.destroyed).toBe(false)
 })
 
-test('a stranger that sends too much is disconnected', async () => {
+test('a non-member that sends too much data is disconnected', async () => {
   const { port } = await listening(new Map())
 
   const socket = await dial(port)

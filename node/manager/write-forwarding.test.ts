@@ -92,7 +92,7 @@ const idOf = ({ body }: WriteRequest): string =>
 const replyTo = (id: string): WriteReply => ({ ...emptyWriteReply, id })
 const never = (): Promise<WriteReply> => new Promise(() => undefined)
 
-test('each answer reaches its request, in the order of the answers', async () => {
+test('replies are matched to their requests even when out of order', async () => {
   const slow = Promise.withResolvers<WriteReply>()
   const { call, outcomes } = await passOnTo(async (request) =>
     idOf(request) === 'slow' ? slow.promise : replyTo(idOf(request)),

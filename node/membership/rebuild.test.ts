@@ -39,7 +39,7 @@ function addLog(content: string): void {
   writeFileSync(join(folder, 'raft', 'log'), content)
 }
 
-test('each log is set aside under its own name with the time, and is removed with the node', () => {
+test('each log is moved to a unique timestamped name, and is removed with the node’s identity', () => {
   addLog('first')
   expect(setLogAside(folder, options)).toBe(join(folder, 'raft.set-aside-20261121T150405Z'))
   addLog('second')

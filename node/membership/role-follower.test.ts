@@ -125,7 +125,7 @@ test('a removed member that should be a manager again forgets its old membership
   expect(steps).toEqual(['stop', 'forget-member', 'join-and-start', undefined])
 })
 
-test('renewed() keeps wishes that arrived during the renewal', () => {
+test('renewed() keeps role changes requested during the renewal', () => {
   const made = follower()
 
   made.setDesired({ role: 'manager', renewCertificate: true })
@@ -136,7 +136,7 @@ test('renewed() keeps wishes that arrived during the renewal', () => {
   expect(made.next({ ...worker, claims: { role: 'manager' } }, 0)).toBe('renew')
 })
 
-test('next() does not renew at once again if the new certificate is old by this clock', () => {
+test('next() waits before renewing again if the new certificate is old by the local clock', () => {
   const made = follower()
 
   made.renewed(600)
@@ -155,7 +155,7 @@ test('next() does not wait longer after a failure if the clock was set back', ()
   expect(renewed.next(worker, 500)).toBe('renew')
 })
 
-test('a manager without a leader asks soon even if its clock was set back', () => {
+test('a leaderless manager checks its membership soon even if its clock was set back', () => {
   const made = follower()
   const at = (wallMs: number): boolean =>
     made.isMemberCheckDue({ isManager: true, isAlone: true }, wallMs)
@@ -163,7 +163,7 @@ test('a manager without a leader asks soon even if its clock was set back', () =
   expect([at(9_000_000), at(500), at(501), at(10_500)]).toEqual([false, true, false, true])
 })
 
-test('a manager whose question is refused renews its certificate and takes the new role', () => {
+test('a manager whose membership check is denied renews its certificate and takes the new role', () => {
   const made = follower()
 
   made.refused('unavailable')
@@ -177,7 +177,7 @@ test('a manager whose question is refused renews its certificate and takes the n
   expect([unheard, asked, demoted, kept]).toEqual([undefined, 'renew', 'stop', undefined])
 })
 
-test('renewals that are not urgent are spread over the period from the cluster', () => {
+test('non-urgent renewals are spread over the period that the cluster specifies', () => {
   const spread = new RoleFollower()
   spread.setCertificate({ notBeforeMs: 0, notAfterMs: 1_000_000 }, 0.5)
   spread.setDesired({ role: 'worker', renewCertificate: true, renewWithinMs: 1_000 })
@@ -191,7 +191,7 @@ test('renewals that are not urgent are spread over the period from the cluster',
   expect(spread.next(worker, 10)).toBe('renew')
 })
 
-test('a manager that was shut out joins again when it is demoted and promoted at once', () => {
+test('an excluded manager rejoins when it is demoted and immediately promoted', () => {
   const roles = follower()
   const shutOut = { ...manager, isManager: false, isShutOut: true }
   expect(roles.next(shutOut, 0)).toBeUndefined()
@@ -205,7 +205,7 @@ test('a manager that was shut out joins again when it is demoted and promoted at
   )
 })
 
-test('a demotion from before the shut-out does not remove a manager’s log', () => {
+test('a demotion before a manager was excluded does not remove its log', () => {
   const roles = follower()
   roles.setDesired({ role: 'worker', renewCertificate: true })
   roles.setDesired({ role: 'manager', renewCertificate: false })

@@ -23,7 +23,7 @@ function linked(state: StandaloneState): StandaloneContainer {
   return { ...emptyStandaloneContainer, id: ID, name: 'sql', task: emptyTask, status }
 }
 
-test('a link gives the address of a running container its names', () => {
+test('a link adds a hosts entry for a running container', () => {
   expect(withLinks(web, [linked('running')]).spec?.container?.hosts).toEqual([
     '10.0.0.1\told',
     '172.28.0.3\tdb sql abababababab',

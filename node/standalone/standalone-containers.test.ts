@@ -112,7 +112,7 @@ test('the policy starts an ended container again, unless a user stopped it', asy
   })
 })
 
-test('a new daemon finds running containers, and starts those whose policy wants it', async () => {
+test('a new daemon finds running containers, and restarts others according to their policy', async () => {
   const kept = await run()
   const { id: lost } = await containers.create(wanted('lost', { restart: 'unless-stopped' }))
   const { id: stopped } = await containers.create(wanted('stopped', { restart: 'unless-stopped' }))
@@ -284,7 +284,7 @@ test('a signal other than the stop signal does not end the restart policy', asyn
   await vi.waitFor(() => expect(containers.list()[0]?.status).toMatchObject({ runs: 2 }))
 })
 
-test('a new daemon notices containers that end while it opens, and failures do not stop it', async () => {
+test('a new daemon notices containers that exit during its startup, and survives cleanup errors', async () => {
   const id = await run()
   containers.close()
   const calls = runtime.calls()
@@ -328,7 +328,7 @@ test('a container leaves the networks of the swarm when it cannot start or conne
 test.each([
   [{ aliases: ['a\nb'] }, 'control characters'],
   [{ address: '10.0.0.300' }, 'is not an IPv4 address'],
-])('managers do not get a description with %j, which they refuse', async (part, reason) => {
+])('an invalid network attachment with %j is not sent to managers', async (part, reason) => {
   const endpoint = { ...emptyStandaloneEndpoint, networkId: 'app', ofSwarm: true, ...part }
   const changes: number[] = []
   containers.watchAttachments(() => changes.push(containers.listAttachments().length))
@@ -388,7 +388,7 @@ test('delays between failed starts grow after a long run too', async () => {
   }
 })
 
-test('an unhealthy container continues', async () => {
+test('an unhealthy container keeps running', async () => {
   const spec = wanted('web')
   const healthcheck = {
     ...{ test: ['CMD', 'check'], intervalMs: 1, timeoutMs: 1, retries: 1 },

@@ -6,7 +6,7 @@ import { parseHostTimes } from '../../agent/runtime/containerd/usage.ts'
 import { task } from '../../test/build.ts'
 import { compareReadings, UsageMeter } from './usage-meter.ts'
 
-test('a service uses the sum of its tasks, including tasks that have just started', () => {
+test('a service’s usage is the sum over its tasks, including newly started ones', () => {
   const web = (cpuUs: number) => ({ serviceId: 'web', cpuUs, memoryBytes: 10 })
   const before = {
     atMs: 0,

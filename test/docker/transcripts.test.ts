@@ -40,7 +40,7 @@ test.concurrent.each(overApi)(
 )
 
 test.concurrent.each(overApi.filter(({ client }) => Number(client.version) >= FIRST_OF_NEWEST))(
-  'docker $client.version is answered $name as the definition says in the newest version too',
+  'responses to docker $client.version for $name also match the newest API definition',
   {
     timeout: 600_000,
   },

@@ -107,7 +107,7 @@ test('Docker deploys a stack through the context of a token, within its rights',
   await expect(deploy('volumes: ["/etc:/data"]')).rejects.toThrow('--grant host-path=/etc')
 })
 
-test('a token and its certificate are worthless on the port of nodes', async () => {
+test('a token’s certificate grants no access on the node port', async () => {
   const tls = join(folder, 'contexts', 'tls', hash('sha256', 'shop'), 'docker')
   const [cert, key] = ['cert', 'key'].map((name) => readFileSync(join(tls, `${name}.pem`)))
   const methods = listNodeMethods().filter(({ roles }) => roles.length > 0)
@@ -161,7 +161,7 @@ test('the audit log shows both nodes, follows them, and is shipped', async () =>
   await waitFor('the entry at syslog', WAIT_MS, async () => shipped.includes('"far"') || undefined)
 })
 
-test('a removed token ends its context', async () => {
+test('removing a token revokes its Docker context', async () => {
   await asAdmin('token', 'rm', 'ci')
 
   await expect(docker('service', 'ls')).rejects.toThrow('the token is not valid')

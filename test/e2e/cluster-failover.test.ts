@@ -123,7 +123,7 @@ test('a leader whose main thread hangs gives up the leadership', async () => {
 })
 
 test.each(['SIGTERM', 'SIGKILL'] as const)(
-  'all managers ended by %s and started again know everything and restart nothing',
+  'after all managers get %s and restart, no state is lost and no task is restarted',
   async (signal) => {
     const configs = await listConfigs(cluster, leader)
     const before = await cluster.untilRunning(leader, 'web', 3)

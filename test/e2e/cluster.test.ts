@@ -121,7 +121,7 @@ test.each(['SIGTERM', 'SIGKILL'] as const)(
   },
 )
 
-test('an announced return keeps tasks in place for longer than a failure', async () => {
+test('a node keeps its tasks longer after a graceful shutdown than after a crash', async () => {
   const silent = cluster.host(3)
   await cluster.createService(first, { name: 'away', replicas: 4 })
   const { id } = await cluster.nodeOf(first, worker)

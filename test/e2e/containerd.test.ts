@@ -391,7 +391,7 @@ function readCgroup(task: Task, hierarchy: string, v1: string, v2: string): stri
   return readFileSync(file, 'utf8').trim()
 }
 
-test('a container’s root cannot reach the host', async () => {
+test('root in a container cannot access the host', async () => {
   const attempts = [
     'echo "|/bin/x" > /proc/sys/kernel/core_pattern',
     'echo b > /proc/sysrq-trigger',
@@ -704,7 +704,7 @@ function tryLink(target: string, path: string): boolean {
   }
 }
 
-test('a volume’s device is mounted from its first container to its last', async () => {
+test('a volume’s device stays mounted until its last container exits', async () => {
   const memory: Partial<Mount> = {
     ...{ type: 'volume', source: 'memory', target: '/m' },
     volumeLabels: new Map([['of', '{{.Service.Name}}']]),
@@ -984,7 +984,7 @@ test('devices are added by path and by CDI name with their edits', async () => {
   expect(byPath).toMatch(/^read\n.*\/dev\/log: Operation not permitted$/m)
 })
 
-test('the size limit of a root is enforced, and its file is removed', async () => {
+test('the root filesystem size limit is enforced, and its backing file is removed', async () => {
   const task = await run(
     'exec 2>&1; stat -c %a /; df -k / | tail -1 | tr -s " " | cut -d" " -f2; ' +
       'dd if=/dev/zero of=/big bs=1M count=40 | grep -v record; rm /big; ' +
@@ -1076,7 +1076,7 @@ test('a container is on its task’s networks, once its node has them', async ()
   expect(lines).toContain(`10.9.1.5\t${task.id.slice(0, 12)}`)
 })
 
-test('a published port leads to its task, and is free after its end', async () => {
+test('a published port reaches its task, and is closed when the task stops', async () => {
   const task = {
     ...newTask({ command: ['httpd', '-f', '-p', '8080', '-h', '/etc'] }),
     endpoint: {

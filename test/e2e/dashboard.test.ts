@@ -266,7 +266,7 @@ test('a user finds a node with the keyboard and drains it', async () => {
   expect(tasks.map(({ nodeId }) => nodeId)).toEqual([manager.id, manager.id])
 })
 
-test('the role view has no actions, and the server refuses its changes', async () => {
+test('the "view" role sees no actions, and the server refuses its changes', async () => {
   const viewer = await signIn('--role', 'view')
   const { id } = await cluster.nodeOf(cluster.host(1), cluster.host(1))
   await viewer.getByRole('link', { name: 'Services' }).waitFor()

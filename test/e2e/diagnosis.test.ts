@@ -116,7 +116,7 @@ test('full-size packets pass, unless a link has a smaller MTU or VXLAN is blocke
   expect(await first().host.diagnosis.listBarriers()).toEqual([])
 })
 
-test('a deleted entry is reported as missing in the kernel', async () => {
+test('a deleted neighbour entry is reported as missing in the kernel', async () => {
   const { hash, host, address } = first()
   const endpoints = hosts.map((each, at) => ({
     ...{ ...emptyEndpoint, id: `t${at}`, nodeAddr: each.address, addresses: [`10.9.0.${at + 2}`] },

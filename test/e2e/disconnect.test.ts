@@ -109,7 +109,7 @@ test('a daemon that restarts while disconnected stops it immediately', async () 
   await end('restarted', [task])
 })
 
-test('a task without a fence continues, and gets its slot back if it must be kept', async () => {
+test('an unfenced task keeps running, and gets its slot back with Keep: original', async () => {
   const { task, host } = await begin('shard', { LostAfter: 5 * SECOND, Keep: 'original' })
 
   cluster.setLink(host, false)

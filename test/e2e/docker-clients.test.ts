@@ -126,7 +126,7 @@ describe('docker stack deploy', () => {
   }
 })
 
-describe('programs in', () => {
+describe('SDK programs using', () => {
   const CALLS_MS = 230_000
   const VERSION = '0.1.0'
   const DIFFERENCES = listDifferences('Differences for other clients')

@@ -103,7 +103,7 @@ test('a published port in use by another program is reported until it is free', 
   await untilReported(false)
 }, 120_000)
 
-test('a stopped daemon is one problem, with what follows from it', async () => {
+test('a stopped daemon is reported as one problem, with its consequences', async () => {
   const third = cluster.host(3)
   const pinned = ['--name', 'pinned', '--constraint', `node.hostname==${third.name}`]
   await mustTsswarm(first, 'service', 'create', '--detach', ...pinned, IMAGE)
@@ -139,7 +139,7 @@ test('a link with a smaller MTU between the hosts is found', async () => {
   expect(stdout).toContain('--opt com.docker.network.driver.mtu=1354')
 }, 120_000)
 
-test('a deleted entry is reported by doctor and by inspect', async () => {
+test('a deleted neighbour entry is reported by doctor and by inspect', async () => {
   const { hash } = openHostPaths(second.stateDirectory)
   // Finds the namespace of the test's overlay network, skipping the temporary network that `tsswarm
   // doctor` creates for its own checks.

@@ -88,7 +88,7 @@ function memoryOf(host: Host): number {
   return Number(/^VmRSS:\s+(\d+)/m.exec(status)?.[1]) / 1_024
 }
 
-test('a command has its streams and exit code through any manager', async () => {
+test('exec forwards a command’s streams and exit code through any manager', async () => {
   const script = 'read line; echo "out $line"; echo err >&2; exit 42'
   for (const host of cluster.hosts) {
     const child = spawn(CLI, ['task', 'exec', '-i', 'web.1', 'sh', '-c', script], {
@@ -195,7 +195,7 @@ test.each([
   expect(readFileSync('/proc/self/mountinfo', 'utf8')).not.toContain('/views/look-')
 })
 
-test('remaining mounts of an ended task can be copied', async () => {
+test('files in the persistent mounts of an ended task can be copied', async () => {
   const shared = join(cluster.state.place.folder, 'shared')
   const device = join(cluster.state.place.folder, 'device')
   for (const folder of [shared, device]) mkdirSync(folder)

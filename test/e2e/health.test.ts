@@ -145,7 +145,7 @@ describe('a check in a container', () => {
     expect(listProcesses().filter((line) => line.includes('2003'))).toEqual([])
   })
 
-  test('that is aborted has ended', async () => {
+  test('is killed when it is aborted', async () => {
     const abort = new AbortController()
     const outcome = check('sleep 2004; true', 60_000, abort.signal)
     await waitFor('the check to run', WAIT_MS, async () =>
@@ -176,7 +176,7 @@ describe('a check in a container', () => {
     await runtime.remove(ending.id)
   })
 
-  test('of a killed daemon is ended by the next one’s', async () => {
+  test('left by a killed daemon is ended by the next daemon’s check', async () => {
     const before = runtime
     const left = check('sleep 2005; true').catch(() => undefined)
     await waitFor('the check to run', WAIT_MS, async () =>
@@ -234,7 +234,7 @@ describe('a cluster', () => {
     )
   }
 
-  test('a task whose check never succeeds fails without being running', async () => {
+  test('a task whose check never succeeds fails without reaching the running state', async () => {
     const spec = specWith({ name: 'never' }, { line: 'echo no such luck; exit 3' })
     await cluster.call(first, 'POST', '/services/create', spec)
     const states = new Set<string>()

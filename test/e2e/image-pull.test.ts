@@ -88,7 +88,7 @@ test('a pull continues after a restart of its registry at 60 %', async () => {
   expect(sentBytes / sizeBytes).toBeLessThan(1.35)
 })
 
-test('a layer that continues with wrong data is refused and removed', async () => {
+test('a layer whose resumed download is corrupt is refused and removed', async () => {
   const image = newLargeImage('changed:1', [randomBytes(2e6)], ['true'])
   const layer = lastLayer(image)
   const ranges: number[] = []

@@ -164,7 +164,7 @@ test('an image is pushed with its layers, and all tags of a repository are pulle
   await docker('rmi', `${own}:1`, `${own}:2`)
 })
 
-test('an archive of files becomes an image, and a moved tag leaves the old one', async () => {
+test('a tar archive is imported as an image, and reusing its tag leaves it dangling', async () => {
   const { folder } = cluster.state.place
   const [root] = image.layers
   const name = `127.0.0.1:${PORT}/imported:1`
@@ -244,7 +244,7 @@ test('a service on all nodes uses a private registry with its certificate and lo
   await docker('rmi', '-f', `${locked}/app@${image.manifest.digest}`)
 })
 
-test('a service moves to another node after its password has changed and one login renewed it', async () => {
+test('a service can move to another node after a registry password change and one new login', async () => {
   const { folder } = cluster.state.place
   const env = { ...process.env, DOCKER_CONFIG: folder, DOCKER_HOST: `unix://${leader.socket}` }
   const service = (...args: readonly string[]): Promise<unknown> =>

@@ -193,7 +193,7 @@ test('a writer of 1 MB/s is not blocked and loses no line when its keeper is kil
 })
 
 test.each(['its own', 'a later'])(
-  'what a task wrote last is kept by %s daemon though it ended while its keeper was away',
+  'a task’s last output is kept by %s daemon even if the task ended while its keeper was down',
   async (daemon) => {
     const { stdout } = await keeper.openLogs('t1', LOG_LIMITS)
     if (daemon === 'a later') {
@@ -320,7 +320,7 @@ test('hosts that start on one machine at once get separate networks', async () =
   expect(settled.map(({ status }) => status)).toEqual(['fulfilled', 'fulfilled'])
 })
 
-test('tasks are permitted in Docker’s rules while tsswarm runs', async () => {
+test('task traffic is allowed in Docker’s iptables rules while tsswarm runs', async () => {
   const iptables = (...args: readonly string[]): string =>
     execFileSync('nsenter', [`--net=/run/netns/${HOST}`, 'iptables', '-w', ...args], {
       encoding: 'utf8',
@@ -448,7 +448,7 @@ test.each([
   }
 })
 
-test('the node’s own ports and ports in use are refused by name', async () => {
+test('the node’s own ports and ports in use are refused with a specific error', async () => {
   const host = await openHost()
   const { address = '' } = await host.attachNetwork('t1', {
     mode: 'link',
@@ -613,7 +613,7 @@ test('a task resolves services of any size, without a daemon and after a kill', 
   keeper = dial()
 })
 
-test('external names come from the service’s name servers, not from silent or forging ones', async () => {
+test('external names resolve via the service’s name servers, skipping silent or spoofing ones', async () => {
   const [silent, forger, honest] = [INTERNET_ADDRESS, '198.51.100.3', '198.51.100.4']
   for (const address of [forger, honest])
     ip('-n', INTERNET, 'address', 'add', `${address}/24`, 'dev', 'in0')

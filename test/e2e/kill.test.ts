@@ -10,7 +10,7 @@ const CLUSTER = 7
 const SEED = 7
 const FAULTS = ['kill', 'pause', 'cut', 'cut out', 'full disk', 'clock', 'bit flip']
 
-test('killed, stopped, cut off, without space or sense of time, no manager loses a write or reads an old one', {
+test('kills, pauses, partitions, full disks and clock faults cause no lost writes or stale reads', {
   timeout: 600_000,
 }, async () => {
   const told: Round[] = []

@@ -81,7 +81,7 @@ async function output({ id }: Task): Promise<string> {
   return textOf(pieces)
 }
 
-test('syslog over TCP: a server that is away gets the lines when it is back', async () => {
+test('syslog over TCP: buffered lines are delivered after a server outage', async () => {
   const sockets = new Set<Socket>()
   let received = ''
   const server = createServer((socket) => {
@@ -126,7 +126,7 @@ test('syslog over TCP: a server that is away gets the lines when it is back', as
   expect(lines[0]).toContain(` web.1.${task.id} `)
 })
 
-test('gelf over UDP: the last line without an end, with variables of the image', async () => {
+test('gelf over UDP: an unterminated last line and the image’s variables are sent', async () => {
   const messages: Record<string, unknown>[] = []
   const socket = createSocket('udp4', (packet) => {
     messages.push(JSON.parse(gunzipSync(packet).toString()))

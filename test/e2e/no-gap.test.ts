@@ -136,7 +136,7 @@ test('a full node keeps its task of a global service, and the others are updated
     await cluster.insist(cluster.host(1), 'DELETE', `/services/${name}`)
 })
 
-test('a drained node’s task ends when the next one serves', async () => {
+test('a drained node’s task stops only once its replacement is serving', async () => {
   await createWeb('moving', 8_203)
   const [before] = await cluster.untilRunning(cluster.host(1), 'moving', 1)
   const callers = new Callers(8_203, [1, 2, 3])
@@ -162,7 +162,7 @@ const MOVES: Readonly<Record<string, (nodeId: string) => Promise<unknown>>> = {
     })),
 }
 
-test.each(Object.entries(MOVES))('a task moves without a gap because of %s', async (_, move) => {
+test.each(Object.entries(MOVES))('a task moves without downtime because of %s', async (_, move) => {
   if ((await cluster.listTasks(cluster.host(1), 'bound').catch(() => [])).length === 0) {
     await createWeb('bound', 8_205)
     await changeTemplate('bound', (template) => ({

@@ -106,7 +106,7 @@ test('a virtual IP spreads connections over serving tasks, keeps the caller’s 
   expect(await callWeb()).toBe('ECONNREFUSED')
 })
 
-test('a route that a VPN adds later belongs to the networks that the swarm avoids', async () => {
+test('a route that a VPN adds later is added to the subnets that the swarm avoids', async () => {
   const { host, namespace } = defined(hosts[0], 'there are hosts')
   ip('-n', namespace, 'route', 'add', '10.77.0.0/16', 'via', OUTSIDE_ADDRESS)
   onTestFinished(() => void ip('-n', namespace, 'route', 'del', '10.77.0.0/16'))
@@ -184,7 +184,7 @@ test('an encrypted network refuses unencrypted packets, and outlives the daemon 
   expect(await call(first, '10.9.0.3', 80)).toBe('10.9.0.2')
 })
 
-test('tasks of a host with ufw find names, and do not reach other ports of the host', async () => {
+test('tasks on a host with ufw resolve names, and cannot reach other host ports', async () => {
   const { host, namespace = '' } = hosts[0] ?? {}
   enableUfw(namespace)
   onTestFinished(() => disableUfw(namespace))

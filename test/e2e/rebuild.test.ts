@@ -69,7 +69,7 @@ async function expectRebuilt(names: readonly string[]): Promise<void> {
   expect(await cluster.listConfigs(broken, 'stale')).toEqual(await cluster.listConfigs(broken))
 }
 
-test('a bit flip in the last acknowledged record is refused, and rebuilt', async () => {
+test('a log with a bit flip in its last acknowledged record is refused and rebuilt', async () => {
   const name = await write()
   await cluster.end(broken, 'SIGKILL')
   const { path, at } = findLastRecord(broken)

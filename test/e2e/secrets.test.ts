@@ -73,7 +73,7 @@ test('a secret’s value is only in the memory of its container and of managers'
   await mustTsswarm(manager, 'secret', 'rm', 'key')
 })
 
-describe('a core of the command line', () => {
+describe('a core dump of the CLI', () => {
   // The test runs twice. A normal core dump must not contain the secret. As a positive control, a
   // dump of all memory must contain it.
   const filters = [

@@ -192,7 +192,7 @@ test('a WebSocket gets old and new output, and closing it ends the input', async
   await must(worker, 'rm', 'ws')
 })
 
-test('a link is removed, and copied files get their owner and spare a volume', async () => {
+test('rm --link removes a link, and cp sets the owner and does not overwrite a volume', async () => {
   await must(worker, 'run', '-d', '--name', 'db', IMAGE, 'sleep', '1000')
   const options = ['--link', 'db:one', '--link', 'db:two', '-u', '12:34', '-v', '/top/own']
   await must(worker, 'run', '-d', '--name', 'app', ...options, IMAGE, 'sleep', '1000')
@@ -267,7 +267,7 @@ test('a published port shows the client’s address, and an internal network can
   await must(manager, 'rm', '-f', 'mirror')
 })
 
-test('containers survive the daemon and its upgrade, and their policies a power cut', async () => {
+test('containers survive a daemon restart and upgrade, and restart policies survive a power cut', async () => {
   const sleep = [IMAGE, 'sleep', '1000']
   await must(worker, 'run', '-d', '--name', 'kept', ...sleep)
   await must(worker, 'run', '-d', '--name', 'always', '--restart', 'always', ...sleep)

@@ -158,7 +158,7 @@ test.for(SEEDS)(
 )
 
 test.for(SEEDS)(
-  'old managers that return are shut out, and their agents follow (seed %s)',
+  'old managers that return are excluded, and their agents follow the new leader (seed %s)',
   (seed) => {
     const world = newWorld(seed)
     const survivor = followerOf(world)
@@ -183,7 +183,7 @@ test.for(SEEDS)(
 )
 
 test.for(SEEDS)(
-  'an old quorum answers until it is shut out, and no agent follows it (seed %s)',
+  'an old quorum answers until it is excluded, and no agent follows it (seed %s)',
   (seed) => {
     const world = newWorld(seed)
     const survivor = followerOf(world)
@@ -212,7 +212,7 @@ test.for(SEEDS)(
 )
 
 test.for(SEEDS)(
-  'a member that was removed before the quorum was lost is looked after (seed %s)',
+  'the operator recovers a member that was removed before the quorum was lost (seed %s)',
   (seed) => {
     const world = calmCluster(seed)
     const removed = followerOf(world)
@@ -257,7 +257,7 @@ function tellAgent(node: SimNode, { id, addr }: SimNode): void {
 }
 
 test.for(SEEDS)(
-  'an old manager whose members are all gone is shut out by a manager that its agent knows (seed %s)',
+  'an old manager whose peers are all gone is excluded by a manager that its agent knows (seed %s)',
   (seed) => {
     const world = newWorld(seed)
     const survivor = followerOf(world)

@@ -18,7 +18,9 @@ const MAIN = fileURLToPath(new URL('main.ts', import.meta.url))
 const OTHER_CODE = ['--no-opt', '--max-semi-space-size=1']
 const OTHER_PLACE = { TZ: 'Pacific/Kiritimati', LC_ALL: 'tr_TR.UTF-8', UV_THREADPOOL_SIZE: '1' }
 
-test('a seed leaves the same trace on a machine that differs', { timeout: 120_000 }, async () => {
+test('a seed produces the same trace in a different environment', {
+  timeout: 120_000,
+}, async () => {
   const { stdout } = await promisify(execFile)(
     process.execPath,
     [...OTHER_CODE, MAIN, '--seed', String(SEED)],

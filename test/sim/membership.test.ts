@@ -157,7 +157,7 @@ test("the removal of a lost node with a label is in the clients' history", () =>
   expect(world.violations).toEqual([])
 })
 
-test("a manager's agent also finds managers that only its own log names", () => {
+test('a manager’s agent also finds managers listed only in the node’s Raft log', () => {
   const world = calmCluster(1)
   const node = nodeOf(world, followerIdOf(world))
   const others = world.listManagers().filter((other) => other !== node)

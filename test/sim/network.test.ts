@@ -81,7 +81,7 @@ test('healing opens every link and delivers waiting messages', () => {
   expect(network.isCut('a', 'b')).toBe(false)
 })
 
-test('the effects of the rates are counted by class', () => {
+test('random network faults are counted by fault class', () => {
   const { network, events, run } = newNetwork({ loss: 0.2, duplication: 0.2, spike: 0.2 })
 
   for (let count = 0; count < 200; count++) network.send('a', 'b', () => undefined)

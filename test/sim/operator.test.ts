@@ -46,7 +46,7 @@ test('the operator removes no log while a voter is being removed', () => {
   expect(isWhole(world)).toBe(false)
 })
 
-test('the given missing voter does not prevent a repair', () => {
+test('a missing voter does not block its own repair', () => {
   const world = calmCluster(1)
   const missed = world.nodes.get(followerIdOf(world))
   missed?.crash('none')

@@ -68,7 +68,7 @@ test.each([
   ['goes on', (): void => undefined],
   ['was healed', ({ runtime }: ReturnType<typeof newRuntime>) => runtime.heal()],
   ['is followed by a shorter one', ({ hang }: ReturnType<typeof newRuntime>) => hang(0)],
-])('a start that a hang delayed ends with its daemon, if the hang %s', (_, end) => {
+])('a start delayed by a hang is cancelled when its daemon dies, if the hang %s', (_, end) => {
   const host = newRuntime()
   const { runtime, answered, problems, run, operate, hang } = host
   hang(10_000)

@@ -56,7 +56,7 @@ test.each([1, 2, 3])(
   },
 )
 
-test('a worker that knows a present manager finds it by itself', () => {
+test('a worker that knows a current manager reconnects by itself', () => {
   const world = calmCluster(1)
   replaceManagers(world, ['m2'])
 
@@ -65,7 +65,7 @@ test('a worker that knows a present manager finds it by itself', () => {
   expect([world.retired.has('w1'), stateOf(world, 'w1')]).toEqual([false, 'ready'])
 })
 
-test('a worker that forgot a known manager gets no help', () => {
+test('the operator does not replace a worker that forgot a manager', () => {
   const world = calmCluster(1)
   const worker = world.nodes.get('w1')
   world.join('m4', 'manager')

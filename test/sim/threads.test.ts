@@ -64,7 +64,7 @@ test('a stalled main thread reads nothing, and sends its decisions when it conti
   expect([events, inputs]).toEqual([[[ready(1)]], [[read(1)]]])
 })
 
-test('commit and applied indexes wait as in production', () => {
+test('commit and applied indexes are delayed as in production', () => {
   const { threads, sent, inputs, run } = newThreads()
   threads.push({ kind: 'applied', index: 1 })
   threads.flush()

@@ -47,7 +47,7 @@ test.each([
   ['readBytes', '/dev/null', 'no block device'],
   ['writeBytes', '/test/part', 'it is a partition'],
   ['weights', '/test/plain', 'needs the bfq I/O scheduler'],
-])('%s are refused for %s', async (key, path, message) => {
+])('the limit %s is refused for %s', async (key, path, message) => {
   const limits = { ...emptyBlockLimits, [key]: [{ path, value: 100 }] }
 
   await expect(readBlockLimits(limits, folder)).rejects.toThrow(message)

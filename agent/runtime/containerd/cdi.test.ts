@@ -98,7 +98,7 @@ test.each(
   }
 })
 
-test('an invalid file is named with line and reason', async () => {
+test('the error for an invalid file gives its name and line', async () => {
   write('etc/a.json', '{\n "kind": "acme.com/gpu",\n}')
 
   await expect(read('acme.com/gpu=0')).rejects.toThrow('a.json is not valid JSON: line 3, column 1')
@@ -115,7 +115,7 @@ test.each<[string, object | string, string]>([
   ['an unknown device', gpu({}), 'no CDI device acme.com/gpu=9: there are acme.com/gpu=0'],
   ['a file that is broken', '{', 'its CDI files list no devices; '],
   ['a file with more than is known', { kind: 'a', nets: 1 }, 'a.json.nets: unknown field'],
-])('%s is refused with what there is', async (_name, file, message) => {
+])('%s is refused with an explanation', async (_name, file, message) => {
   write('etc/a.json', file)
 
   await expect(read('acme.com/gpu=9')).rejects.toThrow(message)

@@ -89,7 +89,7 @@ test.each([
   ['/run/app', { 'it/pid': '7' }],
   ['/data/out', { it: 'of the node' }],
   ['/data/../data/../../data/deep/row', { it: 'in a volume' }],
-])('at %s lies %j', async (path, files) => {
+])('the path %s contains %j', async (path, files) => {
   expect(await list(path)).toEqual(files)
 })
 
@@ -105,6 +105,6 @@ test.each([
   ['memory', '/tmp'],
   ['a secret', '/secret'],
   ['a source behind a link, which a container may have put there', '/away'],
-])('of %s it is said that it is gone', async (_what, path) => {
+])('reading %s fails because the mount is gone', async (_what, path) => {
   await expect(list(path)).rejects.toThrow(`${path} is on a mount (${path}) that exists only while`)
 })

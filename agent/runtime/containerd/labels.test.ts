@@ -92,7 +92,7 @@ test.each<Exit>([
   { taskId: 't', exitCode: 0, oomKilled: false, error: '', atMs: 1_763_000_000_000 },
   { taskId: 't', exitCode: 137, oomKilled: true, error: '', atMs: 5 },
   { taskId: 't', exitCode: -1, oomKilled: false, error: 'runtime lost', atMs: 5 },
-])('an exit goes there and back: %j', (exit) => {
+])('an exit round-trips through its label: %j', (exit) => {
   expect(findExit('t', new Map([[EXIT_LABEL, formatExit(exit)]]))).toEqual(exit)
 })
 

@@ -184,7 +184,7 @@ test.each([
   [false, '/ # ls\n/ # '],
   [true, 'before\n/ # ls\n/ # '],
 ])(
-  'who attaches sees a prompt before its line ends, from the start: %s',
+  'an attached client sees a prompt without a newline (from the start: %s)',
   async (isFromStart, text) => {
     const folder = newFolder({ 1: [[1, 'before\n/ # ']] })
     const stop = new AbortController()

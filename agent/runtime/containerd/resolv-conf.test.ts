@@ -23,6 +23,6 @@ test.each<[Partial<DnsConfig>, string]>([
   [{ nameservers: ['1.1.1.1'] }, OVERLAY],
   [{ options: ['rotate'] }, 'options rotate ndots:0\nnameserver 127.0.0.11\nsearch lan\n'],
   [{ options: ['ndots:2'] }, 'options ndots:2\nnameserver 127.0.0.11\nsearch lan\n'],
-])('the resolver of overlay networks stays: %j', (dns, text) => {
+])('the overlay network’s resolver is kept with %j', (dns, text) => {
   expect(withDns(OVERLAY, { ...emptyDnsConfig, ...dns })).toBe(text)
 })

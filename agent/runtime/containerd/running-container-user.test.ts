@@ -16,7 +16,7 @@ beforeEach(() => {
 })
 afterEach(() => rmSync(root, { recursive: true }))
 
-test('changes of the container’s files apply', async () => {
+test('changes to passwd and group files take effect', async () => {
   writeFileSync(join(root, 'etc/passwd'), 'abc:x:911:911::/:/bin/sh\n')
   expect(await findLiveUser(root, 'abc')).toEqual({ uid: 911, gid: 911, additionalGids: [911] })
 

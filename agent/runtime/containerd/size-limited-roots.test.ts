@@ -36,20 +36,17 @@ test.each<[string, Partial<Host>, string]>([
     failing('mount', 'failed to setup loop device\n'),
     'mount failed: failed to setup loop device',
   ],
-])(
-  'a host %s refuses a root of limited size, and keeps nothing of it',
-  async (_, calls, reason) => {
-    const roots = new LimitedRoots(newHost(calls), folder)
+])('a host %s refuses a size-limited root filesystem, and cleans up', async (_, calls, reason) => {
+  const roots = new LimitedRoots(newHost(calls), folder)
 
-    await expect(roots.prepare('task1', 2 ** 24)).rejects.toMatchObject({
-      code: 'failed-precondition',
-      message: expect.stringContaining(`ContainerSpec.StorageOpt.size: ${reason}`),
-    })
-    await roots.remove('task1')
+  await expect(roots.prepare('task1', 2 ** 24)).rejects.toMatchObject({
+    code: 'failed-precondition',
+    message: expect.stringContaining(`ContainerSpec.StorageOpt.size: ${reason}`),
+  })
+  await roots.remove('task1')
 
-    expect(existsSync(join(folder, 'task1'))).toBe(false)
-  },
-)
+  expect(existsSync(join(folder, 'task1'))).toBe(false)
+})
 
 test.each([
   ['a task', 'task1', true],

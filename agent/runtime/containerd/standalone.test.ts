@@ -74,7 +74,7 @@ test('a missing AppArmor profile is loaded before the start', async () => {
   await runtime.close()
 })
 
-test('missing folders of the host are created before each start, if they were at first', async () => {
+test('missing bind sources are created on request, except for sockets', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'tsswarm-binds-'))
   const store = { mountFor: async () => undefined }
   const volumes = new ContainerVolumes({ store } as unknown as ContainerVolumesOptions)

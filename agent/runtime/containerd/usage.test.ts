@@ -40,21 +40,24 @@ function textsOf(version: 1 | 2, files: Readonly<Record<string, string>>): Usage
   }
 }
 
-test.each([[1, FIRST] as const, [2, SECOND] as const])('of cgroup v%i', (version, files) => {
-  expect(parseUsage(textsOf(version, files))).toEqual({
-    ...{ atMs: 7, hostCpuUs: 360_000, cpus: 2, unified: version === 2 },
-    ...{ cpuUs: 3e6, cpuUserUs: 2e6, cpuSystemUs: 1e6 },
-    ...{ memoryBytes: 5_000, memoryFileBytes: 2_000, memoryLimitBytes: 8_000 },
-    ...{ processes: 4, processesLimit: 0, readBytes: 11, writtenBytes: 20 },
-    interfaces: [
-      {
-        name: 'eth0',
-        ...{ receivedBytes: 1_000, receivedPackets: 10, receivedErrors: 1, receivedDropped: 2 },
-        ...{ sentBytes: 3_000, sentPackets: 30, sentErrors: 3, sentDropped: 4 },
-      },
-    ],
-  })
-})
+test.each([[1, FIRST] as const, [2, SECOND] as const])(
+  'parses cgroup v%i usage',
+  (version, files) => {
+    expect(parseUsage(textsOf(version, files))).toEqual({
+      ...{ atMs: 7, hostCpuUs: 360_000, cpus: 2, unified: version === 2 },
+      ...{ cpuUs: 3e6, cpuUserUs: 2e6, cpuSystemUs: 1e6 },
+      ...{ memoryBytes: 5_000, memoryFileBytes: 2_000, memoryLimitBytes: 8_000 },
+      ...{ processes: 4, processesLimit: 0, readBytes: 11, writtenBytes: 20 },
+      interfaces: [
+        {
+          name: 'eth0',
+          ...{ receivedBytes: 1_000, receivedPackets: 10, receivedErrors: 1, receivedDropped: 2 },
+          ...{ sentBytes: 3_000, sentPackets: 30, sentErrors: 3, sentDropped: 4 },
+        },
+      ],
+    })
+  },
+)
 
 test('missing files count as no usage', () => {
   const usage = parseUsage({ ...textsOf(2, {}), interfaces: '' })

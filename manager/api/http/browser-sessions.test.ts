@@ -32,7 +32,7 @@ test('the id, the code and the session of a link cannot replace each other', () 
   expect(() => sessions.redeem(session)).toThrow('the link')
 })
 
-test('many links of one token end its own oldest session, and no session of others', () => {
+test('too many links for one token end only that token’s oldest session', () => {
   const sessions = new BrowserSessions(() => 0)
   const other = sessions.redeem(sessions.newLink({ ...CI, tokenId: 'other' }).code)
   const own = sessions.redeem(sessions.newLink(CI).code)

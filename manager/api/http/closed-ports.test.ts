@@ -36,7 +36,7 @@ function newClient(state: 'ready' | 'down'): ApiClient {
   )
 }
 
-test('a port that is not open on a node is an error of running tasks, and a list of the service', async () => {
+test('a port that is not open on a node shows as an error on running tasks and is listed on the service', async () => {
   const client = newClient('ready')
 
   const text = '8086/tcp not open on h7: httpd (pid 77) uses it'

@@ -71,7 +71,7 @@ describe('docs/docker-api.md', () => {
     },
   )
 
-  test.each(ROWS)('says of $operation what the server does: $status', async (row) => {
+  test.each(ROWS)('documents the real status of $operation: $status', async (row) => {
     const path = row.operation.replaceAll(/\{\w+\}/g, 'x').replace('/events', '/events?until=1')
 
     const reply = await new ApiClient().ask(path, path.startsWith('POST') ? {} : undefined)

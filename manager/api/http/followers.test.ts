@@ -63,7 +63,7 @@ afterEach(async () => {
   rmSync(folder, { recursive: true })
 })
 
-test(`half of ${CLIENTS} followers read nothing, which nobody else notices`, async () => {
+test(`half of ${CLIENTS} streaming clients stall without affecting the others`, async () => {
   const before = measureHeap()
   const readers = Array.from({ length: CLIENTS / 4 }, () => [follow('/events'), follow(LOGS)])
   const [events, logs] = [0, 1].map((at) => readers.flatMap((pair) => pair[at] ?? []))

@@ -14,7 +14,7 @@ const world = {
   networks: [network({ id: NETWORK ?? '', spec: { annotations: { name: 'front' } } })],
 }
 
-test('an error names objects that the manager knows, and keeps other IDs and those behind a name', async () => {
+test('an error replaces known IDs with names, and keeps unknown IDs and IDs that follow a name', async () => {
   const backend = new TestBackend(world)
   const message = `node ${NODE}: service ${SERVICE} on "${NETWORK}" lacks ${UNKNOWN}, port of 'web' (${SERVICE})`
   backend.write = () => Promise.reject(new SwarmError('unavailable', message))

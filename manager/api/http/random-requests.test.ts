@@ -39,7 +39,7 @@ const REFUSED_WITH_500 = /update out of sequence|is not paused/
 const definition = EngineDefinition.find()
 
 test.skipIf(definition === undefined)(
-  'whatever is asked meets no bug, and leaves nothing behind',
+  'random requests cause no internal errors and leak nothing',
   async () => {
     if (definition === undefined) return
     const swarm = new Swarm(await newCallBackend())

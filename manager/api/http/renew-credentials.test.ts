@@ -68,7 +68,7 @@ test('a copy that still works is renewed too, because it may expire', async () =
   expect(listLogins(client)).toEqual({ web: NEW, new: NEW })
 })
 
-test('credentials that the registry refuses are not spread', async () => {
+test('credentials that the registry refuses are not copied to others', async () => {
   const client = new ApiClient()
   await create(client, 'web', {})
 
@@ -105,7 +105,7 @@ test('nothing else changes: not the tasks, the update, nor the spec for a rollba
   expect(listLogins(client)['web']).toBe(NEW)
 })
 
-test('an update without other changes renews them, once all managers know how', async () => {
+test('an update without other changes renews credentials, once all managers support it', async () => {
   const isRenewed = async (clusterVersion: number): Promise<boolean> => {
     const clusters = [cluster({ clusterVersion })]
     const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, clusters }))

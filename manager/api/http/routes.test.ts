@@ -131,7 +131,7 @@ describe('services', () => {
       })
   })
 
-  test('pass filters by id, name, label, mode and runtime', async () => {
+  test('can be filtered by id, name, label, mode and runtime', async () => {
     const world = {
       ...SMALL_WORLD,
       services: [
@@ -191,7 +191,7 @@ describe('services', () => {
 })
 
 describe('tasks', () => {
-  test('are listed and found, named as clients name them', async () => {
+  test('are listed, and found by ID, ID prefix or full name', async () => {
     const client = new ApiClient()
     await client.ask('POST /services/create', SPEC)
 
@@ -209,7 +209,7 @@ describe('tasks', () => {
       ).toBe(id)
   })
 
-  test('pass filters, whose services and nodes must exist', async () => {
+  test('can be filtered, and filtered services and nodes must exist', async () => {
     const client = new ApiClient(
       new TestBackend({
         ...SMALL_WORLD,
@@ -259,7 +259,7 @@ describe('tasks', () => {
 })
 
 describe('nodes', () => {
-  test('are listed with who manages, found, changed and removed', async () => {
+  test('are listed with their manager status, found, changed and removed', async () => {
     const client = new ApiClient()
 
     const listed = checked('GET /nodes', await client.ask('GET /nodes'))
@@ -320,7 +320,7 @@ describe('nodes', () => {
       })
   })
 
-  test('pass filters', async () => {
+  test('can be filtered', async () => {
     const client = new ApiClient()
 
     for (const [wanted, ids] of [
@@ -374,7 +374,7 @@ describe('secrets and configs', () => {
     expect((await client.ask(`GET /${kind}s/key.pem`)).status).toBe(404)
   })
 
-  test.each(['secret', 'config'])('%s: other data takes its place where asked', async (kind) => {
+  test.each(['secret', 'config'])('%s: its data can be replaced on request', async (kind) => {
     const client = new ApiClient()
     const made = { Name: 'key', Data: 'YQ==' }
     const id = member((await client.ask(`POST /${kind}s/create`, made)).body, 'ID')
@@ -406,7 +406,7 @@ describe('secrets and configs', () => {
     })
   })
 
-  test('pass filters by id, name, names and label', async () => {
+  test('can be filtered by id, name, names and label', async () => {
     const client = new ApiClient(
       new TestBackend({
         ...SMALL_WORLD,
@@ -428,7 +428,7 @@ describe('secrets and configs', () => {
       expect(idsOf(await client.ask(`GET /${path}?${filters(wanted)}`))).toBe(ids)
   })
 
-  test('refuse what they cannot do and what is no base64', async () => {
+  test('refuse unsupported options and invalid base64', async () => {
     const client = new ApiClient()
 
     expect(
@@ -521,7 +521,7 @@ describe('the swarm', () => {
     })
   })
 
-  test('gets another root by a number that was not there before, or by a root of a user', async () => {
+  test('rotates its root CA for a new ForceRotate value or a user-supplied root', async () => {
     const client = new ApiClient()
     const update = async (CAConfig: object): Promise<unknown> => {
       const { body } = await client.ask('GET /swarm')
@@ -603,7 +603,7 @@ describe('the swarm', () => {
       expect((await client.ask(`GET ${path}`)).text).not.toContain('PRIVATE')
   })
 
-  test('is begun, joined and left by this node', async () => {
+  test('is initialized, joined and left by this node', async () => {
     const client = new ApiClient(
       new TestBackend(SMALL_WORLD, { state: 'inactive', isManager: false }),
     )
@@ -654,7 +654,7 @@ describe('the swarm', () => {
     })
   })
 
-  test('refuses to begin and join with what it does not have', async () => {
+  test('refuses init and join requests with invalid settings', async () => {
     const client = new ApiClient(new TestBackend(SMALL_WORLD, { state: 'inactive' }))
 
     for (const [operation, body, status, message] of [
@@ -679,7 +679,7 @@ describe('the swarm', () => {
     expect(client.backend.calls).toEqual([])
   })
 
-  test('is begun anew by a manager that is told to go on alone', async () => {
+  test('is reinitialized by a manager with ForceNewCluster', async () => {
     const client = new ApiClient(new TestBackend(SMALL_WORLD, { state: 'inactive' }))
 
     await client.ask('POST /swarm/init', { ForceNewCluster: true, AdvertiseAddr: '10.0.0.7' })
@@ -702,7 +702,7 @@ describe('the swarm', () => {
 })
 
 describe('the node', () => {
-  test('shows the health of its own containers, and as a manager that of others', async () => {
+  test('shows the health of its own containers, and of remote ones if it is a manager', async () => {
     const result = { startMs: 1_000, endMs: 1_500, exitCode: 3, output: 'ill\n' }
     const known = { state: 'unhealthy', failingStreak: 3, results: [result] } as const
     const tasks = [task({ id: 'far', status: { health: known } }), task({ id: 'plain' })]
@@ -888,7 +888,7 @@ function idsOf({ body }: Reply, name = 'ID'): string {
 }
 
 test.each(['config', 'secret'])(
-  'other data of a %s takes the place of the former, and its services are updated, once',
+  'replacing the data of a %s updates its services once',
   async (kind) => {
     const client = new ApiClient()
     const [key, Name] = [kind === 'config' ? 'Config' : 'Secret', 'page']
@@ -938,7 +938,7 @@ test.each([
   expect(names.toSorted()).toEqual(found)
 })
 
-test('a system is pruned although containers go with their tasks', async () => {
+test('system prune succeeds, although containers are removed with their tasks', async () => {
   const client = new ApiClient()
 
   for (const what of ['containers', 'networks', 'images', 'build'])

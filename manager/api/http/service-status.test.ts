@@ -31,7 +31,7 @@ test('a job’s slot that completed twice counts once, and another iteration doe
   })
 })
 
-test('nodes are the slots of a global job', () => {
+test('a global job counts completed tasks per node', () => {
   const job = {
     ...service({ id: 'job', spec: { mode: { kind: 'globalJob', globalJob: {} } } }),
     jobStatus: { iteration: 2, lastExecutionMs: 1 },

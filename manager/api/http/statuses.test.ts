@@ -53,7 +53,7 @@ const statuses = Object.keys(CALLS).flatMap((operation) => {
 const met = statuses.filter((each) => NEVER[each.join(' ')] === undefined)
 
 test.skipIf(definition === undefined)(
-  'what is served stands there, with no exception too many',
+  'the table covers every served operation, with no stale exceptions',
   async () => {
     const served = [...document.listOperations()]
     const { client } = await newWorld({})
@@ -69,7 +69,7 @@ test.skipIf(definition === undefined)(
   },
 )
 
-describe('a client meets', () => {
+describe('a client receives', () => {
   test.each(met.filter(([, status]) => status !== 500))('%s: %i', async (operation, status) => {
     const calls = defined(CALLS[operation], operation)
     const call = { ...calls, ...(calls.also?.[status] ?? defaultCall(status)) }
@@ -80,7 +80,7 @@ describe('a client meets', () => {
   })
 
   test.each(met.filter(([, status]) => status === 500))(
-    '%s: %i where the daemon has a bug, of which it says nothing',
+    '%s: %i for an internal error, without leaking its details',
     async (operation) => {
       const call = defined(CALLS[operation], operation)
       const { client, ids, breakBackend } = await newWorld(call)

@@ -69,7 +69,7 @@ describe('events', () => {
     expect(events[0]).toMatchObject({ scope: 'swarm', time: NOW_S, timeNano: WALL_MS * 1e6 })
   })
 
-  test('pass filters', async () => {
+  test('can be filtered', async () => {
     const client = new ApiClient()
     await client.ask('POST /configs/create', { Name: 'c', Data: 'eA==', Labels: { a: 'b' } })
     await client.ask('POST /services/create', SPEC)
@@ -199,7 +199,7 @@ describe('logs', () => {
     })
   })
 
-  test('of terminals come as they are', async () => {
+  test('of terminals are sent unframed', async () => {
     const container = { tty: true }
     const spec = { annotations: { name: 'web' }, task: { container } }
     const services = [service({ id: 's1', spec })]
@@ -244,7 +244,7 @@ describe('logs', () => {
     expect(client.backend.logsRequest).toMatchObject({ tail: -1 })
   })
 
-  test('have what the options of the log driver choose among their details', async () => {
+  test('include the details that the log driver’s options select', async () => {
     const options = new Map([
       ['tag', '{{.Name}}'],
       ['env', 'TEAM'],
@@ -262,7 +262,7 @@ describe('logs', () => {
     expect(framesOf(reply)).toEqual([[1, `TEAM=red%2C+blue,${swarm},tag=s1.1.t1 one\n`]])
   })
 
-  test('are refused where the log driver keeps nothing, and read of the other tasks', async () => {
+  test('are refused if the log driver stores nothing, but still read from other tasks', async () => {
     const logDriver = { name: 'none', options: new Map() }
     const silent = task({ id: 't1', serviceId: 's1', spec: { logDriver } })
     const client = new ApiClient(new TestBackend({ ...world, tasks: [silent] }))
@@ -328,7 +328,7 @@ describe('logs', () => {
     ])
   })
 
-  test('refuse what they cannot do', async () => {
+  test('refuse invalid requests', async () => {
     const client = new ApiClient(new TestBackend(world))
 
     for (const [path, status, message] of [

@@ -44,29 +44,32 @@ test.each<[string, string, (reply: Reply) => boolean, number]>([
   expect(found).toEqual(VERSIONS.filter((version) => version >= since))
 })
 
-test.each(VERSIONS)('registries are asked, and services pinned, in version %i', async (version) => {
-  const client = new ApiClient(await newCallBackend())
-  client.backend.images.registry.set('none:1', new SwarmError('not-found', 'manifest unknown'))
-  const path = `/v${formatApiVersion(version)}`
-  const create = async (image: string): Promise<readonly unknown[]> => {
-    const spec = { TaskTemplate: { ContainerSpec: { Image: image } } }
-    const { body } = await client.ask(`POST ${path}/services/create`, spec)
-    const service = await client.ask(`GET /services/${member(body, 'ID')}`)
-    const stored = member(service.body, 'Spec.TaskTemplate.ContainerSpec.Image')
-    return [stored, member(body, 'Warnings.0') !== undefined]
-  }
+test.each(VERSIONS)(
+  'images are resolved and pinned as API version %i requires',
+  async (version) => {
+    const client = new ApiClient(await newCallBackend())
+    client.backend.images.registry.set('none:1', new SwarmError('not-found', 'manifest unknown'))
+    const path = `/v${formatApiVersion(version)}`
+    const create = async (image: string): Promise<readonly unknown[]> => {
+      const spec = { TaskTemplate: { ContainerSpec: { Image: image } } }
+      const { body } = await client.ask(`POST ${path}/services/create`, spec)
+      const service = await client.ask(`GET /services/${member(body, 'ID')}`)
+      const stored = member(service.body, 'Spec.TaskTemplate.ContainerSpec.Image')
+      return [stored, member(body, 'Warnings.0') !== undefined]
+    }
 
-  const digest = member(
-    (await client.ask(`GET ${path}/distribution/web:1/json`)).body,
-    'Descriptor.digest',
-  )
-  const login = await client.ask(`POST ${path}/auth`, { username: 'user', password: 'word' })
+    const digest = member(
+      (await client.ask(`GET ${path}/distribution/web:1/json`)).body,
+      'Descriptor.digest',
+    )
+    const login = await client.ask(`POST ${path}/auth`, { username: 'user', password: 'word' })
 
-  // With an old API version, the server must look up the digest of the service's image. Newer
-  // clients do this themselves.
-  const isServers = version < 130
-  expect(member(login.body, 'Status')).toBe('Login Succeeded')
-  expect(await create('web:1')).toEqual([isServers ? `web:1@${digest}` : 'web:1', false])
-  expect(await create('none:1')).toEqual(['none:1', isServers])
-  expect(await create('loaded:1')).toEqual(['loaded:1', false])
-})
+    // With an old API version, the server must look up the digest of the service's image. Newer
+    // clients do this themselves.
+    const isServers = version < 130
+    expect(member(login.body, 'Status')).toBe('Login Succeeded')
+    expect(await create('web:1')).toEqual([isServers ? `web:1@${digest}` : 'web:1', false])
+    expect(await create('none:1')).toEqual(['none:1', isServers])
+    expect(await create('loaded:1')).toEqual(['loaded:1', false])
+  },
+)

@@ -211,11 +211,14 @@ test.each<[string, Partial<BuildxBuild>]>([
   await expect(build('FROM base', [], options)).rejects.toThrow(reason)
 })
 
-test.each(['/grpc', '/session'])('the node closes %s when the client has ended', async (path) => {
-  const connection = await client.upgrade(path, { [SESSION_HEADER]: 's1' })
+test.each(['/grpc', '/session'])(
+  'the node closes %s when the client closes its side',
+  async (path) => {
+    const connection = await client.upgrade(path, { [SESSION_HEADER]: 's1' })
 
-  await expect(finished(connection.resume().end())).resolves.toBeUndefined()
-})
+    await expect(finished(connection.resume().end())).resolves.toBeUndefined()
+  },
+)
 
 test('the node describes its platform, and refuses a filter for the cache', async () => {
   const { record } = await client.control.listWorkers({})

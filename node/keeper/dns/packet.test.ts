@@ -35,7 +35,7 @@ function query(name: string, additionals: Answer[] = []): Query {
 const addresses = (count: number): readonly NameRecord[] =>
   Array.from({ length: count }, (_, i) => ({ type: 'A', address: `10.0.1.${i}` }))
 
-test('encodeAnswer() gives back the question as it was asked, and the records', () => {
+test('encodeAnswer() encodes the unchanged question and the records', () => {
   const bytes = encodeAnswer(query('Web.Front'), RCODES.ok, {
     records: [
       { type: 'A', address: '10.0.1.2' },
@@ -60,7 +60,7 @@ test('encodeAnswer() gives back the question as it was asked, and the records', 
 test.each([
   ['512 bytes', [], 512],
   ['what EDNS allows, but no more than a link carries', [OPTIONS], 1_232],
-])('encodeAnswer() fills %s and says that there is more', (_name, additionals, size) => {
+])('encodeAnswer() fills %s and sets the truncation flag', (_name, additionals, size) => {
   const asked = query('tasks.web', additionals)
   expect(asked.udpBytes).toBe(size)
 

@@ -131,14 +131,14 @@ describe('harness', () => {
       line: 1,
       message: 'does not end',
     },
-  ])('a file with $name is malformed at its line', ({ text, line, message }) => {
+  ])('a file with $name is reported with the line number', ({ text, line, message }) => {
     const { isPassed, report } = run(text)
     expect(isPassed).toBe(false)
     expect(report).toContain(`interaction/x.txt:${line}: `)
     expect(report).toContain(message)
   })
 
-  test('unknown commands and folders fail in every kind', () => {
+  test('unknown commands and unknown folders are reported as errors', () => {
     expect(run('fly\n----\n', 'quorum').report).toContain('x.txt:1: unknown command "fly"')
     expect(run('fly\n----\n', 'confchange').report).toContain('x.txt:1: unknown command "fly"')
     expect(run(SINGLE, 'elsewhere').report).toContain('none of interaction, quorum, confchange')
@@ -217,7 +217,7 @@ describe('the command', () => {
     return { last: stdout.trimEnd().split('\n').at(-1), stdout, status }
   }
 
-  test('counts files and ends with 0 or 1', () => {
+  test('counts files and exits with 0 or 1', () => {
     expect(command(right, right)).toMatchObject({ last: '2 passed, 0 failed', status: 0 })
     const failed = command(right, wrong, 'broken\n')
     expect(failed).toMatchObject({ last: '1 passed, 2 failed', status: 1 })
@@ -225,7 +225,7 @@ describe('the command', () => {
     expect(failed.stdout).toContain('2.txt:1: ')
   })
 
-  test('accepts files with the line ends of Windows', () => {
+  test('accepts files with Windows line endings', () => {
     expect(command(right.replaceAll('\n', '\r\n'))).toMatchObject({
       stdout: '1 passed, 0 failed\n',
     })

@@ -45,7 +45,7 @@ function unhealthyFile(index: number): Uint8Array {
   return encodeAgentState({ ...state, tasks })
 }
 
-test('a saved mark exists at the next start, unless the disk was replaced', () => {
+test('an agent’s saved index must not go back, unless the disk was replaced', () => {
   const checker = new AgentDiskChecker()
 
   const first = [checker.holds('n1', undefined), checker.holds('n1', file(5))]
@@ -91,7 +91,7 @@ test.for([
   )
 })
 
-test('on a full disk tasks may end, but one that could start again stays', () => {
+test('on a full disk, a task may be removed only if it cannot start again', () => {
   const checker = new AgentDiskChecker()
   const check = (state: TaskState, kind: 'stop' | 'remove'): string | undefined => {
     checker.holds('n1', file(5, state))

@@ -73,7 +73,7 @@ test('managers report the same events, even if one installs a snapshot', () => {
   expect(managers.reached).toBeGreaterThan(0)
 })
 
-test('a different event at the same place violates E1', () => {
+test('a different event at the same position violates E1', () => {
   const managers = new Managers()
   managers.applyMany(['m1', 'm2'], 3)
 

@@ -64,7 +64,7 @@ test.each<[string, Task, (second: number) => Partial<FencedHost>]>([
   ['one whose daemon has just come back', fenced('old', 10), (at) => ({ isAble: at > 10 })],
   ['one with a clone', fenced('old', 10), () => ({ isCloned: true })],
   ['the newest', fenced('old', 30), (at) => ({ isAble: at > 100 })],
-])('%s is let be', (_name, older, part) => {
+])('%s is not a violation', (_name, older, part) => {
   expect(watch(older, 20, part).filter((problem) => problem.includes('old'))).toEqual([])
 })
 
@@ -116,7 +116,7 @@ test('an agent may stop a fenced task only after its contact has expired', () =>
   expect(checker.stops(PROCESS, task({ id: 't' }), 99_000)).toBe(false)
 })
 
-test('the contacts of an earlier process are unknown', () => {
+test('a restarted agent may stop a fenced task immediately', () => {
   expect(inContact().stops({ id: 'n1', instance: 'i2' }, fenced('t', 1), 2_000)).toBe(true)
 })
 

@@ -52,7 +52,7 @@ describe('the checker of jobs', () => {
         { tasks: [of('t1', 1, { ...once, ...failed }), retry('t2', 't1', once)] },
       ],
     ],
-  ])('is silent about %s', (_what, entries) => {
+  ])('accepts %s', (_what, entries) => {
     expect(play(new JobChecker(), entries)).toEqual([])
   })
 

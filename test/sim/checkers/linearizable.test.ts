@@ -76,7 +76,7 @@ describe('judge()', () => {
       3,
       [write(1, 2, 'a'), write(3, undefined, 'b'), read(4, 5, 'b'), read(6, 7, 'a')],
     ],
-  ])('finds %s out', (_what, at, operations) => {
+  ])('rejects %s', (_what, at, operations) => {
     expect(judge(operations, '')).toEqual({ kind: 'violated', at })
   })
 

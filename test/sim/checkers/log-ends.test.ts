@@ -30,7 +30,7 @@ test('entries that one sync wrote and replaced may be acknowledged in their term
   expect(ends.reached(42, 1_460)).toBe(true)
 })
 
-test('an index that was never on disk in its term is not reached', () => {
+test('reached() is false for an index that was never on disk in its term', () => {
   const ends = new LogEnds(41, 1_459)
 
   ends.persisted(write(41, 1_460))
@@ -41,7 +41,7 @@ test('an index that was never on disk in its term is not reached', () => {
   expect(ends.reached(43, 1_460)).toBe(false)
 })
 
-test("an older tail that the term's leader replaced is not reached", () => {
+test('reached() is false for an old tail that the term’s leader replaced', () => {
   const ends = new LogEnds(40, 100)
 
   ends.persisted({ ...write(41, 96), entries: [] })

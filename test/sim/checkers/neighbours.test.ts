@@ -43,7 +43,7 @@ describe('the checker of generic resources', () => {
       ],
     ],
     ['all counted resources', [{ tasks: [given('t1', [disks(2)], [disks(2)])] }]],
-  ])('is silent about %s', (_what, entries) => {
+  ])('accepts %s', (_what, entries) => {
     expect(play(new GenericChecker(), [{ nodes: [host('n1')] }, ...entries])).toEqual([])
   })
 
@@ -91,7 +91,7 @@ describe('the checker of generic resources', () => {
   test.each([
     [1, true],
     [2, false],
-  ])('%i more of two is room: %s', (count, expected) => {
+  ])('%i more of two GPUs can be assigned: %s', (count, expected) => {
     const view = storeWith({
       nodes: [host('n1')],
       tasks: [given('t1', [gpu('')], [gpu('a')])],
@@ -128,7 +128,7 @@ describe('the checker of affinities', () => {
       'the first task with an affinity for its own service',
       [{ tasks: [on1('t1', wishes('web', false))] }],
     ],
-  ])('is silent about %s', (_what, entries) => {
+  ])('accepts %s', (_what, entries) => {
     expect(play(new NeighbourChecker(), [{ services }, ...entries])).toEqual([])
   })
 
@@ -163,7 +163,7 @@ describe('the checker of affinities', () => {
   test.each([
     ['n1', false],
     ['n2', true],
-  ])('a task that is to be far may be on %s: %s', (nodeId, expected) => {
+  ])('a task with an anti-affinity may be on %s: %s', (nodeId, expected) => {
     const view = storeWith({ services, tasks: [db] }).view()
 
     expect(mayBeBeside(view, far, nodeId)).toBe(expected)

@@ -51,11 +51,11 @@ test('an overlap on a reachable host must end', () => {
 test.each<[string, readonly Host[], string]>([
   ['is not up', [host('n1', [old], { isReached: false }), host('n2', [young])], ''],
   ['counts as down', [host('n1', [old]), host('n2', [young])], 'n1'],
-])('an overlap may last while the host of the older one %s', (_what, hosts, lostId) => {
+])('an overlap may persist while the older task’s host %s', (_what, hosts, lostId) => {
   expect(watch([old, young], hosts, 10 * OVERLAP_MAX_MS, lostId)).toEqual([])
 })
 
-test('two wanted tasks belong to a start-first update', () => {
+test('two tasks with desired state running are not a violation', () => {
   const both = [running('old', 'n1'), young]
 
   expect(watch(both, [host('n1', both), host('n2', [])], 2 * OVERLAP_MAX_MS)).toEqual([])

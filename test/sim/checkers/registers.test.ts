@@ -174,7 +174,7 @@ test.each<[string, Kind, readonly Line[], readonly string[]]>([
     [[create('c1'), done], [update('c1', 'c1.2'), done], read('c1'), read('c1.2')],
     ['c1.2'],
   ],
-])('%s is found out', (_what, kind, lines, rollsBack) => {
+])('%s is not linearizable', (_what, kind, lines, rollsBack) => {
   expect(play(kind, lines, rollsBack).join()).toContain(`S10: ${kind} x is not linearizable`)
 })
 

@@ -121,7 +121,7 @@ test.each<[string, (watch: Watch, held: Held) => void]>([
       watch.start(watch.hello('w1-2'))
     },
   ],
-])('what a session said %s is not stored', (_, prepare) => {
+])('a session’s report sent %s must not be stored', (_, prepare) => {
   const watch = new Watch()
   const held = watch.hello('w1-1')
   prepare(watch, held)

@@ -83,7 +83,7 @@ describe('findUnrest()', () => {
       'a paused update',
       { services: [web({ ...two, updateStatus: { state: 'paused' } })], tasks: [running('t1')] },
     ],
-  ])('finds rest in %s', (_what, world) => {
+  ])('treats %s as converged', (_what, world) => {
     expect(look(world)).toBeUndefined()
   })
 
@@ -174,7 +174,7 @@ describe('findPlace()', () => {
       single,
     ],
     ['another role', false, [], { spec: { placement: { constraints: ['node.role==manager'] } } }],
-  ])('%s is a place: %s', (_what, isOne, tasks, wanted) => {
+  ])('with %s, the task fits: %s', (_what, isOne, tasks, wanted) => {
     const view = storeWith({ nodes: [node({ id: 'n1' })], services: [web()], tasks }).view()
 
     const place = findPlace(view, waiting('new', wanted))

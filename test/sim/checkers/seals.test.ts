@@ -36,7 +36,7 @@ function append(wal: Wal, text: string): void {
   })
 }
 
-test('a log that continues after a cut uses no nonce twice', () => {
+test('a log that continues after a crash never reuses a nonce', () => {
   const { disk, problems } = watched()
   const wal = open(disk, 1)
   append(wal, 'safe')

@@ -40,7 +40,7 @@ describe('the checker of tasks', () => {
       'an orphaned task whose node is gone',
       [{ tasks: [of({ nodeId: 'n9', status: { state: 'orphaned' } })] }],
     ],
-  ])('is silent about %s', (_what, entries) => {
+  ])('accepts %s', (_what, entries) => {
     const checker = new TaskChecker()
     for (const state of ['running', 'shutdown'] as const) checker.reported('n1', 't1', state)
 
@@ -130,7 +130,7 @@ describe('the checker of tasks', () => {
   })
 })
 
-describe('the checker of places', () => {
+describe('the placement checker', () => {
   const port = (publishedPort: number): PortConfig => ({
     ...emptyPortConfig,
     targetPort: 80,
@@ -186,7 +186,7 @@ describe('the checker of places', () => {
       'a constraint that held when it was placed',
       [{ nodes: [node({ id: 'n1', spec: { availability: 'drain' } })], tasks: [placed('t1')] }],
     ],
-  ])('is silent about %s', (_what, entries) => {
+  ])('accepts %s', (_what, entries) => {
     expect(play(new PlaceChecker(), entries)).toEqual([])
   })
 
@@ -329,7 +329,7 @@ describe('the checker of slots', () => {
       'two of a start-first update',
       [{ services: [web(1, 'start-first')], tasks: [old(1)] }, { tasks: [made(1)] }],
     ],
-  ])('is silent about %s', (_what, entries) => {
+  ])('accepts %s', (_what, entries) => {
     expect(play(new SlotChecker(), entries)).toEqual([])
   })
 

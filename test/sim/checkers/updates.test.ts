@@ -159,7 +159,7 @@ describe('the checker of updates', () => {
       'an update that goes back',
       [{ services: [web('updating', rollsBack)] }, { services: [back()] }],
     ],
-  ])('is silent about %s', (_what, entries) => {
+  ])('accepts %s', (_what, entries) => {
     expect(play(new UpdateChecker(), entries)).toEqual([])
   })
 
@@ -268,7 +268,7 @@ describe('the checker of updates', () => {
   test.each<[string, Part<Node>, Part<ServiceSpec>]>([
     ['takes nothing new', { spec: { availability: 'pause' } }, {}],
     ["is none of the service's", {}, { task: { placement: { constraints: ['node.id!=n1'] } } }],
-  ])('a node that %s is reason enough to end what a global service has there', (_what, on, of) => {
+  ])('an update may stop a global service’s task on a node that %s', (_what, on, of) => {
     const there = node({ id: 'n1', ...on } as Part<Node>)
     const service = web('updating', {}, { spec: { ...image('v2'), ...of } })
     const ended = (part: Part<Task> = {}) => made(0, { ...failed(1_500), ...part })

@@ -52,7 +52,7 @@ test.each([1, 2, 3])(
 )
 
 test.each([1, 2, 3])(
-  'an old manager whose members are all gone joins again as a new node (seed %i)',
+  'an old manager whose peers are all gone rejoins as a new node (seed %i)',
   (seed) => {
     const { world, survivor, gone } = newDisaster(seed)
     const areManagers = (...ids: readonly string[]): boolean =>

@@ -15,15 +15,18 @@ function sourceOf(mutant: Mutant): string {
   return readFileSync(new URL(urlOf(mutant)), 'utf8')
 }
 
-test.for(allMutants.map((mutant) => mutant.name))('mutant %s fits its file', (name) => {
-  const mutant = getMutant(name)
-  const source = sourceOf(mutant)
+test.for(allMutants.map((mutant) => mutant.name))(
+  'mutant %s applies to its source file',
+  (name) => {
+    const mutant = getMutant(name)
+    const source = sourceOf(mutant)
 
-  const planted = plant(mutant, source)
+    const planted = plant(mutant, source)
 
-  expect(planted).not.toBe(source)
-  expect(() => stripTypeScriptTypes(planted)).not.toThrow()
-})
+    expect(planted).not.toBe(source)
+    expect(() => stripTypeScriptTypes(planted)).not.toThrow()
+  },
+)
 
 test('mutants have unique names, and each explains its harm', () => {
   expect(new Set(allMutants.map((mutant) => mutant.name)).size).toBe(allMutants.length)

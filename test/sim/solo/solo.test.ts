@@ -7,7 +7,7 @@ import { runSolo } from './solo.ts'
 
 const SEEDS = Array.from({ length: 30 }, (_, at) => at + 1)
 
-test('a single leader keeps the rules of services at every entry, and comes to rest', () => {
+test('a single leader keeps the service invariants at every log entry, and converges', () => {
   const outcomes = SEEDS.map((seed) => ({ seed, ...runSolo(seed) }))
 
   expect(outcomes.filter(({ violations }) => violations.length > 0)).toEqual([])

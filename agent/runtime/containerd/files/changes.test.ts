@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { listChanges } from './changes.ts'
 
-test('only files that the container has written are changes', async () => {
+test('only files that the container modified are listed as changes', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'tsswarm-changes-'))
   const [image, whole] = [join(folder, 'image'), join(folder, 'whole')]
   await mkdir(join(image, 'etc/deep'), { recursive: true })

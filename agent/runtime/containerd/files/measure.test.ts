@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { measureFiles } from './measure.ts'
 
-test('a file with several names counts once, and folders do not count', async () => {
+test('a hard-linked file counts once, and folders do not count', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'measure-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
   mkdirSync(join(folder, 'inner'))

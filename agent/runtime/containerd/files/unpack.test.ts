@@ -140,7 +140,7 @@ test('links are resolved as the container sees them', async () => {
   expect(readdirSync(outside)).toEqual(['a'])
 })
 
-test('a folder that is swapped with a link does not lead out', async () => {
+test('swapping a folder for a symlink cannot escape the root', async () => {
   let isOver = false
   const swapping = swap('data', () => isOver)
   const seen: string[] = []
@@ -198,7 +198,7 @@ test('files and folders can replace each other, without following links', async 
   expect(readdirSync(outside)).toEqual(['a'])
 })
 
-test('an archive is decompressed, unless only its first name looks compressed', async () => {
+test('an archive is decompressed, unless its first file name just resembles a magic number', async () => {
   const host = { run: () => Promise.reject(new Error('no program is needed')) }
   const write = (bytes: Buffer): Promise<void> =>
     usingPlainArchive(Readable.from([bytes]), { host, folder: outside }, (plain) =>

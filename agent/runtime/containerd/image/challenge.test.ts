@@ -35,7 +35,7 @@ test.each([
 })
 
 test.each(['', 'Negotiate', 'Digest realm="x"', 'Bearer service="s"'])(
-  'parseChallenge of "%s" is nothing that we can meet',
+  'parseChallenge returns undefined for the unsupported "%s"',
   (text) => {
     expect(parseChallenge(text)).toBeUndefined()
   },

@@ -59,13 +59,13 @@ test('an uncompressed archive is left as it is', async () => {
   expect(await unpack(Buffer.from(''))).toBeUndefined()
 })
 
-test('a damaged archive is refused with the message of the program', async () => {
+test('a damaged archive is refused with the decompressor’s error message', async () => {
   const damaged = execFileSync('xz', ['-c'], { input: ARCHIVE }).subarray(0, 60)
 
   await expect(unpack(damaged)).rejects.toThrow(/^the archive cannot be unpacked: xz: /)
 })
 
-test('a missing program is named with its package', async () => {
+test('the error for a missing program names its package', async () => {
   const withoutPrograms: Host['run'] = (argv) =>
     run(argv.map((word) => (word === 'bzip2' ? 'no-such-program' : word)))
 
@@ -76,7 +76,7 @@ test('a missing program is named with its package', async () => {
   )
 })
 
-test('an aborted import ends the program', async () => {
+test('an aborted import stops the decompressor', async () => {
   const packed = execFileSync('xz', ['-c'], { input: ARCHIVE })
 
   // An aborted call must not return until its decompression program has exited.

@@ -69,7 +69,7 @@ test.each([
   expect(() => applyChanges(BASE, [change])).toThrow(reason)
 })
 
-test('a new health check keeps the other times of the old one', () => {
+test('a new health check inherits unset options from the old one', () => {
   const config = { Healthcheck: { Test: ['CMD', 'a'], Interval: 1, Retries: 2 } }
 
   expect(applyChanges(config, ['HEALTHCHECK --retries=3 CMD b'])).toEqual({

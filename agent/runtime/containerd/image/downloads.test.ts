@@ -17,7 +17,7 @@ async function* chunksOf(text: string): AsyncGenerator<Uint8Array, void> {
   yield Buffer.from(text)
 }
 
-test('layers with wrong data of another node all come from the registry', async () => {
+test('layers are downloaded from the registry if a peer sends corrupt data', async () => {
   const blobs = new Map(['one', 'two', 'three'].map((text) => [digestOf(Buffer.from(text)), text]))
   const stored: string[] = []
   const content = {

@@ -79,7 +79,7 @@ function newImages(records: readonly ImageRecord[], freeRatioMin = 0) {
   return { images: new Images(client, {} as unknown as Registry, options), pruner, known }
 }
 
-test('without the exchange, a loaded image has no digest for other nodes', async () => {
+test('without image exchange, a loaded image cannot be resolved to a digest', async () => {
   const { images } = newImages([record('docker.io/library/shop:7', OLD, AIRGAP_LABEL)])
 
   await expect(images.resolve({ image: 'shop:7', registryAuth: '' })).rejects.toMatchObject({

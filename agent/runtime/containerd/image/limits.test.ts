@@ -6,7 +6,7 @@ import { findDiskFullError, runWithLimitCheck } from './limits.ts'
 const full = new SwarmError('resource-exhausted', 'full')
 const forever = new AbortController().signal
 
-test('runWithLimitCheck does not start refused work', async () => {
+test('runWithLimitCheck does not start work if the check fails', async () => {
   let isBegun = false
   const work = runWithLimitCheck(
     async () => full,
@@ -34,7 +34,7 @@ test('runWithLimitCheck cancels running work with the reason', async () => {
   await expect(work).rejects.toBe(full)
 })
 
-test('runWithLimitCheck discards a result that is refused at the end', async () => {
+test('runWithLimitCheck discards the result if the final check fails', async () => {
   let looks = 0
   const refuse = async (): Promise<SwarmError | undefined> => (++looks > 1 ? full : undefined)
 

@@ -90,7 +90,7 @@ test('parseImageConfig reads the settings for containers, which are all optional
   expect(parseImageConfig(bytes({}), 'it')).toMatchObject({ env: [], diffIds: [] })
 })
 
-test('invalid documents are refused by name', () => {
+test('the error for an invalid document names it', () => {
   expect(() => parseManifest(new TextEncoder().encode('<html>'), 'the manifest')).toThrow(
     'the manifest is not a JSON object',
   )

@@ -24,12 +24,12 @@ test.each([
   ['https://[fd00::1]:5000/', 'fd00::/8', ''],
   ['https://[fd00::1]:5000/', '[fd00::1]:5000', ''],
   ['https://[fd00::1]:5000/', 'fd00::1', ''],
-])('of %s with NO_PROXY=%j', (url, NO_PROXY, proxy) => {
+])('proxy for %s with NO_PROXY=%j', (url, NO_PROXY, proxy) => {
   expect(findProxy(new URL(url), { ...env, NO_PROXY })).toBe(proxy)
 })
 
 test.each(['socks5://u:hunter2@p', 'ftp://u:hunter2@p', 'http://u:hunter2@:x'])(
-  'that cannot be used is refused without its password: %s',
+  'an unusable proxy URL is refused without showing its password: %s',
   (HTTPS_PROXY) => {
     expect(() => findProxy(new URL('https://r.example'), { HTTPS_PROXY })).toThrow(
       /^HTTPS_PROXY must be the http address of a proxy$/,

@@ -87,7 +87,7 @@ test('an upload waits as long as the registry asks for', async () => {
   expect(asked).toHaveLength(3)
 })
 
-test('hosts get requests by capability, in order, and with the name of the registry', async () => {
+test('requests go to hosts in order and by capability, and include the registry name', async () => {
   const [pulling, whole, origin] = [await serve(), await serve(), await serve()]
   const registry = openRegistry(`
 server = "http://${origin.address}"
@@ -320,7 +320,7 @@ test('HTTPS requests use a tunnel through the proxy', async () => {
   expect(tunnels).toEqual(['r.example:443'])
 })
 
-test('a registry without TLS is refused with the flag that allows it', async () => {
+test('a registry without TLS is refused, and the error names --insecure-registry', async () => {
   const { address } = await serve()
   const registry = openRegistry(`server = "https://${address}"`)
 

@@ -60,7 +60,7 @@ test('a reader gets the data as it arrives, also after the file was moved', asyn
   expect(await rest).toBe('cdefghi')
 })
 
-test('a reader fails with the download', async () => {
+test('a reader fails if the download fails', async () => {
   const blob = new RunningBlob('sha256:b', 9)
   appendFileSync(beginWrite('sha256:b'), 'abc')
   blob.advance(3)

@@ -54,7 +54,7 @@ test.each([
   ['an image of unknown origin, as older versions stored it', [], false],
   ['an image that was pulled without credentials', ['io.tsswarm.public'], true],
   ['a loaded image', ['io.tsswarm.airgap'], true],
-])('a reader without credentials and %s', async (_, labels, isSent) => {
+])('access without credentials to %s', async (_, labels, isSent) => {
   const client = clientOf(new Map(labels.map((label) => [label, 'x'])))
   const content = { has: async () => true, read: async function* () {} }
   const images = { listPulls: () => [], content } as unknown as Images

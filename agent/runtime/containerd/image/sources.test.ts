@@ -93,7 +93,7 @@ test('a layer comes from the first node that has it, and from the registry if no
   expect(world.asked).toEqual(['n1 0', 'n2 0', 'registry'])
 })
 
-test('a node that breaks off is not asked again, and the next source continues', async () => {
+test('a node whose transfer fails is not asked again, and the next source resumes it', async () => {
   const world = new World()
   world.add('n1', 'lay', new Error('connection reset'))
   const fetch = world.fetch(`shop@${DIGEST}`)
@@ -113,7 +113,7 @@ test('a digest is read from other nodes first, and a tag from the registry', asy
   expect(world.asked).toEqual(['n1 0', 'registry'])
 })
 
-test('while the registry is down, a tag means what it means to another node', async () => {
+test('while the registry is down, a tag is resolved by another node', async () => {
   const world = new World()
   world.isRegistryDown = true
   world.add('n1', MANIFEST)
@@ -125,7 +125,7 @@ test('while the registry is down, a tag means what it means to another node', as
   await expect(world.sources.fetchManifest(world.fetch('shop:7'))).rejects.toBe(unreachable)
 })
 
-test('a node that sends a manifest without end is not asked again', async () => {
+test('a node that sends an oversized manifest is not asked again', async () => {
   const world = new World()
   world.add('n1', Buffer.alloc(5 * 1024 * 1024))
 

@@ -83,7 +83,7 @@ test('indexTar applies GNU and pax names only to the next file', async () => {
   expect(await contents(bytes)).toEqual({ [long]: 'one', 'from/pax': 'two', plain: 'three' })
 })
 
-test('indexTar keeps names that lead out within the archive', async () => {
+test('indexTar confines names with ../ to the archive’s root', async () => {
   expect(Object.keys(await contents(formatTar([imageFile('../../etc/shadow', 'x')])))).toEqual([
     'etc/shadow',
   ])

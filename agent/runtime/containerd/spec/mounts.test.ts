@@ -93,7 +93,7 @@ test.each<[Mount['propagation'], string]>([
   ['rprivate', 'rprivate'],
   ['slave', 'rslave'],
   ['rshared', 'shared'],
-])('the root propagates for a mount that is %s', (propagation, expected) => {
+])('root propagation is derived from a %s mount', (propagation, expected) => {
   const plan = planMounts([mount({ type: 'bind', source: '/s', propagation })], [])
 
   expect(rootPropagation(plan)).toBe(expected)

@@ -34,7 +34,7 @@ test('the limit of open files does not exceed the kernel’s maximum', () => {
   expect(limitOf('NOFILE', ceilings)).toMatchObject({ soft: 65_536, hard: 65_536 })
 })
 
-test('a host that cannot raise limits uses its own', () => {
+test('a host that cannot raise limits uses its current limits', () => {
   const ceilings = parseCeilings({
     status: status(withoutResource),
     limits,

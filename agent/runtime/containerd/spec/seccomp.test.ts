@@ -146,7 +146,7 @@ test.each<[object, boolean, Partial<SeccompFacts>?]>([
   [{ excludes: { arches: ['amd64'] } }, false],
   [{ excludes: { minKernel: '4.8' } }, false],
   [{ excludes: { minKernel: '7.0' } }, true],
-])('of a service’s own profile the rule %j holds: %s', (rule, holds, changes) => {
+])('the rule %j in a custom profile applies: %s', (rule, holds, changes) => {
   expect(kept(rule, changes)).toEqual(holds ? ['x'] : [])
 })
 

@@ -228,7 +228,7 @@ test('the swap limit includes the memory limit', () => {
   expect(memoryOf({ swapBytes: -1 }, { hasSwapLimit: false })).toEqual({ limit: 10 })
 })
 
-test('an unsupported swap setting is refused by name', () => {
+test('the error for an unsupported swap setting names it', () => {
   expect(() => memoryOf({ swapBytes: 0 }, { hasSwapLimit: false })).toThrow('Resources.SwapBytes')
   expect(() => memoryOf({ memorySwappiness: 0 }, { hasSwappiness: false })).toThrow(
     'Resources.MemorySwappiness: this needs cgroup v1',
@@ -271,7 +271,7 @@ test('a privileged container gets all privileges', () => {
   expect(filtered.linux.seccomp?.defaultAction).toBe('SCMP_ACT_LOG')
 })
 
-test('the edits of a device are applied', () => {
+test('a CDI device’s container edits are applied', () => {
   const rule = { allow: true, type: 'c', major: 10, minor: 229, access: 'rw' } as const
   const node = { path: '/dev/fuse', type: 'c', major: 10, minor: 229 } as const
   const mount = { destination: '/etc/hosts', type: 'bind', source: '/x', options: ['rbind'] }
@@ -339,7 +339,7 @@ test.each([
   ['asks for one', { type: 'svirt_t', level: 's0:c1' }, true, 'system_u:system_r:svirt_t:s0:c1'],
   ['asks for none', { disable: true, type: 'svirt_t' }, true, undefined],
   ['is on a node without SELinux', { type: 'svirt_t' }, false, undefined],
-])('a container that %s has that SELinux label', (_what, selinux, hasSelinux, label) => {
+])('the SELinux label of a container that %s', (_what, selinux, hasSelinux, label) => {
   const given = input({ spec: { selinux: { ...emptySelinuxContext, ...selinux } } })
 
   const made = newSpec({ ...given, host: { ...given.host, hasSelinux } })

@@ -16,7 +16,7 @@ test.each([
   ['nfs4', ':/x', 'addr=fe80::1', ':/x /t nfs4 addr=fe80::1,rprivate'],
   ['cifs', '//nas/a b', 'user=x', '//10.9.9.9/a\\040b /t cifs user=x,rprivate'],
   ['cifs', '//nas/x', 'addr=nas', '//nas/x /t cifs addr=10.9.9.9,rprivate'],
-])('type "%s" of %j with "%s"', async (type, device, options, expected) => {
+])('fstab line for "%s" on %j with "%s"', async (type, device, options, expected) => {
   const resolve = async (name: string): Promise<string> => (name === 'nas' ? '10.9.9.9' : 'nobody')
 
   const line = await planDeviceMount({ type, device, options }, '/t', resolve)
@@ -24,7 +24,7 @@ test.each([
   expect(line).toBe(`${expected} 0 0\n`)
 })
 
-test('the command does not contain the options, because of passwords', () => {
+test('the mount command omits the options, which may contain passwords', () => {
   expect(mountCommand('/v/fstab', '/v/_data').join(' ')).toBe(
     'env LIBMOUNT_FORCE_MOUNT2=always mount --internal-only --fstab /v/fstab --target /v/_data',
   )

@@ -58,7 +58,7 @@ test.each([
   })
 })
 
-test('a folder that is constantly swapped with a link never leads out', async () => {
+test('repeatedly swapping a folder for a symlink never escapes the root', async () => {
   const inside = statSync(join(root, 'a/b')).ino
   symlinkSync('../secret', join(root, 'link'))
   let isOver = false

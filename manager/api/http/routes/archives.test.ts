@@ -82,14 +82,14 @@ describe('files', () => {
     ['/data/a', { name: 'a', size: 5, mode: 0o640, linkTarget: '' }],
     ['/data', { name: 'data', mode: expect.any(Number) }],
     ['link', { name: 'link', linkTarget: 'data/a', mode: 0o777 + 2 ** 27 }],
-  ])('%s is described without them', async (path, wanted) => {
+  ])('HEAD returns the metadata of %s', async (path, wanted) => {
     const reply = await client.ask(`HEAD /v1.50/containers/there/archive?path=${path}`)
 
     expect(reply.status).toBe(200)
     expect(statOf(reply)).toMatchObject(wanted)
   })
 
-  test('are written from an archive, whatever its type is called, with its owners', async () => {
+  test('are extracted from an archive with their owners, whatever its content type', async () => {
     const path = '/containers/there/archive?path=/data'
     const operation = `PUT ${path}&noOverwriteDirNonDir=true&copyUIDGID=true`
 
@@ -129,7 +129,7 @@ describe('files', () => {
     ['', '', 400],
     ['&noOverwriteDirNonDir=false', 'tsswarm', 200],
     ['', 'docker', 200],
-  ])('replace a folder with "%s" from %s: %i', async (query, agent, code) => {
+  ])('overwriting a folder with query "%s" from %s: %i', async (query, agent, code) => {
     const operation = `PUT /containers/there/archive?path=/${query}`
     const headers = { ...TAR, 'user-agent': agent }
 
@@ -137,7 +137,7 @@ describe('files', () => {
     expect(readFileSync(join(root, code === 200 ? 'data' : 'data/a'), 'utf8')).not.toBe('')
   })
 
-  test('what is no archive is refused', async () => {
+  test('an invalid archive is refused', async () => {
     const operation = 'PUT /containers/there/archive?path=/data'
 
     const reply = await client.ask(operation, Buffer.alloc(1_024, 7), TAR)
@@ -146,7 +146,7 @@ describe('files', () => {
   })
 })
 
-describe('what a container uses', () => {
+describe('container resource usage', () => {
   test('is sent once, with the values of the previous second', async () => {
     const { body } = await client.ask('GET /containers/there/stats?stream=false')
 
@@ -155,7 +155,7 @@ describe('what a container uses', () => {
     expect(member(body, 'memory_stats.stats.total_inactive_file')).toBe(1_048_576)
   })
 
-  test('is nothing once it has ended', async () => {
+  test('is zero once the container has ended', async () => {
     for (const query of ['stream=0', 'stream=0&one-shot=1', 'stream=1'])
       expect((await client.ask(`GET /containers/ended/stats?${query}`)).body).toMatchObject({
         ...{ id: 'ended', read: '0001-01-01T00:00:00Z', pids_stats: { current: 0 } },
@@ -172,7 +172,7 @@ describe('what a container uses', () => {
   })
 })
 
-test('its processes are those that ps shows', async () => {
+test('top lists the processes that ps shows', async () => {
   const reply = await client.ask('GET /containers/there/top?ps_args=-o%20pid')
 
   expect(reply.body).toEqual({ Titles: ['PID', 'CMD'], Processes: [['7', 'httpd -o pid']] })

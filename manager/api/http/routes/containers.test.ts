@@ -87,7 +87,7 @@ describe.each([{ isManager: true }, { isManager: false }])('containers with %j',
     })
   })
 
-  test('tell that they ran out of memory, and have no open ports when they have ended', async () => {
+  test('report OOM kills, and have no open ports when they have ended', async () => {
     const { body } = await checked('GET /containers/job/json', 'GET /containers/{id}/json')
 
     expect(body).toMatchObject({
@@ -134,7 +134,7 @@ describe.each([{ isManager: true }, { isManager: false }])('containers with %j',
     [{ publish: ['8080/udp'] }, []],
     [{ expose: ['80'] }, ['job', 'web']],
     [{ exited: ['137'] }, ['job']],
-  ])('pass filters %j', async (wanted, ids) => {
+  ])('can be filtered by %j', async (wanted, ids) => {
     const query = `all=1&${filters(wanted)}`
     const { body } = await checked(`GET /containers/json?${query}`, 'GET /containers/json')
 
@@ -161,7 +161,7 @@ describe.each([{ isManager: true }, { isManager: false }])('containers with %j',
   })
 })
 
-test('the exit code of a process that was just killed is waited for', async () => {
+test('wait returns the exit code of a process that was just killed', async () => {
   const client = new ApiClient(new TestBackend(WORLD))
   const [web] = WORLD.tasks
   const container = { ...emptyContainerStatus, containerId: 'web', exitCode: 137 }

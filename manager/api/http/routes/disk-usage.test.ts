@@ -23,7 +23,7 @@ beforeEach(async () => {
   await client.ask('POST /volumes/create', { Name: 'data' })
 })
 
-test('tells the sizes of images, containers and volumes', async () => {
+test('reports the sizes of images, containers and volumes', async () => {
   const reply = await client.ask('GET /system/df')
 
   expect(definition?.checkReply('GET /system/df', reply) ?? []).toEqual([])

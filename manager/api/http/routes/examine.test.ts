@@ -136,7 +136,7 @@ test('without a leader only this manager is examined, and the managers are count
   expect(found.filter((line) => !line.startsWith('a '))).toEqual([])
 })
 
-test('a difference is a problem if it is found twice', async () => {
+test('a table difference is a problem only if it is found twice', async () => {
   const [a, b] = [...nodes.values()]
   if (a === undefined || b === undefined) throw new Error('there are two')
   a.differences = [difference]
@@ -173,7 +173,7 @@ test('a manager that waits for its unlock key says so', async () => {
   expect(await examine()).toEqual(expect.arrayContaining(['a node problem']))
 })
 
-test('a network is shown with what each node on it has', async () => {
+test('a verbose network inspect shows its state on each node', async () => {
   const { body } = await client.ask('GET /networks/front?verbose=1')
 
   expect(member(body, 'Nodes')).toMatchObject([{ ID: 'b', Name: 'hb', State: 'equal' }])

@@ -152,7 +152,7 @@ describe('a command', () => {
     expect(await inspect(id)).toMatchObject({ ExitCode: 0 })
   })
 
-  test('has a terminal without frames, of the size that it is told', async () => {
+  test('has a raw terminal stream of the requested size', async () => {
     const id = await create({ Cmd: ['cat'], AttachStdin: true, Tty: true, ConsoleSize: [1, 2] })
 
     const visit = new Visit(`/exec/${id}/start`, { Tty: true, ConsoleSize: [24, 80] })
@@ -239,7 +239,7 @@ describe('a command', () => {
     expect(await inspect(away)).toMatchObject({ ExitCode: 125 })
   })
 
-  test('is detached, or only read from, without a connection of its own', async () => {
+  test('runs detached or output-only without a connection upgrade', async () => {
     const [detached, read] = [
       await create({ Cmd: ['sleep'], AttachStdin: true }),
       await create({ Cmd: ['say', 'out'] }),
@@ -277,7 +277,7 @@ describe('a command', () => {
     expect(reply).toMatchObject({ status, text: expect.stringContaining(message) })
   })
 
-  test('runs once, and cannot be resized before', async () => {
+  test('runs only once, and cannot be resized before it starts', async () => {
     const id = await create({ Cmd: ['say'] })
     const early = await ask(`POST /exec/${id}/resize?h=1&w=1`)
     await ask(`POST /exec/${id}/start`, {})
@@ -291,7 +291,7 @@ describe('a command', () => {
   })
 })
 
-describe('who attaches over a WebSocket', () => {
+describe('a client attached over a WebSocket', () => {
   const open = (target: string, version = '1.50'): Promise<WebSocketClient> =>
     WebSocketClient.open(path, `/v${version}/containers/${target}`)
 
@@ -349,7 +349,7 @@ describe('who attaches over a WebSocket', () => {
   })
 })
 
-describe('who attaches', () => {
+describe('an attached client', () => {
   const ALL = 'stream=1&stdin=1&stdout=1&stderr=1'
 
   test('is connected to the first process, and detaches with keys', async () => {
@@ -373,7 +373,7 @@ describe('who attaches', () => {
     await expect.poll(() => process?.isClosed).toBe(true)
   })
 
-  test('gets output as a normal reply without a connection of its own', async () => {
+  test('gets output as a normal reply without a connection upgrade', async () => {
     const reading = ask('POST /containers/shell/attach?stream=1&stdout=1')
     await expect.poll(() => containers.processes).toHaveLength(1)
     const [process] = containers.processes
@@ -468,7 +468,7 @@ describe('signals', () => {
     expect(containers.stops).toEqual([{ ...wanted, taskId }])
   })
 
-  test('to stop an ended container succeed', async () => {
+  test('return 304 when stopping an ended container', async () => {
     expect(await ask('POST /containers/ended/stop')).toMatchObject({ status: 304, text: '' })
   })
 
@@ -484,7 +484,7 @@ describe('signals', () => {
     expect(opened).toEqual([])
   })
 
-  test('reach a worker’s own containers alone', async () => {
+  test('on a worker reach only its own containers', async () => {
     backend.node = { ...backend.node, isManager: false }
 
     expect((await ask('POST /containers/here/kill')).status).toBe(204)
@@ -493,7 +493,7 @@ describe('signals', () => {
 })
 
 describe('containers', () => {
-  test('are those of this node in a list, and any by id or name', async () => {
+  test('are listed for this node only, but found on any node by id or name', async () => {
     const client = new ApiClient(backend)
     const definition = EngineDefinition.find()
 
@@ -524,13 +524,13 @@ describe('containers', () => {
     [{ volume: ['other'] }, []],
     [{ label: ['com.docker.swarm.task.id=here'] }, ['here']],
     [{ id: ['the'] }, []],
-  ])('pass the filter %j: %j', async (wanted, ids) => {
+  ])('can be filtered by %j: %j', async (wanted, ids) => {
     const { body } = await new ApiClient(backend).ask(`GET /containers/json?${filters(wanted)}`)
 
     expect(Array.isArray(body) && body.map((one) => member(one, 'Id'))).toEqual(ids)
   })
 
-  test('of other nodes are unknown to a worker, its own are not', async () => {
+  test('are visible to a worker only if they run on it', async () => {
     backend.node = { ...backend.node, isManager: false }
 
     expect((await ask('GET /containers/here/json')).status).toBe(200)

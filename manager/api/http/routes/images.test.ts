@@ -66,7 +66,7 @@ describe('images', () => {
     expect(body).toHaveLength(3)
   })
 
-  test('are listed with the names that were asked for alone', async () => {
+  test('are listed with only the names that match the filter', async () => {
     const { body } = await client.ask(`GET /images/json?${filters({ reference: ['web:1'] })}`)
 
     expect(body).toMatchObject([{ RepoTags: ['web:1'], RepoDigests: [`web@${DIGEST_A}`] }])
@@ -161,7 +161,7 @@ describe('images', () => {
     expect(member(reply.body, 'message')).toContain(message)
   })
 
-  test('get further names, and lose them one by one', async () => {
+  test('can be tagged, and untagged one name at a time', async () => {
     const tagged = await client.ask('POST /images/a0a/tag?repo=ghcr.io/x/copy&tag=2')
     const untagged = await client.ask('DELETE /images/web:1')
 
@@ -215,7 +215,7 @@ describe('images', () => {
     [{ dangling: ['false'], 'label!': ['of=web'] }, 'bc', 0],
     [{ dangling: ['false'], until: ['1600000250'] }, 'bc', 0],
   ])(
-    'are pruned by %j: %s go, but for their layers that others have',
+    'are pruned by %j: %s are deleted, except for shared layers',
     async (wanted, expected, bytes) => {
       const { images } = client.backend
       const used = newNodeImage('d', ['docker.io/library/used:1'], {

@@ -84,7 +84,7 @@ describe('the first line', () => {
 })
 
 describe('the following lines', () => {
-  test('always add up to the first line of a new client', async () => {
+  test('always add up to the snapshot that a new client gets', async () => {
     const client = new ApiClient()
     const take = follow(client.backend)
     const known = new Map<string, unknown>()

@@ -100,7 +100,7 @@ test.each([
   ['', 'docker.io'],
   ['https://ghcr.io', 'ghcr.io'],
   ['127.0.0.1:5000/v2/', '127.0.0.1:5000'],
-])('a login at "%s" is one at %s', async (serveraddress, registry) => {
+])('a login at "%s" uses the registry %s', async (serveraddress, registry) => {
   const client = new ApiClient()
 
   const login = { username: 'user', password: 'word', email: '', serveraddress }

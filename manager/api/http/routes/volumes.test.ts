@@ -56,7 +56,7 @@ describe('volumes', () => {
     })
   })
 
-  test('get a name where they are given none', async () => {
+  test('get a generated name if none is given', async () => {
     const { body } = await client.ask('POST /volumes/create', {})
 
     expect(body).toMatchObject({
@@ -92,7 +92,7 @@ describe('volumes', () => {
   test.each([
     [{ Driver: 'nfs' }, 404, 'Driver: volume driver "nfs" is not supported, only "local"'],
     [{ ClusterVolumeSpec: { Group: 'a' } }, 501, 'ClusterVolumeSpec is not supported yet'],
-  ])('are not made of %j', async (body, status, message) => {
+  ])('cannot be created with %j', async (body, status, message) => {
     expect(await client.ask('POST /volumes/create', body)).toMatchObject({
       ...{ status, body: { message: expect.stringContaining(message) } },
     })

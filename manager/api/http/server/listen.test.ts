@@ -40,7 +40,7 @@ afterEach(async () => {
 })
 
 describe('a socket', () => {
-  test('is for its owner and group, and goes with the server', async () => {
+  test('is limited to its owner and group, and is removed on close', async () => {
     const path = join(folder, 'run', 'docker.sock')
     const umask = process.umask()
 
@@ -73,7 +73,7 @@ describe('a socket', () => {
   })
 
   test.each(['TLS/1.2', 'h2c', 'websocket', 'tcp'])(
-    'answers a request that offers to upgrade to %s, which nobody asked for',
+    'ignores an unsupported upgrade to %s and answers normally',
     async (protocol) => {
       const path = join(folder, 'docker.sock')
       await api.listen({ kind: 'unix', path })
@@ -110,7 +110,7 @@ describe('a socket', () => {
 test.each([
   ['its length is said', true],
   ['it comes in chunks', false],
-])('a request that is too large is answered with why, also when %s', async (_name, isSized) => {
+])('an oversized request gets a 413 with the reason when %s', async (_name, isSized) => {
   const path = join(folder, 'docker.sock')
   await api.listen({ kind: 'unix', path })
   const body = Buffer.alloc(16 * BODY_BYTES_MAX, 'x')
@@ -150,7 +150,7 @@ test('an endless request is not read forever', async () => {
   expect(sentBytes).toBeLessThan(40 * BODY_BYTES_MAX)
 })
 
-test('over TCP clients need a certificate of their own, and none of a node', async () => {
+test('over TCP a client certificate is required, and node certificates are refused', async () => {
   const authority = await TestAuthority.create()
   const port = await findPort()
   const server = await authority.issue('CN=server')

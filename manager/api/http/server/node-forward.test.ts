@@ -86,7 +86,7 @@ test('a request with the header is answered by that node', async () => {
   expect(await ask('beta', 'GET', '/images/none/json')).toMatchObject({ status: 404 })
 })
 
-test('a client can expect that the request is passed on', async () => {
+test('the Expect header can require forwarding to a node', async () => {
   const expectation = { Expect: 'tsswarm-node' }
   const none = Buffer.alloc(0)
 

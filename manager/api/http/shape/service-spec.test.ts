@@ -82,7 +82,7 @@ describe('serviceSpec', () => {
     }
   })
 
-  test('fills in what Swarm takes where nothing is said', () => {
+  test('fills in Swarm’s defaults for omitted fields', () => {
     expect(serviceSpec.write(serviceSpec.read(MINIMAL, ''))).toEqual({
       Name: 'web',
       Labels: {},
@@ -103,7 +103,7 @@ describe('serviceSpec', () => {
       { MaxConcurrent: 2, TotalCompletions: 7 },
     ],
     [{ TotalCompletions: 0 }, { MaxConcurrent: 1, TotalCompletions: 0 }],
-  ])('a job of %j is one of %j', (asked, stored) => {
+  ])('a job with %j is stored as %j', (asked, stored) => {
     const spec = serviceSpec.read({ ...MINIMAL, Mode: { ReplicatedJob: asked } }, '')
 
     expect(serviceSpec.write(spec)).toMatchObject({ Mode: { ReplicatedJob: stored } })
