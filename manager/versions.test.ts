@@ -90,7 +90,7 @@ test('a manager with an older version than the cluster is refused', () => {
 test('a manager that was downgraded below the cluster version must not start', () => {
   const view = storeWith({ clusters: [cluster({ clusterVersion: 2 })] }).view()
 
-  expect(findDowngrade(view, 1)).toMatch(/version 1 and the cluster version 2: upgrade it/)
+  expect(findDowngrade(view, 1)).toMatch(/version 1, but the cluster needs version 2: upgrade it/)
   expect(findDowngrade(view, 2)).toBeUndefined()
   expect(findDowngrade(view, 3)).toBeUndefined()
   expect(findDowngrade(storeWith({}).view(), 1)).toBeUndefined()
