@@ -103,3 +103,31 @@ test('an earlier loop runs again after a later one has made changes', () => {
 
   expect(order).toEqual(['a', 'b'])
 })
+
+test('a loop gets only the changes since its own run, while other loops still wait', () => {
+  const seen: string[][] = []
+  const newLoop = (name: string): Loop => ({
+    name,
+    reconcile: ({ changed }) => {
+      seen.push([name, ...changed.ids.tasks])
+      return { changes: [], nextMs: undefined }
+    },
+  })
+  const loops = new ControlLoops(['a', 'b', 'c'].map(newLoop))
+  while (loops.runNext(options()) !== undefined);
+  seen.length = 0
+
+  loops.noteChanges([{ kind: 'remove', table: 'tasks', id: 't1' }])
+  loops.runNext(options())
+  loops.runNext(options())
+  loops.noteChanges([{ kind: 'remove', table: 'tasks', id: 't2' }], 'b')
+  while (loops.runNext(options()) !== undefined);
+
+  expect(seen).toEqual([
+    ['a', 't1'],
+    ['b', 't1'],
+    ['a', 't2'],
+    ['b', 't2'],
+    ['c', 't1', 't2'],
+  ])
+})

@@ -6,7 +6,7 @@
  * a new leader starts with a full scan.
  */
 import type { Random } from '../lib/random.ts'
-import type { Change } from './store/change.ts'
+import { type Change, changedId } from './store/change.ts'
 import type { Changed, Outcome, Reconcile } from './store/round.ts'
 import type { TableName, View } from './store/view.ts'
 
@@ -31,10 +31,16 @@ export type Loop = {
   readonly tables?: readonly TableName[]
 }
 
+/**
+ * The ids of the objects that changed since a loop's last run, by table. Most loops get the same
+ * changes, so loops that ran with no change between them share one instance.
+ */
+type ChangedIds = Map<TableName, Set<string>>
+
 type LoopState = {
   readonly loop: Loop
   all: boolean
-  ids: Map<TableName, Set<string>>
+  ids: ChangedIds
   /**
    * The cluster time (the leader's replicated clock) at which the loop's next run is due, in
    * milliseconds. Undefined if the loop only waits for changes to the store.
@@ -53,6 +59,8 @@ export type RunOptions = {
 
 export class ControlLoops {
   #loops: readonly LoopState[]
+  /** The instance of `ChangedIds` that a loop starts with after its run. It is still empty. */
+  #fresh: ChangedIds = new Map()
 
   constructor(loops: readonly Loop[]) {
     this.#loops = loops.map((loop) => ({
@@ -68,11 +76,14 @@ export class ControlLoops {
    * any. If that loop has the `knowsOwn` flag, it already knows these changes and is not notified.
    */
   noteChanges(changes: readonly Change[], by?: string): void {
-    const informed = this.#loops.filter(({ loop }) => loop.name !== by || loop.knowsOwn !== true)
-    for (const change of changes) {
-      const id = change.kind === 'remove' ? change.id : change.object.id
-      for (const state of informed)
-        if (state.loop.tables?.includes(change.table) !== false) noteId(state, change.table, id)
+    if (changes.length === 0) return
+    this.#fresh = new Map()
+    const noted = new Set<ChangedIds>()
+    for (const { loop, all, ids } of this.#loops) {
+      if (all || noted.has(ids) || (loop.name === by && loop.knowsOwn === true)) continue
+      noted.add(ids)
+      for (const change of changes)
+        if (loop.tables?.includes(change.table) !== false) noteChange(ids, change)
     }
   }
 
@@ -110,7 +121,7 @@ export class ControlLoops {
    */
   runNext(options: RunOptions): LoopRun | undefined {
     const state = this.#loops.find((candidate) => hasWork(candidate, options.now))
-    return state && run(state, options)
+    return state && this.#run(state, options)
   }
 
   /**
@@ -121,34 +132,33 @@ export class ControlLoops {
   *complete(options: RunOptions): Generator<LoopRun, void, undefined> {
     for (const state of this.#loops)
       if (state.loop.completes === true && !state.all && hasWork(state, options.now))
-        yield run(state, options)
+        yield this.#run(state, options)
   }
-}
 
-function run(state: LoopState, options: RunOptions): LoopRun {
-  const changed = takeChanged(state)
-  state.nextMs = undefined
-  const outcome = state.loop.reconcile({ ...options, changed })
-  state.nextMs = outcome.nextMs
-  return { name: state.loop.name, outcome }
+  #run(state: LoopState, options: RunOptions): LoopRun {
+    const { loop } = state
+    const changed = toChanged(state)
+    const getsEveryChange = loop.tables === undefined && loop.knowsOwn !== true
+    state.all = false
+    state.ids = getsEveryChange ? this.#fresh : new Map()
+    state.nextMs = undefined
+    const outcome = loop.reconcile({ ...options, changed })
+    state.nextMs = outcome.nextMs
+    return { name: loop.name, outcome }
+  }
 }
 
 function hasWork(state: LoopState, now: number): boolean {
   return state.all || state.ids.size > 0 || (state.nextMs !== undefined && state.nextMs <= now)
 }
 
-function noteId(state: LoopState, table: TableName, id: string): void {
-  if (state.all) return
-  const ids = state.ids.get(table)
-  if (ids === undefined) state.ids.set(table, new Set([id]))
-  else ids.add(id)
+function noteChange(changed: ChangedIds, change: Change): void {
+  const ids = changed.get(change.table)
+  if (ids === undefined) changed.set(change.table, new Set([changedId(change)]))
+  else ids.add(changedId(change))
 }
 
-function takeChanged(state: LoopState): Changed {
-  const ids = state.ids
-  const all = state.all
-  state.all = false
-  state.ids = new Map()
+function toChanged({ all, ids }: LoopState): Changed {
   const of = (table: TableName): ReadonlySet<string> => ids.get(table) ?? NO_IDS
   return {
     all,
