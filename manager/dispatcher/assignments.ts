@@ -30,6 +30,8 @@ export class AssignmentSet {
   readonly #nodeId: string
   /** Each task as it was last sent to the agent, by task id. */
   #sent = new Map<string, Task>()
+  /** The tasks in `#sent` that are attached to a network. */
+  #networked = new Map<string, Task>()
   /**
    * The log index and the epoch of the cluster state that was last sent to the agent.
    * `--force-new-cluster` increases the epoch. Undefined before the first message.
@@ -87,7 +89,7 @@ export class AssignmentSet {
    */
   measureDependencies(view: View): number {
     if (this.#mark === undefined) this.touchAll(view)
-    for (const taskId of this.#touched) this.#noteNeeds(view, taskId)
+    for (const taskId of this.#touched) this.#noteNeeds(taskId, view.tasks.get(taskId))
     return this.#dependencies.measure(view)
   }
 
@@ -112,18 +114,21 @@ export class AssignmentSet {
     for (const taskId of this.#touched) {
       const task = view.tasks.get(taskId)
       const sent = this.#sent.get(taskId)
-      this.#noteNeeds(view, taskId)
+      this.#noteNeeds(taskId, task)
       if (task !== undefined && this.#isOurs(task)) {
         if (sent === undefined || !isSameAssignment(sent, task)) updates.push(task)
         this.#sent.set(taskId, task)
+        if (task.networks.length > 0) this.#networked.set(taskId, task)
+        else this.#networked.delete(taskId)
       } else if (sent !== undefined) {
         removedIds.push(taskId)
         this.#sent.delete(taskId)
+        this.#networked.delete(taskId)
       }
     }
     this.#touched.clear()
     const { added: dependencyIds, removed: removedDependencyIds } = this.#dependencies.next(view)
-    const news = this.#networks.next(this.#sent.values())
+    const news = this.#networks.next(this.#networked.values())
     const { networks, removedNetworkIds } = news
     const tasks = { updates, removedIds, dependencyIds, removedDependencyIds }
     const parts = [...Object.values(tasks), networks, removedNetworkIds]
@@ -136,6 +141,7 @@ export class AssignmentSet {
   #full(view: View, mark: AssignmentMark): Assignments {
     const updates = [...view.tasks.by('node', this.#nodeId)].filter((task) => this.#isOurs(task))
     this.#sent = new Map(updates.map((task) => [task.id, task]))
+    this.#networked = new Map([...this.#sent].filter(([, task]) => task.networks.length > 0))
     this.#touched.clear()
     this.#mark = mark
     this.#dependencies.reset()
@@ -146,8 +152,7 @@ export class AssignmentSet {
     return { ...emptyAssignments, mark, full: true, updates, dependencyIds, networks }
   }
 
-  #noteNeeds(view: View, taskId: string): void {
-    const task = view.tasks.get(taskId)
+  #noteNeeds(taskId: string, task: Task | undefined): void {
     this.#dependencies.note(taskId, task !== undefined && this.#isOurs(task) ? task : undefined)
   }
 
