@@ -119,6 +119,7 @@ export type AgentOutput =
   /**
    * Tells the caller to write `state` to disk, replacing the agent's saved state. When the write is
    * done, the caller sends the agent a `persisted` input. Only one write is in progress at a time.
+   * The agent reuses the memory of `state` after that input.
    */
   | { readonly kind: 'persist'; readonly version: number; readonly state: Uint8Array }
   | { readonly kind: 'command'; readonly command: AgentCommand }

@@ -174,6 +174,17 @@ export function toKnown({ task, status, isForgotten: forgotten, ending }: TaskRe
   return { ...known, failing, unseen, fenced }
 }
 
+/** Whether `toKnown` is certain to return equal values for both records. */
+export function isSavedAlike(a: TaskRecord, b: TaskRecord): boolean {
+  if (a === b) return true
+  return (
+    a.task === b.task &&
+    a.status === b.status &&
+    a.isForgotten === b.isForgotten &&
+    a.ending === b.ending
+  )
+}
+
 const NEW_RECORD: Omit<TaskRecord, 'task' | 'status'> = {
   container: 'none',
   isForgotten: false,

@@ -115,6 +115,8 @@ export type Verdict =
   | 'gap'
 
 type Entry = {
+  /** Counts up in the order in which the tasks arrived. The agent handles them in this order. */
+  readonly sequence: number
   record: TaskRecord
   /**
    * The agent acts on this task's latest change only after the change is on disk. This number
@@ -140,11 +142,6 @@ type Entry = {
    * other nodes still send it connections. Undefined unless the task is shutting down.
    */
   endByMs: number | undefined
-  /**
-   * A reference to the task's `record`, taken when the task became idle. The agent skips the task
-   * until `record` is replaced by a new object. Undefined if the task is busy.
-   */
-  restsAs: TaskRecord | undefined
 }
 
 export type WorkerOptions = {
@@ -159,7 +156,13 @@ export class Worker {
   readonly #random: Random
   readonly #log: Log
   readonly #dependencies = new Dependencies()
-  #entries = new Map<string, Entry>()
+  readonly #entries = new Map<string, Entry>()
+  /**
+   * The tasks that may have work to do. A task that runs steadily and has reported its status is
+   * left out until its next change, so that idle tasks cost no time.
+   */
+  readonly #busy = new Set<Entry>()
+  #lastSequence = 0
   /**
    * Containers that were found on this node but match no known task. They are kept until the
    * managers send the node's full task list, and are removed if they are not on it.
@@ -201,10 +204,7 @@ export class Worker {
     this.#random = random
     this.#log = log
     this.#mark = state.mark ?? ZERO_MARK
-    for (const known of state.tasks) {
-      const record = restore(known)
-      this.#entries.set(record.task.id, newEntry(record, 0))
-    }
+    for (const known of state.tasks) this.#add(restore(known), 0)
   }
 
   get mark(): AssignmentMark {
@@ -246,8 +246,10 @@ export class Worker {
   }
 
   /** Returns all task records, for saving to disk. */
-  *listRecords(): Iterable<TaskRecord> {
-    for (const { record } of this.#entries.values()) yield record
+  listRecords(): readonly TaskRecord[] {
+    const records: TaskRecord[] = []
+    for (const { record } of this.#entries.values()) records.push(record)
+    return records
   }
 
   /** Takes over the containers that exist when the agent starts. It is called once. */
@@ -390,7 +392,8 @@ export class Worker {
    */
   findStopAfterMs(): number | undefined {
     let leastMs: number | undefined
-    for (const { record } of this.#entries.values()) {
+    // A task with such a limit is always busy.
+    for (const { record } of this.#busy) {
       const stopAfterMs = getStopAfterMs(record.task)
       if (stopAfterMs > 0) leastMs = Math.min(leastMs ?? stopAfterMs, stopAfterMs)
     }
@@ -404,10 +407,8 @@ export class Worker {
   pump(now: Now, contactAgeMs: number): readonly WorkerEffect[] {
     const effects: WorkerEffect[] = []
     if (!this.#isAdopted) return effects
-    for (const entry of this.#entries.values()) {
-      const { record, reported } = entry
-      if (record === entry.restsAs && record.status === reported) continue
-      if (this.#gone.has(record.task.id)) continue
+    for (const entry of [...this.#busy].sort(bySequence)) {
+      if (this.#gone.has(entry.record.task.id)) continue
       // Stop a task that has run too long without contact with the managers. Do this even right
       // after startup, before the agent has connected to a manager. The task's time limit may have
       // expired while the daemon was down.
@@ -417,7 +418,7 @@ export class Worker {
         this.#probe(entry, effects, now)
       }
       this.#report(entry, effects)
-      entry.restsAs = isSteady(entry.record) ? entry.record : undefined
+      if (isSteady(entry.record) && entry.record.status === entry.reported) this.#busy.delete(entry)
     }
     this.#dependencies.release(() => this.#listWaiting())
     return effects
@@ -441,11 +442,10 @@ export class Worker {
     if (entry === undefined) {
       const record = newRecord(task, this.#leftovers.get(task.id), wallMs)
       this.#leftovers.delete(task.id)
-      const made = newEntry(record, this.#durable.touch())
+      const made = this.#add(record, this.#durable.touch())
       // Treat a status that came from the managers as already reported, so that it is not sent back
       // until it changes.
       if (record.status === task.status) made.reported = record.status
-      this.#entries.set(task.id, made)
       return
     }
     const { ending } = entry.record
@@ -471,9 +471,17 @@ export class Worker {
     for (const [taskId, container] of this.#leftovers) {
       this.#log.info({ task: taskId }, 'found a container without a task')
       const record = forget(newRecord({ ...emptyTask, id: taskId }, container, wallMs))
-      this.#entries.set(taskId, newEntry(record, this.#durable.touch()))
+      this.#add(record, this.#durable.touch())
     }
     this.#leftovers.clear()
+  }
+
+  #add(record: TaskRecord, version: number): Entry {
+    const sequence = ++this.#lastSequence
+    const entry = { sequence, record, version, reported: undefined, retryMs: 0, ...NO_WAITS }
+    this.#entries.set(record.task.id, entry)
+    this.#busy.add(entry)
+    return entry
   }
 
   #forget(taskId: string): void {
@@ -488,6 +496,7 @@ export class Worker {
     else if (!isRunning(entry.record) && isRunning(record)) this.#durable.touch()
     else if (entry.record.status.health !== record.status.health) this.#durable.touch()
     entry.record = record
+    this.#busy.add(entry)
   }
 
   /** Advances the task's state machine until it has to wait. */
@@ -518,6 +527,7 @@ export class Worker {
             return
           }
           this.#entries.delete(entry.record.task.id)
+          this.#busy.delete(entry)
           this.#durable.touch()
           effects.push({ kind: 'forgotten', taskId: entry.record.task.id })
           return
@@ -638,11 +648,8 @@ function isRunning({ status }: TaskRecord): boolean {
   return status.state === 'running'
 }
 
-function newEntry(record: TaskRecord, version: number): Entry {
-  return {
-    ...{ record, version, reported: undefined, restsAs: undefined, retryMs: 0 },
-    ...NO_WAITS,
-  }
+function bySequence(a: Entry, b: Entry): number {
+  return a.sequence - b.sequence
 }
 
 const NO_WAITS = { waitMs: undefined, endIndex: 0, endByMs: undefined } as const

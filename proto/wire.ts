@@ -143,6 +143,11 @@ export class Writer {
   readonly #out: protobuf.Writer = new protobuf.Writer()
   #depth = 0
 
+  /** The number of bytes written so far. */
+  get length(): number {
+    return this.#out.pos
+  }
+
   /** Starts a field by writing its `tag`, which combines the field number and the wire type. */
   tag(tag: number): this {
     this.#out.uint32(tag)

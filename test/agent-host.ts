@@ -151,7 +151,7 @@ export class Host {
   persisted(): void {
     const [persist] = this.persists.splice(0, 1)
     if (persist === undefined) throw new Error('nothing to persist')
-    this.saved = persist.state
+    this.saved = persist.state.slice()
     this.step({ kind: 'persisted', version: persist.version })
   }
 

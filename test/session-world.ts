@@ -574,7 +574,7 @@ export class SessionWorld {
         this.#after(
           this.#random.integer(30),
           ifAlive(() => {
-            host.disk = output.state
+            host.disk = output.state.slice()
             host.mark = decodeAgentState(output.state).mark ?? ZERO_MARK
             agent.step({ kind: 'persisted', version: output.version })
           }),

@@ -1322,7 +1322,8 @@ export class SimNode {
         break
       }
       case 'persist':
-        this.#persistAgent(this.#daemon, output)
+        // Faults and checkers keep the state, but the agent reuses its memory.
+        this.#persistAgent(this.#daemon, { ...output, state: output.state.slice() })
         break
       case 'cancel':
         this.#daemon?.cancels.get(output.id)?.()

@@ -190,7 +190,7 @@ export class SoloAgent {
         this.#session = undefined
         break
       case 'persist':
-        this.#saved = output.state
+        this.#saved = output.state.slice()
         this.#agent.step({ kind: 'persisted', version: output.version })
         break
       case 'operation':
