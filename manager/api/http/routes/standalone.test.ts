@@ -302,6 +302,24 @@ describe('a standalone container', () => {
     })
   })
 
+  test.each([
+    ['Init', true],
+    ['MemorySwappiness', 10],
+    ['Ulimits', [{ Name: 'nofile', Soft: 64, Hard: 64 }]],
+    ['Devices', [{ PathOnHost: '/dev/fuse', PathInContainer: '/f', CgroupPermissions: 'rwm' }]],
+    ['DeviceRequests', [{ Driver: 'cdi', DeviceIDs: ['vendor.com/class=one'] }]],
+  ])('refuses an update of %s, unless the value stays the same', async (field, value) => {
+    const body = { [field]: value }
+    await create({ Image: 'hello:1' })
+    await client.ask('POST /containers/create?name=same', { Image: 'hello:1', HostConfig: body })
+
+    expect(await client.ask('POST /containers/web/update', body)).toMatchObject({
+      status: 400,
+      body: { message: expect.stringContaining(`${field} cannot be changed`) },
+    })
+    expect((await client.ask('POST /containers/same/update', body)).status).toBe(200)
+  })
+
   test('keeps and shows its namespaces, protected paths and annotations', async () => {
     const HostConfig = {
       ...{ IpcMode: 'none', CgroupnsMode: 'host', Annotations: { a: 'b' } },

@@ -26,16 +26,15 @@ import {
   type EndpointRequest,
   endpointRequest,
   NO_ENDPOINT,
-  updateRequest,
 } from '../shape/standalone-request.ts'
 import {
-  mergeHostConfig,
   type NetworkReference,
   newEndpoint,
   newOptions,
   newRequirements,
   newWantedStandalone,
 } from '../shape/standalone-spec.ts'
+import { updateHostConfig } from '../shape/standalone-update.ts'
 import { newUntilTest } from '../time.ts'
 import { findContainer } from './containers.ts'
 import { getStop } from './signals.ts'
@@ -142,9 +141,7 @@ async function renameContainer(api: Api, { params, query }: ApiRequest): Promise
 
 async function updateContainer(api: Api, { params, body }: ApiRequest): Promise<Answer> {
   const container = await getStandalone(api, params)
-  updateRequest.read(body ?? {}, '')
-  const hostConfig = mergeHostConfig(container.hostConfig, body ?? {})
-  const request = containerRequest.read({ HostConfig: JSON.parse(hostConfig) }, '')
+  const { hostConfig, request } = updateHostConfig(container.hostConfig, body ?? {})
   const { restart, restartsMax, resources } = newOptions({
     ...request,
     options: { ...request.options, autoRemove: container.options?.autoRemove ?? false },
