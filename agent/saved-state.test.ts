@@ -1,6 +1,6 @@
 /**
  * Tests how the agent's state is encoded for the disk. Unchanged bytes are copied from the previous
- * result, and the outcome must be the same as if everything had been encoded anew.
+ * result, and the outcome must match a complete encoding.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

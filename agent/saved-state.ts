@@ -1,8 +1,8 @@
 /**
  * SavedState encodes the agent's state for storage on disk. The state is written on every change,
  * but most tasks stay the same between writes. Their bytes are therefore copied from the previous
- * result, and only the changes are encoded. Two buffers take turns, because a new buffer for every
- * write would cause frequent garbage collections.
+ * result, and only the changes are encoded. The tasks come last, which protobuf allows. Two buffers
+ * take turns, because a new buffer for every write would cause frequent garbage collections.
  */
 import { defined } from '../lib/assert.ts'
 import {
@@ -39,8 +39,8 @@ export class SavedState {
 
   /**
    * Returns the encoded state of the agent. `records` contains the agent's tasks, and `rest`
-   * contains all other fields. The result is valid until the next call, and must not be modified.
-   * Encoding is fastest if the tasks keep their order and new tasks come last.
+   * contains all other fields. The result is valid until the next call. The caller must not modify
+   * it or `records`. Encoding is fastest if the tasks keep their order and new tasks come last.
    */
   encode(rest: Omit<AgentState, 'tasks'>, records: readonly TaskRecord[]): Uint8Array {
     const [writer, previous] = this.#writers

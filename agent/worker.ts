@@ -392,7 +392,7 @@ export class Worker {
    */
   findStopAfterMs(): number | undefined {
     let leastMs: number | undefined
-    // A task with such a limit is always busy.
+    // A task with such a limit never leaves `#busy` (see `isSteady`).
     for (const { record } of this.#busy) {
       const stopAfterMs = getStopAfterMs(record.task)
       if (stopAfterMs > 0) leastMs = Math.min(leastMs ?? stopAfterMs, stopAfterMs)

@@ -32,8 +32,9 @@ export type Loop = {
 }
 
 /**
- * The ids of the objects that changed since a loop's last run, by table. Most loops get the same
- * changes, so loops that ran with no change between them share one instance.
+ * The ids of the objects that changed since a loop's last run, by table. Loops without `tables` or
+ * `knowsOwn` all get the same changes. They share one instance if nothing changed between their
+ * runs, which saves the work of adding each id to many sets.
  */
 type ChangedIds = Map<TableName, Set<string>>
 
@@ -59,7 +60,7 @@ export type RunOptions = {
 
 export class ControlLoops {
   #loops: readonly LoopState[]
-  /** The instance of `ChangedIds` that a loop starts with after its run. It is still empty. */
+  /** The empty `ChangedIds` that is shared by the loops that run before the next change. */
   #fresh: ChangedIds = new Map()
 
   constructor(loops: readonly Loop[]) {

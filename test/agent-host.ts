@@ -151,7 +151,7 @@ export class Host {
   persisted(): void {
     const [persist] = this.persists.splice(0, 1)
     if (persist === undefined) throw new Error('nothing to persist')
-    this.saved = persist.state.slice()
+    this.saved = persist.state
     this.step({ kind: 'persisted', version: persist.version })
   }
 
@@ -211,7 +211,8 @@ export class Host {
     if (output.kind === 'operation') {
       const { kind, task: subject } = output.operation
       this.operations.set(`${kind} ${subject.id}`, output.id)
-    } else if (output.kind === 'persist') this.persists.push(output)
+    } else if (output.kind === 'persist')
+      this.persists.push({ ...output, state: output.state.slice() })
     else if (output.kind === 'cancel') this.cancelled.push(output.id)
     else if (output.kind === 'probe') this.probes.push(output.id)
     else if (output.kind === 'send') {

@@ -13,8 +13,8 @@ export type Round = {
   /**
    * The ids of objects that were created, changed or removed since this control loop last ran. This
    * includes the loop's own changes. A loop that tracks its own changes can exclude them by setting
-   * `Loop.knowsOwn`. The sets are shared with other loops and grow later, so a loop must copy
-   * the ids that it wants to keep.
+   * `Loop.knowsOwn`. The sets may be shared with other loops and grow after this run, so a loop
+   * must copy the ids that it wants to keep.
    */
   readonly changed: Changed
   /**
