@@ -76,6 +76,19 @@ test.each<[string, Part<ServiceSpec>, number]>([
   expect(idsOf(world.wantedOf('web'))).toEqual(before)
 })
 
+test('a node that is down for 30 seconds keeps its tasks', () => {
+  const world = running(replicas(3))
+  const before = idsOf(world.wantedOf('web'))
+  world.turnNode('n2', 'down')
+  runAll(world)
+  world.advance(30_000)
+
+  world.turnNode('n2', 'ready')
+  world.advance(SETTLE_MS)
+
+  expect(idsOf(world.wantedOf('web'))).toEqual(before)
+})
+
 test('tasks are shut down if their node returns too late', () => {
   const world = running(replicas(3))
   const lost = world.tasksOf('web').filter(({ nodeId }) => nodeId === 'n2')

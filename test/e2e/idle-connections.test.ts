@@ -78,6 +78,8 @@ test('silent connections to every port do not cost the quorum while managers res
   try {
     expect(await firstLine(idle)).toBe('ready')
     const writer = new Writer(cluster.hosts, 'while-idle')
+    // A gap is measured from the write before it, so one write must precede the first restart.
+    await waitFor('a first write', WAIT_MS, async () => writer.acknowledged[0])
 
     for (const host of cluster.hosts) {
       await cluster.end(host, 'SIGKILL')

@@ -8,7 +8,7 @@ import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { type Host, mustTsswarm, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { makeReleasedTree } from '../released-tree.ts'
-import { asJson, type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { findWebFailure } from './web-load.ts'
 
 const RELEASED = '1e3fb36'
@@ -35,12 +35,6 @@ beforeAll(async () => {
   released = makeReleasedTree(RELEASED)
   cluster = await openCluster(33, { hosts: 3, managers: 3, program: released })
   const first = cluster.host(1)
-  // Raise the heartbeat period, so that a slow daemon restart does not get its node marked as down.
-  const swarm = asJson(await cluster.call(first, 'GET', '/swarm'))
-  const spec = { ...asJson(swarm['Spec']), Dispatcher: { HeartbeatPeriod: 30_000_000_000 } }
-  const version = String(asJson(swarm['Version'])['Index'])
-  await cluster.call(first, 'POST', `/swarm/update?version=${version}`, spec)
-
   await mustTsswarm(first, 'network', 'create', 'front')
   await cluster.call(first, 'POST', '/secrets/create', newFile('token', 'secret '))
   await cluster.call(first, 'POST', '/configs/create', newFile('settings', 'settings'))

@@ -1,8 +1,8 @@
 /**
  * Tests with real containers that a node keeps its tasks through a 20-second disconnect
- * (docs/disconnect.md). The service is called through the other two nodes the whole time.
- * Afterward, all tasks and processes must be unchanged. The test disconnects first a follower, then
- * the leader.
+ * (docs/disconnect.md). The service is called through the other two nodes the whole time, and calls
+ * may fail only in the first two seconds. Afterward, all tasks and processes must be unchanged. The
+ * test disconnects first a follower, then the leader.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
@@ -11,6 +11,8 @@ import { findWebFailure } from './web-load.ts'
 
 const OUTAGE_MS = 20_000
 const CALL_EVERY_MS = 50
+/** How long after the disconnect new calls may still fail. */
+const HARM_MS = 2_000
 const PORT = 8_090
 const REPLICAS = 6
 
@@ -40,14 +42,16 @@ beforeAll(async () => {
 
 afterAll(() => cluster.close())
 
+type Failure = { readonly startedMs: number; readonly reason: string }
+
 /**
  * Calls the service's published port on each host in turn until stopped. `stop` returns the
- * timestamps of the successful calls.
+ * number of calls, and the start time and reason of each failed one.
  */
 class Load {
   readonly #hosts: readonly Host[]
   readonly #calls: Promise<void>[] = []
-  readonly #answeredMs: number[] = []
+  readonly #failures: Failure[] = []
   readonly #done: Promise<void>
   #isOver = false
 
@@ -56,11 +60,11 @@ class Load {
     this.#done = this.#run()
   }
 
-  async stop(): Promise<{ readonly calls: number; readonly answeredMs: readonly number[] }> {
+  async stop(): Promise<{ readonly calls: number; readonly failures: readonly Failure[] }> {
     this.#isOver = true
     await this.#done
     await Promise.all(this.#calls)
-    return { calls: this.#calls.length, answeredMs: this.#answeredMs }
+    return { calls: this.#calls.length, failures: this.#failures }
   }
 
   async #run(): Promise<void> {
@@ -72,7 +76,8 @@ class Load {
 
   async #call(address: string): Promise<void> {
     const startedMs = performance.now()
-    if ((await findWebFailure(address, PORT)) === undefined) this.#answeredMs.push(startedMs)
+    const reason = await findWebFailure(address, PORT)
+    if (reason !== undefined) this.#failures.push({ startedMs, reason })
   }
 }
 
@@ -106,7 +111,6 @@ test.each<[string, (leader: Host) => Host | undefined]>([
   )
   const downMs = performance.now()
   await restored
-  const { answeredMs } = await load.stop()
   const after = await waitFor('the replacements to be gone', 60_000, async () => {
     const wanted = await listWanted(asked)
     const running = await cluster.listAllContainers()
@@ -114,9 +118,12 @@ test.each<[string, (leader: Host) => Host | undefined]>([
       ? { wanted, running }
       : undefined
   })
+  const { calls, failures } = await load.stop()
 
   expect(downMs - cutMs).toBeLessThan(OUTAGE_MS)
-  expect(answeredMs.some((atMs) => atMs > downMs)).toBe(true)
+  expect(calls).toBeGreaterThan(OUTAGE_MS / CALL_EVERY_MS / 2)
+  const late = failures.map(({ startedMs, reason }) => ({ afterMs: startedMs - cutMs, reason }))
+  expect(late.filter(({ afterMs }) => afterMs > HARM_MS)).toEqual([])
   expect(after.wanted).toEqual(before)
   expect(after.running).toEqual(containers)
 })

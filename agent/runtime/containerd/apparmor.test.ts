@@ -41,6 +41,7 @@ test('loadAppArmor passes the profile to the parser', async () => {
   const path = commands[0]?.at(-1) ?? ''
   expect(commands[0]?.[0]).toBe('apparmor_parser')
   expect(readFileSync(path, 'utf8')).toMatch(/^profile tsswarm-default .*deny mount,.*\n}\n$/s)
+  expect(readFileSync(path, 'utf8')).toContain('deny network alg,')
 })
 
 test('loadAppArmor returns a warning if the parser fails', async () => {
