@@ -14,6 +14,7 @@ import type { Network, NetworkAddress } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 import { joinLines, type NetworkCommand, run, runSysctls, tryRun } from './command.ts'
+import { setConnectTimeout } from './connect-timeout.ts'
 import { NAMESPACE_TABLE } from './names.ts'
 import { formatChain, formatHook, formatSet, type NftTable, newNftTable } from './nft-table.ts'
 import type { PublishedPort } from './published.ts'
@@ -144,6 +145,7 @@ export function openSandbox(namespace: string, gateway: string): readonly Networ
       '0',
       ['all', OUTSIDE, INSIDE].map((link) => `ipv4/conf/${link}/rp_filter`),
     ),
+    setConnectTimeout(namespace),
     tryRun(['ip', '-n', namespace, 'rule', 'delete', ...rule]),
     run(
       ['ip', '-n', namespace, '-batch', '-'],

@@ -7,7 +7,7 @@ import { newSeededRandom } from '../../lib/random.ts'
 import { emptyEndpoint } from '../../proto/gen/dispatcher.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 import { network } from '../../test/build.ts'
-import { listPeers, Reachability, skipUnreachable } from './reachability.ts'
+import { listPeers, type ProbeTarget, Reachability, skipUnreachable } from './reachability.ts'
 
 const [NEAR, FAR] = ['192.0.2.2', '192.0.2.3']
 const STEP_MS = 10
@@ -19,6 +19,15 @@ const STEP_MS = 10
 class Net {
   readonly reachability = new Reachability(newSeededRandom(1))
   readonly answering: Set<string>
+  /**
+   * What a firewall does with packets to the VXLAN port of `FAR`. With `prohibit`, it sends an ICMP
+   * error that does not count as a reply, as firewalld does.
+   */
+  firewall: 'accept' | 'drop' | 'reject' | 'prohibit' = 'accept'
+  /** False if `FAR` runs a version without the rules that answer probes. */
+  hasRules = true
+  /** The ICMP answers that `FAR` may still send. Linux allows six in a row, then one a second. */
+  #answersLeft = 6
   nowMs = 0
   probes = 0
 
@@ -32,9 +41,22 @@ class Net {
       const asked = this.reachability.takeDue(this.nowMs)
       this.probes += asked.length
       this.nowMs += STEP_MS
-      for (const address of asked)
-        if (this.answering.has(address)) this.reachability.recordReply(address, this.nowMs)
+      this.#answersLeft = Math.min(6, this.#answersLeft + STEP_MS / 1_000)
+      for (const probe of asked) if (this.answering.has(probe.address)) this.#answer(probe)
     }
+  }
+
+  #answer(probe: ProbeTarget): void {
+    let isFromRules = true
+    if (probe.address === FAR) {
+      const firewall = probe.port === 'vxlan' ? this.firewall : 'accept'
+      const isSwallowed = probe.port === 'vxlan' && firewall === 'accept' && !this.hasRules
+      if (firewall === 'drop' || isSwallowed || this.#answersLeft < 1) return
+      this.#answersLeft -= 1
+      if (firewall === 'prohibit') return
+      isFromRules = this.hasRules && firewall === 'accept'
+    }
+    this.reachability.recordReply({ ...probe, isFromRules }, this.nowMs)
   }
 
   /** Advances time until the peer's "unreachable" flag has this value. Returns the time taken. */
@@ -52,16 +74,63 @@ test('a node that stops answering is skipped within 1.6 s, and used again within
 
     net.answering.delete(FAR)
     expect(net.until(true)).toBeLessThanOrEqual(1_600)
-    expect([...net.reachability.unreachable]).toEqual([FAR])
+    expect([...net.reachability.unreachable]).toEqual([[FAR, 'silent']])
     net.pass(phaseMs)
     net.answering.add(FAR)
     expect(net.until(false)).toBeLessThanOrEqual(1_100)
   }
 })
 
-test('three lost probes in a row have no effect', () => {
+test.each(['drop', 'reject', 'prohibit'] as const)(
+  'a node is skipped within 1.6 s while a firewall blocks its VXLAN port (%s)',
+  (firewall) => {
+    const net = new Net()
+    net.pass(5_000)
+
+    net.firewall = firewall
+    expect(net.until(true)).toBeLessThanOrEqual(1_600)
+    const found = net.reachability.unreachable
+    net.pass(60_000)
+    expect(net.reachability.unreachable).toBe(found)
+    expect([...found]).toEqual([[FAR, 'vxlan-blocked']])
+    net.firewall = 'accept'
+    expect(net.until(false)).toBeLessThanOrEqual(2_200)
+  },
+)
+
+test.each(['drop', 'reject', 'prohibit'] as const)(
+  'a node is skipped if its VXLAN port was blocked from the start (%s)',
+  (firewall) => {
+    const net = new Net()
+    net.firewall = firewall
+
+    net.pass(2_000)
+
+    expect([...net.reachability.unreachable]).toEqual([[FAR, 'vxlan-blocked']])
+  },
+)
+
+test('a node is used through a downgrade and an upgrade, until it stops answering', () => {
   const net = new Net()
   net.pass(5_000)
+  const found = net.reachability.unreachable
+
+  net.hasRules = false
+  net.pass(60_000)
+  net.hasRules = true
+  net.pass(10_000)
+  net.hasRules = false
+  net.pass(10_000)
+  expect(net.reachability.unreachable).toBe(found)
+
+  net.answering.delete(FAR)
+  expect(net.until(true)).toBeLessThanOrEqual(1_600)
+})
+
+test('three lost probes in a row have no effect', () => {
+  const net = new Net([FAR])
+  net.pass(5_000)
+  const found = net.reachability.unreachable
 
   for (let round = 0; round < 20; round++) {
     net.answering.delete(FAR)
@@ -71,7 +140,7 @@ test('three lost probes in a row have no effect', () => {
     net.pass(1_500)
   }
 
-  expect(net.reachability.unreachable.size).toBe(0)
+  expect(net.reachability.unreachable).toBe(found)
 })
 
 test('a node that never answered is used normally', () => {
@@ -102,7 +171,7 @@ test.each([200, 500, 1_000])('among %i nodes, a silent one is skipped within 1.8
     net.pass(phaseMs)
     net.answering.delete(FAR)
     expect(net.until(true)).toBeLessThanOrEqual(1_800)
-    expect([...net.reachability.unreachable]).toEqual([FAR])
+    expect([...net.reachability.unreachable]).toEqual([[FAR, 'silent']])
     net.answering.add(FAR)
     net.until(false)
   }
@@ -124,7 +193,8 @@ test('1,000 nodes that probe the same node stay within the limits of its kernel'
 
   for (let nowMs = 0; nowMs < 4_000; nowMs += 20) {
     const asking = nodes.filter((node) => node.takeDue(nowMs).length > 0)
-    for (const node of asking) node.recordReply(FAR, nowMs)
+    for (const node of asking)
+      node.recordReply({ address: FAR, port: 'vxlan', isFromRules: true }, nowMs)
     counts.push(asking.length)
   }
 
@@ -161,6 +231,24 @@ test('tasks on unreachable nodes are skipped if the service has other serving ta
   ]
 
   expect(listPeers(tables, 'n1')).toEqual({ addresses: new Set([FAR]), nodeCount: 1 })
-  expect(servingIn(skipUnreachable(tables, new Set([FAR])))).toEqual(['t0', 't2'])
-  expect(skipUnreachable(tables, new Set([NEAR]))[0]).toBe(tables[0])
+  expect(servingIn(skipUnreachable(tables, new Map([[FAR, 'silent']])))).toEqual(['t0', 't2'])
+  expect(skipUnreachable(tables, new Map([[NEAR, 'silent']]))[0]).toBe(tables[0])
+})
+
+test.each([
+  ['an overlay network', { vni: 4_097 }, ['t0']],
+  [
+    'an encrypted network',
+    { vni: 4_097, spec: { options: new Map([['encrypted', '']]) } },
+    ['t0', 't1'],
+  ],
+  ['a macvlan network', { vni: 0 }, ['t0', 't1']],
+])('a blocked VXLAN port matters only to networks that use it: %s', (_name, fields, serving) => {
+  const places = table([
+    ['web', '192.0.2.1'],
+    ['web', FAR],
+  ])
+  const tables = [{ ...places, network: network({ id: 'front', ...fields }) }]
+
+  expect(servingIn(skipUnreachable(tables, new Map([[FAR, 'vxlan-blocked']])))).toEqual(serving)
 })

@@ -4,27 +4,37 @@
  * still go to that node's tasks. To avoid this, each node probes the nodes that it may send
  * connections to, and stops using any that no longer answer.
  *
- * A node that has never answered counts as reachable, because a firewall might be dropping the
- * probes. This file schedules the probes, and `node/keeper/peer-probe.ts` sends them.
+ * The first probe goes to a port that every host answers. The answer shows whether the host has the
+ * rules that answer on the VXLAN port too (`probe-packet.ts`). If so, later probes go there, as the
+ * tasks' packets do. A node that has never answered counts as reachable, because a firewall might
+ * be dropping the probes.
+ *
+ * This file schedules the probes, and `node/keeper/peer-probe.ts` sends them.
  */
 import type { Random } from '../../lib/random.ts'
+import { isEncrypted } from '../../proto/encryption.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 
 /**
  * The interval between two probes of the same node, in milliseconds. Probes are answered by ICMP,
- * and Linux sends each peer only one such reply per second on average.
+ * and Linux sends each peer only one such reply per second on average. The interval is a little
+ * longer, which leaves room for retries.
  */
-const PERIOD_MS = 1_000
+const PERIOD_MS = 1_050
 /**
  * In a large swarm, the probe interval is the node count times this many milliseconds. So a host
  * gets at most 1,000 / 1.3 ≈ 770 probes per second. It can answer them all, because Linux allows
  * 1,000 ICMP replies per second (`icmp_msgs_per_sec`).
  */
 const PERIOD_PER_NODE_MS = 1.3
-const RETRY_AFTER_MS = 120
-/** A node is considered unreachable after more than this many consecutive unanswered probes. */
-const MISSES_MAX = 4
+const RETRY_AFTER_MS = 80
+/** A distant node has at least this many round-trip times to answer a probe. */
+const PATIENCE_ROUND_TRIPS = 1.4
+/** A node is considered silent after this many consecutive unanswered probes. */
+const MISSES_MAX = 6
+/** This many of those probes go to the VXLAN port. If all fail, the port is considered blocked. */
+const VXLAN_MISSES_MAX = 4
 
 export type Peers = {
   /** The addresses of the nodes to probe. */
@@ -36,10 +46,29 @@ export type Peers = {
   readonly nodeCount: number
 }
 
+export type ProbeTarget = { readonly address: string; readonly port: 'vxlan' | 'host' }
+export type ProbeReply = ProbeTarget & {
+  /** True if tsswarm's firewall rules sent the answer, and false if the port was just closed. */
+  readonly isFromRules: boolean
+}
+
+/** A `silent` node answers no probe. With `vxlan-blocked`, only its VXLAN port does not answer. */
+type Fault = 'silent' | 'vxlan-blocked'
+/** The fault of each unreachable node, by its address. */
+export type Unreachable = ReadonlyMap<string, Fault>
+
 type Peer = {
   hasAnswered: boolean
-  /** How many consecutive probes the peer has failed to answer. */
+  /** Whether the peer answers on the VXLAN port. It does not over IPv6, or with an old version. */
+  hasRules: boolean
+  /** How many consecutive probes the peer has failed to answer on any port. */
   misses: number
+  /** How many consecutive probes the peer has failed to answer on the VXLAN port. */
+  vxlanMisses: number
+  /** The port of the latest probe. */
+  port: ProbeTarget['port']
+  /** False while the latest probe waits for its answer. */
+  isAnswered: boolean
   /** The send time of the oldest unanswered probe. */
   askedMs: number
   /** The peer's lowest observed round-trip time, in milliseconds. */
@@ -50,14 +79,14 @@ type Peer = {
 export class Reachability {
   readonly #peers: Map<string, Peer> = new Map()
   readonly #random: Random
-  #unreachable: ReadonlySet<string> = new Set()
+  #unreachable: Unreachable = new Map()
   #periodMs = PERIOD_MS
 
   constructor(random: Random) {
     this.#random = random
   }
 
-  get unreachable(): ReadonlySet<string> {
+  get unreachable(): Unreachable {
     return this.#unreachable
   }
 
@@ -74,7 +103,7 @@ export class Reachability {
     for (const address of this.#peers.keys())
       if (!addresses.has(address)) {
         this.#peers.delete(address)
-        this.#mark(address, false)
+        this.#mark(address, undefined)
       }
     for (const address of addresses) {
       if (this.#peers.has(address)) continue
@@ -83,51 +112,76 @@ export class Reachability {
       // probes in a burst.
       const dueMs = nowMs + this.#random.integer(Math.floor(roundMs) + 1)
       this.#peers.set(address, {
-        ...{ hasAnswered: false, misses: 0, askedMs: nowMs, roundTripMs: Infinity, dueMs },
+        ...{ hasAnswered: false, hasRules: false, misses: 0, vxlanMisses: 0 },
+        ...{ port: 'host', isAnswered: true, askedMs: nowMs, roundTripMs: Infinity, dueMs },
       })
     }
   }
 
   /**
-   * Returns the addresses of the nodes to probe now. An unanswered probe is retried quickly. After
-   * several unanswered probes, the node counts as unreachable and is probed at the normal interval.
+   * Returns the probes to send now, at most one per node. An unanswered probe is retried quickly.
+   * After several of them, the node counts as unreachable and is probed at the normal interval.
    */
-  takeDue(nowMs: number): readonly string[] {
-    const due: string[] = []
+  takeDue(nowMs: number): readonly ProbeTarget[] {
+    const due: ProbeTarget[] = []
     for (const [address, peer] of this.#peers) {
       if (peer.dueMs > nowMs) continue
-      if (peer.misses === 0) peer.askedMs = nowMs
-      peer.misses++
-      const patienceMs = peer.hasAnswered ? 2 * peer.roundTripMs : 0
-      const isLost = peer.misses > MISSES_MAX
-      peer.dueMs = nowMs + (isLost ? this.#periodMs : Math.max(RETRY_AFTER_MS, patienceMs))
-      this.#mark(address, isLost && peer.hasAnswered)
-      due.push(address)
+      if (peer.isAnswered) peer.askedMs = nowMs
+      else peer.misses++
+      if (!peer.isAnswered && peer.port === 'vxlan') peer.vxlanMisses++
+      peer.port = choosePort(peer)
+      peer.isAnswered = false
+      const fault = findFault(peer)
+      const isSettled = fault !== undefined || peer.misses >= MISSES_MAX
+      const patienceMs = peer.hasAnswered ? PATIENCE_ROUND_TRIPS * peer.roundTripMs : 0
+      peer.dueMs = nowMs + (isSettled ? this.#periodMs : Math.max(RETRY_AFTER_MS, patienceMs))
+      this.#mark(address, fault)
+      due.push({ address, port: peer.port })
     }
     return due
   }
 
-  recordReply(address: string, nowMs: number): void {
+  recordReply({ address, port, isFromRules }: ProbeReply, nowMs: number): void {
     const peer = this.#peers.get(address)
-    if (peer === undefined || peer.misses === 0) return
-    peer.roundTripMs = Math.min(peer.roundTripMs, nowMs - peer.askedMs)
+    // Only the rules answer on the VXLAN port. Any other refusal there comes from a firewall.
+    if (peer === undefined || (port === 'vxlan' && !isFromRules)) return
+    const wasSilent = findFault(peer) === 'silent'
+    if (!peer.isAnswered) peer.roundTripMs = Math.min(peer.roundTripMs, nowMs - peer.askedMs)
     peer.hasAnswered = true
+    peer.hasRules = isFromRules
     peer.misses = 0
-    peer.dueMs = nowMs + this.#periodMs
-    this.#mark(address, false)
+    if (port === 'vxlan' || !isFromRules) peer.vxlanMisses = 0
+    if (port === peer.port || peer.vxlanMisses === 0) peer.isAnswered = true
+    // If the host is up but its VXLAN port is in doubt, probe that port soon.
+    const isInDoubt = peer.vxlanMisses > 0 && (wasSilent || peer.vxlanMisses < VXLAN_MISSES_MAX)
+    peer.dueMs = nowMs + (isInDoubt ? RETRY_AFTER_MS : this.#periodMs)
+    this.#mark(address, findFault(peer))
   }
 
   /**
-   * Adds a node to the set of unreachable nodes, or removes it. The set is replaced with a new
-   * object only if its content changes, so callers can detect changes by object identity.
+   * Records a node's fault, or that it has none. The map is replaced with a new object only if its
+   * content changes, so callers can detect changes by object identity.
    */
-  #mark(address: string, isUnreachable: boolean): void {
-    if (this.#unreachable.has(address) === isUnreachable) return
-    const unreachable = new Set(this.#unreachable)
-    if (isUnreachable) unreachable.add(address)
-    else unreachable.delete(address)
+  #mark(address: string, fault: Fault | undefined): void {
+    if (this.#unreachable.get(address) === fault) return
+    const unreachable = new Map(this.#unreachable)
+    if (fault === undefined) unreachable.delete(address)
+    else unreachable.set(address, fault)
     this.#unreachable = unreachable
   }
+}
+
+/**
+ * Returns the port for a peer's next probe. After two misses on the VXLAN port, the ports take
+ * turns. They are never probed together, because the peer may send only one answer per second.
+ */
+function choosePort({ hasRules, port, vxlanMisses }: Peer): ProbeTarget['port'] {
+  return !hasRules || (vxlanMisses >= 2 && port === 'vxlan') ? 'host' : 'vxlan'
+}
+
+function findFault({ hasAnswered, misses, vxlanMisses }: Peer): Fault | undefined {
+  if (hasAnswered && misses >= MISSES_MAX) return 'silent'
+  return vxlanMisses >= VXLAN_MISSES_MAX ? 'vxlan-blocked' : undefined
 }
 
 /** Returns the other nodes that have a task accepting connections on one of these networks. */
@@ -153,12 +207,15 @@ export function listPeers(tables: readonly NetworkTable[], nodeId: string): Peer
  */
 export function skipUnreachable(
   tables: readonly NetworkTable[],
-  unreachable: ReadonlySet<string>,
+  unreachable: Unreachable,
 ): readonly NetworkTable[] {
   if (unreachable.size === 0) return tables
   return tables.map((table) => {
     const serving = [...table.endpoints.values()].filter((endpoint) => endpoint.serving)
-    const isLost = ({ nodeAddr }: Endpoint): boolean => unreachable.has(nodeAddr)
+    // Encrypted networks and macvlan networks do not use the host's VXLAN port.
+    const usesVxlanPort = table.network.vni > 0 && !isEncrypted(table.network)
+    const isLost = ({ nodeAddr }: Endpoint): boolean =>
+      usesVxlanPort ? unreachable.has(nodeAddr) : unreachable.get(nodeAddr) === 'silent'
     if (!serving.some(isLost)) return table
     const reached = new Set(
       serving.filter((endpoint) => !isLost(endpoint)).map(({ serviceId }) => serviceId),

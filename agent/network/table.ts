@@ -5,6 +5,7 @@
  * - It drops all other connections to tasks.
  * - It accepts an overlay network's VXLAN packets only from nodes on that network.
  * - It drops VXLAN packets from tasks, because a task could forge them.
+ * - It answers the probes with which other nodes test the VXLAN port.
  *
  * This table cannot override other programs' tables: packets that they drop stay dropped.
  */
@@ -20,6 +21,7 @@ import {
   REFUSE,
 } from './nft-table.ts'
 import type { NetworkInput } from './plan.ts'
+import { formatProbeAnswers, PROBE_UDP_LENGTH } from './probe-packet.ts'
 import { formatDnatRules, formatPublishedMap, formatRejectRules } from './published.ts'
 
 /**
@@ -56,6 +58,7 @@ export function newHostTable(input: HostTableInput): NftTable {
     ...formatFilters(input, links),
     formatDnsLimit(input, links),
     formatUntracked(input),
+    input.segments.length === 0 ? '' : formatProbeAnswers(input.vxlanPort),
   ]
   return newNftTable(tableName(input.hash), body.join(''))
 }
@@ -184,19 +187,21 @@ function dropVxlanFromTasks({ vxlanPort }: HostTableInput): string {
 
 /**
  * Returns rules that exclude VXLAN packets from the kernel's connection tracking (conntrack). Only
- * NAT needs tracking, and VXLAN packets do not go through NAT on this host.
+ * NAT needs tracking, and VXLAN packets do not go through NAT on this host. Probes stay tracked,
+ * because a stateful firewall would otherwise drop their ICMP answers.
  */
 function formatUntracked({ segments, vxlanPort }: HostTableInput): string {
   if (segments.length === 0) return ''
+  const traffic = `udp dport ${vxlanPort} udp length != ${PROBE_UDP_LENGTH}`
   return `
   chain untracked-in {
     type filter hook prerouting priority raw; policy accept;
-    udp dport ${vxlanPort} fib daddr type local notrack
+    ${traffic} fib daddr type local notrack
   }
 
   chain untracked-out {
     type filter hook output priority raw; policy accept;
-    udp dport ${vxlanPort} notrack
+    ${traffic} notrack
   }
 `
 }

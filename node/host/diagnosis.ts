@@ -23,7 +23,7 @@ import { emptyNetwork } from '../../proto/gen/objects.ts'
 import { emptyIpamConfig, emptyNetworkSpec } from '../../proto/gen/specs.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 import { runOrThrow } from './command-failure.ts'
-import { type HostNetwork, VXLAN_PORT } from './host-network.ts'
+import { getVxlanPort, type HostNetwork } from './host-network.ts'
 import type { KeeperClient } from './keeper-client.ts'
 import { applyCommands } from './kernel.ts'
 import { readChains } from './ruleset.ts'
@@ -95,7 +95,7 @@ export class HostDiagnosis implements Diagnosis {
     const stdout = await runOrThrow(keeper, argv)
     const chains = readChains(stdout, (table) => table === tableName(hash))
     const { tables } = await network.observe()
-    const vxlanPort = tables[0]?.network.dataPathPort || VXLAN_PORT
+    const vxlanPort = getVxlanPort(tables)
     return findBarriers(chains, linkPrefix(hash), vxlanPort)
   }
 

@@ -224,6 +224,20 @@ test('a restarted daemon leaves networks unchanged until it has the tables, and 
   ])
 })
 
+test('a restarted daemon keeps the rules for a chosen VXLAN port until it has the tables', async () => {
+  const kernel = new SimKernel()
+  const before = await open(kernel)
+  const { network, ...rest } = table([1, 100])
+  await before.setTables([{ ...rest, network: { ...network, dataPathPort: 9_789 } }], 'n1')
+  await before.attach('t1', on(1))
+  await before.redirectDns(5_300)
+  const state = kernel.state()
+
+  await (await open(kernel)).retain(new Set(['t1']))
+
+  expect(kernel.state()).toEqual(state)
+})
+
 test('a network of another daemon version is updated in place, and its tasks stay connected', async () => {
   const kernel = new SimKernel()
   const before = await open(kernel)

@@ -75,7 +75,7 @@ export type Attached = {
 }
 
 /** The default UDP port for overlay networks, used until a manager sends the swarm's setting. */
-export const VXLAN_PORT = 4_789
+const VXLAN_PORT = 4_789
 /**
  * The lowest N in the name `ethN` of an interface that is added to a running container. The
  * container's initial interfaces have lower numbers.
@@ -501,7 +501,7 @@ export class HostNetwork {
       withOptions(link, told?.linkOptions.get(link.taskId)),
     )
     const tables = this.#listTables()
-    const vxlanPort = tables[0]?.network.dataPathPort || VXLAN_PORT
+    const vxlanPort = getVxlanPort(tables, this.#segments)
     this.#segments = planSegments({
       tables,
       links,
@@ -634,4 +634,19 @@ function throwFirst(failed: readonly FailedChange[], namespaces?: readonly strin
     ({ change }) => namespaces?.includes('namespace' in change ? change.namespace : '') ?? true,
   )
   if (first !== undefined) throw first.error
+}
+
+/**
+ * Returns the UDP port of the swarm's overlay networks, which is the same for all of them. A
+ * restarted daemon has no tables yet, so it takes the port from the segments in the kernel.
+ */
+export function getVxlanPort(
+  tables: readonly NetworkTable[],
+  segments: readonly Segment[] = [],
+): number {
+  const ports = [
+    ...tables.map(({ network }) => network.dataPathPort),
+    ...segments.map(({ tunnel }) => tunnel?.port ?? 0),
+  ]
+  return ports.find((port) => port > 0) ?? VXLAN_PORT
 }

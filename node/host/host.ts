@@ -35,7 +35,7 @@ import { ConfigNetworks } from './config-networks.ts'
 import { HostDiagnosis } from './diagnosis.ts'
 import { Encryption } from './encryption.ts'
 import { HostNames } from './host-names.ts'
-import { type Attached, type HostNetwork, openHostNetwork } from './host-network.ts'
+import { type Attached, getVxlanPort, type HostNetwork, openHostNetwork } from './host-network.ts'
 import { HostPorts, toPublished } from './host-ports.ts'
 import { IngressPorts } from './ingress-ports.ts'
 import type { KeeperClient } from './keeper-client.ts'
@@ -250,7 +250,7 @@ export class KeeperHost implements Host {
       this.#encryption.setTables(told.tables, told.nodeId),
     ])
     this.#desired = told
-    this.#probe.setPeers(listPeers(told.tables, told.nodeId))
+    this.#probe.setPeers(listPeers(told.tables, told.nodeId), getVxlanPort(told.tables))
     await this.#updateBackends(told)
     for (const result of encrypted) if (result.status === 'rejected') throw result.reason
   }
@@ -269,8 +269,8 @@ export class KeeperHost implements Host {
   }
 
   #skipUnreachable(): void {
-    const unreachable = [...this.#probe.unreachable]
-    if (unreachable.length === 0) this.#log.info({}, 'all nodes are reachable again')
+    const unreachable = Object.fromEntries(this.#probe.unreachable)
+    if (this.#probe.unreachable.size === 0) this.#log.info({}, 'all nodes are reachable again')
     else this.#log.warn({ unreachable }, 'new connections skip nodes that do not answer')
     if (this.#desired === undefined) return
     this.#updateBackends(this.#desired).catch((error: unknown) => {
@@ -388,7 +388,7 @@ export class KeeperHost implements Host {
   async removeNetwork(kept: ReadonlySet<string> = new Set()): Promise<void> {
     this.#desired = undefined
     this.#tables = []
-    this.#probe.setPeers({ addresses: new Set(), nodeCount: 0 })
+    this.#probe.setPeers({ addresses: new Set(), nodeCount: 0 }, 0)
     for (const taskId of this.#network.published.keys())
       if (isIngressPortId(taskId)) await this.closePorts(taskId)
     if (kept.size > 0) {

@@ -4,9 +4,11 @@
  * themselves, long before the managers mark it as down.
  */
 import { get } from 'node:http'
+import { connect } from 'node:net'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, mustTsswarm, sleep } from '../../deploy/quickstart/cluster.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { outputIn } from './namespaces.ts'
 
 const PORT = 8_086
 /**
@@ -90,6 +92,61 @@ test('a node whose link is down is skipped within two seconds, and used again wh
   const backMs = performance.now()
   await untilAllAnswer(first)
   expect(performance.now() - backMs).toBeLessThan(RETURN_MS)
+})
+
+test.each(['drop', 'reject'])(
+  'a node whose VXLAN port is blocked (%s) is skipped within two seconds, and used again afterward',
+  async (verdict) => {
+    const [first, third] = [cluster.host(1), cluster.host(3)]
+    const load = (host: Host, rule: string): void => {
+      const chain = `chain in { type filter hook input priority 0; ${rule}; }`
+      outputIn(host.netns, 'nft', `table inet block { ${chain}; }`)
+    }
+    // The first host has a stateful firewall like ufw's, which drops answers to untracked packets.
+    load(first, 'meta l4proto icmp ct state invalid drop')
+
+    const harm = await findHarm(first, () => load(third, `udp dport 4789 ${verdict}`))
+    outputIn(third.netns, 'nft', 'delete', 'table', 'inet', 'block')
+    const backMs = performance.now()
+    await untilAllAnswer(first)
+    const returnMs = performance.now() - backMs
+    outputIn(first.netns, 'nft', 'delete', 'table', 'inet', 'block')
+
+    expect(harm.filter((beganMs) => beganMs > HARM_MS)).toEqual([])
+    expect(returnMs).toBeLessThan(RETURN_MS)
+  },
+)
+
+/** Connects from a fixed client port, and returns whether the connection was accepted in time. */
+function connectsFrom(localPort: number, { address }: Host, timeoutMs: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect({ host: address, port: PORT, localPort })
+    const end = (isConnected: boolean): void => {
+      socket.destroy()
+      resolve(isConnected)
+    }
+    socket.on('connect', () => end(true)).on('error', () => end(false))
+    socket.setTimeout(timeoutMs, () => end(false))
+  })
+}
+
+test('a client that reuses the port of a failed attempt is not sent to the silent node again', async () => {
+  const [first, third] = [cluster.host(1), cluster.host(3)]
+  const ports = Array.from({ length: 40 }, (_, at) => 21_000 + at)
+  const listFailed = async (from: readonly number[], timeoutMs: number): Promise<number[]> => {
+    const results = await Promise.all(from.map((port) => connectsFrom(port, first, timeoutMs)))
+    return from.filter((_, at) => results[at] !== true)
+  }
+
+  cluster.setLink(third, false)
+  const failed = await listFailed(ports, 500)
+  await sleep(HARM_MS)
+  const failedAgain = await listFailed(failed, PATIENCE_MS)
+  cluster.setLink(third, true)
+  await untilAllAnswer(first)
+
+  expect(failed).not.toEqual([])
+  expect(failedAgain).toEqual([])
 })
 
 test('a node without power is skipped within two seconds', async () => {

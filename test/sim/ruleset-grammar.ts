@@ -50,7 +50,8 @@ const PARTS: readonly RegExp[] = [
   `ether type ${oneOrSet('(?:ip6?|arp)')}`,
   `ether daddr set ${MAC}`,
   `icmpv6 type ${oneOrSet('nd-[a-z-]+')}`,
-  'reject with (?:tcp reset|icmpx type port-unreachable)',
+  'reject with (?:tcp reset|icmpx type port-unreachable|icmp type prot-unreachable)',
+  `udp length (?:!= )?${NUMBER}`,
   VERDICT,
   'accept|drop|return|masquerade|notrack',
 ].map((part) => new RegExp(`^(?:${part})(?: |$)`))
