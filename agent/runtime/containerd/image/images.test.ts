@@ -5,7 +5,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, expect, test } from 'vitest'
+import { afterEach, expect, test, vi } from 'vitest'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { silentLog } from '../../../../lib/log.ts'
 import { UNNAMED } from '../../../../proto/node-image.ts'
@@ -76,7 +76,7 @@ function newImages(records: readonly ImageRecord[], freeRatioMin = 0) {
     rmSync(stateDirectory, { recursive: true })
   })
   const options = { pruner, log: silentLog } as unknown as ImagesOptions
-  return { images: new Images(client, {} as unknown as Registry, options), pruner, known }
+  return { images: new Images(client, {} as unknown as Registry, options), pruner, known, client }
 }
 
 test('without image exchange, a loaded image cannot be resolved to a digest', async () => {
@@ -85,6 +85,20 @@ test('without image exchange, a loaded image cannot be resolved to a digest', as
   await expect(images.resolve({ image: 'shop:7', registryAuth: '' })).rejects.toMatchObject({
     ...{ code: 'already-exists', message: expect.stringContaining('shop:7') },
   })
+})
+
+test('tasks that start together share one lookup of their image, and a later task looks again', async () => {
+  const { images, pruner, client } = newImages([])
+  const get = vi.spyOn(client.images, 'get').mockRejectedValue(new Error('containerd is down'))
+  const request = { image: 'shop:7', registryAuth: '', serviceId: 'web' }
+  const ensure = (): Promise<void> =>
+    expect(images.ensure(request, new AbortController().signal)).rejects.toThrow('is down')
+  await pruner.markUsed('docker.io/library/shop:7', 'web')
+
+  await Promise.all([ensure(), ensure(), ensure()])
+  expect(get).toHaveBeenCalledTimes(1)
+  await ensure()
+  expect(get).toHaveBeenCalledTimes(2)
 })
 
 test('an imported image that gets its first name is kept like a loaded one', async () => {

@@ -157,6 +157,7 @@ export class Images {
   readonly #options: ImagesOptions
   readonly #content: Content
   readonly #ensures = new SingleFlight<Ensured>()
+  readonly #lookups = new SingleFlight<Image | undefined>()
   readonly #sources: ImageSources
   readonly #downloads: Downloads
   readonly #pulls = new RunningPulls()
@@ -201,7 +202,8 @@ export class Images {
     await pruner.markUsed(name, request.serviceId)
     if (request.isStored) return this.#getStored(name, request.image)
     await this.#options.takeFromEngine?.(name, signal)
-    const settled = await this.#findCached(fetch)
+    // A lookup takes eight or more calls to containerd, so tasks that start together share one.
+    const settled = await this.#lookups.join(name, signal, () => this.#findCached(fetch))
     if (settled !== undefined) return settled
     const key = newKey(name, credentials)
     const telling = setInterval(() => {
