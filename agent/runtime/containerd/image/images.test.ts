@@ -76,7 +76,7 @@ function newImages(records: readonly ImageRecord[], freeRatioMin = 0) {
     rmSync(stateDirectory, { recursive: true })
   })
   const options = { pruner, log: silentLog } as unknown as ImagesOptions
-  return { images: new Images(client, {} as unknown as Registry, options), pruner, known, client }
+  return { images: new Images(client, {} as unknown as Registry, options), pruner, known }
 }
 
 test('without image exchange, a loaded image cannot be resolved to a digest', async () => {
@@ -87,18 +87,25 @@ test('without image exchange, a loaded image cannot be resolved to a digest', as
   })
 })
 
-test('tasks that start together share one lookup of their image, and a later task looks again', async () => {
-  const { images, pruner, client } = newImages([])
-  const get = vi.spyOn(client.images, 'get').mockRejectedValue(new Error('containerd is down'))
+test('tasks that start together share one check of their image, unless its tag has moved', async () => {
+  const name = 'docker.io/library/shop:7'
+  const { images, pruner, known } = newImages([record(name, OLD, AIRGAP_LABEL)])
+  const { promise, reject } = Promise.withResolvers<never>()
+  const find = vi.spyOn(images.content, 'find').mockReturnValue(promise)
   const request = { image: 'shop:7', registryAuth: '', serviceId: 'web' }
   const ensure = (): Promise<void> =>
     expect(images.ensure(request, new AbortController().signal)).rejects.toThrow('is down')
-  await pruner.markUsed('docker.io/library/shop:7', 'web')
+  await pruner.markUsed(name, 'web')
 
-  await Promise.all([ensure(), ensure(), ensure()])
-  expect(get).toHaveBeenCalledTimes(1)
-  await ensure()
-  expect(get).toHaveBeenCalledTimes(2)
+  const early = [ensure(), ensure(), ensure()]
+  await vi.waitFor(() => expect(find).toHaveBeenCalled())
+  known.set(name, record(name, NEW, AIRGAP_LABEL))
+  const late = ensure()
+  await vi.waitFor(() => expect(find).toHaveBeenCalledTimes(2))
+  reject(new Error('containerd is down'))
+  await Promise.all([...early, late])
+
+  expect(find.mock.calls.map(([digest]) => digest)).toEqual([OLD, NEW])
 })
 
 test('an imported image that gets its first name is kept like a loaded one', async () => {

@@ -202,8 +202,7 @@ export class Images {
     await pruner.markUsed(name, request.serviceId)
     if (request.isStored) return this.#getStored(name, request.image)
     await this.#options.takeFromEngine?.(name, signal)
-    // A lookup takes eight or more calls to containerd, so tasks that start together share one.
-    const settled = await this.#lookups.join(name, signal, () => this.#findCached(fetch))
+    const settled = await this.#findCached(fetch)
     if (settled !== undefined) return settled
     const key = newKey(name, credentials)
     const telling = setInterval(() => {
@@ -472,7 +471,10 @@ export class Images {
     const record = await this.#findRecord(name)
     if (record === undefined) return this.#findByDigest(name, fetch.reference.digest)
     if (fetch.reference.digest === undefined && !record.isAirgap) return undefined
-    return this.#findUnpacked(name, record.target)
+    // The check takes seven or more calls to containerd, so tasks that start together share one.
+    // Each task has read the record itself, because the tag may just have moved.
+    const key = `${name} ${record.target.digest}`
+    return this.#lookups.join(key, fetch.signal, () => this.#findUnpacked(name, record.target))
   }
 
   /**
