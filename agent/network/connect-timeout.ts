@@ -5,7 +5,7 @@
  */
 import { type NetworkCommand, runSysctls } from './command.ts'
 
-/** After this time, a dead node has been removed from load balancing (`reachability.ts`). */
+/** After this time, a dead node has normally been removed from load balancing (`reachability.ts`). */
 const UNANSWERED_SECONDS = 2
 
 /** Returns the command that sets the timeout in a namespace that balances connections. */

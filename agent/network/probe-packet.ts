@@ -10,7 +10,7 @@
 import { formatChain } from './nft-table.ts'
 
 /**
- * The UDP port that shows whether a host is up. No program listens on it, so every host answers.
+ * The UDP port that shows whether a host is up. Normally no program listens on it, so hosts answer.
  * Raft uses the same port number over TCP, so firewall administrators already know it.
  */
 export const HOST_PROBE_PORT = 7_946
@@ -40,8 +40,10 @@ export const ANSWER_CODE = 'ENOPROTOOPT'
  * that a probe gets no answer if they drop VXLAN packets.
  */
 export function formatProbeAnswers(vxlanPort: number): string {
+  // Match the first four bytes too, because another program might use the host port.
+  const probe = `udp length ${PROBE_UDP_LENGTH} @th,64,32 ${VXLAN_FLAGS * 2 ** 24}`
   const answer = (port: number): string =>
-    `udp dport ${port} udp length ${PROBE_UDP_LENGTH} reject with icmp type prot-unreachable`
+    `udp dport ${port} ${probe} reject with icmp type prot-unreachable`
   return formatChain('probes', [
     'type filter hook input priority 1000; policy accept;',
     ...[vxlanPort, HOST_PROBE_PORT].map(answer),

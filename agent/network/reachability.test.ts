@@ -143,6 +143,37 @@ test('three lost probes in a row have no effect', () => {
   expect(net.reachability.unreachable).toBe(found)
 })
 
+test('probes adapt to a node whose answers become slower', () => {
+  const reachability = new Reachability(newSeededRandom(1))
+  reachability.setPeers({ addresses: new Set([FAR]), nodeCount: 1 }, 0)
+  const arriving = new Map<number, ProbeTarget>()
+  let probes = 0
+
+  for (let nowMs = 0; nowMs < 65_000; nowMs += STEP_MS) {
+    const probe = arriving.get(nowMs)
+    if (probe !== undefined) reachability.recordReply({ ...probe, isFromRules: true }, nowMs)
+    for (const due of reachability.takeDue(nowMs)) {
+      arriving.set(nowMs + (nowMs < 5_000 ? 10 : 200), due)
+      probes += 1
+    }
+  }
+
+  // The node may answer only one probe per second.
+  expect(probes).toBeLessThan(65)
+  expect(reachability.unreachable.size).toBe(0)
+})
+
+test('a node that answers for the first time after an hour is still watched', () => {
+  const net = new Net([FAR])
+  net.answering.delete(FAR)
+  net.pass(3_600_000)
+  net.firewall = 'drop'
+
+  net.answering.add(FAR)
+
+  expect(net.until(true)).toBeLessThan(10_000)
+})
+
 test('a node that never answered is used normally', () => {
   const net = new Net()
   net.answering.delete(FAR)

@@ -31,9 +31,11 @@ const PERIOD_PER_NODE_MS = 1.3
 const RETRY_AFTER_MS = 80
 /** A distant node has at least this many round-trip times to answer a probe. */
 const PATIENCE_ROUND_TRIPS = 1.4
+/** The round-trip time that is assumed until a lower one is measured. */
+const ROUND_TRIP_MAX_MS = 500
 /** A node is considered silent after this many consecutive unanswered probes. */
 const MISSES_MAX = 6
-/** This many of those probes go to the VXLAN port. If all fail, the port is considered blocked. */
+/** A node's VXLAN port is considered blocked after this many consecutive unanswered probes to it. */
 const VXLAN_MISSES_MAX = 4
 
 export type Peers = {
@@ -71,8 +73,10 @@ type Peer = {
   isAnswered: boolean
   /** The send time of the oldest unanswered probe. */
   askedMs: number
-  /** The peer's lowest observed round-trip time, in milliseconds. */
+  /** The estimated round-trip time. It rises only when a retry turns out to have been needless. */
   roundTripMs: number
+  /** How long the latest answer took, including any retries. */
+  waitedMs: number
   dueMs: number
 }
 
@@ -113,7 +117,8 @@ export class Reachability {
       const dueMs = nowMs + this.#random.integer(Math.floor(roundMs) + 1)
       this.#peers.set(address, {
         ...{ hasAnswered: false, hasRules: false, misses: 0, vxlanMisses: 0 },
-        ...{ port: 'host', isAnswered: true, askedMs: nowMs, roundTripMs: Infinity, dueMs },
+        ...{ port: 'host', isAnswered: true, askedMs: nowMs, dueMs },
+        ...{ roundTripMs: ROUND_TRIP_MAX_MS, waitedMs: 0 },
       })
     }
   }
@@ -146,7 +151,7 @@ export class Reachability {
     // Only the rules answer on the VXLAN port. Any other refusal there comes from a firewall.
     if (peer === undefined || (port === 'vxlan' && !isFromRules)) return
     const wasSilent = findFault(peer) === 'silent'
-    if (!peer.isAnswered) peer.roundTripMs = Math.min(peer.roundTripMs, nowMs - peer.askedMs)
+    updateRoundTrip(peer, nowMs)
     peer.hasAnswered = true
     peer.hasRules = isFromRules
     peer.misses = 0
@@ -168,6 +173,16 @@ export class Reachability {
     if (fault === undefined) unreachable.delete(address)
     else unreachable.set(address, fault)
     this.#unreachable = unreachable
+  }
+}
+
+/** Updates the peer's round-trip time for an answer that has just arrived. */
+function updateRoundTrip(peer: Peer, nowMs: number): void {
+  // A second answer shows that the first probe was not lost, only slow.
+  if (peer.isAnswered) peer.roundTripMs = peer.waitedMs
+  else {
+    peer.waitedMs = Math.min(nowMs - peer.askedMs, ROUND_TRIP_MAX_MS)
+    peer.roundTripMs = Math.min(peer.roundTripMs, peer.waitedMs)
   }
 }
 

@@ -46,6 +46,7 @@ const PARTS: readonly RegExp[] = [
   `(?:ct|meta) mark (?:set )?(?:0x)?${NUMBER}`,
   'fib daddr type local',
   `@th,96,24 ${setOf(NUMBER)}`,
+  `@th,64,32 ${NUMBER}`,
   `update @[a-z]+ \\{ ip saddr limit rate over ${NUMBER}/second burst ${NUMBER} packets \\}`,
   `ether type ${oneOrSet('(?:ip6?|arp)')}`,
   `ether daddr set ${MAC}`,
