@@ -115,7 +115,7 @@ export type Verdict =
   | 'gap'
 
 type Entry = {
-  /** Counts up in the order in which the tasks arrived. The agent handles them in this order. */
+  /** Tasks are numbered as they arrive, and the agent handles them in that order. */
   readonly sequence: number
   record: TaskRecord
   /**

@@ -10,7 +10,7 @@
 import { formatChain } from './nft-table.ts'
 
 /**
- * The UDP port that shows whether a host is up. Normally no program listens on it, so hosts answer.
+ * Probes to this UDP port test whether a host is up. It is normally closed, so the kernel answers.
  * Raft uses the same port number over TCP, so firewall administrators already know it.
  */
 export const HOST_PROBE_PORT = 7_946
@@ -40,7 +40,7 @@ export const ANSWER_CODE = 'ENOPROTOOPT'
  * that a probe gets no answer if they drop VXLAN packets.
  */
 export function formatProbeAnswers(vxlanPort: number): string {
-  // Match the first four bytes too, because another program might use the host port.
+  // Match the first four bytes too, because another program might use port 7946.
   const probe = `udp length ${PROBE_UDP_LENGTH} @th,64,32 ${VXLAN_FLAGS * 2 ** 24}`
   const answer = (port: number): string =>
     `udp dport ${port} ${probe} reject with icmp type prot-unreachable`

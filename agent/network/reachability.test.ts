@@ -20,8 +20,9 @@ class Net {
   readonly reachability = new Reachability(newSeededRandom(1))
   readonly answering: Set<string>
   /**
-   * What a firewall does with packets to the VXLAN port of `FAR`. With `prohibit`, it sends an ICMP
-   * error that does not count as a reply, as firewalld does.
+   * A simulated firewall applies this verdict to packets for the VXLAN port of the node `FAR`.
+   * `reject` sends ICMP "port unreachable". `prohibit` sends ICMP "administratively prohibited", as
+   * firewalld does, and the probing node ignores that error.
    */
   firewall: 'accept' | 'drop' | 'reject' | 'prohibit' = 'accept'
   /** False if `FAR` runs a version without the rules that answer probes. */

@@ -61,7 +61,7 @@ export type Unreachable = ReadonlyMap<string, Fault>
 
 type Peer = {
   hasAnswered: boolean
-  /** Whether the peer answers on the VXLAN port. It does not over IPv6, or with an old version. */
+  /** Whether the peer answers probes on its VXLAN port. IPv6 peers and older versions do not. */
   hasRules: boolean
   /** How many consecutive probes the peer has failed to answer on any port. */
   misses: number
@@ -73,7 +73,7 @@ type Peer = {
   isAnswered: boolean
   /** The send time of the oldest unanswered probe. */
   askedMs: number
-  /** The estimated round-trip time. It rises only when a retry turns out to have been needless. */
+  /** The estimated round-trip time. It rises only if both a probe and its retry are answered. */
   roundTripMs: number
   /** How long the latest answer took, including any retries. */
   waitedMs: number
@@ -157,7 +157,7 @@ export class Reachability {
     peer.misses = 0
     if (port === 'vxlan' || !isFromRules) peer.vxlanMisses = 0
     if (port === peer.port || peer.vxlanMisses === 0) peer.isAnswered = true
-    // If the host is up but its VXLAN port is in doubt, probe that port soon.
+    // If the host has answered but its VXLAN port has not, probe that port again soon.
     const isInDoubt = peer.vxlanMisses > 0 && (wasSilent || peer.vxlanMisses < VXLAN_MISSES_MAX)
     peer.dueMs = nowMs + (isInDoubt ? RETRY_AFTER_MS : this.#periodMs)
     this.#mark(address, findFault(peer))

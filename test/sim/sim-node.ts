@@ -1322,7 +1322,7 @@ export class SimNode {
         break
       }
       case 'persist':
-        // Faults and checkers keep the state, but the agent reuses its memory.
+        // Copy the state, because faults and checkers keep it and the agent reuses its buffer.
         this.#persistAgent(this.#daemon, { ...output, state: output.state.slice() })
         break
       case 'cancel':
