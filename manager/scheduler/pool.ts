@@ -8,6 +8,7 @@
  */
 import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
 import { findUnmetDemand, listNetworkDemands, type NetworkDemand } from '../model/demands.ts'
+import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import {
   findReason,
@@ -26,6 +27,8 @@ export class Pool {
   readonly generation: number
   /** When the scheduler last used this pool of suitable nodes, as cluster time in milliseconds. */
   askedMs = 0
+  /** The id of the last task for which the scheduler used this pool. */
+  taskId = ''
   readonly #nodes: Nodes
   readonly #infos: readonly NodeInfo[]
   /** A priority queue of the nodes that meet the task requirements, with the best node first. */
@@ -224,12 +227,14 @@ function shareOf(used: number, total: number): number {
 
 /**
  * An LRU cache of pools. A pool lists the nodes that meet one set of task requirements. The cache's
- * total memory use is limited.
+ * total memory use is limited. A pool is removed with the last task for which it was used.
  */
 export class Pools {
   readonly #nodes: Nodes
   /** The nodes that meet each set of task requirements, least recently used set first. */
   readonly #pools: Map<string, Pool> = new Map()
+  /** Each pool, by the id of the last task for which it was used. */
+  readonly #byTask: Map<string, Pool> = new Map()
   /** The cluster time of the current scheduler run, in milliseconds. */
   #nowMs = 0
   /** The most recently used entry of this cache. The next task often needs the same entry. */
@@ -251,14 +256,18 @@ export class Pools {
 
   /**
    * Must be called at the start of each scheduler run. Evicts the pools (lists of suitable nodes)
-   * that have not been used for a minute. `nowMs` is the cluster time.
+   * whose last task was removed, and those that have not been used for a minute.
    */
-  begin(nowMs: number): void {
-    this.#nowMs = nowMs
-    for (const [key, pool] of this.#pools) {
-      if (nowMs - pool.askedMs < UNUSED_MS) return
-      this.#pools.delete(key)
-      if (pool === this.#last) this.#last = undefined
+  begin({ view, changed, now }: Pick<Round, 'view' | 'changed' | 'now'>): void {
+    this.#nowMs = now
+    const { tasks } = changed.ids
+    for (const id of tasks.size < this.#byTask.size ? tasks : this.#byTask.keys()) {
+      const pool = this.#byTask.get(id)
+      if (pool !== undefined && view.tasks.get(id) === undefined) this.#evict(pool)
+    }
+    for (const pool of this.#pools.values()) {
+      if (now - pool.askedMs < UNUSED_MS) return
+      this.#evict(pool)
     }
   }
 
@@ -278,13 +287,12 @@ export class Pools {
     this.#nodes.list()
     if (known !== undefined && known.generation === this.#nodes.generation) {
       known.refresh()
-      known.askedMs = this.#nowMs
-      if (known !== this.#last) this.#keep(key, known)
+      this.#keep(known, task.id)
       return known
     }
+    if (known !== undefined) this.#evict(known)
     const pool = new Pool(this.#nodes, newRequirement(task, demands, key))
-    pool.askedMs = this.#nowMs
-    this.#keep(key, pool)
+    this.#keep(pool, task.id)
     return pool
   }
 
@@ -301,19 +309,34 @@ export class Pools {
     return key
   }
 
-  #keep(key: string, pool: Pool): void {
+  /** Records that the pool was used for this task, and makes it the most recently used pool. */
+  #keep(pool: Pool, taskId: string): void {
+    // A task's requirements change if one of its networks does.
+    const outdated = this.#byTask.get(taskId)
+    if (outdated !== undefined && outdated !== pool) this.#evict(outdated)
+    this.#byTask.delete(pool.taskId)
+    this.#byTask.set(taskId, pool)
+    pool.taskId = taskId
+    pool.askedMs = this.#nowMs
+    if (pool === this.#last) return
     this.#last = pool
-    this.#pools.delete(key)
-    this.#pools.set(key, pool)
-    this.#drop()
+    this.#pools.delete(pool.requirement.key)
+    this.#pools.set(pool.requirement.key, pool)
+    this.#limitMemory()
   }
 
-  #drop(): void {
+  #evict(pool: Pool): void {
+    this.#pools.delete(pool.requirement.key)
+    this.#byTask.delete(pool.taskId)
+    if (pool === this.#last) this.#last = undefined
+  }
+
+  #limitMemory(): void {
     const bytesEach = BYTES_PER_POOL + BYTES_PER_NODE * this.#nodes.size
     const countMax = Math.max(1, Math.floor(BYTES_MAX / bytesEach))
-    for (const key of this.#pools.keys()) {
+    for (const pool of this.#pools.values()) {
       if (this.#pools.size <= countMax) return
-      this.#pools.delete(key)
+      this.#evict(pool)
     }
   }
 }

@@ -62,7 +62,7 @@ export class Scheduler {
 
   reconcile(round: Round): Outcome {
     const { index, pools } = this.#observe(round)
-    pools.begin(round.now)
+    pools.begin(round)
     if (!index.load(this.#limits.loads)) return { changes: [], nextMs: round.now }
     for (const group of index.takeFresh()) this.#queue.push(group)
     const work = newWork(round, index, pools, this.#limits.work)
