@@ -272,10 +272,11 @@ export class Node {
     const raftId = newRaftId({ members: [], random: systemRandom })
     const managers = [record.advertiseAddr]
     const identity = { ...certificates, record: { ...record, raftId, managers } }
-    // Collect the node's description now, without waiting for its agent to send it. The description
-    // lists the node's routes. The manager needs them right away, to pick an ingress subnet that
-    // overlaps none of them.
+    // Describe the node now, without waiting for its agent. The ingress network is created at once,
+    // and its subnet and MTU depend on the node's routes, link and address family.
     const description = await this.#options.describe(identity)
+    const addr = parseAddress(record.advertiseAddr).host
+    const first = { ...node, description, status: node.status && { ...node.status, addr } }
     this.#identity.remove()
     this.#member.bootstrap(cluster.id, {
       raftId,
@@ -287,7 +288,7 @@ export class Node {
     await this.#manager.start(identity)
     await this.manager?.shell.write({
       caller: localCaller,
-      body: { kind: 'clusterCreate', clusterCreate: { cluster, node: { ...node, description } } },
+      body: { kind: 'clusterCreate', clusterCreate: { cluster, node: first } },
     })
     await this.#manager.followLock()
     await this.#startAgent()

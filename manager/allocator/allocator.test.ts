@@ -144,6 +144,21 @@ test('networks get the next subnet and VNI, and keep requested values', () => {
 })
 
 test.each([
+  ['unknown', { dataPathMtu: 1_400 }, 1_350],
+  ['unknown', { dataPathAddr: '2001:db8::1' }, 1_430],
+  ['disconnected', { dataPathMtu: 1_400 }, 1_350],
+  ['down', { dataPathMtu: 1_400 }, 1_450],
+] as const)('with a node that is %s and has %o, a network gets the MTU %i', (state, link, mtu) => {
+  const description = { ...link, plugins: [{ type: 'Network', name: 'overlay' }] }
+  const nodes = [node({ status: { state }, description })]
+  const desk = new Desk(storeWith({ networks: [asked({ id: 'a' })], nodes }))
+
+  desk.settle()
+
+  expect(desk.view.networks.get('a')?.mtu).toBe(mtu)
+})
+
+test.each([
   ['the routes of all nodes', [['10.0.0.0/16'], ['10.1.0.0/24', '192.168.0.0/16']], '10.1.1.0/24'],
   ['what it can of routes to everywhere', [['10.0.0.0/8'], ['10.0.0.0/16']], '10.1.0.0/24'],
 ])('the subnet of a new network avoids %s', (_what, routes, expected) => {

@@ -175,16 +175,16 @@ function fillIn(subnet: Subnet, config: IpamConfig = emptyIpamConfig): IpamConfi
 }
 
 /**
- * Returns the largest MTU for this network that all ready nodes support. The result never assumes
- * an underlying link MTU above 1,500, even if all nodes use jumbo frames.
+ * Returns the largest MTU for this network that all nodes support, except those that are down. A
+ * node counts before it is ready, because the ingress network is created with the first node. The
+ * result never assumes an underlying link MTU above 1,500, even if all nodes use jumbo frames.
  */
 function findMtu(network: Network, nodes: Iterable<Node>): number {
   const isSecret = isEncrypted(network)
   const least = [...nodes]
     .filter(
       (node) =>
-        node.status?.state === 'ready' &&
-        hasNetworkDriver(node, isSecret ? 'wireguard' : 'overlay'),
+        node.status?.state !== 'down' && hasNetworkDriver(node, isSecret ? 'wireguard' : 'overlay'),
     )
     .map((node) => getNetworkMtu(node, isSecret))
   return Math.min(getNetworkMtu(emptyNode, isSecret), ...least)
