@@ -22,6 +22,8 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
+import { type Json, numberAt } from '../lib/json.ts'
+import { listFailures } from './failure-list.ts'
 
 const ROOT = join(import.meta.dirname, '..')
 const REPORTS = join(ROOT, '.cache', 'test')
@@ -68,7 +70,13 @@ const NO_APT_STATUS = 2
 const WHEN_IDLE =
   '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec setpriv --pdeathsig KILL nice -n 19 "$@"'
 
-type Count = { readonly name: string; readonly passed: number; readonly failed: number }
+type Count = {
+  readonly name: string
+  readonly passed: number
+  readonly failed: number
+  /** The name and error of each failed test. */
+  readonly failures?: readonly string[]
+}
 
 async function main(patterns: readonly string[]): Promise<number> {
   if (patterns.length > 0) return statusOf(run(process.execPath, [VITEST, 'run', ...patterns]))
@@ -76,6 +84,8 @@ async function main(patterns: readonly string[]): Promise<number> {
   const counts = [runProject('unit'), ...(await runE2eAndSimulator())]
   const passed = sum(counts.map((count) => count.passed))
   const failed = sum(counts.map((count) => count.failed))
+  // CI systems often keep only the end of the output, so the failures are repeated here.
+  for (const failure of counts.flatMap(({ failures = [] }) => failures)) say(failure)
   for (const count of counts) say(`${count.name}: ${count.passed} passed, ${count.failed} failed`)
   writeFileSync(join(REPORTS, 'counts.json'), `${JSON.stringify({ passed, failed, counts })}\n`)
   say(`${passed} passed, ${failed} failed`)
@@ -94,11 +104,12 @@ function runProject(name: string): Count {
       ...['--reporter=default', '--reporter=json', `--outputFile.json=${path}`],
     ]),
   )
-  const report: unknown = existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : undefined
+  const report: Json = existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : {}
   const passed = numberAt(report, 'numPassedTests')
   const failed = numberAt(report, 'numFailedTests')
   const isWhole = status === 0 && passed > 0
-  return { name, passed, failed: isWhole ? failed : Math.max(1, failed) }
+  if (isWhole) return { name, passed, failed }
+  return { name, passed, failed: Math.max(1, failed), failures: listFailures(name, report) }
 }
 
 /**
@@ -171,12 +182,6 @@ function run(command: string, args: readonly string[]): ReturnType<typeof spawnS
 
 function statusOf(result: ReturnType<typeof spawnSync>): number {
   return result.status ?? 1
-}
-
-function numberAt(report: unknown, key: string): number {
-  const value: unknown =
-    typeof report === 'object' && report !== null ? Reflect.get(report, key) : undefined
-  return typeof value === 'number' ? value : 0
 }
 
 function sum(values: readonly number[]): number {
