@@ -7,7 +7,7 @@
  *   docs/docker-api.md.
  */
 import { execFile } from 'node:child_process'
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -18,11 +18,11 @@ import { Engines, newImageArchive } from '../docker/engines.ts'
 import { appliesTo, expectedOf, newOutput, type Output, type Step } from '../docker/transcript.ts'
 import { differences } from '../docker/transcripts.ts'
 import { asJson, asList, type Cluster, openCluster } from './cluster.ts'
+import { installSdkPackages, SDK } from './sdk-packages.ts'
 
 const run = promisify(execFile)
 const FOLDER = join(import.meta.dirname, '..', 'docker')
 const WAIT_MS = 60_000
-const SDK = join(FOLDER, 'sdk')
 let cluster: Cluster
 let manager: Host
 let engines: Engines
@@ -39,8 +39,7 @@ beforeAll(async () => {
   manager = cluster.host(1)
   engines = await opening
   await engines.beginSwarm()
-  if (!existsSync(join(SDK, 'node_modules', 'dockerode')))
-    await run('npm', ['ci', '--ignore-scripts', '--omit=optional'], { cwd: SDK })
+  await installSdkPackages()
 })
 
 afterAll(async () => {

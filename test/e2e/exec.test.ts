@@ -192,7 +192,9 @@ test.each([
   })
   const into = await tsswarm(asked, ['task', 'cp', join(folder, 'result'), `${place}:/`])
   expect(into).toMatchObject({ exitCode: 1, stderr: expect.stringContaining('is not running') })
-  expect(readFileSync('/proc/self/mountinfo', 'utf8')).not.toContain('/views/look-')
+  expect(readFileSync('/proc/self/mountinfo', 'utf8')).not.toContain(
+    `${runner.stateDirectory}/views/look-`,
+  )
 })
 
 test('files in the persistent mounts of an ended task can be copied', async () => {

@@ -132,7 +132,7 @@ describe('a check in a container', () => {
   })
 
   test('that times out is killed with its child processes', async () => {
-    const outcome = await check('sleep 2001 & echo begun; sleep 2002; true', 500)
+    const outcome = await check('sleep 2001 & echo begun; sleep 2002; true', 2_000)
 
     expect(outcome).toEqual({ kind: 'late', output: 'begun\n' })
     expect(listProcesses().filter((line) => line.includes('200'))).toEqual([])

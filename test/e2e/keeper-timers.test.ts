@@ -12,6 +12,7 @@ import { silentLog } from '../../lib/log.ts'
 import { KeeperClient } from '../../node/host/keeper-client.ts'
 import { type HostPaths, openHostPaths } from '../../node/keeper/host-paths.ts'
 import { isGone } from './cluster.ts'
+import { pause } from './keeper-kill.ts'
 
 /**
  * A script that speeds up time for the keeper: every `setInterval` fires after at most 50 ms, and
@@ -59,7 +60,11 @@ test('the log of a running containerd is rotated, and containerd writes to the n
   const path = join(paths.stateDirectory, 'containerd.log')
   const bytes = 11 * 1024 * 1024
 
+  // The keeper suspends only containerd during a rotation, so it must not rotate during this write.
+  const pid = await keeper.pid()
+  await pause(pid)
   appendFileSync(path, Buffer.alloc(bytes, 'x\n'))
+  kill(pid, 'SIGCONT')
   await vi.waitFor(() => expect(statSync(`${path}.1`).size).toBeGreaterThan(bytes), PATIENCE)
   // SIGUSR1 makes containerd dump its stack traces into its log.
   kill(containerd, 'SIGUSR1')

@@ -5,27 +5,19 @@
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import {
-  chmodSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs'
+import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { type Host, TSSWARM } from '../../deploy/quickstart/cluster.ts'
 import { TestAuthority } from '../client-certificate.ts'
 import { type Cluster, openCluster, serviceSpec } from './cluster.ts'
+import { installSdkPackages, SDK } from './sdk-packages.ts'
 
 const NUMBER = 50
 /** This machine's address on its link to the simulated hosts. The log servers listen there. */
 const ADDRESS = `198.18.${80 + 2 * NUMBER - 1}.1`
 const SYSLOG_PORT = 6514
-const SDK = join(import.meta.dirname, '..', 'docker', 'sdk')
 const JOURNALD = '/lib/systemd/systemd-journald'
 const WAIT = { timeout: 60_000, interval: 100 }
 
@@ -35,8 +27,7 @@ let cluster: Cluster
 let manager: Host
 
 beforeAll(async () => {
-  if (!existsSync(join(SDK, 'node_modules', '@msgpack')))
-    execFileSync('npm', ['ci', '--ignore-scripts', '--omit=optional'], { cwd: SDK })
+  await installSdkPackages()
   for (const name of ['systemd', 'log', 'etc']) mkdirSync(join(folder, name))
   const launcher = join(folder, 'tsswarm')
   writeFileSync(launcher, `#!/bin/sh\nexec ${inJournal()} ${TSSWARM} "$@"\n`)

@@ -26,6 +26,7 @@ import { callApi } from '../../deploy/quickstart/api.ts'
 import { type Host, mustTsswarm, TSSWARM, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { asJson, type Cluster, openCluster, serviceSpec, type TaskView } from './cluster.ts'
+import { pause } from './keeper-kill.ts'
 
 const WAIT_MS = 60_000
 const CORES = '/var/tmp/tsswarm-secrets-cores'
@@ -61,8 +62,8 @@ test('a secret’s value is only in the memory of its container and of managers'
   expect(listProcessesTold(value)).toEqual([])
   // Positive control: the manager must have the secret in its memory, which proves that the search
   // of process memory works.
-  expect(isInMemory(manager.pid, value)).toBe(true)
-  expect(isInMemory(stranger.pid, value)).toBe(false)
+  expect(await isInMemory(manager.pid, value)).toBe(true)
+  expect(await isInMemory(stranger.pid, value)).toBe(false)
   for (const host of cluster.hosts) expect(await listAnswersWith(value, host)).toEqual([])
 
   await cluster.call(manager, 'DELETE', '/services/web')
@@ -263,7 +264,17 @@ function readIfThere(path: string): string {
 }
 
 /** Whether the process's memory contains the value. Only resident pages are searched. */
-function isInMemory(pid: number, value: string): boolean {
+async function isInMemory(pid: number, value: string): Promise<boolean> {
+  // A running process could unmap a region while it is being read.
+  await pause(pid)
+  try {
+    return searchMemory(pid, value)
+  } finally {
+    process.kill(pid, 'SIGCONT')
+  }
+}
+
+function searchMemory(pid: number, value: string): boolean {
   const forms = formsOf(value)
   const maps = readFileSync(`/proc/${pid}/smaps`, 'utf8').matchAll(
     /^([0-9a-f]+)-([0-9a-f]+) rw[\s\S]*?^Rss: +(\d+) kB/gm,

@@ -91,8 +91,10 @@ test('the newer version is used once all managers have it, and no write is lost'
   for (let note: unknown = ''; note !== 'newer'; ) note = await noteOf(first, `after-${++count}`)
   const written = (await writer?.stop()) ?? []
   expect(written.length).toBeGreaterThan(100)
-  for (const host of cluster.hosts)
-    expect(await cluster.listConfigs(host)).toEqual(expect.arrayContaining([...written]))
+  for (const host of cluster.hosts) {
+    const stored = new Set(await cluster.listConfigs(host))
+    expect(written.filter((name) => !stored.has(name))).toEqual([])
+  }
 })
 
 test('a manager that is downgraded refuses to start and says why', async () => {
