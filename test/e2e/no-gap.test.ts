@@ -104,6 +104,28 @@ test('an update to an image that cannot be pulled is paused, says why, and stops
   expect(after?.id).toBe(before?.id)
 })
 
+test('an update that changes the options of a volume is paused, says why, and stops nothing', async () => {
+  const withVolume = (size: string): Json => {
+    const Options = { type: 'tmpfs', device: 'tmpfs', o: `size=${size}` }
+    const VolumeOptions = { DriverConfig: { Name: 'local', Options } }
+    const Mounts = [{ Type: 'volume', Source: 'cache', Target: '/cache', VolumeOptions }]
+    return { ContainerSpec: { Image: IMAGE, StopGracePeriod: 1e9, Mounts } }
+  }
+  await createWeb('resized', 8_209, { Mode: { Global: {} }, TaskTemplate: withVolume('1m') })
+  await cluster.untilRunning(cluster.host(1), 'resized', 3)
+  const before = await cluster.listAllContainers()
+  const callers = new Callers(8_209, [1, 2, 3])
+
+  await changeTemplate('resized', () => withVolume('2m'))
+  const status = await untilUpdate('resized', 'paused')
+
+  expect(await callers.stop()).toEqual([])
+  expect(status['Message']).toContain("already has volume 'cache' with other")
+  await cluster.untilRunning(cluster.host(1), 'resized', 3)
+  expect(await cluster.listAllContainers()).toEqual(before)
+  await cluster.insist(cluster.host(1), 'DELETE', '/services/resized')
+})
+
 test('a full node keeps its task of a global service, and the others are updated', async () => {
   await createWeb('everywhere', 8_202, { Mode: { Global: {} } })
   const before = await cluster.untilRunning(cluster.host(1), 'everywhere', 3)
