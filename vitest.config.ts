@@ -29,11 +29,13 @@ const alias = [
 const e2e = { ...common, testTimeout: 240_000, hookTimeout: 240_000 }
 /**
  * Tests that must run alone. They expect every request to succeed, or every heartbeat to arrive in
- * time. The load from another cluster on the same CPUs could make them fail.
+ * time. The load from another cluster on the same CPUs could make them fail. The dashboard's tests
+ * run alone because Chromium aborts its requests when another cluster creates a network interface.
  */
 const ALONE = [
-  ...['cluster-failover', 'idle-connections', 'no-gap', 'published-ports'],
-  ...['released-upgrade', 'rolling-update', 'short-outage', 'silent-node', 'stalled-main'],
+  ...['blocked-path', 'cluster-failover', 'dashboard', 'idle-connections', 'no-gap'],
+  ...['published-ports', 'released-upgrade', 'rolling-update', 'short-outage', 'silent-node'],
+  'stalled-main',
 ].map((name) => `test/e2e/${name}.test.ts`)
 
 const config: ViteUserConfig = {

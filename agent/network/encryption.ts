@@ -17,6 +17,7 @@ import {
   type RunCommand,
   run,
   runBatch,
+  runSysctls,
   tryRun,
 } from './command.ts'
 import { pathLinkName, pathsName } from './names.ts'
@@ -156,6 +157,8 @@ export function formatPathLink(
     // process has attached.
     runWireGuard('', ['set', link, 'listen-port', String(port), 'private-key', STDIN], privateKey),
     run(['ip', 'link', 'set', link, 'netns', namespace]),
+    // Other nodes probe the tunnel, and each probe needs an ICMP error as its answer.
+    runSysctls(namespace, '0', ['ipv6/icmp/ratelimit']),
     run(['ip', '-n', namespace, 'link', 'set', link, 'addrgenmode', 'none']),
     run(['ip', '-n', namespace, 'link', 'set', link, 'mtu', String(mtu), 'up']),
     run(['ip', '-n', namespace, 'link', 'set', link, 'alias', String(generation)]),

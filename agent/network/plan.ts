@@ -131,6 +131,8 @@ export type NetworkInput = Omit<
   readonly dnsPort: number | undefined
   /** UDP port on which all nodes receive the VXLAN packets of overlay networks. */
   readonly vxlanPort: number
+  /** The UDP port from which the daemon probes other nodes. Absent until it first does so. */
+  readonly probePort?: number | undefined
 }
 
 /**
@@ -138,7 +140,7 @@ export type NetworkInput = Omit<
  * plans can be compared. The nftables tables of unchanged networks are reused from the `last` plan.
  */
 export function planNetwork(input: NetworkInput, last?: NetworkPlan): NetworkPlan {
-  const { dnsPort, vxlanPort, ...rest } = input
+  const { dnsPort, vxlanPort, probePort, ...rest } = input
   const gateway = gatewayOf(input.pool)
   const links = [...input.links].sort((a, b) => compare(a.taskId, b.taskId))
   const ports = [...input.ports].sort(
@@ -147,7 +149,7 @@ export function planNetwork(input: NetworkInput, last?: NetworkPlan): NetworkPla
   const plan = { ...rest, gateway, links, ports }
   return {
     ...plan,
-    hostTable: newHostTable({ ...plan, dnsPort, vxlanPort }),
+    hostTable: newHostTable({ ...plan, dnsPort, vxlanPort, probePort }),
     taskTables: planTaskTables(input, gateway),
     segmentTables: planSegmentTables(input, last),
   }

@@ -5,7 +5,7 @@
  * - It drops all other connections to tasks.
  * - It accepts an overlay network's VXLAN packets only from nodes on that network.
  * - It drops VXLAN packets from tasks, because a task could forge them.
- * - It answers the probes with which other nodes test the VXLAN port.
+ * - It passes the answers to this node's VXLAN probes to the daemon.
  *
  * This table cannot override other programs' tables: packets that they drop stay dropped.
  */
@@ -21,7 +21,7 @@ import {
   REFUSE,
 } from './nft-table.ts'
 import type { NetworkInput } from './plan.ts'
-import { formatProbeAnswers, PROBE_UDP_LENGTH } from './probe-packet.ts'
+import { formatProbeRedirect } from './probe-packet.ts'
 import { formatDnatRules, formatPublishedMap, formatRejectRules } from './published.ts'
 
 /**
@@ -42,7 +42,15 @@ const ANY_TASK = '"ts*"'
 
 export type HostTableInput = Pick<
   NetworkInput,
-  'hash' | 'pool' | 'links' | 'ports' | 'segments' | 'dnsPort' | 'vxlanPort' | 'closedLinks'
+  | 'hash'
+  | 'pool'
+  | 'links'
+  | 'ports'
+  | 'segments'
+  | 'dnsPort'
+  | 'vxlanPort'
+  | 'probePort'
+  | 'closedLinks'
 > & { readonly gateway: string }
 
 export function newHostTable(input: HostTableInput): NftTable {
@@ -58,9 +66,14 @@ export function newHostTable(input: HostTableInput): NftTable {
     ...formatFilters(input, links),
     formatDnsLimit(input, links),
     formatUntracked(input),
-    input.segments.length === 0 ? '' : formatProbeAnswers(input.vxlanPort),
+    formatProbes(input),
   ]
   return newNftTable(tableName(input.hash), body.join(''))
+}
+
+function formatProbes({ segments, vxlanPort, probePort }: HostTableInput): string {
+  if (probePort === undefined || segments.length === 0) return ''
+  return formatProbeRedirect(vxlanPort, probePort)
 }
 
 function formatNat(input: HostTableInput, links: string): readonly string[] {
@@ -187,21 +200,19 @@ function dropVxlanFromTasks({ vxlanPort }: HostTableInput): string {
 
 /**
  * Returns rules that exclude VXLAN packets from the kernel's connection tracking (conntrack). Only
- * NAT needs tracking, and VXLAN packets do not go through NAT on this host. Probes stay tracked,
- * because a stateful firewall would otherwise drop their ICMP answers.
+ * NAT needs tracking, and VXLAN packets do not go through NAT on this host.
  */
 function formatUntracked({ segments, vxlanPort }: HostTableInput): string {
   if (segments.length === 0) return ''
-  const traffic = `udp dport ${vxlanPort} udp length != ${PROBE_UDP_LENGTH}`
   return `
   chain untracked-in {
     type filter hook prerouting priority raw; policy accept;
-    ${traffic} fib daddr type local notrack
+    udp dport ${vxlanPort} fib daddr type local notrack
   }
 
   chain untracked-out {
     type filter hook output priority raw; policy accept;
-    ${traffic} notrack
+    udp dport ${vxlanPort} notrack
   }
 `
 }

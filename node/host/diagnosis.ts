@@ -33,6 +33,8 @@ export type HostDiagnosisOptions = {
   readonly network: HostNetwork
   readonly hash: string
   readonly testFeatures: () => Promise<void>
+  /** Takes the tasks of unreachable nodes out of load balancing, as this host does. */
+  readonly skipUnreachable: (tables: readonly NetworkTable[]) => readonly NetworkTable[]
 }
 
 const PROBE_ID = 'doctor'
@@ -59,10 +61,12 @@ export class HostDiagnosis implements Diagnosis {
   }
 
   async compareNetworks(
-    wanted: readonly NetworkTable[],
+    told: readonly NetworkTable[],
     networkId: string,
   ): Promise<readonly HeldNetwork[]> {
     const { tables, segments, links, view } = await this.#options.network.observe()
+    // A host that skips an unreachable node differs from the managers on purpose.
+    const wanted = this.#options.skipUnreachable(told)
     const known = [...wanted, ...tables].map((table) => table.network.id)
     const ids = networkId === '' ? [...new Set(known)] : [networkId]
     const found = [...view.segmentLinks.values()]

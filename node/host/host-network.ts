@@ -149,6 +149,8 @@ export class HostNetwork {
   #live: Set<string> | undefined
   #lastAddress: string | undefined
   #dnsPort: number | undefined
+  #probePort: number | undefined
+  #onApplied: (segments: readonly Segment[]) => void = () => undefined
   /**
    * Whether the daemon has removed all of its network interfaces, namespaces and firewall rules
    * from the kernel. They are created again when the next task starts.
@@ -430,6 +432,17 @@ export class HostNetwork {
     throwFirst(await this.reconcile(), [''])
   }
 
+  /** Passes the answers to VXLAN probes to the daemon's socket at `port`. */
+  async redirectProbes(port: number): Promise<void> {
+    this.#probePort = port
+    throwFirst(await this.reconcile(), [''])
+  }
+
+  /** Calls the listener with this host's overlay networks after each update of the kernel. */
+  watchSegments(listener: (segments: readonly Segment[]) => void): void {
+    this.#onApplied = listener
+  }
+
   /**
    * The ports published on this host. The key is the task id, or a generated id for an ingress
    * port, which belongs to no task.
@@ -492,7 +505,11 @@ export class HostNetwork {
 
   async #apply(): Promise<readonly FailedChange[]> {
     await this.#kernel.begin()
-    return this.#isRemoved ? [] : this.#kernel.applyPlan(this.#plan(), this.#live)
+    if (this.#isRemoved) return []
+    const plan = this.#plan()
+    const failed = await this.#kernel.applyPlan(plan, this.#live)
+    this.#onApplied(plan.segments)
+    return failed
   }
 
   #plan(): NetworkPlan {
@@ -518,6 +535,7 @@ export class HostNetwork {
       virtualIps: told?.virtualIps ?? new Map(),
       ingressPorts: told && (told.ingress?.ports ?? []),
       dnsPort: this.#dnsPort,
+      probePort: this.#probePort,
     }
     return planNetwork(input, this.#kernel.lastPlan)
   }

@@ -7,8 +7,8 @@ import { isDeepStrictEqual } from 'node:util'
 import { findAssignedAddress } from '../../agent/attachments.ts'
 import { PATH_PORT_FIRST } from '../../agent/network/encryption.ts'
 import { isIngressPortId } from '../../agent/network/ingress.ts'
+import { skipUnreachable } from '../../agent/network/probe-plan.ts'
 import type { PublishedPort } from '../../agent/network/published.ts'
-import { listPeers, skipUnreachable } from '../../agent/network/reachability.ts'
 import { planNamedResolvConf, planResolvConf } from '../../agent/network/resolver.ts'
 import type {
   Host,
@@ -30,17 +30,17 @@ import type { PortConfig } from '../../proto/gen/types.ts'
 import type { LogLimits } from '../../proto/log-driver.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 import type { HostPaths } from '../keeper/host-paths.ts'
-import { PeerProbe } from '../keeper/peer-probe.ts'
 import { ConfigNetworks } from './config-networks.ts'
 import { HostDiagnosis } from './diagnosis.ts'
 import { Encryption } from './encryption.ts'
 import { HostNames } from './host-names.ts'
-import { type Attached, getVxlanPort, type HostNetwork, openHostNetwork } from './host-network.ts'
+import { type Attached, type HostNetwork, openHostNetwork } from './host-network.ts'
 import { HostPorts, toPublished } from './host-ports.ts'
 import { IngressPorts } from './ingress-ports.ts'
 import type { KeeperClient } from './keeper-client.ts'
 import { newKernel } from './kernel.ts'
 import { withPortUser } from './port-users.ts'
+import { DataPathProbes } from './probes/data-path-probes.ts'
 import { installRuncProgram } from './runc-program.ts'
 
 const RESOLV_CONF = '/etc/resolv.conf'
@@ -62,6 +62,11 @@ export type KeeperHostOptions = {
    * program that needs the port, such as `ssh`.
    */
   readonly refusedPorts: ReadonlyMap<string, string>
+  /**
+   * Whether to probe other nodes. Default: true. Tests turn this off if they run outside of the
+   * host's network namespace.
+   */
+  readonly isProbing?: boolean
   readonly log: Log
 }
 
@@ -129,7 +134,7 @@ export class KeeperHost implements Host {
   readonly #ports: HostPorts
   readonly #ingressPorts: IngressPorts
   readonly #names: HostNames
-  readonly #probe: PeerProbe
+  readonly #probes: DataPathProbes
   readonly #log: Log
   /** The latest description of the swarm's networks received from a manager. */
   #desired: DesiredNetworks | undefined
@@ -160,6 +165,7 @@ export class KeeperHost implements Host {
       testFeatures: async () => {
         if (this.#facts.warnings.length > 0) await this.#testFeatures()
       },
+      skipUnreachable: (tables) => skipUnreachable(tables, this.#probes.unreachable),
     })
     this.#encryption = new Encryption({
       keeper,
@@ -171,7 +177,12 @@ export class KeeperHost implements Host {
     this.#ports = new HostPorts({ ...options, network })
     this.#ingressPorts = new IngressPorts({ keeper, network, ports: this.#ports, log })
     this.#log = log
-    this.#probe = new PeerProbe(() => this.#skipUnreachable())
+    this.#probes = new DataPathProbes({
+      ...{ keeper, network, log, paths: options.paths },
+      onChange: () => this.#skipUnreachable(),
+    })
+    if (options.isProbing ?? true)
+      network.watchSegments((segments) => this.#probes.follow(this.#desired, segments))
   }
 
   get facts(): HostFacts {
@@ -250,7 +261,6 @@ export class KeeperHost implements Host {
       this.#encryption.setTables(told.tables, told.nodeId),
     ])
     this.#desired = told
-    this.#probe.setPeers(listPeers(told.tables, told.nodeId), getVxlanPort(told.tables))
     await this.#updateBackends(told)
     for (const result of encrypted) if (result.status === 'rejected') throw result.reason
   }
@@ -260,7 +270,7 @@ export class KeeperHost implements Host {
    * tasks on reachable nodes.
    */
   async #updateBackends(told: DesiredNetworks): Promise<void> {
-    const tables = skipUnreachable(told.tables, this.#probe.unreachable)
+    const tables = skipUnreachable(told.tables, this.#probes.unreachable)
     await this.#network.setTables(tables, told.nodeId, told.linkOptions)
     await this.#names.setNetworks({ ...told, tables })
     this.#tables = tables
@@ -269,9 +279,6 @@ export class KeeperHost implements Host {
   }
 
   #skipUnreachable(): void {
-    const unreachable = Object.fromEntries(this.#probe.unreachable)
-    if (this.#probe.unreachable.size === 0) this.#log.info({}, 'all nodes are reachable again')
-    else this.#log.warn({ unreachable }, 'new connections skip nodes that do not answer')
     if (this.#desired === undefined) return
     this.#updateBackends(this.#desired).catch((error: unknown) => {
       this.#log.warn({ error }, 'new connections may still go to nodes that do not answer')
@@ -315,6 +322,7 @@ export class KeeperHost implements Host {
    */
   async repairNetwork(): Promise<void> {
     await this.#encryption.reconcile()
+    this.#probes.repair()
     try {
       await this.#network.repair()
     } finally {
@@ -388,7 +396,7 @@ export class KeeperHost implements Host {
   async removeNetwork(kept: ReadonlySet<string> = new Set()): Promise<void> {
     this.#desired = undefined
     this.#tables = []
-    this.#probe.setPeers({ addresses: new Set(), nodeCount: 0 }, 0)
+    this.#probes.follow(undefined, [])
     for (const taskId of this.#network.published.keys())
       if (isIngressPortId(taskId)) await this.closePorts(taskId)
     if (kept.size > 0) {

@@ -39,6 +39,8 @@ export type HostPaths = {
   readonly keeperLog: string
   /** The socket that containers can mount to reach the daemon's API. */
   readonly apiRelay: string
+  /** The socket on which the daemon talks to the process that probes the WireGuard tunnels. */
+  readonly probeSocket: string
   readonly containerdSocket: string
   readonly containerdRoot: string
   readonly runtimeRoot: string
@@ -78,6 +80,7 @@ export function openHostPaths(stateDirectory: string, runDirectory?: string): Ho
     keeperLock: join(run, 'keeper.lock'),
     keeperLog: join(state, 'keeper.log'),
     apiRelay: join(run, 'api.sock'),
+    probeSocket: join(run, 'probe.sock'),
     containerdSocket: join(run, 'containerd.sock'),
     containerdRoot: join(state, 'containerd'),
     runtimeRoot: join(run, 'runc'),

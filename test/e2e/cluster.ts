@@ -289,10 +289,22 @@ export class Cluster {
    * daemon's log.
    */
   managerOf(host: Host): string {
-    const log = readFileSync(join(this.state.place.folder, `${host.name}.log`), 'utf8')
+    const log = this.readLog(host)
     const started = log.split('\n').findLast((line) => line.includes('"session started"'))
     const manager: unknown = started === undefined ? '' : asJson(JSON.parse(started))['manager']
     return String(manager)
+  }
+
+  /** Returns the log of the host's daemon. */
+  readLog(host: Host): string {
+    return readFileSync(join(this.state.place.folder, `${host.name}.log`), 'utf8')
+  }
+
+  /** Waits until the daemon's log contains the text after its first `skipped` characters. */
+  async untilLogged(host: Host, text: string, skipped = 0): Promise<void> {
+    await waitFor(`${host.name} to log "${text}"`, CONVERGE_MS, async () =>
+      this.readLog(host).includes(text, skipped) ? true : undefined,
+    )
   }
 
   async readLogs(host: Host, service: string): Promise<readonly string[]> {

@@ -46,10 +46,13 @@ test('blocked VXLAN between two hosts is reported with the port to open', async 
   const table = `table inet block { chain in { type filter hook input priority 0; ${rule}; }; }`
   outputIn(second.netns, 'nft', table)
   repairs.push(() => void outputIn(second.netns, 'nft', 'delete', 'table', 'inet', 'block'))
+  await cluster.untilLogged(first, 'new connections skip nodes')
 
   const { exitCode, stdout } = await tsswarm(first, ['doctor'])
 
   expect(exitCode).toBe(1)
+  // A host that skips an unreachable node does not have an outdated table.
+  expect(stdout).not.toContain('virtual IP')
   expect(stdout).toContain(`open UDP port 4789 between ${first.address} and ${second.address}`)
   expect(stdout).not.toContain(`do not reach ${cluster.host(3).name}`)
 }, 120_000)

@@ -45,6 +45,7 @@ async function listRulesets(tables: readonly NetworkTable[]): Promise<readonly s
     ...{ published: new Map(), findConfig: () => undefined },
     openResolver: () => Promise.resolve(5_300),
   })
+  await network.redirectProbes(40_000)
   await network.setTables(tables, 'n1')
   await network.attach('t2', [{ networkId: 'front', addresses: ['10.0.1.2/24'] }])
   for (const [id, port] of network.ingressPorts ?? []) await network.publish(id, [port])

@@ -91,7 +91,7 @@ async function openHost(
 ): Promise<Pick<ToldHost, 'keeper' | 'host'>> {
   const keeper = dialKeeper(namespace, paths)
   const containerd = 'unix:///nowhere'
-  const options = { paths, keeper, containerd, log, refusedPorts: new Map() }
+  const options = { paths, keeper, containerd, log, refusedPorts: new Map(), isProbing: false }
   try {
     return { keeper, host: await openKeeperHost(options) }
   } catch (error) {
