@@ -51,6 +51,8 @@ export type AgentInput =
    * command, or the Raft log of a manager on this node.
    */
   | { readonly kind: 'managers'; readonly managers: readonly ManagerAddress[] }
+  /** A manager has just answered at this address, while the known addresses may all be outdated. */
+  | { readonly kind: 'manager-found'; readonly manager: ManagerAddress }
   | { readonly kind: 'connected'; readonly session: number }
   | { readonly kind: 'received'; readonly session: number; readonly message: SessionMessage }
   /**
@@ -232,6 +234,10 @@ export class Agent {
         break
       case 'managers':
         this.#addManagers(input.managers)
+        break
+      case 'manager-found':
+        this.#addManagers([input.manager])
+        this.#session.prefer(input.manager)
         break
       case 'connected':
         this.#connect(input.session)

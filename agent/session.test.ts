@@ -95,6 +95,29 @@ test('no manager is dialled if no session is wanted or no manager is known', () 
   expect([line.take(), lonely.wait(1_000)]).toEqual([[], []])
 })
 
+test('a manager that was found is dialled at once, in place of a slow attempt', () => {
+  const line = new Line()
+  const found = { nodeId: 'c', addr: 'c' }
+  line.wait(500)
+
+  line.session.prefer(found)
+  expect(line.wait(1_000)).toEqual([])
+  line.session.prefer(found)
+
+  expect(line.wait(50)).toEqual(['1550 hangup 1', '1550 dial 2'])
+  expect(line.session.manager).toBe(found)
+})
+
+test('a manager that was found does not disturb a session', () => {
+  const line = new Line()
+  line.run()
+  line.wait(1_500)
+
+  line.session.prefer({ nodeId: 'c', addr: 'c' })
+
+  expect([line.take(), line.session.kind]).toEqual([[], 'running'])
+})
+
 test('heartbeats are sent once a period, up to a tenth early', () => {
   const line = new Line()
   line.run()
@@ -371,6 +394,6 @@ test('a node without a manager logs this after five minutes, with the tried addr
   expect([before, said.length]).toEqual([0, 1])
   expect(said[0]).toMatchObject([
     'no manager found',
-    { managers: 'a, b', remedy: expect.stringContaining('tsswarm leave --force') },
+    { managers: 'a, b', remedy: expect.stringContaining('tsswarm swarm reconnect') },
   ])
 })

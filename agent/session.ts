@@ -84,7 +84,9 @@ const LOST_MS = 5 * 60_000
 const LOST_AGAIN_MS = 60 * 60_000
 const LOST_REMEDY =
   'if the swarm has healthy managers, they are not the ones that this node knows: ' +
-  'leave with "tsswarm leave --force" and join again'
+  'run "tsswarm swarm reconnect" with their addresses'
+/** A connection attempt that takes longer than this gives way to a manager that has answered. */
+const SLOW_DIAL_MS = 1_000
 
 export type SessionEffect =
   | { readonly kind: 'dial'; readonly session: number; readonly addr: string }
@@ -158,6 +160,8 @@ export class Session {
    */
   #lostMs: number
   #effects: SessionEffect[] = []
+  /** The manager to dial next, because it has just answered. */
+  #preferred: ManagerAddress | undefined
 
   constructor({ managers, random, log, nowMs }: SessionOptions) {
     this.#managers = managers
@@ -230,6 +234,19 @@ export class Session {
       default:
         state satisfies never
     }
+  }
+
+  /**
+   * Dials this manager next, unless a manager has already accepted the connection. A slow attempt
+   * to connect is given up, because its address is probably outdated.
+   */
+  prefer(manager: ManagerAddress): void {
+    const state = this.#state
+    if (state.kind !== 'idle' && state.kind !== 'dialing') return
+    this.#preferred = manager
+    const isSlow = state.kind === 'dialing' && this.#nowMs - state.sinceMs >= SLOW_DIAL_MS
+    if (isSlow && state.manager.addr !== manager.addr) this.#leave('another manager was found')
+    if (this.#state.kind === 'idle') this.#state = { kind: 'idle', dialMs: this.#nowMs }
   }
 
   /**
@@ -353,7 +370,8 @@ export class Session {
   }
 
   #dial(): void {
-    const manager = this.#managers.choose(this.#random)
+    const manager = this.#preferred ?? this.#managers.choose(this.#random)
+    this.#preferred = undefined
     if (manager === undefined) return
     this.#lastId += 1
     this.#state = { kind: 'dialing', id: this.#lastId, manager, sinceMs: this.#nowMs }
@@ -369,6 +387,7 @@ export class Session {
     if (periodMs > 0) this.#periodMs = periodMs
     if (this.#state.kind === 'running') return
     this.#starts += 1
+    this.#preferred = undefined
     this.#state = { kind: 'running', stream, sinceMs: this.#nowMs }
     this.#log.info({ manager: stream.manager.addr }, 'session started')
   }

@@ -38,7 +38,7 @@ describe('command line', () => {
   const COMMANDS = [
     ...['init', 'join', 'leave', 'join-token', 'info', 'doctor', 'events', 'version', 'daemon'],
     ...['init', 'join', 'leave', 'join-token', 'update'].map((name) => `swarm ${name}`),
-    ...['ca', 'unlock-key', 'unlock'].map((name) => `swarm ${name}`),
+    ...['ca', 'unlock-key', 'unlock', 'reconnect'].map((name) => `swarm ${name}`),
     ...['ls', 'inspect', 'ps', 'update', 'promote', 'demote', 'rm'].map((name) => `node ${name}`),
     ...['create', 'ls', 'inspect', 'ps', 'scale', 'rm', 'logs', 'update'].map(
       (n) => `service ${n}`,

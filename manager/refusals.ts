@@ -17,7 +17,8 @@ export function newNoLeader(): SwarmError {
   return new SwarmError(
     'unavailable',
     'The swarm does not have a leader. It is possible that too few managers are online. Make sure more than half of the managers are online. ' +
-      'Reads with consistency=stale still work. If the managers are lost permanently, run "tsswarm init --force-new-cluster" on a remaining manager.',
+      'Reads with consistency=stale still work. If all managers have new addresses, run "tsswarm swarm reconnect". ' +
+      'If the managers are lost permanently, run "tsswarm init --force-new-cluster" on a remaining manager.',
     { retriable: true },
   )
 }

@@ -223,6 +223,10 @@ export class NodeBackend implements Backend {
     return this.#options.node.join(request)
   }
 
+  reconnect(addrs: readonly string[]): ReturnType<Backend['reconnect']> {
+    return this.#options.node.reconnect(addrs)
+  }
+
   newNextRoot(...options: Parameters<Backend['newNextRoot']>): ReturnType<Backend['newNextRoot']> {
     return this.#options.node.newNextRoot(...options)
   }

@@ -16,6 +16,7 @@ import type { KeyAndCertificate, Signer } from '../manager/ca/signer.ts'
 import type { MemberState } from '../manager/consensus/consensus-interface.ts'
 import { localCaller } from '../manager/manager.ts'
 import { newRaftId } from '../manager/member-join.ts'
+import type { ManagerAddress } from '../proto/gen/dispatcher.ts'
 import type { NextRoot, NodeDescription, RootCa, Task } from '../proto/gen/objects.ts'
 import { isStandaloneId } from '../proto/standalone-id.ts'
 import { formatAddress, parseAddress, parseManagerAddress } from './address.ts'
@@ -44,6 +45,7 @@ import { createCluster } from './membership/cluster-creation.ts'
 import { GroupMember, raftAddrOf } from './membership/group-member.ts'
 import { notifyLeave, requestCertificate } from './membership/join.ts'
 import { LocalManager, type Watcher } from './membership/local-manager.ts'
+import { ManagerSearch } from './membership/manager-search.ts'
 import { listManagersToAsk } from './membership/managers-to-ask.ts'
 import { listRebuildSources } from './membership/rebuild.ts'
 import { RoleChanges } from './membership/role-changes.ts'
@@ -108,6 +110,7 @@ export class Node {
   readonly #member: GroupMember
   readonly #manager: LocalManager
   readonly #roles: RoleChanges
+  readonly #search: ManagerSearch
   #agent: AgentShell | undefined
   #images: ImageExchange | undefined
   #state: NodeState = 'inactive'
@@ -140,7 +143,9 @@ export class Node {
       onMembers: (members) => this.#learnMembers(members),
       exchangeImages: () => this.#exchangeImages(),
     })
-    this.#roles = new RoleChanges({ ...own, manager: this.#manager, listManagers })
+    const search = new ManagerSearch({ node: this, managerAddrs: config.managerAddrs, log })
+    this.#search = search
+    this.#roles = new RoleChanges({ ...own, manager: this.#manager, search, listManagers })
   }
 
   get state(): NodeState {
@@ -190,6 +195,7 @@ export class Node {
       this.#roles.reconcile(this.#state === 'active').catch((error: unknown) => {
         log.warn({ error: String(error) }, 'could not update the role or certificate, trying again')
       })
+      this.#search.check()
       if (this.#state === 'active') void this.#images?.open()
     }, CHECK_INTERVAL_MS)
     if (hasIdentity(this.#vault) && this.#vault.isLocked) {
@@ -244,6 +250,13 @@ export class Node {
       this.#options.onFatal(error)
       throw error
     }
+  }
+
+  /** Looks for the cluster's managers at new addresses, and returns those that it finds. */
+  async reconnect(addrs: readonly string[]): Promise<readonly ManagerAddress[]> {
+    const parsed = [...new Set(addrs.map(parseManagerAddress))]
+    const found = await Promise.all(parsed.map((addr) => this.#search.tryAddr(addr)))
+    return found.filter((manager) => manager !== undefined)
   }
 
   /** Creates a cluster with this node as its only manager. Returns the node's id. */
@@ -487,6 +500,7 @@ export class Node {
    */
   async stop(): Promise<void> {
     clearInterval(this.#checkTimer)
+    this.#search.close()
     const { isHostShuttingDown, listStandalone, runtime, log } = this.#options
     const isGoing = await isHostShuttingDown()
     await this.manager?.handOver()

@@ -282,6 +282,13 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     query: 'service=web',
     also: { 400: { query: '' }, 404: { query: 'node=none' } },
   },
+  'POST /tsswarm/v1/reconnect': {
+    body: { RemoteAddrs: ['192.0.2.9:2377'] },
+    also: {
+      ...{ 400: { body: {} }, 404: { body: { RemoteAddrs: ['198.51.100.9'] } } },
+      503: { node: 'locked' },
+    },
+  },
   'POST /tsswarm/v1/networks/rotate-keys': {
     keys: 1,
     also: { 400: { keys: 2 }, 404: { keys: 0 } },

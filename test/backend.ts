@@ -231,6 +231,12 @@ export class TestBackend implements Backend {
     return { ...root, digest: digestOf(root.certificatePem), crossSignedPem: '' }
   }
 
+  /** Finds this node at any address on the network 192.0.2.0/24. */
+  async reconnect(addrs: readonly string[]): ReturnType<Backend['reconnect']> {
+    const { nodeId } = this.node
+    return addrs.filter((addr) => addr.startsWith('192.0.2.')).map((addr) => ({ nodeId, addr }))
+  }
+
   async unlock(key: Uint8Array): Promise<void> {
     if (!isEqual(key, getUnlockKey(this.store.view())))
       throw new SwarmError('unauthenticated', 'invalid key provided')

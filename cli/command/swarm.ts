@@ -24,6 +24,7 @@ import { parseChoice, parseCount, parseDuration, parseInteger } from '../text/un
 import { usageError } from '../usage-error.ts'
 import { EXTERNAL_CA_FLAG, readExternalCas } from './external-ca.ts'
 import { caCommand } from './swarm-ca.ts'
+import { reconnectCommand } from './swarm-reconnect.ts'
 
 /** The first address of the ingress network's default subnet. */
 const INGRESS_ADDRESS = '10.0.0.0'
@@ -374,6 +375,7 @@ export const swarmCommands: readonly CommandSpec[] = [
   caCommand,
   unlockKeyCommand,
   unlockCommand,
+  reconnectCommand,
 ]
 
 function addressBody(flags: Flags): JsonObject {

@@ -300,7 +300,10 @@ export type CliResult = {
 }
 
 /** Runs the `tsswarm` command against the host's daemon, as a user would. */
-export async function tsswarm(host: Host, args: readonly string[]): Promise<CliResult> {
+export async function tsswarm(
+  host: Pick<Host, 'socket'>,
+  args: readonly string[],
+): Promise<CliResult> {
   try {
     const { stdout, stderr } = await promisify(execFile)(TSSWARM, args, {
       env: { ...process.env, TSSWARM_HOST: `unix://${host.socket}` },

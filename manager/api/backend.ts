@@ -54,6 +54,11 @@ export interface Backend {
   init(request: InitRequest): Promise<string>
   join(request: JoinRequest): Promise<void>
   /**
+   * Makes this node look for its cluster's managers at these addresses. Returns the managers that
+   * answered. The node uses their addresses from now on.
+   */
+  reconnect(addrs: readonly string[]): Promise<readonly Pick<KnownManager, 'nodeId' | 'addr'>[]>
+  /**
    * Returns the new root certificate for a root CA rotation. Uses the user's certificate and key
    * (`given`) if there are any, and generates a certificate otherwise.
    */

@@ -242,7 +242,7 @@ export function newQuorumFinding(found: {
   return problem(
     'quorum',
     `${count}: ${missing.join(', ')} ${missing.length === 1 ? 'does' : 'do'} not answer, and a quorum needs ${needed}`,
-    `start the daemon of ${missing.join(' or ')}; if they are lost for good, recover from this manager: tsswarm init --force-new-cluster`,
+    `start the daemon of ${missing.join(' or ')}; if they have new addresses: tsswarm swarm reconnect ADDRESS…; if they are lost for good, recover from this manager: tsswarm init --force-new-cluster`,
   )
 }
 

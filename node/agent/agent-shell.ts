@@ -118,6 +118,11 @@ export class AgentShell implements LoopPart {
     this.#step({ kind: 'managers', managers })
   }
 
+  /** Makes the agent try this manager next, unless it has a session. */
+  preferManager(manager: ManagerAddress): void {
+    this.#step({ kind: 'manager-found', manager })
+  }
+
   listManagers(): readonly ManagerAddress[] {
     return this.#agent.listManagers()
   }

@@ -162,6 +162,16 @@ test('a member is dialled at its override address, even if the member list has a
   expect(one.peers).toEqual(['2 connected'])
 })
 
+test('a member is dialled at its listed address again if the override is wrong', async () => {
+  const [one, two] = [await newEnd(1), await newEnd(2)]
+  join(one, two)
+
+  one.transport.overrideAddress('n2', '127.0.0.9')
+  await until(() => one.peers.length > 0)
+
+  expect(one.peers).toEqual(['2 connected'])
+})
+
 test('a member whose clock is far ahead keeps its connections', async () => {
   const [one, two] = [await newEnd(1), await newEnd(2)]
   const aheadMs = Date.now() + 100 * 86_400_000

@@ -202,7 +202,7 @@ export class RaftTransport {
 
   /**
    * Records that a node's address has changed to `host`, and connects to the new address. The new
-   * address is used until the node's address in the Raft configuration changes.
+   * address is used until the node's address in the Raft configuration changes, or a dial fails.
    */
   overrideAddress(nodeId: string, host: string): void {
     for (const peer of this.#peers.values()) {
@@ -213,6 +213,13 @@ export class RaftTransport {
       this.#addrOverrides.set(peer.raftId, { insteadOf, addr })
       this.#move(peer, addr)
     }
+  }
+
+  /** Goes back to the configured address if the override is the one that could not be reached. */
+  #dropOverride(peer: Peer, failedAddr: string): void {
+    if (this.#addrOverrides.get(peer.raftId)?.addr !== failedAddr) return
+    this.#addrOverrides.delete(peer.raftId)
+    peer.addr = this.#addrs.get(peer.raftId) ?? peer.addr
   }
 
   #move(peer: Peer, addr: string): void {
@@ -299,7 +306,8 @@ export class RaftTransport {
 
   #dial(peer: Peer): void {
     if (this.#isClosed) return
-    const socket = this.#connect(peer.addr)
+    const { addr } = peer
+    const socket = this.#connect(addr)
     peer.socket = socket
     peer.heardMs = performance.now()
     // Set a connect timeout. Without one, an attempt to reach a powered-off host would hang for
@@ -338,6 +346,7 @@ export class RaftTransport {
       peer.isReady = false
       peer.socket = undefined
       if (wasReady) this.#config.onPeer(peer.raftId, 'closed')
+      else this.#dropOverride(peer, addr)
       if (this.#isClosed || this.#peers.get(peer.raftId) !== peer) return
       peer.retryTimer = setTimeout(() => this.#dial(peer), peer.retryMs)
       peer.retryMs = Math.min(peer.retryMs * 2, RECONNECT_MAX_MS)

@@ -125,12 +125,17 @@ export class GroupMember {
   /**
    * Asks the managers for this node's Raft id as recorded by the leader. The request also tells
    * them this node's current address. Returns the id and the Raft group's epoch (generation
-   * number). The id is undefined if this node is not a Raft member.
+   * number). The id is undefined if this node is not a Raft member. `first` is an address to try
+   * before the known ones.
    */
-  async ask(identity: Identity): Promise<{ raftId: number | undefined; epoch: number }> {
+  async ask(
+    identity: Identity,
+    first?: string,
+  ): Promise<{ raftId: number | undefined; epoch: number }> {
     const { raftId, advertiseAddr } = identity.record
+    const known = this.#options.listManagers(identity)
     const reply = await joinMembers({
-      managers: this.#options.listManagers(identity),
+      managers: first === undefined ? known : [...new Set([first, ...known])],
       identity: transportOf(identity),
       raftAddr: raftAddrOf(identity.record),
       addr: advertiseAddr,

@@ -15,18 +15,20 @@ import type { Identity } from '../identity/identity.ts'
 import type { OwnIdentity } from '../identity/own-identity.ts'
 import { systemRandom } from '../io/random.ts'
 import type { MainLoop } from '../main-loop.ts'
-import { AddressExchange } from './address-exchange.ts'
+import { AddressAnnouncer } from './address-announcer.ts'
 import type { GroupMember } from './group-member.ts'
 import type { LocalManager } from './local-manager.ts'
+import type { ManagerSearch } from './manager-search.ts'
 import { checkMembership, type MembershipVerdict } from './membership.ts'
 import { findRelocation } from './relocation.ts'
 import { RoleFollower, type RoleStep } from './role-follower.ts'
 
 export type RoleChangesOptions = {
-  readonly config: Pick<Config, 'advertiseAddr' | 'managerAddrs'>
+  readonly config: Pick<Config, 'advertiseAddr'>
   readonly identity: OwnIdentity
   readonly manager: LocalManager
   readonly member: GroupMember
+  readonly search: ManagerSearch
   readonly loop: Pick<MainLoop, 'now'>
   readonly log: Log
   /** Returns the addresses of the managers to ask for a certificate, in the order to try them. */
@@ -35,14 +37,13 @@ export type RoleChangesOptions = {
 
 export class RoleChanges {
   readonly #options: RoleChangesOptions
-  readonly #addresses: AddressExchange
+  readonly #announcer: AddressAnnouncer
   #follower = new RoleFollower()
   #isChanging = false
 
   constructor(options: RoleChangesOptions) {
     this.#options = options
-    const { member, config, log } = options
-    this.#addresses = new AddressExchange({ member, managerAddrs: config.managerAddrs, log })
+    this.#announcer = new AddressAnnouncer(options)
   }
 
   /**
@@ -83,10 +84,10 @@ export class RoleChanges {
    */
   async reconcile(isActive: boolean): Promise<void> {
     const { identity, manager, loop } = this.#options
-    // Exchange addresses with the other managers even if this node has not finished starting. A
-    // manager that has just started might need their current addresses to find a leader.
+    // Announce a new address even if this node has not finished starting. The manager cannot catch
+    // up until the leader reaches it.
     if (manager.role !== undefined && identity.present !== undefined)
-      this.#addresses.check(manager.role, identity.present)
+      this.#announcer.check(manager.role, identity.present)
     if (!isActive) return
     this.relocate()
     // Applies the cluster's autolock setting. This fails while there is no leader. The error is

@@ -1,7 +1,10 @@
 /**
  * Tests hosts that return with new addresses: one manager, then all managers and a worker at once.
+ * The hosts use loopback addresses, so they send no broadcasts and need the operator's help.
+ * `renumbered-lan.test.ts` tests hosts on one subnet.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { asJson, asList } from './cluster.ts'
 import { type ManagerView, ProcessCluster, type ProcessHost } from './process-cluster.ts'
 
@@ -70,4 +73,29 @@ test('managers with new addresses find each other through the settings', async (
   await cluster.untilNodes(hostAt(0), 'all at their new addresses', areAt(...moved))
 
   expect(await listRunning()).toEqual(before)
+})
+
+test('managers with new addresses find each other through one command on each host', async () => {
+  const before = await listRunning()
+  const moved = [51, 52, 53].map((number) => `127.${NET}.0.${number}`)
+  await Promise.all([...moved, `127.${NET}.0.54`].map((to, at) => restartAt(at, to)))
+
+  for (const host of hosts.toReversed())
+    await expect
+      .poll(async () => (await tsswarm(host, ['swarm', 'reconnect', ...moved])).stdout)
+      .toMatch(/^(Found manager \w+ at [\d.]+:2377\.\n){3}$/)
+  await cluster.untilNodes(hostAt(0), 'all at their new addresses', areAt(...moved))
+
+  expect(await listRunning()).toEqual(before)
+})
+
+test('reconnect warns about addresses without a manager, and fails if it finds none', async () => {
+  const [manager, worker] = [hostAt(0), hostAt(3)]
+
+  const some = await tsswarm(worker, ['swarm', 'reconnect', manager.address, worker.address])
+  const none = await tsswarm(worker, ['swarm', 'reconnect', worker.address])
+
+  expect(some).toMatchObject({ exitCode: 0, stderr: expect.stringContaining('1 of the 2') })
+  expect(none.stderr).toContain(`no manager of this swarm answers at ${worker.address}`)
+  expect(none.exitCode).toBe(1)
 })

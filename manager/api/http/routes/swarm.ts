@@ -26,8 +26,15 @@ import {
   joinRequest,
   readInitRequest,
   readSigningRoot,
+  reconnectRequest,
   unlockRequest,
 } from '../shape/specs.ts'
+
+const RECONNECT_ADDRS_MAX = 64
+const FOUND_MANAGER = {
+  type: 'object',
+  properties: { NodeID: { type: 'string' }, Addr: { type: 'string' } },
+}
 
 export const swarmRoutes: readonly Route[] = [
   { method: 'GET', path: '/swarm', answer: inspectSwarm },
@@ -37,6 +44,22 @@ export const swarmRoutes: readonly Route[] = [
   { method: 'POST', path: '/swarm/update', answer: updateSwarm },
   { method: 'GET', path: '/swarm/unlockkey', answer: showUnlockKey },
   { method: 'POST', path: '/swarm/unlock', answer: unlockSwarm, isPatient: true },
+  {
+    ...{ method: 'POST', path: '/tsswarm/v1/reconnect', permission: 'admin', answer: reconnect },
+    operation: {
+      id: 'reconnect',
+      summary: 'Makes this node look for its managers at the new addresses in RemoteAddrs',
+      success: {
+        ...{ status: 200, description: 'the managers that answered' },
+        ...{ contentType: 'application/json', schema: { type: 'array', items: FOUND_MANAGER } },
+      },
+      refusals: {
+        400: 'RemoteAddrs is empty or invalid',
+        404: 'no manager of this swarm answered',
+        503: 'this node is locked or not part of a swarm',
+      },
+    },
+  },
 ]
 
 async function inspectSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
@@ -55,6 +78,23 @@ async function joinSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
   if (request.joinToken === '') throw refusal('join token is necessary to join a cluster')
   await api.backend.join(request)
   return done()
+}
+
+async function reconnect(api: Api, ask: ApiRequest): Promise<Answer> {
+  const { remoteAddrs } = reconnectRequest.read(ask.body ?? {}, '')
+  if (remoteAddrs.length === 0 || remoteAddrs.length > RECONNECT_ADDRS_MAX)
+    throw refusal(`RemoteAddrs must list between 1 and ${RECONNECT_ADDRS_MAX} managers`)
+  const { state } = api.backend.local()
+  if (state === 'inactive') throw new SwarmError('unavailable', 'This node is not part of a swarm')
+  if (state === 'locked')
+    throw new SwarmError('unavailable', 'this manager is locked: run "tsswarm swarm unlock" first')
+  const found = await api.backend.reconnect(remoteAddrs)
+  if (found.length === 0)
+    throw refusal(
+      `no manager of this swarm answers at ${remoteAddrs.join(', ')}: check that the daemon runs there and that its port is open`,
+      'not-found',
+    )
+  return json(found.map(({ nodeId, addr }) => ({ NodeID: nodeId, Addr: addr })))
 }
 
 async function leaveSwarm(api: Api, ask: ApiRequest): Promise<Answer> {

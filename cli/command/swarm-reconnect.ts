@@ -1,0 +1,26 @@
+/** `tsswarm swarm reconnect` tells a node the new addresses of its swarm's managers. */
+import { listAt, textAt } from '../../lib/json.ts'
+import type { CommandSpec } from '../command.ts'
+
+const DEFAULT_PORT = /:2377$/
+
+export const reconnectCommand: CommandSpec = {
+  name: 'reconnect',
+  summary: 'Find the managers after all of them got new addresses',
+  args: '<HOST:PORT...>',
+  flags: [],
+  examples: ['tsswarm swarm reconnect 10.1.0.1 10.1.0.2 10.1.0.3'],
+  run: async ({ args, flags, world, client }) => {
+    const reply = await client.post('/tsswarm/v1/reconnect', { body: { RemoteAddrs: [...args] } })
+    const found = listAt(reply)
+    if (flags.has('json')) world.print(JSON.stringify(found))
+    else
+      for (const manager of found)
+        world.print(`Found manager ${textAt(manager, 'NodeID')} at ${textAt(manager, 'Addr')}.`)
+    const count = new Set(args.map((addr) => addr.replace(DEFAULT_PORT, ''))).size
+    if (found.length < count)
+      world.warn(
+        `WARNING: no manager of this swarm answered at ${count - found.length} of the ${count} addresses: run the command again when they are up`,
+      )
+  },
+}
