@@ -7,9 +7,9 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { callApi } from '../../deploy/quickstart/api.ts'
-import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, tsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { asJson, type Cluster, joinTokens, messageOf, openCluster } from './cluster.ts'
-import { endServers, serve } from './namespaces.ts'
+import { endServers, outputIn, serve } from './namespaces.ts'
 
 const WAIT_MS = 90_000
 let cluster: Cluster
@@ -29,6 +29,23 @@ function untilManager(host: Host, name: string): Promise<unknown> {
     return nodes.find((node) => node.hostname === name)?.isReachable === true ? true : undefined
   })
 }
+
+test.each([2_377, 7_946])(
+  'init names the program that uses port %i, and leaves no swarm',
+  async (port) => {
+    const stranger = cluster.host(4)
+    await serve(stranger.netns, port)
+
+    const { exitCode, stderr } = await tsswarm(stranger, ['init'])
+    endServers()
+
+    expect(exitCode).toBe(1)
+    expect(stderr).toMatch(new RegExp(`port ${port} is in use by \\S+ \\(pid \\d+\\): `))
+    const info = asJson(await cluster.call(stranger, 'GET', '/info'))
+    expect(info['Swarm']).toMatchObject({ LocalNodeState: 'inactive' })
+    await expect.poll(() => outputIn(stranger.netns, 'ss', '-Htln', `sport = ${port}`)).toBe('')
+  },
+)
 
 test('a join with a port in use names the program and changes nothing; then HOST alone is enough', async () => {
   const [first, stranger] = [cluster.host(1), cluster.host(4)]

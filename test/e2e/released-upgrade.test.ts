@@ -128,6 +128,8 @@ test('all hosts are upgraded, one after the other', async () => {
   isLoaded = false
   await load
   expect(failures).toEqual([])
+  // Nodes of the released version answer the probes of upgraded nodes.
+  for (const host of cluster.hosts) expect(cluster.readLog(host)).not.toContain('skip nodes')
 })
 
 test('new tasks work on the networks that the released version has created', async () => {
