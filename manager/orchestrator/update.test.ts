@@ -53,7 +53,7 @@ describe.each([
 
   test.each<[UpdateConfig['failureAction'], string, string]>([
     ['pause', 'paused', 'update paused due to'],
-    ['rollback', 'rollback-completed', 'rollback completed'],
+    ['rollback', 'rollback-completed', 'rollback completed: update rolled back due to'],
     ['continue', 'completed', 'update completed, but 3 old tasks keep running: no such image'],
   ])('a task that fails to prepare stops no running task: %s', (failureAction, state, message) => {
     const story = begin({ replicas: 3, update: { failureAction }, isPreparing: false })
@@ -70,7 +70,7 @@ describe.each([
     expect(story.status()).toMatchObject({ state })
     expect(story.status()?.message).toContain(message)
     expect(story.world.wantedOf('web').map(({ id }) => id)).toEqual(before.map(({ id }) => id))
-    if (failureAction === 'pause') expect(story.status()?.message).toContain(': no such image')
+    expect(story.status()?.message).toContain(': no such image')
   })
 
   test('a new task that no node has room for is a failure after half a minute', () => {

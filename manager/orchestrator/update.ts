@@ -26,6 +26,7 @@ import { findTakenPort } from '../model/networks.ts'
 import { isTaskDirty, newDirtyTest } from '../model/outdated-task.ts'
 import { listMissingReferences } from '../model/references.ts'
 import { isHeldBack, isWaiting } from '../model/start-order.ts'
+import { getState } from '../model/task.ts'
 import {
   findCurrentStatus,
   findUpdateConfig,
@@ -322,16 +323,32 @@ function reconcileCompletion(round: Round, update: Update): KeyOutcome {
       changes: statusChanges(service, { ...status, convergedClusterMs }),
       nextMs: doneMs,
     }
-  const what = isRollback(status) ? 'rollback' : 'update'
+  const what = isRollback(status) ? describeRollback(round, update) : 'update completed'
   const completed: UpdateStatus = {
     ...status,
     convergedClusterMs,
     state: isRollback(status) ? 'rollback-completed' : 'completed',
-    message: `${what} completed${describeUnreplaced(works)}`,
+    message: `${what}${describeUnreplaced(works)}`,
     completedMs: round.wallMs,
   }
   return { changes: statusChanges(service, completed) }
 }
+
+/**
+ * Returns the message of a completed rollback. If the update's tasks never ran, the rollback had
+ * nothing to undo and completes within seconds, so the message keeps the reason. A requested
+ * rollback, or one after a task ran and ended, gets the same message as in Docker Swarm.
+ */
+function describeRollback({ view }: Round, { service, status: { message } }: Update): string {
+  const hasEnded = (task: Task): boolean => ['failed', 'complete'].includes(getState(task))
+  const isAboutEndedTask = [...view.tasks.by('service', service.id)].some(
+    (task) => hasEnded(task) && message.includes(task.id),
+  )
+  const keepsReason = message.startsWith(ROLLED_BACK) && !isAboutEndedTask
+  return keepsReason ? `rollback completed: ${message}` : 'rollback completed'
+}
+
+const ROLLED_BACK = 'update rolled back'
 
 /**
  * Returns a suffix for the update's status message. It says how many old tasks could not be
@@ -379,7 +396,7 @@ function abortUpdate(
   if (obstacle !== undefined)
     return pause('paused', `update paused ${cause}: the previous spec ${obstacle}`)
   const { now, wallMs } = round
-  const rolledBack = rollBack(service, { now, wallMs, message: `update rolled back ${cause}` })
+  const rolledBack = rollBack(service, { now, wallMs, message: `${ROLLED_BACK} ${cause}` })
   if (rolledBack === undefined)
     return pause('paused', `update paused ${cause}: there is no previous spec to roll back to`)
   return { changes: [{ kind: 'update', table: 'services', object: rolledBack }] }
