@@ -27,6 +27,7 @@ const SEEN = '3\nhello\nhello\nsecret settings'
 let cluster: Cluster
 let released = ''
 let processes: readonly number[] = []
+let steps = 0
 let isLoaded = true
 const failures: string[] = []
 let load: Promise<unknown> = Promise.resolve()
@@ -83,7 +84,29 @@ async function changeTo(host: Host, program?: string): Promise<void> {
       nodes.every((node) => node.isReachable),
     )
   }
+  await expectWritesToWork()
   await expectAllToWork()
+}
+
+/** Changes a service through every host, and delivers the secret to a new task on every host. */
+async function expectWritesToWork(): Promise<void> {
+  const name = `step-${++steps}`
+  for (const host of cluster.hosts)
+    await mustTsswarm(
+      host,
+      'service',
+      'update',
+      '--detach',
+      '--label-add',
+      `${name}=${host.name}`,
+      'web',
+    )
+  const first = cluster.host(1)
+  const flags = ['--name', name, '--secret', 'token', '--stop-grace-period', '0s']
+  await mustTsswarm(first, ...CREATE, ...flags, IMAGE)
+  for (const { pid } of await cluster.untilRunning(first, name, 3))
+    expect(await runIn(pid, 'cat /run/secrets/token')).toBe('secret ')
+  await mustTsswarm(first, 'service', 'rm', name)
 }
 
 /** Checks that every task works, whatever version of tsswarm its host runs. */
@@ -123,8 +146,10 @@ test('the first host is upgraded and downgraded', async () => {
   await changeTo(cluster.host(1), released)
 })
 
-test('all hosts are upgraded, one after the other', async () => {
-  for (const host of cluster.hosts) await changeTo(host)
+test('all hosts are upgraded in turn, with a downgrade before the last one', async () => {
+  for (const number of [1, 2]) await changeTo(cluster.host(number))
+  await changeTo(cluster.host(2), released)
+  for (const number of [2, 3]) await changeTo(cluster.host(number))
   isLoaded = false
   await load
   expect(failures).toEqual([])

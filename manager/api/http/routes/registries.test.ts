@@ -8,6 +8,8 @@ import { node } from '../../../../test/build.ts'
 import { EngineDefinition } from '../../../../test/engine-definition.ts'
 
 const definition = EngineDefinition.find()
+/** A node whose version cannot fetch images from other nodes. */
+const RELEASED = node({ id: 'old', description: { version: 2 } })
 
 test('a name resolves to a digest and its platforms', async () => {
   const client = new ApiClient()
@@ -39,10 +41,11 @@ test('a name that no registry has resolves to an image that was loaded into a no
   const worker = (id: string, digest: string): Node =>
     node({
       ...{ id, status: { state: 'ready', addr: '10.0.0.3' } },
-      description: { imagePort: 2_377, loadedImages: [{ ...loaded, digest }] },
+      description: { version: 3, imagePort: 2_377, loadedImages: [{ ...loaded, digest }] },
     })
   const ask = (...workers: readonly Node[]) => {
-    const nodes = [...(SMALL_WORLD.nodes ?? []), ...workers]
+    const own = (SMALL_WORLD.nodes ?? []).map(({ id }) => node({ id, description: { version: 3 } }))
+    const nodes = [...own, ...workers]
     const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, nodes }))
     client.backend.images.registry.set('shop:7', new SwarmError('permission-denied', 'no access'))
     return client.ask('GET /distribution/shop:7/json')
@@ -53,6 +56,7 @@ test('a name that no registry has resolves to an image that was loaded into a no
     Platforms: [{ os: 'linux', architecture: 'amd64' }],
   })
   expect(await ask()).toMatchObject({ status: 401 })
+  expect(await ask(worker('n3', loaded.digest), RELEASED)).toMatchObject({ status: 409 })
   const other = `sha256:${'cd'.repeat(32)}`
   expect(await ask(worker('n3', loaded.digest), worker('n4', other))).toMatchObject({
     body: { message: expect.stringContaining('different images were loaded') },
@@ -79,11 +83,12 @@ test('an image that was loaded here is not replaced by that of another node', as
 test('a loaded image is pinned only if other nodes can get it from this node', async () => {
   const digest = `sha256:${'ab'.repeat(32)}`
   const image = { digest, mediaType: 'application/vnd.oci.image.manifest.v1+json', sizeBytes: 500 }
-  const ask = (imagePort: number) => {
+  const ask = (imagePort: number, ...others: readonly Node[]) => {
     const loadedImages = [{ ...image, name: 'docker.io/library/shop:7' }]
-    const nodes = (SMALL_WORLD.nodes ?? []).map(({ id }) =>
-      node({ id, description: { imagePort, loadedImages } }),
+    const own = (SMALL_WORLD.nodes ?? []).map(({ id }) =>
+      node({ id, description: { version: 3, imagePort, loadedImages } }),
     )
+    const nodes = [...own, ...others]
     const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, nodes }))
     client.backend.images.registry.set('shop:7', { ...image, platforms: [], isLoaded: true })
     return client.ask('GET /distribution/shop:7/json')
@@ -93,6 +98,9 @@ test('a loaded image is pinned only if other nodes can get it from this node', a
   // An `imagePort` of 0 means that the node does not serve its images to other nodes. This is the
   // case while any manager is too old to know that field.
   expect(await ask(0)).toMatchObject({ status: 409 })
+  expect(await ask(2_377, RELEASED)).toMatchObject({ status: 409 })
+  const gone = node({ id: 'old', status: { state: 'down' }, description: { version: 2 } })
+  expect(await ask(2_377, gone)).toMatchObject({ status: 200 })
 })
 
 test.each([

@@ -61,6 +61,8 @@ const PINNING_VERSION = 130
  * cluster state, in milliseconds.
  */
 const ADVERTISE_WAIT_MS = 3_000
+/** The first version in which a node can find a loaded image by its digest, here or on a peer. */
+const EXCHANGE_SINCE = 3
 
 export const registryRoutes: readonly Route[] = [
   // This request has no timeout, because the node might first have to copy the whole image from a
@@ -146,7 +148,8 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
     // cannot read the cluster state.
     const view = await backend.read('stale').catch(() => undefined)
     const found = view && findLoadedImage(view, request.image)
-    if (found === undefined) throw error
+    if (view === undefined || found === undefined) throw error
+    checkExchange(view, request.image)
     if (found === 'ambiguous')
       throw new SwarmError(
         'failed-precondition',
@@ -167,6 +170,7 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
 async function untilAdvertised(backend: Backend, name: string, digest: string): Promise<void> {
   const view = await backend.read('stale').catch(() => undefined)
   if (view === undefined) return
+  checkExchange(view, name)
   const { nodeId } = backend.local()
   if ((view.nodes.get(nodeId)?.description?.imagePort ?? 0) === 0)
     throw new SwarmError(
@@ -176,6 +180,19 @@ async function untilAdvertised(backend: Backend, name: string, digest: string): 
   const isOffered = ({ nodes }: View): boolean =>
     nodes.get(nodeId)?.description?.loadedImages.some((image) => image.digest === digest) === true
   await untilState(backend, isOffered, ADVERTISE_WAIT_MS)
+}
+
+/**
+ * Throws SwarmError `already-exists` during an upgrade, so that a loaded image is not pinned. An
+ * older node would look for the digest in a registry, even if it has the image.
+ */
+function checkExchange({ nodes }: View, name: string): void {
+  for (const { status, description } of nodes.list())
+    if (status?.state !== 'down' && (description?.version ?? EXCHANGE_SINCE) < EXCHANGE_SINCE)
+      throw new SwarmError(
+        'already-exists',
+        `image ${name} was loaded on a node, and it is not shared until all nodes are upgraded`,
+      )
 }
 
 async function checkLogin({ backend }: Api, ask: ApiRequest): Promise<Answer> {
