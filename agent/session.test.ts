@@ -106,9 +106,12 @@ test('a manager that was found is dialled at once, in place of a slow attempt', 
 
   expect(line.wait(50)).toEqual(['1550 hangup 1', '1550 dial 2'])
   expect(line.session.manager).toBe(found)
+  line.wait(2_000)
+  line.session.prefer({ nodeId: 'd', addr: 'd' })
+  expect([line.take(), line.session.manager]).toEqual([[], found])
 })
 
-test('a manager that was found does not disturb a session', () => {
+test('a manager that was found during a session is ignored', () => {
   const line = new Line()
   line.run()
   line.wait(1_500)
@@ -116,6 +119,9 @@ test('a manager that was found does not disturb a session', () => {
   line.session.prefer({ nodeId: 'c', addr: 'c' })
 
   expect([line.take(), line.session.kind]).toEqual([[], 'running'])
+  line.session.disconnected(1, LOST)
+  line.wait(500)
+  expect(line.session.manager?.addr).toMatch(/^[ab]$/)
 })
 
 test('heartbeats are sent once a period, up to a tenth early', () => {

@@ -126,6 +126,8 @@ type State =
       readonly id: number
       readonly manager: ManagerAddress
       readonly sinceMs: number
+      /** Whether the manager had just answered at this address when the attempt began. */
+      readonly isPreferred: boolean
     }
   | { readonly kind: 'hello'; readonly stream: Stream; readonly sinceMs: number }
   | { readonly kind: 'running'; readonly stream: Stream; readonly sinceMs: number }
@@ -238,14 +240,16 @@ export class Session {
 
   /**
    * Dials this manager next, unless a manager has already accepted the connection. A slow attempt
-   * to connect is given up, because its address is probably outdated.
+   * to connect is given up, unless its address is known to be current too.
    */
   prefer(manager: ManagerAddress): void {
     const state = this.#state
     if (state.kind !== 'idle' && state.kind !== 'dialing') return
     this.#preferred = manager
-    const isSlow = state.kind === 'dialing' && this.#nowMs - state.sinceMs >= SLOW_DIAL_MS
-    if (isSlow && state.manager.addr !== manager.addr) this.#leave('another manager was found')
+    const isDoubtful =
+      state.kind === 'dialing' && !state.isPreferred && state.manager.addr !== manager.addr
+    if (isDoubtful && this.#nowMs - state.sinceMs >= SLOW_DIAL_MS)
+      this.#leave('another manager was found')
     if (this.#state.kind === 'idle') this.#state = { kind: 'idle', dialMs: this.#nowMs }
   }
 
@@ -371,10 +375,11 @@ export class Session {
 
   #dial(): void {
     const manager = this.#preferred ?? this.#managers.choose(this.#random)
+    const isPreferred = this.#preferred !== undefined
     this.#preferred = undefined
     if (manager === undefined) return
     this.#lastId += 1
-    this.#state = { kind: 'dialing', id: this.#lastId, manager, sinceMs: this.#nowMs }
+    this.#state = { kind: 'dialing', id: this.#lastId, manager, sinceMs: this.#nowMs, isPreferred }
     this.#effects.push({ kind: 'dial', session: this.#lastId, addr: manager.addr })
   }
 

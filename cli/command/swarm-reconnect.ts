@@ -7,7 +7,7 @@ const DEFAULT_PORT = /:2377$/
 export const reconnectCommand: CommandSpec = {
   name: 'reconnect',
   summary: 'Find the managers after all of them got new addresses',
-  args: '<HOST:PORT...>',
+  args: '<address...>',
   flags: [],
   examples: ['tsswarm swarm reconnect 10.1.0.1 10.1.0.2 10.1.0.3'],
   run: async ({ args, flags, world, client }) => {

@@ -32,6 +32,8 @@ const CHECKS_PER_ROUND = 2
  * a copy of a manager on another host must not attract the original's nodes forever.
  */
 const AFTER_MOVE_MS = 10 * 60_000
+/** Found addresses are kept this long after the search, until the cluster's state has them. */
+const FOUND_MS = 60_000
 /** Beacons are ignored after this many addresses in a round, which limits the harm of forged ones. */
 const TRIES_PER_ROUND_MAX = 32
 
@@ -55,6 +57,8 @@ export class ManagerSearch {
   #listener: { readonly broadcast: string; readonly socket: Socket } | undefined
   /** How many consecutive checks have found work to do. */
   #checks = 0
+  /** When a check last found work to do. */
+  #busyMs = Number.NEGATIVE_INFINITY
   /** When this manager's address last differed from the recorded one, and in which epoch. */
   #moved: { readonly atMs: number; readonly epoch: number } | undefined
 
@@ -114,6 +118,8 @@ export class ManagerSearch {
     const isLost = manager?.shell.status().leaderId === 0 || agent?.status().session !== 'running'
     const hasMoved = this.#hasMoved(identity)
     this.#checks = isLost || hasMoved ? this.#checks + 1 : 0
+    if (this.#checks > 0) this.#busyMs = performance.now()
+    else if (performance.now() - this.#busyMs > FOUND_MS) this.#found.clear()
     const { advertiseAddr } = identity.record
     const lan = this.#checks === 0 ? undefined : findLan(parseAddress(advertiseAddr).host)
     const { clusterId } = identity.claims

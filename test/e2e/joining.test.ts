@@ -30,22 +30,26 @@ function untilManager(host: Host, name: string): Promise<unknown> {
   })
 }
 
-test.each([2_377, 7_946])(
-  'init names the program that uses port %i, and leaves no swarm',
-  async (port) => {
-    const stranger = cluster.host(4)
-    await serve(stranger.netns, port)
+test.each([
+  ['init', 2_377],
+  ['init', 7_946],
+  ['join', 2_377],
+])('%s names the program that uses port %i, and leaves nothing behind', async (command, port) => {
+  const [first, stranger] = [cluster.host(1), cluster.host(4)]
+  const { manager } = await joinTokens(cluster, first)
+  const args = command === 'join' ? ['--token', manager, first.address] : []
+  await serve(stranger.netns, port)
 
-    const { exitCode, stderr } = await tsswarm(stranger, ['init'])
-    endServers()
+  const { exitCode, stderr } = await tsswarm(stranger, [command, ...args])
+  endServers()
 
-    expect(exitCode).toBe(1)
-    expect(stderr).toMatch(new RegExp(`port ${port} is in use by \\S+ \\(pid \\d+\\): `))
-    const info = asJson(await cluster.call(stranger, 'GET', '/info'))
-    expect(info['Swarm']).toMatchObject({ LocalNodeState: 'inactive' })
-    await expect.poll(() => outputIn(stranger.netns, 'ss', '-Htln', `sport = ${port}`)).toBe('')
-  },
-)
+  expect(exitCode).toBe(1)
+  expect(stderr).toMatch(new RegExp(`port ${port} is in use by \\S+ \\(pid \\d+\\): `))
+  const info = asJson(await cluster.call(stranger, 'GET', '/info'))
+  expect(info['Swarm']).toMatchObject({ LocalNodeState: 'inactive' })
+  expect(await cluster.listNodes(first)).toHaveLength(3)
+  await expect.poll(() => outputIn(stranger.netns, 'ss', '-Htln', `sport = ${port}`)).toBe('')
+})
 
 test('a join with a port in use names the program and changes nothing; then HOST alone is enough', async () => {
   const [first, stranger] = [cluster.host(1), cluster.host(4)]
