@@ -11,7 +11,7 @@ import type { EchoRoute } from './probe-packet.ts'
 import { sanitizeTable } from './sanitize-table.ts'
 import { findNodeAddr, type Segment, type Tunnel } from './segment.ts'
 
-/** How many networks are tried in turn for one node, so that one broken network proves nothing. */
+/** Several networks are tried in turn, so that one broken network does not make a node unreachable. */
 const ROUTES_MAX = 3
 
 /** How a network's packets reach other nodes. Macvlan networks use the local network (`lan`). */
@@ -101,7 +101,8 @@ function listPeers(
 /**
  * Returns how to probe other nodes through this network. The answer goes to a local endpoint, so
  * the other nodes must know that endpoint. The best one is the node's own endpoint on the ingress
- * network, which never changes. Otherwise a serving task is neither new nor about to be removed.
+ * network, which never changes. The next best is a serving task, because it is neither new nor
+ * about to be removed.
  */
 function findRoute(
   { network, endpoints }: NetworkTable,

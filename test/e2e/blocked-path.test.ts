@@ -1,16 +1,22 @@
 /**
  * Tests a firewall that blocks the overlay traffic to one of two nodes, while the managers still
  * hear from both. One node's packets are lost on the way out, and the other's on the way back. Each
- * node must notice this by itself and use its own task.
+ * node must notice this by itself and use its own task. On a macvlan network, the link is cut.
  */
 import { readdirSync, readFileSync } from 'node:fs'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { type Host, mustTsswarm, sleep } from '../../deploy/quickstart/cluster.ts'
 import { defined } from '../../lib/assert.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
-import { type Cluster, joinTokens, openCluster } from './cluster.ts'
-import { ip } from './namespaces.ts'
-import { blockInput, listAnswering, listLateFailures, publishWeb } from './skipped-nodes.ts'
+import { type Cluster, IMAGE, joinTokens, openCluster, placesOf } from './cluster.ts'
+import { ip, outputIn } from './namespaces.ts'
+import {
+  blockInput,
+  HARM_MS,
+  listAnswering,
+  listLateFailures,
+  publishWeb,
+} from './skipped-nodes.ts'
 
 /** Starts a swarm of two hosts that uses IPv4 or IPv6 addresses on its data path. */
 async function openPair(family: 4 | 6): Promise<Cluster> {
@@ -47,7 +53,10 @@ describe.each([4, 6] as const)('VXLAN over IPv%i', (family) => {
     cluster = await openPair(family)
     await publishWeb(cluster)
     // The probes must work even if no ICMP error gets through.
-    blockInput(cluster.host(1), 'icmp type destination-unreachable drop')
+    blockInput(
+      cluster.host(1),
+      `${family === 4 ? 'icmp' : 'icmpv6'} type destination-unreachable drop`,
+    )
   })
 
   afterAll(() => cluster?.close())
@@ -97,4 +106,40 @@ describe('WireGuard', () => {
     await cluster.end(second, 'SIGKILL')
     await expect.poll(() => listWorkers(second)).toEqual([])
   })
+})
+
+test('on a macvlan network, a name omits the task of a silent host within two seconds', async () => {
+  const cluster = await openPair(4)
+  onTestFinished(() => cluster.close())
+  const [first, second] = [cluster.host(1), cluster.host(2)]
+  const prefix = first.address.replace(/\d+$/, '')
+  for (const [at, host] of cluster.hosts.entries()) {
+    const range = ['--subnet', `${prefix}0/24`, '--ip-range', `${prefix}${64 + 32 * at}/27`]
+    await mustTsswarm(
+      host,
+      'network',
+      'create',
+      '--config-only',
+      ...range,
+      '-o',
+      'parent=eth0',
+      'own',
+    )
+  }
+  const lan = ['-d', 'macvlan', '--scope', 'swarm', '--config-from', 'own', 'lan']
+  await mustTsswarm(first, 'network', 'create', ...lan)
+  const web = ['--name', 'web', '--mode', 'global', '--network', 'lan', IMAGE]
+  await mustTsswarm(first, 'service', 'create', '--detach', ...web)
+  await cluster.untilRunning(first, 'web', 2)
+  const asker = (await placesOf(cluster, first, 'web')).find(({ host }) => host === first)
+  const lookUp = (): readonly string[] =>
+    outputIn(asker?.namespace ?? '', 'busybox', 'nslookup', '-type=a', 'web.', '127.0.0.11')
+      .split('\n')
+      .filter((line) => line.includes(prefix))
+  await expect.poll(lookUp).toHaveLength(2)
+
+  cluster.setLink(second, false)
+  await sleep(HARM_MS)
+
+  expect(lookUp()).toHaveLength(1)
 })

@@ -44,9 +44,10 @@ test('a healthy cluster has no problem', async () => {
 test('blocked VXLAN between two hosts is reported with the port to open', async () => {
   const rule = `ip saddr ${first.address} udp dport 4789 drop`
   const table = `table inet block { chain in { type filter hook input priority 0; ${rule}; }; }`
+  const logged = cluster.readLog(first).length
   outputIn(second.netns, 'nft', table)
   repairs.push(() => void outputIn(second.netns, 'nft', 'delete', 'table', 'inet', 'block'))
-  await cluster.untilLogged(first, 'new connections skip nodes')
+  await cluster.untilLogged(first, 'new connections skip nodes', logged)
 
   const { exitCode, stdout } = await tsswarm(first, ['doctor'])
 

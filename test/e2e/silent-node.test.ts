@@ -5,7 +5,9 @@
  */
 import { connect } from 'node:net'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { tableName } from '../../agent/network/names.ts'
 import { type Host, sleep } from '../../deploy/quickstart/cluster.ts'
+import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { type Cluster, openCluster } from './cluster.ts'
 import { outputIn } from './namespaces.ts'
 import {
@@ -57,10 +59,11 @@ test('a node skips nobody when another program removes its firewall rules', asyn
   const first = cluster.host(1)
   const logged = cluster.readLog(first).length
 
-  // A periodic repair could hide the fault once, but not three times in a row.
-  for (let round = 0; round < 3; round++) {
-    outputIn(first.netns, 'nft', 'flush', 'ruleset')
-    await expect.poll(() => outputIn(first.netns, 'nft', 'list', 'ruleset')).toContain('probes')
+  const table = `table inet ${tableName(openHostPaths(first.stateDirectory).hash)}`
+  // A periodic repair could hide the fault once, but not several times in a row.
+  for (const flushed of ['ruleset', table, 'ruleset']) {
+    outputIn(first.netns, 'nft', `flush ${flushed}`)
+    await expect.poll(() => outputIn(first.netns, 'nft', 'list ruleset')).toContain('udp dport set')
   }
 
   expect(await listAnswering(first, 3)).toHaveLength(3)
@@ -117,4 +120,14 @@ test('a node without power is skipped within two seconds', async () => {
   cluster.cutPower(second)
 
   expect(await listLateFailures(first)).toEqual([])
+})
+
+test('two of three managers without power are skipped, although the swarm has no leader', async () => {
+  cluster.close()
+  cluster = await openCluster(34, { hosts: 3, managers: 3 })
+  await publishWeb(cluster)
+
+  for (const number of [1, 2]) cluster.cutPower(cluster.host(number))
+
+  expect(await listLateFailures(cluster.host(3))).toEqual([])
 })

@@ -21,7 +21,7 @@ const LOOPBACKS: ReadonlyMap<string, string> = new Map([
 ])
 
 export type VxlanProbeOptions = {
-  readonly network: Pick<HostNetwork, 'redirectProbes' | 'repair'>
+  readonly network: Pick<HostNetwork, 'redirectProbes'>
   readonly log: Log
   readonly onChange: () => void
 }
@@ -29,7 +29,7 @@ export type VxlanProbeOptions = {
 type Sender = {
   readonly origin: VxlanOrigin
   readonly socket: Socket
-  /** The socket's port. Undefined unless the firewall passes answers to it. */
+  /** The socket's port. Undefined until the firewall passes answers to it. */
   port: number | undefined
 }
 
@@ -80,22 +80,14 @@ export class VxlanProbe {
     const socket = createSocket(isIPv6(origin.local) ? 'udp6' : 'udp4').unref()
     const sender: Sender = { origin, socket, port: undefined }
     this.#sender = sender
-    socket.on('message', (bytes) => this.#receive(sender, bytes))
+    socket.on('message', (bytes) => this.#receive(bytes))
     // A probe that cannot be sent stays unanswered, so its error needs no other handling.
     socket.on('error', () => undefined)
-    await this.#startAfter(sender, async () => {
-      await once(socket.bind(0, origin.local), 'listening')
-      await this.#options.network.redirectProbes(socket.address().port)
-    })
-  }
-
-  /** Suspends the probes until `prepare` has made the firewall pass their answers to the socket. */
-  async #startAfter(sender: Sender, prepare: () => Promise<void>): Promise<void> {
-    sender.port = undefined
-    this.#setPeers()
     try {
-      await prepare()
-      sender.port = sender.socket.address().port
+      await once(socket.bind(0, origin.local), 'listening')
+      const { port } = socket.address()
+      await this.#options.network.redirectProbes(port)
+      sender.port = port
       this.#hasWarned = false
       this.#setPeers()
     } catch (error) {
@@ -109,6 +101,7 @@ export class VxlanProbe {
   #close(): void {
     this.#sender?.socket.close()
     this.#sender = undefined
+    this.#turns.clear()
   }
 
   #send(node: string): void {
@@ -130,9 +123,16 @@ export class VxlanProbe {
     socket.send(this.#secret, port, LOOPBACKS.get(origin.local) ?? origin.local)
   }
 
-  #receive(sender: Sender, bytes: Buffer): void {
-    if (bytes.toString() === this.#secret && sender.port !== undefined) {
-      void this.#startAfter(sender, () => this.#options.network.repair())
+  /** Starts again with a new socket. Its new port makes the host write its whole table again. */
+  #restoreFirewall(): void {
+    this.#options.log.warn({}, 'another program has removed the firewall rules, restoring them')
+    this.#close()
+    this.setPlan(this.#plan)
+  }
+
+  #receive(bytes: Buffer): void {
+    if (bytes.toString() === this.#secret) {
+      this.#restoreFirewall()
       return
     }
     const [secret, node = ''] = decodeAnswer(bytes).split(' ')
