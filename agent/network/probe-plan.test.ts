@@ -24,7 +24,7 @@ const FIELDS = {
 
 type Place = Partial<Endpoint> & Pick<Endpoint, 'nodeAddr'>
 
-/** Returns the network `net<number>` with the tasks `t0`, `t1`, …. Node ids equal the addresses. */
+/** Returns the network `net<number>` with the tasks `t0`, `t1`, …. Node ids are addresses. */
 function table(path: DataPath, places: readonly Place[], number = 1): NetworkTable {
   const ipam = [{ ...emptyIpamConfig, subnet: `10.0.${number}.0/24`, gateway: `10.0.${number}.1` }]
   const endpoints = places.map((place, at) => ({

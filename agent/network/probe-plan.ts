@@ -11,7 +11,7 @@ import type { EchoRoute } from './probe-packet.ts'
 import { sanitizeTable } from './sanitize-table.ts'
 import { findNodeAddr, type Segment, type Tunnel } from './segment.ts'
 
-/** Several networks are tried in turn, so that one broken network does not make a node unreachable. */
+/** Several networks are tried in turn, so that a broken one does not make a node unreachable. */
 const ROUTES_MAX = 3
 
 /** How a network's packets reach other nodes. Macvlan networks use the local network (`lan`). */
@@ -25,7 +25,7 @@ export type ProbePlan = {
   readonly vxlan: ReadonlyMap<string, readonly EchoRoute[]>
   /** The origin of the VXLAN probes. Undefined if no local task is on an unencrypted network. */
   readonly origin: VxlanOrigin | undefined
-  /** Each node's address inside the tunnels. Undefined if no local task is on an encrypted network. */
+  /** Each node's address inside the tunnels. Undefined without a local encrypted network. */
   readonly wireguard: ReadonlyMap<string, string> | undefined
   /** Each node is probed at its own address. */
   readonly lan: ReadonlyMap<string, string>

@@ -34,7 +34,7 @@ const CHECKS_PER_ROUND = 2
 const AFTER_MOVE_MS = 10 * 60_000
 /** Found addresses are kept this long after the search, until the cluster's state has them. */
 const FOUND_MS = 60_000
-/** Beacons are ignored after this many addresses in a round, which limits the harm of forged ones. */
+/** A round tries at most this many addresses, which limits the harm of forged beacons. */
 const TRIES_PER_ROUND_MAX = 32
 
 export type ManagerSearchOptions = {

@@ -55,7 +55,7 @@ function call({ address }: Host): Promise<string> {
   })
 }
 
-/** Calls the service until `count` tasks have answered, for up to five seconds. Returns the tasks. */
+/** Calls the service until `count` tasks have answered or five seconds are over. Returns them. */
 export async function listAnswering(host: Host, count: number): Promise<readonly string[]> {
   const seen = new Set<string>()
   const endMs = performance.now() + RETURN_MS
