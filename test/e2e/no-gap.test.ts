@@ -36,6 +36,12 @@ class Callers {
     this.#done = this.#call(port, addresses)
   }
 
+  /** Waits until `count` more requests have been sent. */
+  async untilMore(count: number): Promise<void> {
+    const wanted = this.#calls.length + count
+    await expect.poll(() => this.#calls.length).toBeGreaterThanOrEqual(wanted)
+  }
+
   /**
    * Stops sending requests to the published port. Returns the errors of all requests that failed.
    */
@@ -118,6 +124,8 @@ test('an update that changes the options of a volume is paused, says why, and st
 
   await changeTemplate('resized', () => withVolume('2m'))
   const status = await untilUpdate('resized', 'paused')
+  // The update pauses at once, and the old tasks must go on serving after that.
+  await callers.untilMore(60)
 
   expect(await callers.stop()).toEqual([])
   expect(status['Message']).toContain("already has volume 'cache' with other")
