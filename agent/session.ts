@@ -239,8 +239,8 @@ export class Session {
   }
 
   /**
-   * Dials this manager next, unless a manager has already accepted the connection. A slow attempt
-   * to connect is given up, unless its address is known to be current too.
+   * Dials this manager next. Does nothing if a manager has already accepted a connection. A slow
+   * attempt at an unconfirmed address is given up, because that address is probably outdated.
    */
   prefer(manager: ManagerAddress): void {
     const state = this.#state

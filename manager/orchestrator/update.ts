@@ -335,9 +335,9 @@ function reconcileCompletion(round: Round, update: Update): KeyOutcome {
 }
 
 /**
- * Returns the message of a completed rollback. If the update's tasks never ran, the rollback had
- * nothing to undo and completes within seconds, so the message keeps the reason. A requested
- * rollback, or one after a task ran and ended, gets the same message as in Docker Swarm.
+ * Returns the message of a completed rollback. An automatic rollback keeps its reason, because it
+ * can complete within seconds. A requested rollback, or one after a task ran and ended, gets the
+ * same message as in Docker Swarm.
  */
 function describeRollback({ view }: Round, { service, status: { message } }: Update): string {
   const hasEnded = (task: Task): boolean => ['failed', 'complete'].includes(getState(task))

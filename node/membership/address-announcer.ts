@@ -18,8 +18,8 @@ export type AddressAnnouncerOptions = {
 export class AddressAnnouncer {
   readonly #options: AddressAnnouncerOptions
   /**
-   * The leader's addresses to which an announcement is under way. An announcement to outdated
-   * addresses can take long to fail, and must not delay one to the right address.
+   * The leader's address for each announcement under way, or undefined if the search has not found
+   * it. An announcement to outdated addresses fails slowly, and must not delay a better one.
    */
   readonly #pending: Set<string | undefined> = new Set()
 

@@ -32,7 +32,7 @@ const CHECKS_PER_ROUND = 2
  * a copy of a manager on another host must not attract the original's nodes forever.
  */
 const AFTER_MOVE_MS = 10 * 60_000
-/** Found addresses are kept this long after the search, until the cluster's state has them. */
+/** Found addresses are kept this long after the search, so the swarm has time to record them. */
 const FOUND_MS = 60_000
 /** A round tries at most this many addresses, which limits the harm of forged beacons. */
 const TRIES_PER_ROUND_MAX = 32

@@ -51,7 +51,7 @@ export class DataPathProbes {
     this.repair()
   }
 
-  /** Restarts the probes that have failed. */
+  /** Gives the current plan to each kind of probe. A probe that has failed starts again. */
   repair(): void {
     this.#vxlan.setPlan(this.#plan)
     this.#wireguard.setPlan(this.#plan)

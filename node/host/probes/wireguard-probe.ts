@@ -1,7 +1,7 @@
 /**
  * Probes other nodes through the WireGuard tunnels. The tunnels are in their own network namespace,
  * and Node.js cannot open a socket in another namespace. So a worker process sends the probes
- * (`wireguard-probe-worker.ts`). It runs only while a local task is on an encrypted network.
+ * (`wireguard-probe-worker.ts`). It runs only while this host has an encrypted network.
  *
  * The two processes exchange lines of text over a unix socket. The daemon sends the nodes to probe,
  * and the worker sends the unreachable nodes. Without a worker, all nodes count as reachable.
