@@ -29,12 +29,12 @@ const OTHER: Hello = { ...HELLO, instance: 'i2' }
 
 const DOWN = { state: 'down' } as const
 
-function world(): Store {
+function world(workerIds: readonly string[] = ['n1', 'n2']): Store {
   const manager = { ...emptyMember, raftId: 1, nodeId: 'm1', addr: 'm1:2377' }
   return storeWith({
     index: 10,
     clusters: [cluster({ rootCa: { certificatePem: 'PEM' } })],
-    nodes: [node({ id: 'm1', member: manager }), node({ id: 'n1' }), node({ id: 'n2' })],
+    nodes: [node({ id: 'm1', member: manager }), ...workerIds.map((id) => node({ id }))],
     tasks: [task({ id: 't1', nodeId: 'n1', status: { state: 'assigned' } })],
   })
 }
@@ -634,6 +634,32 @@ test('changes are sent immediately, then at most every 100 ms', () => {
     base: { epoch: 0, index: 11 },
     mark: { epoch: 0, index: 12 },
   })
+})
+
+test.each([
+  [20, 100],
+  [50, 250],
+  [200, 400],
+])('while %i nodes wait for changes, each gets a batch every %i ms', (count, intervalMs) => {
+  const ids = Array.from({ length: count }, (_, at) => `w${at}`)
+  const desk = new Desk(world(ids))
+  for (const [at, id] of ids.entries()) desk.run(at + 1, HELLO, id)
+  const assign = (name: string, nodeIds: readonly string[]): readonly DispatcherOutput[] =>
+    desk.apply(
+      nodeIds.map((nodeId) => ({
+        ...{ kind: 'create', table: 'tasks' },
+        object: task({ id: `${name}-${nodeId}`, nodeId, status: { state: 'assigned' } }),
+      })),
+    )
+  const countSent = (outputs: readonly DispatcherOutput[]): number =>
+    messages(outputs, 'assignments').length
+
+  const early = [...assign('a', ids), ...desk.wait(intervalMs - 50)]
+  const due = desk.wait(50)
+  // After the burst, a change for a single node waits only for the shortest interval.
+  const alone = [...assign('b', ['w0']), ...desk.wait(100)]
+
+  expect([early, due, alone].map(countSent)).toEqual([0, count, 1])
 })
 
 test('a hundred changes do not wait', () => {

@@ -17,10 +17,13 @@ import { NetworkConvergence } from './network-convergence.ts'
 import { listManagers, type Session, takeUpdates } from './session.ts'
 
 /**
- * How long changes for a node are batched before they are sent. A batch is sent early once it has
- * `CHANGES_MAX` changes.
+ * The time between two batches of changes for one node. It grows with the number of nodes that wait
+ * for a batch, because many small messages cost far more CPU time than a few large ones.
  */
-const INTERVAL_MS = 100
+const INTERVAL_MIN_MS = 100
+const INTERVAL_PER_NODE_MS = 5
+const INTERVAL_MAX_MS = 400
+/** A batch is sent early once it has this many changes. */
 const CHANGES_MAX = 100
 /**
  * The maximum total size of the secrets and configs in flight to all nodes, in bytes. Once the
@@ -44,6 +47,7 @@ export class SessionUpdates {
   #sessions = new Map<string, Session>()
   /** Sessions with unsent assignments. */
   #due = new Set<Session>()
+  #intervalMs = INTERVAL_MIN_MS
   /** Maps each session to the number of bytes of secrets and configs that are in flight to it. */
   #inFlightBytes = new Map<Session, number>()
 
@@ -135,24 +139,22 @@ export class SessionUpdates {
     }
   }
 
-  /**
-   * Sends each agent the pending changes to its tasks. An agent normally gets at most one such
-   * message per `INTERVAL_MS`.
-   */
+  /** Sends the batches whose interval has passed. */
   tick(nowMs: number): void {
     for (const session of this.#inFlightBytes.keys())
       if (session.blockedMs === undefined) this.#inFlightBytes.delete(session)
+    this.#intervalMs = getIntervalMs(this.#due.size)
     for (const session of this.#due) this.sendAssignments(session, nowMs)
   }
 
   /**
    * Sends a session's pending assignments, unless the send buffer is full. Messages are at least
-   * `INTERVAL_MS` apart, but one is sent early once `CHANGES_MAX` changes are pending.
+   * one interval apart, but one is sent early once `CHANGES_MAX` changes are pending.
    */
   sendAssignments(session: Session, nowMs: number): void {
     const { assignments } = session
     if (!this.#due.has(session) || session.blockedMs !== undefined) return
-    if (nowMs - session.assignedMs < INTERVAL_MS && assignments.touched < CHANGES_MAX) return
+    if (nowMs - session.assignedMs < this.#intervalMs && assignments.touched < CHANGES_MAX) return
     if (assignments.isBehind(this.#view)) {
       this.#due.delete(session)
       this.#close(
@@ -211,6 +213,10 @@ export class SessionUpdates {
     }
     for (const body of takeUpdates(session, this.#view, this.#managers)) this.#send(session, body)
   }
+}
+
+function getIntervalMs(waitingNodes: number): number {
+  return Math.min(Math.max(waitingNodes * INTERVAL_PER_NODE_MS, INTERVAL_MIN_MS), INTERVAL_MAX_MS)
 }
 
 function isMember(view: View, nodeId: string): boolean {
