@@ -210,6 +210,15 @@ test('a container is prepared, runs, ends and is removed completely', async () =
   expect(readFileSync('/proc/self/mountinfo', 'utf8')).not.toContain(task.id)
 })
 
+test('a task that was removed after its preparation cannot be started', async () => {
+  const task = newTask({ command: ['true'] })
+  await runtime.prepare(task, forever)
+
+  await runtime.remove(task.id)
+
+  await expect(runtime.start(task)).rejects.toThrow('is not prepared')
+})
+
 test('ctr lists the task’s own id in namespace tsswarm, with Swarm’s labels', async () => {
   const task = await run('sleep 1000', {
     labels: new Map([

@@ -48,7 +48,7 @@ export class ContainerRoot {
     // To find changed files quickly, scan only the container's writable layer. With a disk quota,
     // that layer is on a separate file system that might be unmounted. So for a container with a
     // quota, compare all of its files with the image instead.
-    const written = (await roots.has(taskId)) ? undefined : findUpperDir(mounts)
+    const written = roots.has(taskId) ? undefined : findUpperDir(mounts)
     return this.#withRoot(taskId, key, (whole) =>
       rootfs.withImageRoot(info?.parent ?? '', (image) => listChanges({ whole, image, written })),
     )

@@ -238,6 +238,7 @@ export class ContainerdRuntime implements Runtime {
     this.#processes = new Processes({
       ...{ client, host, cgroups, lifecycle, volumes, taskDirectory, contents, roots },
       ...{ templateHost, logShipping },
+      preparation: this.#preparation,
       findImageId: async (reference) => {
         try {
           return (await this.images.get(reference)).image.id

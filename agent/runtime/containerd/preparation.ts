@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { isCode, SwarmError } from '../../../lib/errors.ts'
 import { listInterfaces } from '../../../proto/container-interface.ts'
 import { findCpuList } from '../../../proto/cpu-list.ts'
-import { emptyContainer } from '../../../proto/gen/containerd/containers.ts'
+import { type Container, emptyContainer } from '../../../proto/gen/containerd/containers.ts'
 import { emptyOptions, encodeOptions } from '../../../proto/gen/containerd/runc.ts'
 import type { Mount } from '../../../proto/gen/containerd/types.ts'
 import { type Any, emptyAny } from '../../../proto/gen/google/protobuf/any.ts'
@@ -65,6 +65,9 @@ export type PrepareOptions = {
   readonly standalone?: StandaloneOptions
 }
 
+/** What containerd answered when it created a container: its record and its root's mounts. */
+export type Prepared = { readonly record: Container; readonly root: readonly Mount[] }
+
 /** Everything that is needed to create containerd's record of a container. */
 type Parts = {
   readonly image: Image
@@ -72,6 +75,7 @@ type Parts = {
   readonly mounts: readonly PlannedMount[]
   readonly network: NetworkAttachment
   readonly spec: OciSpec
+  readonly root: readonly Mount[]
 }
 
 const RUNTIME_NAME = 'io.containerd.runc.v2'
@@ -81,6 +85,8 @@ const HOSTNAME_LENGTH = 12
 
 export class Preparation {
   readonly #options: PreparationOptions
+  /** The tasks that this daemon has prepared and not yet started or removed, by task ID. */
+  readonly #prepared = new Map<string, Prepared>()
 
   constructor(options: PreparationOptions) {
     this.#options = options
@@ -103,11 +109,24 @@ export class Preparation {
       const image = await images.ensure(request, signal)
       const parts = await this.#assemble(task, { spec, container, image, network, standalone })
       throwIfAborted(signal)
-      await this.#record(task, parts)
+      const record = await this.#record(task, parts)
+      // The record of a standalone container can change before it starts, so it is not kept.
+      if (record !== undefined && standalone === undefined)
+        this.#prepared.set(task.id, { record, root: parts.root })
     } finally {
       images.release(task.id)
       this.#options.volumes.unreserve(task.id)
     }
+  }
+
+  /**
+   * Returns the result of a task's preparation and forgets it. With this result, the start needs two
+   * fewer calls to containerd. Returns undefined if an earlier daemon prepared the task.
+   */
+  take(taskId: string): Prepared | undefined {
+    const prepared = this.#prepared.get(taskId)
+    this.#prepared.delete(taskId)
+    return prepared
   }
 
   /**
@@ -172,7 +191,7 @@ export class Preparation {
       rootPropagation: rootPropagation(mounts),
       ...{ initPath, deviceEdits, standalone: wanted.standalone },
     })
-    return { image, stopSignal, mounts, network, spec: ociSpec }
+    return { image, stopSignal, mounts, network, spec: ociSpec, root }
   }
 
   /**
@@ -197,7 +216,8 @@ export class Preparation {
     }
   }
 
-  async #record(task: Task, parts: Parts): Promise<void> {
+  /** Creates the container's record and returns it. Returns undefined if it already exists. */
+  async #record(task: Task, parts: Parts): Promise<Container | undefined> {
     const { client, host } = this.#options
     const { runtimeRoot: root, runtimeProgram = '', cgroupDriver, snapshotter } = host.facts
     const systemdCgroup = cgroupDriver === 'systemd'
@@ -225,7 +245,8 @@ export class Preparation {
       snapshotter,
       snapshotKey: task.id,
     }
-    await client.containers.create({ container }, inNamespace()).catch(ignoreExisting)
+    const reply = await client.containers.create({ container }, inNamespace()).catch(ignoreExisting)
+    return reply?.container
   }
 }
 

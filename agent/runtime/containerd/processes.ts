@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Container as ContainerRecord } from '../../../proto/gen/containerd/containers.ts'
 import { emptyCreateTaskRequest } from '../../../proto/gen/containerd/tasks.ts'
+import type { Mount } from '../../../proto/gen/containerd/types.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { LogDriver } from '../../../proto/gen/specs.ts'
 import { emptyContainerSpec } from '../../../proto/gen/specs.ts'
@@ -36,6 +37,7 @@ import {
 } from './labels.ts'
 import { failedExit, type Lifecycle } from './lifecycle.ts'
 import { readLogOrigin } from './log-origin.ts'
+import type { Preparation } from './preparation.ts'
 import type { SecretFiles } from './secret-files.ts'
 import type { LimitedRoots } from './size-limited-roots.ts'
 import type { ContainerVolumes } from './volumes.ts'
@@ -45,6 +47,7 @@ export type ProcessesOptions = {
   readonly host: Host
   readonly cgroups: Cgroups
   readonly lifecycle: Lifecycle
+  readonly preparation: Pick<Preparation, 'take'>
   readonly volumes: ContainerVolumes
   readonly taskDirectory: string
   readonly contents: SecretFiles
@@ -81,8 +84,9 @@ export class Processes {
     contents?: Contents,
     lastPorts: readonly number[] = [],
   ): Promise<Started> {
-    const { client, lifecycle } = this.#options
-    const record = await findRecord(client, task.id)
+    const { client, lifecycle, preparation } = this.#options
+    const prepared = preparation.take(task.id)
+    const record = prepared?.record ?? (await findRecord(client, task.id))
     if (record === undefined) {
       throw new SwarmError('failed-precondition', `task ${task.id} is not prepared`)
     }
@@ -98,7 +102,7 @@ export class Processes {
         const files = listFiles(task, container, templateHost, contents)
         await this.#options.contents.write(task.id, files)
         await volumes.open(task.id, container.mounts)
-        await this.#create(task, record)
+        await this.#create(task, record, prepared?.root ?? (await this.#readRoot(record)))
         await volumes.close(task.id)
         const { pid } = await client.tasks.start(
           { containerId: task.id, execId: '' },
@@ -132,7 +136,8 @@ export class Processes {
 
   /** Removes the container with its record, files, pipes, logs, network and anonymous volumes. */
   async remove(taskId: string): Promise<void> {
-    const { client, host, lifecycle, volumes, taskDirectory, roots } = this.#options
+    const { client, host, lifecycle, preparation, volumes, taskDirectory, roots } = this.#options
+    preparation.take(taskId)
     if (await this.#isRunning(taskId)) {
       await this.#kill(taskId, { signal: SIGKILL, all: true })
       await this.#endsWithin(taskId, KILL_TIMEOUT_MS)
@@ -170,7 +175,11 @@ export class Processes {
     await setLabels(this.#options.client, taskId, labels)
   }
 
-  async #create(task: Task, record: ContainerRecord): Promise<void> {
+  async #readRoot({ snapshotter, snapshotKey: key }: ContainerRecord): Promise<readonly Mount[]> {
+    return (await this.#options.client.snapshots.mounts({ snapshotter, key }, inNamespace())).mounts
+  }
+
+  async #create(task: Task, record: ContainerRecord, root: readonly Mount[]): Promise<void> {
     const { client, host, taskDirectory, logShipping, findImageId } = this.#options
     const { id: taskId, spec } = task
     const driver = spec?.logDriver ?? task.logDriver
@@ -182,9 +191,7 @@ export class Processes {
       const imageId = await findImageId(record.image)
       logShipping.begin(task, readLogOrigin(task, record, imageId))
     }
-    const { snapshotter, snapshotKey: key } = record
-    const { mounts } = await client.snapshots.mounts({ snapshotter, key }, inNamespace())
-    const rootfs = await this.#options.roots.apply(taskId, mounts)
+    const rootfs = await this.#options.roots.apply(taskId, root)
     const { tty: terminal, openStdin } = spec?.container ?? emptyContainerSpec
     const stdin = openStdin ? await makeInput(join(taskDirectory, taskId), host) : ''
     // With a terminal, stdout and stderr are a single stream, so no stderr pipe is needed.

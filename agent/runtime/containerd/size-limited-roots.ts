@@ -5,6 +5,7 @@
  * file in the state directory. It stays mounted until the container exits, and is deleted with the
  * container.
  */
+import { existsSync } from 'node:fs'
 import { chmod, chown, mkdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -65,8 +66,8 @@ export class LimitedRoots {
   }
 
   /** Whether the container's root file system has a size limit. */
-  has(taskId: string): Promise<boolean> {
-    return exists(this.#pathsOf(taskId).image)
+  has(taskId: string): boolean {
+    return existsSync(this.#pathsOf(taskId).image)
   }
 
   /**
@@ -75,7 +76,7 @@ export class LimitedRoots {
    */
   async apply(taskId: string, mounts: readonly Mount[]): Promise<readonly Mount[]> {
     const paths = this.#pathsOf(taskId)
-    if (!(await this.has(taskId))) return mounts
+    if (!this.has(taskId)) return mounts
     await this.#mount(paths)
     const [upper, work] = [join(paths.mounted, 'upper'), join(paths.mounted, 'work')]
     for (const folder of [upper, work]) await mkdir(folder, { recursive: true })
@@ -150,12 +151,8 @@ export class LimitedRoots {
   }
 }
 
-async function exists(path: string): Promise<boolean> {
-  return (await stat(path).catch(() => undefined)) !== undefined
-}
-
 async function isMountPoint(folder: string): Promise<boolean> {
-  if (!(await exists(folder))) return false
+  if (!existsSync(folder)) return false
   const [inner, outer] = await Promise.all([stat(folder), stat(join(folder, '..'))])
   return inner.dev !== outer.dev
 }

@@ -467,22 +467,30 @@ export class Images {
    * registry. Otherwise returns undefined.
    */
   async #findCached(fetch: SharedFetch): Promise<Image | undefined> {
-    const name = formatReference(fetch.reference)
-    const record = await this.#findRecord(name)
-    if (record === undefined) return this.#findByDigest(name, fetch.reference.digest)
-    if (fetch.reference.digest === undefined && !record.isAirgap) return undefined
+    const { reference, signal } = fetch
+    const name = formatReference(reference)
+    const { digest } = reference
     // The check takes seven or more calls to containerd, so tasks that start together share one.
-    // Each task has read the record itself, because the tag may just have moved.
+    if (digest !== undefined)
+      return this.#lookups.join(name, signal, () => this.#findPinned(name, digest))
+    // Each task reads a tag's record itself, because the tag may just have moved.
+    const record = await this.#findRecord(name)
+    if (record?.isAirgap !== true) return undefined
     const key = `${name} ${record.target.digest}`
-    return this.#lookups.join(key, fetch.signal, () => this.#findUnpacked(name, record.target))
+    return this.#lookups.join(key, signal, () => this.#findUnpacked(name, record.target))
+  }
+
+  async #findPinned(name: string, digest: string): Promise<Image | undefined> {
+    const record = await this.#findRecord(name)
+    if (record === undefined) return this.#findByDigest(name, digest)
+    return this.#findUnpacked(name, record.target)
   }
 
   /**
    * Finds a stored image by digest, and adds `name` to its names. The image then survives even if
    * its other names are pruned.
    */
-  async #findByDigest(name: string, digest: string | undefined): Promise<Image | undefined> {
-    if (digest === undefined) return undefined
+  async #findByDigest(name: string, digest: string): Promise<Image | undefined> {
     const images = await this.#listByDigest(digest)
     const isPublic = images.every(isPublicImage)
     const target = images.find((image) => image.target?.digest === digest)?.target

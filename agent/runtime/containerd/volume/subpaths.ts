@@ -9,6 +9,7 @@
  *
  * Copying an image's files into a subpath also uses a staging path.
  */
+import { existsSync } from 'node:fs'
 import { mkdir, readdir, rm, rmdir, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -70,6 +71,7 @@ export class Subpaths {
    */
   async close(taskId: string): Promise<void> {
     const folder = join(this.#directory, taskId)
+    if (!existsSync(folder)) return
     const places = await readdir(folder, { withFileTypes: true }).catch(() => undefined)
     if (places === undefined) return
     for (const point of await listMountPoints(folder)) await this.#host.run(['umount', '-l', point])
