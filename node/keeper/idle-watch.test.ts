@@ -1,7 +1,4 @@
-/**
- * Tests that the keeper exits on its own when it is not needed, but never while a container is
- * running.
- */
+/** Tests that the keeper exits on its own when it is not needed, and stays while it is. */
 import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -65,6 +62,13 @@ test('a connected daemon resets the idle timer', () => {
 
 test.each<[string, () => Partial<IdleWatchOptions>]>([
   ['a process runs', () => ({ hasProcess: () => true })],
+  [
+    'a container runs',
+    () => {
+      addContainer(process.pid)
+      return {}
+    },
+  ],
   ['a port is published', () => ({ hasPort: () => true })],
   [
     'nobody has read the exit code of a container',
@@ -109,3 +113,17 @@ test.each<[string, (path: string) => void]>([
     expect(idle.check(performance.now())).toBe('abandoned')
   },
 )
+
+test.each([
+  ['exits after a minute without a daemon', false, 'orphaned'],
+  ['stays while a daemon is connected', true, undefined],
+])('a keeper with a running container and no state directory %s', (_name, isConnected, why) => {
+  const nowMs = performance.now()
+  const idle = watch({ isConnected: () => isConnected })
+  addContainer(process.pid)
+
+  rmSync(paths.stateDirectory, { recursive: true })
+
+  expect(idle.check(nowMs + MINUTE_MS - 1_000)).toBeUndefined()
+  expect(idle.check(nowMs + MINUTE_MS + 1_000)).toBe(why)
+})

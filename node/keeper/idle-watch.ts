@@ -1,10 +1,12 @@
 /**
- * IdleWatch decides when the keeper (the daemon's helper process) can shut down. The keeper never
- * exits while a task is running. A container in an external containerd counts as running while its
- * output pipes exist.
+ * IdleWatch decides when the keeper (the daemon's helper process) can shut down.
  *
- * When no task is running, the keeper exits if the state directory was deleted. The keeper also
- * exits if all of these are true:
+ * If the state directory was deleted, the keeper exits at once. If tasks are still running, it
+ * first waits until no daemon has been connected for a minute.
+ *
+ * Otherwise, the keeper exits if all of these are true:
+ * - No task is running. A container in an external containerd counts as running while its output
+ *   pipes exist.
  * - No daemon has been connected for a minute.
  * - No exit code is waiting to be read.
  * - No published port is open.
@@ -22,9 +24,10 @@ const IDLE_MS = 60_000
 
 /**
  * Why the keeper (this helper process) exits. `abandoned` means that the node's state directory is
- * gone. The keeper then deletes its run files too.
+ * gone. The keeper then deletes its run files too. `orphaned` means the same, but tasks are still
+ * running. The keeper leaves them and its run files in place, in case the directory comes back.
  */
-export type ExitReason = 'idle' | 'abandoned'
+export type ExitReason = 'idle' | 'abandoned' | 'orphaned'
 
 export type IdleWatchOptions = {
   readonly paths: HostPaths
@@ -72,13 +75,15 @@ export class IdleWatch {
     if (isConnected()) this.#connectedMs = nowMs
     const bundles = listBundles(paths)
     const hasForeignPipe = !hasContainerd() && listNames(paths.pipeDirectory).length > 0
-    if (hasProcess() || hasForeignPipe || bundles.some(isRunning)) return undefined
     const inode = findInode(paths.stateDirectory)
     // If the state directory's inode has changed, the directory was recreated for a new node. The
     // new node starts its own keeper, so this keeper is no longer needed.
     const isReplaced = inode !== undefined && inode !== this.#stateInode
-    if (isReplaced || (inode === undefined && !isConnected())) return 'abandoned'
+    const isGone = isReplaced || (inode === undefined && !isConnected())
     const isIdle = nowMs - this.#connectedMs >= IDLE_MS
+    if (hasProcess() || hasForeignPipe || bundles.some(isRunning))
+      return isGone && isIdle ? 'orphaned' : undefined
+    if (isGone) return 'abandoned'
     return isIdle && bundles.length === 0 && !hasPort() ? 'idle' : undefined
   }
 }

@@ -6,11 +6,12 @@
 import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { kill, killAll, removeCgroups } from '../../deploy/quickstart/processes.ts'
 import { silentLog } from '../../lib/log.ts'
 import { KeeperClient } from '../../node/host/keeper-client.ts'
 import { type HostPaths, openHostPaths } from '../../node/keeper/host-paths.ts'
+import { LOG_LIMITS } from '../../proto/log-driver.ts'
 import { isGone } from './cluster.ts'
 import { pause } from './keeper-kill.ts'
 
@@ -96,4 +97,23 @@ test('a keeper whose state directory was deleted ends and removes its files', as
 
   await vi.waitFor(() => expect(processes.filter((each) => !isGone(each))).toEqual([]), PATIENCE)
   expect(existsSync(paths.keeperSocket)).toBe(false)
+})
+
+test('a keeper whose state directory was deleted ends after a minute, and leaves its tasks running', async () => {
+  const processes = await listProcesses()
+  const [pid = 0] = processes
+  const task = await keeper.startProcess({
+    ...{ taskId: 't1', argv: ['/bin/sleep', '600'], env: [], directory: '/' },
+    ...{ label: '', logs: LOG_LIMITS },
+  })
+  onTestFinished(() => kill(task.pid))
+
+  keeper.close()
+  rmSync(paths.stateDirectory, { recursive: true, maxRetries: 10 })
+
+  await vi.waitFor(() => {
+    kill(pid, 'SIGUSR2')
+    expect(processes.filter((each) => !isGone(each))).toEqual([])
+  }, PATIENCE)
+  expect(isGone(task.pid)).toBe(false)
 })
