@@ -5,9 +5,13 @@
  * - A manager is promoted again right after its demotion.
  */
 import { setTimeout as delay } from 'node:timers/promises'
+import { connect } from 'node:tls'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { callApi } from '../../deploy/quickstart/api.ts'
 import { type Host, mustTsswarm, tsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { defined } from '../../lib/assert.ts'
+import { type Identity, loadIdentity } from '../../node/identity/identity.ts'
+import { KeyVault } from '../../node/identity/key-vault.ts'
 import { asJson, type Cluster, joinTokens, messageOf, openCluster } from './cluster.ts'
 import { endServers, outputIn, serve } from './namespaces.ts'
 
@@ -97,12 +101,36 @@ test.for([
   await untilManager(asked, target.name)
 })
 
-test('a node that was removed while it was down explains how to join again', async () => {
+/** Greets the host's Raft port with an unused Raft ID, and waits until the connection is closed. */
+async function greetRaftPort(host: Host, identity: Identity): Promise<void> {
+  const { certificatePem: cert, keyPem: key, rootPem: ca, claims, record } = identity
+  const socket = connect({
+    ...{ host: host.address, port: 7_946, cert, key, ca },
+    checkServerIdentity: () => undefined,
+  })
+  const hello = JSON.stringify({ cluster: claims.clusterId, from: 99, epoch: record.epoch })
+  // A frame starts with its length and its kind. The kind of a greeting is 0.
+  const head = Buffer.alloc(5)
+  head.writeUInt32BE(hello.length + 1)
+  socket.on('error', () => undefined).resume()
+  socket.write(Buffer.concat([head, Buffer.from(hello)]))
+  await new Promise((resolve) => socket.on('close', resolve))
+}
+
+test('a manager that was removed while it was down is refused, and explains how to join again', async () => {
   const [first, other] = [cluster.host(1), cluster.host(3)]
   const { id } = await cluster.nodeOf(first, other)
   await cluster.end(other, 'SIGKILL')
+  const identity = defined(loadIdentity(new KeyVault(other.stateDirectory)), 'it has joined')
   await cluster.updateNode(first, id, { Role: 'worker' })
   await cluster.insist(first, 'DELETE', `/nodes/${id}?force=true`)
+  const skipped = cluster.readLog(first).length
+  await waitFor('the old certificate to be refused', WAIT_MS, async () => {
+    await greetRaftPort(first, identity)
+    return (
+      cluster.readLog(first).includes(`node ${id} is no longer a manager`, skipped) || undefined
+    )
+  })
 
   await cluster.start(other)
   const said = await waitFor('the reason', WAIT_MS, async () => {
