@@ -231,6 +231,8 @@ function listOverlaps(view: View, { task }: ServiceSpec): readonly string[] {
     ({ id, spec }) =>
       (targets.has(id) || targets.has(spec?.annotations?.name ?? '')) && spec?.ipam.length !== 0,
   )
+  // The search reads every node, which would slow down each deployment in a large cluster.
+  if (networks.length === 0) return []
   return findSiteOverlaps(networks, view.nodes.list()).map((each) => formatSiteOverlaps([each]))
 }
 
