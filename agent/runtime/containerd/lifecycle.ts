@@ -84,6 +84,8 @@ export class Lifecycle {
    * same cleanup instead of starting another.
    */
   readonly #cleanups = new Map<string, Promise<Exit | undefined>>()
+  /** The IDs of exited tasks that hold no resources anymore. A task is never started again. */
+  readonly #released = new Set<string>()
   #onExit: ((exit: Exit) => void) | undefined
   #onStandaloneExit: ((exit: Exit) => void) | undefined
 
@@ -153,6 +155,12 @@ export class Lifecycle {
 
   forget(taskId: string): void {
     this.#running.delete(taskId)
+    this.#released.delete(taskId)
+  }
+
+  /** Whether this daemon saw the task exit, and has finished `release` for it. */
+  isReleased(taskId: string): boolean {
+    return this.#released.has(taskId)
   }
 
   /**
@@ -325,6 +333,7 @@ export class Lifecycle {
   async #releaseQuietly(taskId: string): Promise<void> {
     try {
       await this.release(taskId)
+      if (!isStandaloneId(taskId)) this.#released.add(taskId)
     } catch (error) {
       // Log the cleanup error instead of throwing it. Removing the container retries the cleanup,
       // and throws if it fails again.

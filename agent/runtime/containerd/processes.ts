@@ -138,11 +138,7 @@ export class Processes {
   async remove(taskId: string): Promise<void> {
     const { client, host, lifecycle, preparation, volumes, taskDirectory, roots } = this.#options
     preparation.take(taskId)
-    if (await this.#isRunning(taskId)) {
-      await this.#kill(taskId, { signal: SIGKILL, all: true })
-      await this.#endsWithin(taskId, KILL_TIMEOUT_MS)
-    }
-    await lifecycle.release(taskId)
+    if (!lifecycle.isReleased(taskId)) await this.#killAndRelease(taskId)
     await client.containers.delete({ id: taskId }, inNamespace()).catch(ignoreNotFound)
     lifecycle.forget(taskId)
     const snapshot = { snapshotter: host.facts.snapshotter, key: taskId }
@@ -151,6 +147,14 @@ export class Processes {
     await rm(join(host.facts.logDirectory, taskId), { recursive: true, force: true })
     await rm(join(taskDirectory, taskId), { recursive: true, force: true })
     await volumes.remove(taskId)
+  }
+
+  async #killAndRelease(taskId: string): Promise<void> {
+    if (await this.#isRunning(taskId)) {
+      await this.#kill(taskId, { signal: SIGKILL, all: true })
+      await this.#endsWithin(taskId, KILL_TIMEOUT_MS)
+    }
+    await this.#options.lifecycle.release(taskId)
   }
 
   async #openPorts(
