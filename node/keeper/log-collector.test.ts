@@ -11,6 +11,7 @@ import {
   readdirSync,
   readFileSync,
   rmSync,
+  symlinkSync,
   truncateSync,
   writeFileSync,
   writeSync,
@@ -38,9 +39,9 @@ afterEach(() => {
   rmSync(folder, { recursive: true })
 })
 
-function newCollector(): LogCollector {
+function newCollector(commands = new CommandRunner()): LogCollector {
   const collector = new LogCollector({
-    commands: new CommandRunner(),
+    commands,
     logDirectory: join(folder, 'logs'),
     pipeDirectory: join(folder, 'pipes'),
     journalPath: join(folder, 'journal'),
@@ -81,6 +82,25 @@ test('output of both streams is logged with timestamps, in the order it was read
   expect(pieces.map((piece) => textOf([piece]))).toEqual(['one\ntwo\nthr', 'bad\n', 'ee\n'])
   expect(pieces.map((piece) => piece.stream)).toEqual(['stdout', 'stderr', 'stdout'])
   expect(pieces[0]).toMatchObject({ timestampMs: 1_000, timestampNs: 250_000 })
+})
+
+test('tasks that start together share one mkfifo, and a failure affects only its task', async () => {
+  const commands = new CommandRunner()
+  const collector = newCollector(commands)
+  const run = vi.spyOn(commands, 'run')
+  mkdirSync(join(folder, 'pipes', 'broken'))
+  symlinkSync(join(folder, 'nowhere'), join(folder, 'pipes', 'broken', 'stdout'))
+
+  const opened = await Promise.allSettled(
+    ['t1', 'broken', 't2', 't2'].map((taskId) => collector.open(taskId, LOG_LIMITS)),
+  )
+
+  expect(opened.map(({ status }) => status === 'fulfilled')).toEqual([true, false, true, true])
+  expect(run).toHaveBeenCalledTimes(1)
+  const out = writer(join(folder, 'pipes', 't2', 'stdout'))
+  out.write('hello\n')
+  out.close()
+  await vi.waitFor(() => expect(logged('t2')).toBe('hello\n'))
 })
 
 test('heavy output is read completely, a full pipe at a time', async () => {

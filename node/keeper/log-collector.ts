@@ -41,6 +41,7 @@ import { Fields } from '../../lib/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import { LOG_LIMITS, type LogLimits } from '../../proto/log-driver.ts'
+import { CoalescedRuns } from '../io/coalesced-runs.ts'
 import type { CommandRunner } from './command-runner.ts'
 import {
   type LogDestination,
@@ -141,6 +142,11 @@ export class LogCollector {
    * writes accumulate.
    */
   #paused: { readonly task: TaskLog; readonly pipe: Pipe }[] = []
+  /** The paths of the pipes to create. Tasks that start together share one `mkfifo` process. */
+  readonly #missing: string[] = []
+  readonly #mkfifo = new CoalescedRuns(() =>
+    this.#run(['mkfifo', '-m', '0600', ...this.#missing.splice(0)]),
+  )
   #hasEnded = false
 
   /**
@@ -179,10 +185,10 @@ export class LogCollector {
       // Save the task's log limits before creating its pipes, so that a keeper that finds the pipes
       // after a crash also finds the limits.
       writeFileSync(this.#limitsPath(taskId), JSON.stringify(limits), { mode: 0o600 })
-      const argv = ['mkfifo', '-m', '0600', ...missing]
-      const { stderr } = await this.#run(argv)
-      // `mkfifo` also fails if a concurrent call for the same task created the pipes first, which
-      // is harmless.
+      this.#missing.push(...missing)
+      const { stderr } = await this.#mkfifo.request()
+      // The exit code is ignored, because `mkfifo` also fails for the pipes of other tasks, and for
+      // pipes that a concurrent call for the same task created first.
       if (!missing.every((path) => existsSync(path))) {
         throw new SwarmError(
           'internal',
