@@ -1,8 +1,8 @@
 /**
  * IdleWatch decides when the keeper (the daemon's helper process) can shut down.
  *
- * If the state directory was deleted, the keeper exits at once. If tasks are still running, it
- * first waits until no daemon has been connected for a minute.
+ * If the state directory was deleted, the keeper exits once the daemon has disconnected. If tasks
+ * are still running, it first waits until no daemon has been connected for a minute.
  *
  * Otherwise, the keeper exits if all of these are true:
  * - No task is running. A container in an external containerd counts as running while its output

@@ -65,7 +65,7 @@ export type PrepareOptions = {
   readonly standalone?: StandaloneOptions
 }
 
-/** What containerd answered when it created a container: its record and its root's mounts. */
+/** Holds a prepared container's containerd record and the mounts of its root file system. */
 export type Prepared = { readonly record: Container; readonly root: readonly Mount[] }
 
 /** Everything that is needed to create containerd's record of a container. */
