@@ -200,7 +200,7 @@ describe.each([
     ['', {}],
     [', starting first', START_FIRST],
     [', with a budget', ONE_AWAY],
-  ])('a node that lost a label keeps the task for half a minute if no other fits%s', (_, part) => {
+  ])('a node that lost a label keeps the task for half a minute if no node has it%s', (_, part) => {
     const constraints = ['node.labels.zone != b']
     const story = begin({ ...part, task: { placement: { constraints } } }, 1)
     const [old] = story.wanted()
@@ -263,14 +263,55 @@ describe.each([
     expect(story.get(old).desiredState).toBe('shutdown')
   })
 
-  test.each<[string, Part<ServiceSpec>, number]>([
-    ['half a minute', {}, 30_000],
-    ['as long as the drain does, starting first', START_FIRST, DEADLINE_MS],
-    ['as long as the drain does, with a budget', ONE_AWAY, DEADLINE_MS],
-  ])('a task waits for a node that has room: %s', (_what, spec, waitMs) => {
+  test('a node that lost a label keeps the task until an allowed node has room', () => {
+    const story = begin({ task: { placement: { constraints: ['node.labels.zone != b'] } } }, 1)
+    const [old] = story.wanted()
+    const others = ['n1', 'n2', 'n3', 'n4'].filter((id) => id !== old?.nodeId)
+    for (const id of others) story.set(id, 'pause')
+    story.change(old?.nodeId, zoned('b'))
+
+    story.advance(DEADLINE_MS)
+    expect(story.get(old).desiredState).toBe('running')
+    story.set(others[0], 'active')
+    story.comeUp()
+    expect(story.get(old).desiredState).toBe('shutdown')
+  })
+
+  test('a waiting task stops when the last node that it could move to is drained', () => {
+    const story = begin({}, 1)
+    const [old] = story.wanted()
+    const others = ['n1', 'n2', 'n3', 'n4'].filter((id) => id !== old?.nodeId)
+    for (const id of others) story.set(id, 'pause')
+    story.set(old?.nodeId, 'drain')
+    story.advance(30_000)
+
+    for (const id of others) {
+      expect(story.get(old).desiredState).toBe('running')
+      story.set(id, 'drain')
+    }
+    expect(story.get(old).desiredState).toBe('shutdown')
+  })
+
+  test('a drain stops a task after half a minute if all other nodes have their one replica', () => {
+    const story = begin({ task: { placement: { maxReplicas: 1 } } }, 4)
+    const [old] = story.wanted()
+    story.set(old?.nodeId, 'drain')
+
+    story.advance(29_999)
+    expect(story.get(old).desiredState).toBe('running')
+    story.advance(1)
+    expect(story.get(old).desiredState).toBe('shutdown')
+  })
+
+  test.each<[string, Part<ServiceSpec>, 'pause' | 'drain', number]>([
+    ['until the deadline, if others are paused', {}, 'pause', DEADLINE_MS],
+    ['half a minute, if all are drained', {}, 'drain', 30_000],
+    ['until the deadline, starting first', START_FIRST, 'drain', DEADLINE_MS],
+    ['until the deadline, with a budget', ONE_AWAY, 'drain', DEADLINE_MS],
+  ])('a task waits for a node that has room: %s', (_what, spec, others, waitMs) => {
     const story = begin(spec, 1)
     const [old] = story.wanted()
-    for (const id of ['n1', 'n2', 'n3', 'n4']) if (id !== old?.nodeId) story.set(id, 'pause')
+    for (const id of ['n1', 'n2', 'n3', 'n4']) if (id !== old?.nodeId) story.set(id, others)
     story.set(old?.nodeId, 'drain')
 
     story.advance(waitMs - 1)

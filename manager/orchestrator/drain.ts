@@ -23,7 +23,7 @@ import {
   isMovable,
   isMoving,
   mayRunBeside,
-  mayStayUntilDeadline,
+  mayWaitForRoom,
 } from './draining-tasks.ts'
 import { type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { replaceTask } from './restart.ts'
@@ -66,6 +66,8 @@ export function newDrainReconciler(): Reconcile {
 function listTouched({ view, changed }: Round, unsettled: ReadonlySet<string>): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
   const ids = new Set(changed.ids.services)
+  // A waiting task may have lost the last node that it could move to.
+  if (changed.ids.nodes.size > 0) for (const id of unsettled) ids.add(id)
   for (const id of changed.ids.nodes)
     for (const task of view.tasks.by('node', id)) ids.add(task.serviceId)
   for (const id of changed.ids.tasks) {
@@ -178,8 +180,8 @@ function migrateSlot(
  * Returns whether the running task must stop before its replacement starts. There are two such
  * cases:
  * - The replacement is ready to start, but the two tasks must not run at the same time.
- * - The replacement has found no node for `PLACE_WAIT_MS`, so the drain gives up waiting. This case
- *   does not apply to rebalancing, or if `mayStayUntilDeadline` is true.
+ * - The replacement has found no node for `PLACE_WAIT_MS`, and the service allows no other node
+ *   (see `mayWaitForRoom`). This case does not apply to rebalancing.
  */
 function mustStopFirst({ round, service }: Drain, task: Task, successor: Task): boolean {
   const { view, now } = round
@@ -187,8 +189,8 @@ function mustStopFirst({ round, service }: Drain, task: Task, successor: Task): 
   if (isUnplaced(successor))
     return (
       !isMoving(task) &&
-      !mayStayUntilDeadline(view, service, task) &&
-      now >= getPlaceDeadlineMs(successor)
+      now >= getPlaceDeadlineMs(successor) &&
+      !mayWaitForRoom(view, service, task)
     )
   return (
     isPrepared(successor) &&

@@ -6,13 +6,13 @@
  * The old task runs at least until the new container is created. If the two tasks can safely
  * overlap, the old task keeps running until the new one has started.
  *
- * If no node has room for the new task, a drain usually stops the old task after a short wait (see
- * `mayStayUntilDeadline`).
+ * If no node has room for the new task, the old task keeps running (see `mayWaitForRoom`).
  */
-import type { Service, Task } from '../../proto/gen/objects.ts'
+import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { isFenced } from '../model/disconnect.ts'
-import { isMisplaced, isSameProgram } from '../model/outdated-task.ts'
+import { isMisplaced, isSameProgram, matchesPlacement } from '../model/outdated-task.ts'
+import { hostPortsOf } from '../model/reservations.ts'
 import { getState } from '../model/task.ts'
 import { findUpdateConfig } from '../model/update-status.ts'
 import type { View } from '../store/view.ts'
@@ -27,12 +27,30 @@ export function isMovable(service: Service): boolean {
 }
 
 /**
- * Returns whether the task keeps running until the drain deadline if no other node has room.
- * Services that ask to stay available get this extra time.
+ * Returns whether the task keeps running while its successor finds no node. It does if another node
+ * is merely full, paused or down.
+ *
+ * If the service's own rules exclude all other nodes, the task cannot move. Taking its node away is
+ * then an order to stop it, as for a global service. A service that asks to stay available still
+ * keeps the task until the drain deadline.
  */
-export function mayStayUntilDeadline(view: View, service: Service, task: Task): boolean {
+export function mayWaitForRoom(view: View, service: Service, task: Task): boolean {
   const isDrained = view.nodes.get(task.nodeId)?.spec?.availability === 'drain'
-  return isDrained && (startsFirst(service) || service.spec?.disruptionBudget !== undefined)
+  if (isDrained && (startsFirst(service) || service.spec?.disruptionBudget !== undefined))
+    return true
+  const perNode = hostPortsOf(task).length > 0 ? 1 : service.spec?.task?.placement?.maxReplicas
+  const hasFreeSlot = ({ id }: Node): boolean =>
+    !perNode || countReplicas(view, service, id) < perNode
+  return [...view.nodes.list()].some(
+    (node) =>
+      node.spec?.availability !== 'drain' && matchesPlacement(service, node) && hasFreeSlot(node),
+  )
+}
+
+function countReplicas(view: View, service: Service, nodeId: string): number {
+  return [...view.tasks.by('node', nodeId)].filter(
+    (task) => task.serviceId === service.id && isWanted(task.desiredState),
+  ).length
 }
 
 /**
