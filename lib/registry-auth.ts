@@ -14,6 +14,15 @@ export type Credentials = {
   readonly identityToken: string
   /** A bearer token that is sent to the registry unchanged. */
   readonly registryToken: string
+  /** The host and port that the client named in `serveraddress`, if it named one. */
+  readonly serverHost?: string
+}
+
+const NO_CREDENTIALS: Credentials = {
+  username: '',
+  password: '',
+  identityToken: '',
+  registryToken: '',
 }
 
 /**
@@ -25,13 +34,29 @@ export function parseRegistryAuth(header: string): Credentials | undefined {
   // The JSON parser's error is dropped, because its message would quote the credentials.
   const fields = parseJson(Buffer.from(header, 'base64url').toString())
   if (!isObject(fields)) throw refusal('malformed registry credentials: not base64url JSON')
-  const pair = Buffer.from(textAt(fields, 'auth'), 'base64').toString()
-  const colon = pair.indexOf(':')
+  const pair = parsePair(textAt(fields, 'auth'))
   const credentials = {
-    username: textAt(fields, 'username') || (colon === -1 ? pair : pair.slice(0, colon)),
-    password: textAt(fields, 'password') || (colon === -1 ? '' : pair.slice(colon + 1)),
+    username: textAt(fields, 'username') || pair.username,
+    password: textAt(fields, 'password') || pair.password,
     identityToken: textAt(fields, 'identitytoken'),
     registryToken: textAt(fields, 'registrytoken'),
   }
-  return Object.values(credentials).every((value) => value === '') ? undefined : credentials
+  if (Object.values(credentials).every((value) => value === '')) return undefined
+  const serverHost = textAt(fields, 'serveraddress')
+    .replace(/^https?:\/\//, '')
+    .split('/', 1)[0]
+  return serverHost ? { ...credentials, serverHost: serverHost.toLowerCase() } : credentials
+}
+
+/** Parses an HTTP Authorization header. Returns undefined unless its scheme is Basic or Bearer. */
+export function parseAuthorization(header: string): Credentials | undefined {
+  const [scheme = '', value = ''] = header.trim().split(/\s+/)
+  if (scheme.toLowerCase() === 'basic') return { ...NO_CREDENTIALS, ...parsePair(value) }
+  return scheme.toLowerCase() === 'bearer' ? { ...NO_CREDENTIALS, registryToken: value } : undefined
+}
+
+/** Parses `user:password` in base64. */
+function parsePair(encoded: string): Pick<Credentials, 'username' | 'password'> {
+  const [username = '', ...rest] = Buffer.from(encoded, 'base64').toString().split(':')
+  return { username, password: rest.join(':') }
 }

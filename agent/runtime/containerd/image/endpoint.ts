@@ -74,6 +74,14 @@ export function listEndpoints(
   return [...others, origin, { ...origin, base: parseBase(`http://${registry}`) }]
 }
 
+/**
+ * Whether the credentials for `endpoint` may be sent to `url`. The host and port must match. Plain
+ * HTTP is allowed only if the endpoint itself uses it.
+ */
+export function isOwnHost({ base }: Endpoint, url: URL): boolean {
+  return url.host === base.host && (url.protocol === 'https:' || base.protocol === 'http:')
+}
+
 function newEndpoint(entry: HostEntry, options: RegistryOptions, isOrigin: boolean): Endpoint {
   const { canResolve, canPull, headers, certificates, skipsVerify, dialMs } = entry
   const base = parseBase(entry.address, entry.isWhole)

@@ -17,6 +17,7 @@ import { TLSSocket } from 'node:tls'
 import { promisify } from 'node:util'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { parseReference } from '../../../../lib/image-reference.ts'
+import { parseRegistryAuth } from '../../../../lib/registry-auth.ts'
 import { TestAuthority } from '../../../../test/client-certificate.ts'
 import { digestOf, MEDIA_TYPES } from './manifest.ts'
 import { type Fetch, Registry } from './registry.ts'
@@ -236,7 +237,9 @@ describe('a redirect to another host', () => {
     const fetch = { ...newFetch('r.example/a:1'), credentials: CREDENTIALS }
     const registry = open(origin.address)
 
-    await expect(registry.fetchManifest(fetch)).rejects.toThrow('pull access denied')
+    await expect(registry.fetchManifest(fetch)).rejects.toThrow(
+      `pull access denied for r.example/a: the registry redirects to ${stranger.address}, which needs its own login`,
+    )
     await expect(registry.login('r.example', CREDENTIALS, fetch.signal)).rejects.toThrow(
       `redirects to ${stranger.address}`,
     )
@@ -260,6 +263,51 @@ describe('a redirect to another host', () => {
     expect(digest).toBe(digestOf(MANIFEST))
     expect(asked).toEqual(['nobody'])
     expect(seen).toEqual(['nobody', 'Bearer t'])
+  })
+
+  const basicOf = (pair: string): string => `Basic ${Buffer.from(pair).toString('base64')}`
+  function setLogin(address: string, authorization: string): void {
+    mkdirSync(join(folder, address), { recursive: true })
+    writeFileSync(
+      join(folder, address, 'hosts.toml'),
+      `[header]\nAuthorization = "${authorization}"`,
+    )
+  }
+
+  test('logs in there with the password from that host’s hosts.toml', async () => {
+    const [atOrigin, atOther]: [string[], string[]] = [[], []]
+    const other = await serve(guarded(basicOf('b:own'), () => 'Basic realm="x"', atOther))
+    const origin = await serve(redirectTo(() => other.address, atOrigin))
+    const fetch = { ...newFetch('r.example/a:1'), credentials: CREDENTIALS }
+    const registry = open(origin.address)
+
+    setLogin(other.address, basicOf('b:wrong'))
+    await expect(registry.fetchManifest(fetch)).rejects.toThrow(`redirects to ${other.address}`)
+    setLogin(other.address, basicOf('b:own'))
+    expect((await registry.fetchManifest(fetch)).digest).toBe(digestOf(MANIFEST))
+
+    expect(new Set(atOrigin)).toEqual(new Set(['nobody']))
+    expect(atOther).not.toContain(basicOf('u:hunter2'))
+  })
+
+  test('logs in at that host’s token server with credentials that name the host', async () => {
+    const tokens = await serve(({ headers }, response) => {
+      if (headers.authorization === basicOf('b:own')) response.end('{"token":"t"}')
+      else response.writeHead(401).end()
+    })
+    const other = await serve(
+      guarded('Bearer t', () => `Bearer realm="http://${tokens.address}"`, []),
+    )
+    const origin = await serve(redirectTo(() => other.address, []))
+    const registry = open(origin.address)
+    const fetchFor = (serveraddress: string): Promise<unknown> => {
+      const auth = JSON.stringify({ username: 'b', password: 'own', serveraddress })
+      const credentials = parseRegistryAuth(Buffer.from(auth).toString('base64url'))
+      return registry.fetchManifest({ ...newFetch('r.example/a:1'), credentials })
+    }
+
+    await expect(fetchFor(`http://${other.address}/v2/`)).resolves.toHaveProperty('digest')
+    await expect(fetchFor('r.example')).rejects.toThrow('needs its own login')
   })
 
   test('can lead from HTTPS to plain HTTP, without credentials', async () => {

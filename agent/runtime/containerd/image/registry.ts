@@ -14,11 +14,12 @@ import {
 import { integerAt, parseJsonObject, textAt, textsAt } from '../../../../lib/json.ts'
 import type { Credentials } from '../../../../lib/registry-auth.ts'
 import { basicAuthorization, type Challenge, parseChallenge } from './challenge.ts'
-import { type Endpoint, listEndpoints, type RegistryOptions } from './endpoint.ts'
+import { type Endpoint, isOwnHost, listEndpoints, type RegistryOptions } from './endpoint.ts'
 import { readHostConfig } from './host-config.ts'
 import { bodyChunks, fetchHttp, type HttpRequest, type HttpResponse, readBody } from './http.ts'
 import { digestOf, MANIFEST_TYPES, matchesDigest, mediaTypeOf } from './manifest.ts'
 import { findProxy } from './proxy.ts'
+import { findRedirectLogin, newRedirectDenial } from './redirect-login.ts'
 import { plainAgent, TlsAgents } from './tls-agents.ts'
 
 export type Fetch = {
@@ -78,6 +79,8 @@ type RegistryRequest = {
   readonly method?: HttpRequest['method']
   readonly body?: HttpRequest['body']
 }
+/** A request that was answered with a challenge. `asker` is the address that sent the challenge. */
+type Asked = { readonly endpoint: Endpoint; readonly asker: URL; readonly fetch: Fetch }
 type Token = { readonly value: string; readonly untilMs: number }
 
 /**
@@ -368,11 +371,8 @@ export class Registry {
    */
   async #send(endpoint: Endpoint, fetch: Fetch, question: RegistryRequest): Promise<HttpResponse> {
     const { repository } = fetch.reference
-    const credentials = endpoint.isOrigin ? fetch.credentials : undefined
-    const credentialsFor = (to: URL): Credentials | undefined =>
-      isOwnHost(endpoint, to) ? credentials : undefined
     const keyOf = (to: URL): string =>
-      [to.origin, repository, JSON.stringify([credentialsFor(to), fetch.push])].join('\n')
+      [to.origin, repository, JSON.stringify([fetch.credentials, fetch.push])].join('\n')
     const { path, method = 'GET', body = '', headers } = question
     const url = typeof path === 'string' ? new URL(`${repository}/${path}`, endpoint.base) : path
     // A mirror can serve several registries, so the `ns` parameter names the registry, as in
@@ -390,14 +390,28 @@ export class Registry {
       const challenge = isNew
         ? parseChallenge(response.headers['www-authenticate'] ?? '')
         : undefined
-      if (challenge === undefined) return response
+      const isDeniedElsewhere = response.status === 401 && !isOwnHost(endpoint, asker)
+      if (challenge === undefined && !isDeniedElsewhere) return response
       response.body.destroy()
+      if (challenge === undefined) throw deniedAfterRedirect(fetch, asker)
       this.#tokens.delete(keyOf(asker))
-      const own = { ...fetch, credentials: credentialsFor(asker) }
-      const token = await this.#authenticate(challenge, { endpoint, asker, fetch: own })
+      const token = await this.#answer(challenge, { endpoint, asker, fetch })
       if (this.#tokens.size >= TOKENS_MAX) this.#tokens.clear()
       this.#tokens.set(keyOf(asker), token)
       met.set(asker.origin, token.value)
+    }
+  }
+
+  /** Answers a challenge with the credentials that belong to the host that sent it. */
+  async #answer(challenge: Challenge, from: Asked): Promise<Token> {
+    const { endpoint, asker, fetch } = from
+    const answer = (credentials: Credentials | undefined): Promise<Token> =>
+      this.#authenticate(challenge, { ...from, fetch: { ...fetch, credentials } })
+    if (isOwnHost(endpoint, asker)) return answer(endpoint.isOrigin ? fetch.credentials : undefined)
+    try {
+      return await answer(await findRedirectLogin(asker, fetch.credentials, this.#options))
+    } catch (error) {
+      throw isCode(error, 'permission-denied') ? deniedAfterRedirect(fetch, asker) : error
     }
   }
 
@@ -439,10 +453,7 @@ export class Registry {
    * Obtains the token that a registry's authentication `challenge` asks for, using the user's
    * credentials in `from.fetch.credentials`.
    */
-  async #authenticate(
-    challenge: Challenge,
-    from: { readonly endpoint: Endpoint; readonly asker: URL; readonly fetch: Fetch },
-  ): Promise<Token> {
+  async #authenticate(challenge: Challenge, from: Asked): Promise<Token> {
     const { endpoint, asker, fetch } = from
     const { credentials, reference } = fetch
     if (challenge.scheme === 'basic') {
@@ -544,12 +555,8 @@ function denied({ reference, credentials, push }: Fetch): SwarmError {
   })
 }
 
-/**
- * Whether the credentials for `endpoint` may be sent to `url`. The host and port must match. Plain
- * HTTP is allowed only if the endpoint itself uses it.
- */
-function isOwnHost({ base }: Endpoint, url: URL): boolean {
-  return url.host === base.host && (url.protocol === 'https:' || base.protocol === 'http:')
+function deniedAfterRedirect({ reference, push }: Fetch, asker: URL): SwarmError {
+  return newRedirectDenial(reference, push === undefined ? 'pull' : 'push', asker)
 }
 
 function isUnreachable(error: unknown): boolean {
