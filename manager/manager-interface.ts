@@ -142,9 +142,11 @@ export type ManagerOutput =
   | { readonly kind: 'digest-answer'; readonly id: number; readonly digest: Uint8Array }
   /**
    * Sends a probe to the control port of the manager `to`. The probe shows that manager that its
-   * port is reachable. There is no reply.
+   * port is reachable. The reply is not needed.
    */
   | { readonly kind: 'probe'; readonly to: Member }
+  /** Asks all known managers for their members. The answers go to the consensus thread. */
+  | { readonly kind: 'ask-members' }
   /** Terminates the node's process. */
   | { readonly kind: 'fatal'; readonly reason: string }
   | Extract<DispatcherOutput, { readonly kind: 'send' | 'close' }>

@@ -262,6 +262,9 @@ export class Manager {
       case 'snapshot-wanted':
         this.#replica.beginSnapshot()
         break
+      case 'member-list-wanted':
+        this.#emit({ kind: 'ask-members' })
+        break
       case 'disk':
         this.#isDiskFull = event.isFull
         break

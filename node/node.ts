@@ -139,7 +139,7 @@ export class Node {
     })
     const own = { config, identity: this.#identity, member: this.#member, loop, log }
     this.#manager = new LocalManager({
-      ...{ ...own, vault: this.#vault, signer, progress, onFatal },
+      ...{ ...own, vault: this.#vault, signer, progress, onFatal, listManagers },
       onMembers: (members) => this.#learnMembers(members),
       exchangeImages: () => this.#exchangeImages(),
     })
@@ -670,7 +670,8 @@ export class Node {
     const addrOf = ({ addr }: { readonly addr: string }): string => addr
     const agent = this.#agent?.listManagers().map(addrOf) ?? []
     const members = this.manager?.shell.status().members.map(addrOf) ?? []
-    const stored = [...record.managers, ...this.#options.config.managerAddrs]
+    const { managerAddrs } = this.#options.config
+    const stored = [...record.managers, ...managerAddrs, ...this.#search.listAddrs()]
     return listManagersToAsk({ agent, members, stored }, record.advertiseAddr)
   }
 }

@@ -33,7 +33,7 @@ import {
 import { imagePeersService } from '../../proto/gen/images.ts'
 import { type LogMessage, logsService } from '../../proto/gen/logs.ts'
 import { type Cluster, emptyRootCa } from '../../proto/gen/objects.ts'
-import type { NodeRole } from '../../proto/gen/types.ts'
+import type { Member, NodeRole } from '../../proto/gen/types.ts'
 import { addService, type RpcServer } from '../../proto/grpc.ts'
 import type { BidiStream, CallContext } from '../../proto/rpc.ts'
 import { authorize } from '../ca/authorize.ts'
@@ -81,8 +81,7 @@ export type RpcHost = {
     nodeId: string,
     stream: BidiStream<FromContainer, ToContainer>,
   ) => Promise<void>
-  /** Returns the addresses (host:port) where managers accept connections from nodes. */
-  readonly managerAddrs: () => readonly string[]
+  readonly listMembers: () => readonly Member[]
 }
 
 /**
@@ -183,7 +182,8 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
       probe: async ({ raftId }, call) => {
         refuseExpired(host, call)
         host.probed(raftId)
-        return {}
+        const { index } = host.view()
+        return { raftMembers: { epoch: host.epoch, index, members: host.listMembers() } }
       },
       command: async ({ nodeId, command, hops }) => ({
         delivered: command === undefined ? false : await host.command(nodeId, command, hops),
@@ -302,7 +302,7 @@ async function issue(host: RpcHost, csrPem: string, wanted: Issue): Promise<Cert
     certificatePem,
     rootCertificatePem: trustedRoots(root),
     expiresMs,
-    managerAddrs: host.managerAddrs(),
+    managerAddrs: host.listMembers().map(({ addr }) => addr),
   }
 }
 

@@ -9,6 +9,7 @@ import type { Random } from '../../lib/random.ts'
 import type { Member } from '../../proto/gen/types.ts'
 import type { Entry, HardState, Message, Snapshot } from '../raft/message.ts'
 import type { Role } from '../raft/state.ts'
+import type { MemberList } from './newer-members.ts'
 
 export type MembershipChange =
   /**
@@ -62,6 +63,10 @@ export type ConsensusInput =
       readonly outcome: 'finished' | 'failed'
     }
   | { readonly kind: 'unreachable'; readonly raftId: number }
+  /** Another manager's list of members, which may name members that this manager does not know. */
+  | { readonly kind: 'member-list'; readonly list: MemberList }
+  /** Reports that another manager runs a version that is too old to send a list of members. */
+  | { readonly kind: 'no-member-list' }
   /** The log and snapshot settings, which the main thread reads from the cluster spec. */
   | {
       readonly kind: 'settings'
@@ -135,6 +140,11 @@ export type MainEvent =
    * be removed. The main thread answers with a message of kind `snapshot`.
    */
   | { readonly kind: 'snapshot-wanted' }
+  /**
+   * Reports that a sender with an unknown Raft ID was refused. The main thread asks the other
+   * managers for their members, and passes each answer on as a `member-list`.
+   */
+  | { readonly kind: 'member-list-wanted' }
 
 export type MemberState = Member & {
   readonly isVoter: boolean

@@ -2,7 +2,7 @@
  * Tests the Consensus class with groups of members connected in memory. Their main threads apply
  * entries immediately unless a test stalls them. Raft itself is tested in `manager/raft`.
  */
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
 import { newSeededRandom } from '../../lib/random.ts'
 import { encodeSnapshotPayload } from '../../proto/gen/consensus.ts'
@@ -176,10 +176,18 @@ class Group {
           if (message.type === 'snapshot')
             peer.consensus.step({ kind: 'snapshot-sent', raftId: message.to, outcome: 'finished' })
           if (to === undefined || to.isCut || peer.isCut || this.drops(message)) continue
-          to.consensus.step({ kind: 'message', message })
+          if (!to.consensus.admits(peer.raftId, `n${peer.raftId}`)) this.#sendMemberLists(to)
+          else to.consensus.step({ kind: 'message', message })
           isBusy = true
         }
       }
+    }
+  }
+
+  #sendMemberLists(to: Peer): void {
+    for (const { consensus } of this.peers.filter(({ isCut }) => !isCut)) {
+      const list = { index: consensus.status().applied, members: consensus.listMembers() }
+      to.consensus.step({ kind: 'member-list', list })
     }
   }
 
@@ -706,23 +714,75 @@ test('a log that is already large at the start is soon truncated after a snapsho
   expect(events).toContain('snapshot-wanted')
 })
 
-test('messages of an unknown member are accepted only while no leader is known', () => {
-  const group = new Group([1, 2, 3])
-  const leader = group.leader()
-  const [follower] = group.peers.filter((peer) => peer !== leader)
-  if (follower === undefined) throw new Error('no follower')
-  const { term } = follower.consensus.status()
-  const heartbeat = { ...emptyMessage, type: 'heartbeat' as const, from: 9, to: follower.raftId }
+describe('a sender with an unknown Raft ID', () => {
+  const NINE = [{ raftId: 9, nodeId: 'nine' }]
 
-  expect(follower.consensus.admits(9)).toBe(false)
-  group.step(follower, { kind: 'message', message: { ...heartbeat, term: term + 5 } })
-  expect(follower.consensus.status()).toMatchObject({ term, leader: leader.raftId })
+  /** Returns a follower that has lost its leader, and a function that offers it a new one. */
+  function newLoneFollower() {
+    const group = new Group([1, 2, 3])
+    const [follower] = group.peers.filter((peer) => peer !== group.leader())
+    if (follower === undefined) throw new Error('no follower')
+    const { consensus } = follower
+    for (const peer of group.peers) peer.isCut = true
+    group.until(() => consensus.status().leader === 0)
+    const follows = (from: number, nodeId: string): boolean => {
+      const term = consensus.status().term + 1
+      const message = {
+        ...emptyMessage,
+        type: 'heartbeat' as const,
+        from,
+        to: follower.raftId,
+        term,
+      }
+      if (consensus.admits(from, nodeId)) consensus.step({ kind: 'message', message })
+      return consensus.status().leader === from
+    }
+    return { consensus, follows }
+  }
 
-  for (const peer of group.peers) peer.isCut = true
-  group.until(() => follower.consensus.status().leader === 0)
-  expect([follower.consensus.admits(9), follower.consensus.admits(8)]).toEqual([true, true])
-  group.step(follower, { kind: 'message', message: { ...heartbeat, term: term + 5 } })
+  test('is refused even without a leader, and the other managers are asked once', () => {
+    const { consensus, follows } = newLoneFollower()
 
-  expect(follower.consensus.status().leader).toBe(9)
-  expect([follower.consensus.admits(9), follower.consensus.admits(8)]).toEqual([true, false])
+    expect([follows(9, 'nine'), follows(8, 'eight')]).toEqual([false, false])
+    expect(consensus.ready()?.events).toEqual([{ kind: 'member-list-wanted' }])
+  })
+
+  test('is refused by a new member whose log is still empty', () => {
+    const { consensus } = new Peer(4, [])
+
+    consensus.step({
+      kind: 'message',
+      message: { ...emptyMessage, type: 'heartbeat', from: 9, to: 4, term: 1 },
+    })
+
+    expect([consensus.admits(9, 'nine'), consensus.status().leader]).toEqual([false, 0])
+  })
+
+  test('is accepted once a newer list names the ID for that node', () => {
+    const { consensus, follows } = newLoneFollower()
+
+    consensus.step({ kind: 'member-list', list: { index: 100, members: NINE } })
+
+    expect([follows(8, 'nine'), follows(9, 'eight')]).toEqual([false, false])
+    expect(follows(9, 'nine')).toBe(true)
+    expect(consensus.admits(9, 'eight')).toBe(false)
+  })
+
+  test('is refused if only an outdated list names it', () => {
+    const { consensus, follows } = newLoneFollower()
+
+    consensus.step({ kind: 'member-list', list: { index: 1, members: NINE } })
+
+    expect(follows(9, 'nine')).toBe(false)
+  })
+
+  test('is accepted until a leader is found, if a manager is too old to send a list', () => {
+    const { consensus, follows } = newLoneFollower()
+
+    consensus.step({ kind: 'no-member-list' })
+
+    expect([follows(9, 'nine'), follows(8, 'eight')]).toEqual([true, false])
+    consensus.step({ kind: 'no-member-list' })
+    expect(follows(8, 'eight')).toBe(false)
+  })
 })

@@ -49,6 +49,7 @@ import type {
 import { LeaderStream } from './leader-stream.ts'
 import { MainThreadWatchdog } from './main-thread-watchdog.ts'
 import { MemberChanges, type MemberRefusal } from './member-changes.ts'
+import { NewerMembers } from './newer-members.ts'
 import { ELECTION_TICKS, newRawNode } from './raft-config.ts'
 import { listIds, RaftGroup } from './raft-group.ts'
 import { ReadRounds } from './read-rounds.ts'
@@ -73,6 +74,8 @@ const LEADERLESS_TICKS = 100
  * these attempts while other managers cannot reach its RPC port.
  */
 const TRANSFER_RETRY_TICKS = 600
+/** While unknown senders keep calling, this member asks for member lists every 500 ms. */
+const MEMBER_LIST_TICKS = 10
 
 export class Consensus {
   readonly raftId: number
@@ -130,12 +133,12 @@ export class Consensus {
   #triedSuccessors = new Set<number>()
   #leaderlessTicks = 0
   #fatal: string | undefined
-  /**
-   * The Raft IDs of unknown senders that this member accepted while it knew no leader. Such a
-   * sender might be a new leader that is missing from the outdated local member list (see
-   * `admits`).
-   */
+  readonly #newer: NewerMembers = new NewerMembers()
+  /** The Raft IDs of accepted senders that are missing from the local member list (see `admits`). */
   #admitted: readonly number[] = []
+  /** Whether a manager was too old to list its members since this member last found a leader. */
+  #hasOldPeer = false
+  #memberListTick = Number.NEGATIVE_INFINITY
 
   #out: Out = newOut()
 
@@ -270,6 +273,12 @@ export class Consensus {
       case 'unreachable':
         this.#raft.reportUnreachable(input.raftId)
         break
+      case 'member-list':
+        this.#newer.add(input.list)
+        break
+      case 'no-member-list':
+        this.#hasOldPeer = this.#leader === 0
+        break
       case 'settings':
         this.#compaction.adjust(input.snapshotEntries, input.keepEntries, input.keepOldSnapshots)
         this.#askForSnapshot()
@@ -281,15 +290,39 @@ export class Consensus {
   }
 
   /**
-   * Returns whether this member accepts messages from an authenticated sender with this Raft ID.
-   * While this member knows no leader, it also accepts unknown senders. Such a sender might be a
-   * leader that joined too recently to appear in this member's log.
+   * Returns whether this member accepts messages with this Raft ID from the authenticated node
+   * `nodeId`. The ID must be in this member's log, or in a newer list from another manager.
+   *
+   * Older versions send no list. Until they are upgraded, a member without a leader accepts unknown
+   * IDs as they do, because it could not hear a new leader otherwise.
    */
-  admits(raftId: number): boolean {
-    if (this.#raft.knows(raftId)) return true
-    if (this.#leader !== 0) return false
-    this.#admit([...this.#admitted, raftId])
-    return true
+  admits(raftId: number, nodeId: string): boolean {
+    const listedNode = this.#newer.findNode(raftId)
+    if (listedNode !== undefined && listedNode !== nodeId) return false
+    if (this.#knows(raftId)) return true
+    const isAdmitted = listedNode !== undefined || this.#hasOldPeer
+    if (isAdmitted) this.#admit([...this.#admitted, raftId])
+    else this.#askForMemberLists()
+    return isAdmitted
+  }
+
+  /** Unlike the Raft core, this check also refuses strangers while the log is still empty. */
+  #knows(raftId: number): boolean {
+    const isLeader = raftId !== 0 && raftId === this.#leader
+    return this.#group.has(raftId) || isLeader || this.#admitted.includes(raftId)
+  }
+
+  #askForMemberLists(): void {
+    if (this.#now - this.#memberListTick < MEMBER_LIST_TICKS) return
+    this.#memberListTick = this.#now
+    this.#out.events.push({ kind: 'member-list-wanted' })
+  }
+
+  /** Records that the local member list changed at `index`. It replaces older lists of others. */
+  #membersChanged(index: number): void {
+    this.#newer.catchUp(index)
+    this.#admit([])
+    this.#publishMembers()
   }
 
   #admit(raftIds: readonly number[]): void {
@@ -362,7 +395,8 @@ export class Consensus {
     }
     this.#out.events.push({ kind: 'role', role, term, leader })
     if (leader !== 0) {
-      this.#admit(this.#admitted.filter((raftId) => raftId === leader))
+      this.#hasOldPeer = false
+      this.#admit([])
       this.#askForReads(this.#reads.restart(this.#now))
     }
   }
@@ -372,7 +406,7 @@ export class Consensus {
       to: message.to,
       raftId: this.raftId,
     })
-    if (!this.#raft.knows(message.from)) return
+    if (!this.#knows(message.from)) return
     this.#lastSeenTick.set(message.from, this.#now)
     // `timeout-now` asks this manager to take over as leader. Ignore it if this manager is unfit to
     // lead, for example because its disk is full. The current leader then abandons the transfer
@@ -411,7 +445,7 @@ export class Consensus {
     this.#queue.dropApplying(snapshot.index)
     const { index, term } = snapshot
     this.#out.events.push({ kind: 'install', index, term, store })
-    this.#publishMembers()
+    this.#membersChanged(index)
   }
 
   #apply(message: Message): void {
@@ -453,7 +487,7 @@ export class Consensus {
     // Schedule an empty entry, so that the members save the commit index of this membership change.
     // `#announceChange` explains why they must.
     if (this.#role === 'leader' && confState.votersOutgoing.length === 0) this.#announcement = 'due'
-    this.#publishMembers()
+    this.#membersChanged(entry.index)
   }
 
   /**

@@ -68,11 +68,10 @@ export type TransportConfig = {
   readonly readClaims: (certificate: Uint8Array) => CertificateClaims
   readonly log: Log
   /**
-   * Returns whether to accept messages from a sender that is not a known Raft member. They are
-   * accepted only while this manager does not know who the leader is, because the sender might be
-   * the leader.
+   * Returns whether to accept the node `nodeId` with a Raft id that is missing from this manager's
+   * log. Another manager must have confirmed that the node joined with this id.
    */
-  readonly admits: (raftId: number) => boolean
+  readonly admits: (raftId: number, nodeId: string) => boolean
   readonly onMessage: (message: Message) => void
   readonly onPeer: (raftId: number, state: 'connected' | 'closed') => void
   readonly onUnreachable: (raftId: number) => void
@@ -392,13 +391,13 @@ export class RaftTransport {
     return `node ${nodeId} is no longer a manager`
   }
 
-  /**
-   * Returns why a sender is refused, or undefined to accept it. Members of the Raft group are
-   * accepted. Others are accepted only while the leader is unknown.
-   */
-  #unknownRefusal(raftId: number): string | undefined {
-    if (this.#nodeOf.has(raftId) || this.#config.admits(raftId)) return undefined
-    return `there is no member ${raftId}`
+  /** Returns why a sender is refused as unknown, or undefined if it is a member. */
+  #unknownRefusal(raftId: number, { nodeId }: CertificateClaims): string | undefined {
+    if (this.#nodeOf.has(raftId) || this.#config.admits(raftId, nodeId)) return undefined
+    return (
+      `there is no member ${raftId}: if the other managers were replaced while this one was ` +
+      'away, run "tsswarm swarm reconnect" here with the address of a current manager'
+    )
   }
 
   #claimsOf(socket: TLSSocket): CertificateClaims | undefined {
@@ -479,7 +478,7 @@ export class RaftTransport {
   ): void {
     const from = incoming.raftId
     if (from === 0) {
-      const said = kind === KIND.hello ? this.#checkHello(socket, body) : undefined
+      const said = kind === KIND.hello ? this.#checkHello(socket, incoming, body) : undefined
       // Use `destroySoon`, so that the reason for the refusal is flushed to the peer before the
       // connection closes.
       if (said === undefined) socket.destroySoon()
@@ -491,9 +490,8 @@ export class RaftTransport {
     if (kind !== KIND.snapshot) this.#replySockets.set(from, socket)
     if (kind === KIND.ping) socket.write(frameOf(KIND.pong, NO_BODY))
     if (kind !== KIND.message && kind !== KIND.snapshot) return
-    // An unknown sender might be the leader, so it is accepted while this manager knows no leader.
-    // That can change at any time, so decide again for every message.
-    if (this.#unknownRefusal(from) === undefined) this.#deliver(socket, from, body)
+    // A sender that another manager confirmed may turn out to be removed, so check every message.
+    if (this.#unknownRefusal(from, incoming.claims) === undefined) this.#deliver(socket, from, body)
     else socket.destroy()
   }
 
@@ -501,7 +499,7 @@ export class RaftTransport {
    * Validates the first frame on an incoming connection. Returns the peer's Raft id, or undefined
    * if the connection is refused.
    */
-  #checkHello(socket: TLSSocket, body: Buffer): number | undefined {
+  #checkHello(socket: TLSSocket, { claims }: Incoming, body: Buffer): number | undefined {
     const hello = parseHello(body)
     const isOwn = hello?.cluster === this.#config.clusterId
     const from = isOwn ? hello.from : undefined
@@ -513,7 +511,7 @@ export class RaftTransport {
           // comparison tells a peer with an old epoch that its group was replaced. That peer is not
           // a member, so the membership check would refuse it without explanation.
           this.#compareEpochs(socket, hello?.epoch ?? 0) ??
-          this.#unknownRefusal(from))
+          this.#unknownRefusal(from, claims))
     if (refusal === undefined) return from
     const isRemoved = from !== undefined && this.#removed.has(from)
     this.#config.log[isRemoved ? 'debug' : 'warn'](

@@ -76,7 +76,7 @@ const transport = new RaftTransport({
   identity: start.identity,
   readClaims,
   log,
-  admits: (raftId) => consensus.admits(raftId),
+  admits: (raftId, nodeId) => consensus.admits(raftId, nodeId),
   onMessage: (message) => feed(() => consensus.step({ kind: 'message', message })),
   onPeer: (raftId, state) => feed(() => consensus.step({ kind: 'peer', raftId, state })),
   onUnreachable: (raftId) => feed(() => consensus.step({ kind: 'unreachable', raftId })),

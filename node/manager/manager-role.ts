@@ -51,6 +51,8 @@ export type ManagerRoleOptions = {
   readonly raftListen: string
   /** Returns the address that this manager currently advertises to agents. */
   readonly advertise: () => string
+  /** Returns the addresses of the other managers that this node knows. */
+  readonly listManagers: () => readonly string[]
   readonly keys: DataKeys
   readonly identity: () => TransportIdentity
   readonly loop: MainLoop
@@ -88,6 +90,8 @@ export class ManagerRole {
     this.shell = new ManagerShell({
       raftId: options.raftId,
       nodeId: options.nodeId,
+      epoch: options.epoch,
+      listManagers: options.listManagers,
       loop: options.loop,
       log,
       identity: options.identity,
@@ -292,7 +296,7 @@ export class ManagerRole {
       session: (nodeId, peerAddr, stream) => shell.session(nodeId, peerAddr, stream),
       publishLogs: (nodeId, messages) => logs.publish(nodeId, messages),
       acceptStream: (nodeId, stream) => streams.accept(nodeId, stream),
-      managerAddrs: () => shell.status().members.map((member) => member.addr),
+      listMembers: () => shell.status().members,
     }
   }
 }

@@ -12,6 +12,7 @@ import { sliceEvent } from '../../manager/event-slices.ts'
 import { handleWrite, newLoops } from '../../manager/handlers.ts'
 import { Manager } from '../../manager/manager.ts'
 import type { ManagerInput, ManagerOutput, SessionInput } from '../../manager/manager-interface.ts'
+import { supportsVersion } from '../../manager/model/cluster-version.ts'
 import { newStopped, newStopping } from '../../manager/refusals.ts'
 import type { Change } from '../../manager/store/change.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -34,6 +35,7 @@ import { systemRandom } from '../io/random.ts'
 import type { LoopPart, MainLoop, RoundTime } from '../main-loop.ts'
 import { StreamSender } from '../stream-sender.ts'
 import type { ConsensusPort } from './consensus-port.ts'
+import { MemberLists } from './member-lists.ts'
 import { ForwardCall } from './write-forwarding.ts'
 
 /**
@@ -61,6 +63,9 @@ const POLL_MS = 20
 export type ManagerShellOptions = {
   readonly raftId: number
   readonly nodeId: string
+  readonly epoch: number
+  /** Returns the addresses of the other managers that this node knows. */
+  readonly listManagers: () => readonly string[]
   readonly loop: MainLoop
   readonly log: Log
   readonly identity: () => TransportIdentity
@@ -76,6 +81,7 @@ export class ManagerShell implements LoopPart {
   #options: ManagerShellOptions
   #manager: Manager
   #port: ConsensusPort | undefined
+  readonly #memberLists: MemberLists
   /** Pending events from the consensus thread. */
   #events: MainEvent[] = []
   #sequence = 0
@@ -111,11 +117,22 @@ export class ManagerShell implements LoopPart {
       loops: newLoops,
       now: time,
     })
+    this.#memberLists = new MemberLists({
+      ...options,
+      // A new member has an empty store, so it cannot know the version of the others.
+      mayHaveOldManagers: () => this.view().index === 0 || !supportsVersion(this.view(), 3),
+      onAnswer: (input) => {
+        if (!this.#isClosed) this.#port?.push(input)
+        options.loop.wake()
+      },
+    })
   }
 
   /** Attaches the consensus thread. Its events may start arriving immediately. */
   attach(port: ConsensusPort): void {
     this.#port = port
+    // A new member knows no other members. Ask now, so that the leader's first call is accepted.
+    this.#memberLists.ask()
     this.#options.loop.add(this)
     this.#options.loop.wake()
   }
@@ -368,6 +385,9 @@ export class ManagerShell implements LoopPart {
         this.#client(output.to)
           .probe({ raftId: this.#options.raftId }, { deadlineMs: PEER_DEADLINE_MS })
           .catch(() => undefined)
+        break
+      case 'ask-members':
+        this.#memberLists.ask()
         break
       case 'digest-answer':
         settle(this.#digests, output.id, output.digest)

@@ -48,6 +48,8 @@ export type LocalManagerOptions = {
   readonly log: Log
   readonly signer: Signer
   readonly progress: SharedArrayBuffer
+  /** Returns the addresses of the managers that this node knows. */
+  readonly listManagers: (identity: Identity) => readonly string[]
   readonly onFatal: (error: unknown) => void
   readonly onMembers: (members: readonly MemberState[]) => void
   /**
@@ -126,6 +128,8 @@ export class LocalManager {
       listen: record.listenAddr,
       raftListen: record.raftListenAddr,
       advertise: () => latest().record.advertiseAddr,
+      listManagers: () =>
+        rest.listManagers(latest()).filter((addr) => addr !== latest().record.advertiseAddr),
       keys: loadDataKeys(vault),
       identity: () => transportOf(latest()),
       ...{ loop, log, signer, progress: rest.progress, onFatal: rest.onFatal },

@@ -71,6 +71,11 @@ export class ManagerSearch {
     return this.#found.get(nodeId)
   }
 
+  /** Returns the addresses at which the search found managers. */
+  listAddrs(): readonly string[] {
+    return [...this.#found.values()]
+  }
+
   /** Searches and sends beacons in the background as needed. Call it about once a second. */
   check(): void {
     const { identity } = this.#options.node

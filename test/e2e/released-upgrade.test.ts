@@ -146,8 +146,22 @@ test('the first host is upgraded and downgraded', async () => {
   await changeTo(cluster.host(1), released)
 })
 
+test('an upgraded host joins managers of the released version, which list no members', async () => {
+  const [first, asked] = [cluster.host(1), cluster.host(2)]
+  await changeTo(first)
+  const skipped = cluster.readLog(first).length
+  await mustTsswarm(asked, 'node', 'demote', first.name)
+  await cluster.untilLogged(first, 'this node is no longer a manager', skipped)
+
+  await mustTsswarm(asked, 'node', 'promote', first.name)
+
+  await cluster.untilLogged(first, 'became a manager', skipped)
+  await cluster.untilReady(first, 3)
+  await expectAllToWork()
+})
+
 test('all hosts are upgraded in turn, with a downgrade before the last one', async () => {
-  for (const number of [1, 2]) await changeTo(cluster.host(number))
+  await changeTo(cluster.host(2))
   await changeTo(cluster.host(2), released)
   for (const number of [2, 3]) await changeTo(cluster.host(number))
   isLoaded = false

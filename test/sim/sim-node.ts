@@ -27,7 +27,7 @@ import type { Message } from '../../manager/raft/message.ts'
 import { findDowngrade } from '../../manager/versions.ts'
 import { openWal } from '../../manager/wal/wal.ts'
 import { listManagersToAsk } from '../../node/membership/managers-to-ask.ts'
-import type { RelayReply, WriteReply, WriteRequest } from '../../proto/gen/control.ts'
+import type { RaftMembers, RelayReply, WriteReply, WriteRequest } from '../../proto/gen/control.ts'
 import type { AgentMessage, ManagerAddress, SessionMessage } from '../../proto/gen/dispatcher.ts'
 import { TaskStateNumber } from '../../proto/gen/types.ts'
 import { type Caller, callNode } from './call.ts'
@@ -401,6 +401,7 @@ export class SimNode {
     })
     daemon.threads = this.#newThreads(daemon, this.#random.split(`threads-${start}`))
     this.#world.checkers.opened(this, opened)
+    this.#askForMembers()
     this.#pump()
   }
 
@@ -563,7 +564,8 @@ export class SimNode {
       this.#world.snapshots.answered(this, from)
     this.guard(() => {
       const consensus = this.#daemon?.consensus
-      if (consensus?.admits(message.from)) consensus.step({ kind: 'message', message })
+      if (consensus?.admits(message.from, from?.id ?? ''))
+        consensus.step({ kind: 'message', message })
     })
     this.#pump()
   }
@@ -971,6 +973,9 @@ export class SimNode {
           () => undefined,
         )
         break
+      case 'ask-members':
+        this.#askForMembers()
+        break
       case 'pass':
       case 'command-answer':
       case 'digest-answer':
@@ -1027,6 +1032,35 @@ export class SimNode {
       this.#world.trace(`${this.id} stalls with a proposal until ${this.mainStalledUntilMs}`)
     }
     this.#daemon?.threads?.push(input)
+  }
+
+  /** Asks the known managers for their members, as `node/manager/member-lists.ts` does. */
+  #askForMembers(): void {
+    const threads = this.#daemon?.threads
+    for (const to of this.listManagersToAsk().flatMap((addr) => this.#world.findByAddr(addr) ?? []))
+      if (to !== this)
+        callNode<RaftMembers>(
+          this.#world,
+          { from: this, to, deadlineMs: PEER_DEADLINE_MS },
+          (reply) => to.listMembers(this, reply),
+          (list) => {
+            if (list instanceof SwarmError || list.epoch !== this.epoch) return
+            this.#whenAwake(() => {
+              if (this.#daemon?.threads !== threads) return
+              this.#toConsensus({ kind: 'member-list', list })
+              this.#pump()
+            })
+          },
+        )
+  }
+
+  listMembers(asker: SimNode, reply: Caller<RaftMembers>): void {
+    this.#whenAwake(() => {
+      const { manager, epoch } = this
+      if (manager === undefined || !this.knows(asker) || !asker.knows(this))
+        reply(new SwarmError('unavailable', 'no manager here', { retriable: true }))
+      else reply({ epoch, index: manager.view().index, members: manager.status().members })
+    })
   }
 
   /** Answers a reachability probe from another manager. */
