@@ -20,7 +20,7 @@ export type MemberListsOptions = {
   readonly identity: () => TransportIdentity
   /** Returns the addresses of the other managers that this node knows. */
   readonly listManagers: () => readonly string[]
-  /** Returns whether the cluster may still have managers of tsswarm 0.1.0. */
+  /** Returns whether the cluster may still have managers that are too old to answer probes. */
   readonly mayHaveOldManagers: () => boolean
   readonly onAnswer: (input: ConsensusInput) => void
   readonly log: Log
