@@ -8,13 +8,14 @@
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
 import type { LogShipping } from '../../agent/runtime/log-shipping.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { formatTag, type LogOrigin, listAttributes } from '../../proto/log-attributes.ts'
 import { isShipped } from '../../proto/log-driver.ts'
 import { formatLogAddress, type LogAddress } from '../../proto/log-target.ts'
+import { startThread } from '../io/thread.ts'
 import { DRIVER_FILE, writeDriverFile } from './driver-file.ts'
 import { ENDED_FILE, type ShipmentReport } from './shipment.ts'
 import { ShippingWarnings } from './shipping-warnings.ts'
@@ -96,7 +97,7 @@ export class NodeLogShipping implements LogShipping {
 
   #start(): void {
     const start: ShippingStart = { logDirectory: this.#logDirectory }
-    const thread = new Worker(new URL('./shipping-thread.ts', import.meta.url), {
+    const thread = startThread(new URL('./shipping-thread.ts', import.meta.url), {
       workerData: start,
       resourceLimits: { maxOldGenerationSizeMb: MEMORY_MB },
     })

@@ -4,13 +4,14 @@
  * entries. Byte arrays are transferred instead of copied. The main thread uses the class
  * `ConsensusPort` to start the consensus thread and talk to it.
  */
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
 import { CODES, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { AppliedNotifier } from '../../manager/consensus/applied-notifier.ts'
 import type { ConsensusInput, MainEvent } from '../../manager/consensus/consensus-interface.ts'
 import type { DataKeys } from '../../manager/wal/seal.ts'
 import type { TransportIdentity } from '../io/raft-transport.ts'
+import { startThread } from '../io/thread.ts'
 import type { RoundTime } from '../main-loop.ts'
 import { findDamage } from './log-damage.ts'
 
@@ -94,7 +95,7 @@ export class ConsensusPort {
   readonly listening: Promise<number>
 
   constructor(start: ConsensusStart, handlers: ConsensusHandlers) {
-    this.#worker = new Worker(new URL('./consensus-thread.ts', import.meta.url), {
+    this.#worker = startThread(new URL('./consensus-thread.ts', import.meta.url), {
       workerData: start,
       // A small young generation keeps garbage collection pauses short. The consensus thread needs
       // little memory.

@@ -5,7 +5,8 @@
  * worker is replaced.
  */
 import { availableParallelism } from 'node:os'
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
+import { startThread } from '../../node/io/thread.ts'
 import type { RunReport } from './runner-worker.ts'
 import type { RunOutcome } from './simulator.ts'
 
@@ -127,7 +128,7 @@ class Range {
   }
 
   #newWorker(lane: Lane): Worker {
-    const worker = new Worker(new URL('./runner-worker.ts', import.meta.url), {
+    const worker = startThread(new URL('./runner-worker.ts', import.meta.url), {
       execArgv: [...process.execArgv, ...(this.#options.execArgv ?? [])],
       env: { ...process.env, ...this.#options.env },
       resourceLimits: { maxYoungGenerationSizeMb: NURSERY_MB },

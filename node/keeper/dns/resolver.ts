@@ -8,12 +8,13 @@
  */
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
 import { readText } from '../../../agent/runtime/containerd/read-text.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { Fields } from '../../../lib/json-fields.ts'
 import type { Log } from '../../../lib/log.ts'
 import { replaceFile } from '../../io/safe-file.ts'
+import { startThread } from '../../io/thread.ts'
 
 const RESTART_MS = 1_000
 const NO_NAMES = '{"networks":[],"askers":[]}'
@@ -103,7 +104,7 @@ export class Resolver {
   #start(address: string, port: number): Promise<number> {
     if (readText(this.#namesPath) === '') replaceFile(this.#namesPath, NO_NAMES)
     const start: ResolverStart = { address, port, namesPath: this.#namesPath }
-    const thread = new Worker(new URL('./resolver-thread.ts', import.meta.url), {
+    const thread = startThread(new URL('./resolver-thread.ts', import.meta.url), {
       workerData: start,
     })
     const listening = Promise.withResolvers<number>()
