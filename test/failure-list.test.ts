@@ -19,6 +19,15 @@ test('failed tests and broken files are listed with their errors', () => {
   ])
 })
 
+test('a file whose process died is listed with that cause', () => {
+  const assertionResults = [{ fullName: 'crashes', status: 'pending', failureMessages: [] }]
+  const testResults = [{ name: 'a.test.ts', status: 'failed', message: '', assertionResults }]
+
+  expect(listFailures('unit', { testResults })).toEqual([
+    expect.stringMatching(/^FAILED a.test.ts\nits process died/),
+  ])
+})
+
 test('a run that failed without a failed test is listed too', () => {
   expect(listFailures('e2e', {})).toEqual([expect.stringContaining('unhandled error')])
 })

@@ -3,6 +3,7 @@ import { type Json, listAt, textAt, textsAt } from '../lib/json.ts'
 
 const FAILURES_MAX = 8
 const ERROR_CHARACTERS_MAX = 700
+const DIED = 'its process died, so look for "Worker exited unexpectedly" in the output above'
 
 /** Returns the file, name and error of the first failures in a run that did not succeed. */
 export function listFailures(project: string, report: Json): readonly string[] {
@@ -15,9 +16,9 @@ export function listFailures(project: string, report: Json): readonly string[] {
       .map((test) =>
         format(`${path}: ${textAt(test, 'fullName')}`, textsAt(test, 'failureMessages').join('\n')),
       )
-    // A file also fails if it cannot be loaded, or if one of its hooks throws.
+    // A file also fails if it cannot be loaded, if one of its hooks throws, or if its process dies.
     const isBroken = tests.length === 0 && textAt(file, 'status') === 'failed'
-    return isBroken ? [format(path, textAt(file, 'message'))] : tests
+    return isBroken ? [format(path, textAt(file, 'message') || DIED)] : tests
   })
   if (failures.length > 0) return failures.slice(0, FAILURES_MAX)
   return [format(project, 'no test failed, so look for an unhandled error in the output above')]
