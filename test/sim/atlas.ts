@@ -56,7 +56,8 @@ export class Atlas {
 
   /**
    * Whether the simulator is allowed to damage this manager's Raft log now. The cluster must be
-   * able to recover without this log, and all earlier damage must have been repaired.
+   * able to recover without this log, and all earlier damage must have been repaired. No member may
+   * be about to be lost for good, because this log might then be the only one left.
    */
   isSpare(node: SimNode): boolean {
     if (this.#damage !== undefined) {
@@ -71,7 +72,7 @@ export class Atlas {
       members.length >= 3 &&
       leader?.consensus?.isMembershipSettled === true &&
       leader.consensus.confState.votersOutgoing.length === 0 &&
-      members.every((member) => this.#isWanted(member.nodeId)) &&
+      members.every(({ nodeId }) => this.#isWanted(nodeId) && !this.#world.lost.has(nodeId)) &&
       members.every(({ raftId, isVoter }) => {
         const other = this.#world.findByRaftId(raftId)
         if (other === node) return true

@@ -263,6 +263,16 @@ test('a manager that was demoted while it was down with a damaged log is rebuilt
   expect(world.violations).toEqual([])
 })
 
+test('no log is damaged while another member is about to be lost for good', () => {
+  const world = calmCluster(5)
+  const follower = followerOf(world)
+  until(world, () => world.atlas.isSpare(follower))
+
+  world.lost.add(leaderOf(world).id)
+
+  expect(world.atlas.isSpare(follower)).toBe(false)
+})
+
 test('an undamaged log that does not open is a violation', () => {
   const world = calmCluster(5)
   const follower = followerOf(world)
