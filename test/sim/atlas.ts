@@ -1,8 +1,9 @@
 /**
  * Decides when the simulator may damage a manager's log. The cluster must always be able to
- * recover, so there are two limits:
+ * recover, so there are three limits:
  * - Only one log is damaged at a time.
  * - All other members must already have stored every entry that this manager acknowledged.
+ * - No member is about to be lost for good, because the damaged log might be the only one left.
  *
  * Within these limits, it is a bug if a manager uses damaged data or the cluster fails to recover.
  * If a manager refuses to start with a damaged log, this module acts as the operator and restarts
@@ -56,8 +57,7 @@ export class Atlas {
 
   /**
    * Whether the simulator is allowed to damage this manager's Raft log now. The cluster must be
-   * able to recover without this log, and all earlier damage must have been repaired. No member may
-   * be about to be lost for good, because this log might then be the only one left.
+   * able to recover without this log, and all earlier damage must have been repaired.
    */
   isSpare(node: SimNode): boolean {
     if (this.#damage !== undefined) {
