@@ -3,9 +3,9 @@
  * helper process, runs them. Several changes for the same tool are batched (`ip -batch`), because
  * starting a process takes longer than making one change.
  */
-import { taskLinkName } from './names.ts'
 
-const FIRST_INDEX = 100
+/** No host has an interface with such an index, because the kernel assigns indexes from 1 upwards. */
+const FIRST_INDEX = 1_000_000_000
 
 export type NetworkCommand =
   | RunCommand
@@ -55,13 +55,17 @@ export function runBatch(argv: readonly string[], lines: readonly string[]): Run
 }
 
 /**
- * Returns the `ip link` arguments that set the name and index of a task's interface. `place` is the
- * N in `ethN`. Programs sort interfaces by index, so the indexes must follow the same order.
- * Indexes start at `FIRST_INDEX`, because some kernels use the lowest ones for tunnel devices in
- * every namespace.
+ * Returns the start of an `ip` command that creates an interface in another namespace. `place` is
+ * the interface's position there. Programs sort interfaces by index, so the indexes follow the
+ * positions.
+ *
+ * Most kernels first search the caller's namespace for the new interface, and fail with "File
+ * exists" if they find one. They search by index if the command has one, and otherwise by name. The
+ * high index therefore keeps the host's own `eth0` from getting in the way. The peer of a veth pair
+ * is not searched for, so it needs no index.
  */
-export function formatTaskEnd(place: number, name: string = taskLinkName(place)): string {
-  return `name ${name} index ${FIRST_INDEX + place}`
+export function formatLinkAdd(name: string, place: number, namespace: string): string {
+  return `link add name ${name} index ${FIRST_INDEX + place} netns ${namespace}`
 }
 
 export function joinLines(lines: readonly string[]): string {

@@ -13,7 +13,7 @@
 import { bridgeMacOf } from '../../lib/mac.ts'
 import { isStandaloneId } from '../../proto/standalone-id.ts'
 import {
-  formatTaskEnd,
+  formatLinkAdd,
   inNamespace,
   joinLines,
   type NetworkCommand,
@@ -120,7 +120,7 @@ export function formatHostSides(changes: readonly LinkChange[]): RunCommand {
       const taskMac = settings?.macAddress || derived
       return [
         ...(hasNamespace ? [] : [`netns add ${namespace}`]),
-        `link add ${link} address ${hostMac} mtu ${mtu} type veth peer ${formatTaskEnd(place)} address ${taskMac} mtu ${mtu} netns ${namespace}`,
+        `${formatLinkAdd(taskLinkName(place), place, namespace)} address ${taskMac} mtu ${mtu} type veth peer name ${link} address ${hostMac} mtu ${mtu}`,
         `link set ${link} addrgenmode none`,
         `link set ${link} up`,
         `neighbour replace ${address} lladdr ${taskMac} dev ${link} nud permanent`,

@@ -27,7 +27,7 @@ test('the link to the host has the chosen MAC, and the host sends packets to it'
 
   const { input } = formatHostSides([change])
 
-  expect(input).toContain(`name eth0 index 100 address ${MAC}`)
+  expect(input).toContain(`netns c1 address ${MAC}`)
   expect(input).toContain(`neighbour replace 172.29.0.2 lladdr ${MAC}`)
 })
 
@@ -45,7 +45,7 @@ test('a link to a bridge has the chosen addresses, and its alias stores them', (
 
   const [, forwards, marks] = formatSegmentSide('s', changes)
 
-  expect(formatSegmentLinks(changes).input).toContain(`name eth0 index 100 address ${MAC}`)
+  expect(formatSegmentLinks(changes).input).toContain(`netns c1 address ${MAC}`)
   expect(formatSegmentTaskSide('c1', changes)[0]?.input).toContain('add 169.254.1.1/16 dev eth0')
   expect(forwards?.input).toContain(`fdb replace ${MAC} dev ts1-2`)
   const mark = findSegmentMark(marks?.input.trim().split(' ').at(-1) ?? '')

@@ -13,7 +13,7 @@ import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { sha256 } from '../../lib/crypto.ts'
 import { macOf } from '../../lib/mac.ts'
 import {
-  formatTaskEnd,
+  formatLinkAdd,
   joinLines,
   type NetworkCommand,
   run,
@@ -50,8 +50,8 @@ export function addLanLink(change: LanLinkChange): readonly NetworkCommand[] {
   return [
     ...addVlan(lan.parent, group),
     run([
-      ...['ip', 'link', 'add', ...formatTaskEnd(place).split(' '), 'link', lan.parent],
-      ...['netns', namespace, 'address', mac, 'type', 'macvlan', 'mode', lan.mode],
+      ...['ip', ...formatLinkAdd(name, place, namespace).split(' '), 'link', lan.parent],
+      ...['address', mac, 'type', 'macvlan', 'mode', lan.mode],
     ]),
     // Other machines might have cached a different MAC for the container's IP address. `arp_notify`
     // makes the new interface announce the MAC that the user chose.

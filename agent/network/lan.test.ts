@@ -100,7 +100,7 @@ test('a VLAN link is created in a link group, and removed by deleting that group
     [...made, ...removed].map((each) => (each.kind === 'run' ? each.argv.join(' ') : each.kind)),
   ).toEqual([
     `ip link add link eth0 name eth0.100 up group ${group} type vlan id 100`,
-    'ip link add name eth0 index 100 link eth0.100 netns ns address 02:42:c0:a8:07:02 type macvlan mode bridge',
+    'ip link add name eth0 index 1000000000 netns ns link eth0.100 address 02:42:c0:a8:07:02 type macvlan mode bridge',
     'ip -n ns -batch -',
     `ip link delete group ${group}`,
   ])

@@ -196,7 +196,7 @@ test('a link is created with its MACs and without IPv6, and marked when it is co
     argv: ['ip', '-force', '-batch', '-'],
     mayFail: false,
     input: `netns add ts-abc1234-t1
-link add tsabc1234-2 address 06:54:ac:1c:00:02 mtu 1450 type veth peer name eth0 index 100 address 02:54:ac:1c:00:02 mtu 1450 netns ts-abc1234-t1
+link add name eth0 index 1000000000 netns ts-abc1234-t1 address 02:54:ac:1c:00:02 mtu 1450 type veth peer name tsabc1234-2 address 06:54:ac:1c:00:02 mtu 1450
 link set tsabc1234-2 addrgenmode none
 link set tsabc1234-2 up
 neighbour replace 172.28.0.2 lladdr 02:54:ac:1c:00:02 dev tsabc1234-2 nud permanent

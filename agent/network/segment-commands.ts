@@ -13,7 +13,7 @@ import { defined } from '../../lib/assert.ts'
 import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { macOf } from '../../lib/mac.ts'
 import {
-  formatTaskEnd,
+  formatLinkAdd,
   joinLines,
   type NetworkCommand,
   type RunCommand,
@@ -96,8 +96,9 @@ function setTunnel({
   return [
     tryRun(['ip', '-n', namespace, 'link', 'delete', TUNNEL]),
     run([
-      ...['ip', ...(outside === '' ? [] : ['-n', outside]), 'link', 'add', TUNNEL],
-      ...['netns', namespace, 'address', mac, 'mtu', String(mtu)],
+      ...['ip', ...(outside === '' ? [] : ['-n', outside])],
+      ...formatLinkAdd(TUNNEL, 0, namespace).split(' '),
+      ...['address', mac, 'mtu', String(mtu)],
       ...['type', 'vxlan', 'id', String(vni), 'dstport', String(port)],
       ...(local === '' ? [] : ['local', local]),
       ...['nolearning', 'proxy'],
@@ -159,7 +160,7 @@ export function formatSegmentLinks(changes: readonly SegmentLinkChange[]): RunCo
     ['ip'],
     changes.map(({ link, segment, namespace, network, mtu }) => {
       const { taskMac, segmentMac } = macsOf(network)
-      return `link add ${link} netns ${segment} address ${segmentMac} mtu ${mtu} type veth peer ${formatTaskEnd(network.place, nameOf(network))} address ${taskMac} mtu ${mtu} netns ${namespace}`
+      return `${formatLinkAdd(nameOf(network), network.place, namespace)} address ${taskMac} mtu ${mtu} type veth peer name ${link} address ${segmentMac} mtu ${mtu} netns ${segment}`
     }),
   )
 }
