@@ -2,6 +2,11 @@
 import { SwarmError } from '../../lib/errors.ts'
 import type { CommandOptions, KeeperClient } from './keeper-client.ts'
 
+/** Matches the number of a failed input line, as `ip`, `bridge` and `nft` report it. */
+const FAILED_LINE = /^(?:Command failed -|\/dev\/stdin):(\d+)/m
+/** A firewall rule can list thousands of addresses, so only its start is quoted. */
+const LINE_LENGTH_MAX = 250
+
 /** Runs the command and returns its output. Throws a SwarmError if its exit code is not 0. */
 export async function runOrThrow(
   keeper: Pick<KeeperClient, 'run'>,
@@ -9,19 +14,22 @@ export async function runOrThrow(
   options?: CommandOptions,
 ): Promise<string> {
   const { exitCode, stdout, stderr } = await keeper.run(argv, options)
-  if (exitCode !== 0) throw newCommandFailure(argv, stderr)
+  if (exitCode !== 0) throw newCommandFailure(argv, stderr, options?.input)
   return stdout
 }
 
 /**
- * Builds the error for a failed host command, with the command and the first line of its stderr.
- * The error is retriable, because the command may have raced with another program changing the
- * host.
+ * Builds the error for a failed host command, with the command and its first complaint. If the
+ * command reads a batch from `input`, the error also quotes the first line that failed. The error
+ * is retriable, because the command may have raced with another program changing the host.
  */
-export function newCommandFailure(argv: readonly string[], stderr: string): SwarmError {
-  return new SwarmError(
-    'internal',
-    `command "${argv.join(' ')}" failed: ${stderr.trim().split('\n')[0] ?? ''}`,
-    { retriable: true },
-  )
+export function newCommandFailure(argv: readonly string[], stderr: string, input = ''): SwarmError {
+  const lines = stderr.trim().split('\n')
+  const complaint = lines.find((line) => !line.startsWith('Warning:')) ?? lines[0] ?? ''
+  const number = Number(FAILED_LINE.exec(stderr)?.[1])
+  const line = input.split('\n')[number - 1]?.trim().slice(0, LINE_LENGTH_MAX)
+  const place = line === undefined ? '' : ` at "${line}"`
+  return new SwarmError('internal', `command "${argv.join(' ')}" failed${place}: ${complaint}`, {
+    retriable: true,
+  })
 }
