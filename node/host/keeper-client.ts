@@ -20,10 +20,12 @@ import {
   type StartProcessRequest,
   type TaskPorts,
 } from '../keeper/protocol.ts'
+import { reportWait } from '../keeper/waiting.ts'
 import { HeldPipes } from './held-pipes.ts'
 import { type ConnectionOptions, KeeperConnection } from './keeper-connection.ts'
 
-const COMMAND_TIMEOUT_MS = 30_000
+/** This limit ends a command that hangs. A command that works must meet it on a slow host too. */
+const COMMAND_TIMEOUT_MS = 120_000
 
 export type ProbeReport = {
   readonly snapshotter: 'overlayfs' | 'native'
@@ -43,6 +45,7 @@ export type CommandOptions = {
 }
 
 export class KeeperClient {
+  readonly #options: ConnectionOptions
   readonly #connection: KeeperConnection
   readonly #pipes = new HeldPipes()
   #nextKey = 1
@@ -52,6 +55,7 @@ export class KeeperClient {
    * running. Methods may be called before the connection is up.
    */
   constructor(options: ConnectionOptions) {
+    this.#options = options
     this.#connection = new KeeperConnection(options)
   }
 
@@ -79,7 +83,9 @@ export class KeeperClient {
    * when containerd responds on `paths.containerdSocket`.
    */
   async ensureContainerd(): Promise<void> {
-    await this.#connection.call({ kind: 'containerd' })
+    const { log, paths } = this.#options
+    const awaited = { program: 'containerd', socket: paths.containerdSocket }
+    await reportWait(log, awaited, this.#connection.call({ kind: 'containerd' }))
   }
 
   /** Runs a command without a shell. Returns the result even if the exit code is not 0. */

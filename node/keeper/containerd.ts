@@ -31,8 +31,8 @@ import {
 } from './process-identity.ts'
 import { resume, rotateLog } from './rotate-log.ts'
 import { tryConnect } from './try-connect.ts'
+import { pauseSince } from './waiting.ts'
 
-const START_TIMEOUT_MS = 20_000
 const ATTEMPT_MS = 50
 const RETRY_MS = 1_000
 const STOP_TIMEOUT_MS = 10_000
@@ -66,8 +66,8 @@ export class Containerd {
   }
 
   /**
-   * Starts containerd if it is not running. Resolves once containerd responds on its socket. If
-   * containerd fails to start, throws SwarmError `unavailable` with the reason.
+   * Starts containerd if it is not running. Resolves once containerd responds on its socket, however
+   * long that takes. If containerd exits first, throws SwarmError `unavailable` with the reason.
    */
   ensure(): Promise<void> {
     if (this.#watch !== undefined) return Promise.resolve()
@@ -106,17 +106,17 @@ export class Containerd {
   }
 
   async #start(): Promise<void> {
-    const deadline = performance.now() + START_TIMEOUT_MS
+    const sinceMs = performance.now()
     let socket = await tryConnect(this.#paths.containerdSocket)
     if (socket === undefined) this.#spawnUnlessAlive()
-    while (socket === undefined && performance.now() < deadline) {
-      await delay(ATTEMPT_MS)
+    while (socket === undefined) {
+      await pauseSince(sinceMs)
       socket = await tryConnect(this.#paths.containerdSocket)
       // Stop waiting for the socket if containerd crashed during startup. Its log has the reason.
       const identity = this.#readIdentity()
-      if (socket === undefined && (identity === undefined || !isAlive(identity))) break
+      if (socket === undefined && (identity === undefined || !isAlive(identity)))
+        throw this.#newFailure()
     }
-    if (socket === undefined) throw this.#newFailure()
     this.#watchForCrash(socket)
   }
 
@@ -171,7 +171,7 @@ export class Containerd {
     const lastLine = readFileSync(path, 'utf8').trimEnd().split('\n').at(-1) ?? ''
     return new SwarmError(
       'unavailable',
-      `containerd does not answer on ${this.#paths.containerdSocket}; its log ${path} ends with: ${lastLine}`,
+      `containerd exited before it answered on ${this.#paths.containerdSocket}; its log ${path} ends with: ${lastLine}`,
       { retriable: true },
     )
   }
