@@ -2,10 +2,13 @@
  * Tests the connection between the daemon and its helper process (the keeper) over a real socket.
  * The tests cover replies, keeper crashes and version mismatches.
  */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
@@ -13,6 +16,14 @@ import { type HostPaths, openHostPaths } from '../keeper/host-paths.ts'
 import { PROTOCOL_VERSION } from '../keeper/protocol.ts'
 import { type Handler, KeeperServer } from '../keeper/server.ts'
 import { KeeperConnection } from './keeper-connection.ts'
+
+// Each pause between two attempts to connect lets a minute pass on a fake clock.
+vi.mock('../keeper/waiting.ts', () => ({
+  pauseSince: () => {
+    if (vi.isFakeTimers()) vi.advanceTimersByTime(60_000)
+    return delay(5)
+  },
+}))
 
 let folder = ''
 let paths: HostPaths
@@ -24,6 +35,7 @@ beforeEach(() => {
 })
 
 afterEach(() => {
+  vi.useRealTimers()
   for (const each of open.splice(0)) each.close()
   rmSync(folder, { recursive: true })
 })
@@ -50,6 +62,27 @@ test('requests wait until the keeper was launched', async () => {
 
   expect(answer.text('kind')).toBe('list-ports')
   expect(launch).toHaveBeenCalledTimes(1)
+})
+
+test('requests wait without a limit for a keeper that is alive, and no second one is launched', async () => {
+  const starting = spawn('flock', ['--no-fork', paths.keeperLock, 'sh', '-c', 'echo; exec cat'])
+  open.push({ close: () => starting.kill() })
+  await once(starting.stdout, 'data')
+  vi.useFakeTimers({ toFake: ['performance', 'setTimeout'] })
+  const launch = vi.fn()
+
+  const answer = dial(launch).call({ kind: 'probe' })
+  while (performance.now() < 600_000) await Promise.race([answer, delay(5)])
+  await serve(() => Promise.resolve(hello))
+
+  expect((await answer).integer('pid')).toBe(1)
+  expect(launch).not.toHaveBeenCalled()
+})
+
+test('a request fails if no launched keeper stays alive', async () => {
+  vi.useFakeTimers({ toFake: ['performance'] })
+
+  await expect(dial().call({ kind: 'probe' })).rejects.toThrow(`see ${paths.keeperLog}`)
 })
 
 test('answers may arrive in any order, and errors keep their code', async () => {

@@ -4,17 +4,17 @@
  * keeper that has a different protocol version. Containers, processes and ports survive the
  * replacement.
  *
- * Requests wait until there is a connection. If the connection breaks, requests in flight fail with
- * `unavailable`. They can be retried, because all requests are idempotent.
+ * Requests wait until there is a connection. They wait without a limit for a keeper that is still
+ * starting. They fail with `unavailable` if no keeper stays alive, or if the connection breaks
+ * while they are in flight. They can be retried, because all requests are idempotent.
  */
 import type { Socket } from 'node:net'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { ProcessStatus } from '../../agent/runtime/process.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Fields } from '../../lib/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import type { HostPaths } from '../keeper/host-paths.ts'
-import { launchKeeper } from '../keeper/launch.ts'
+import { findKeeperPid, launchKeeper } from '../keeper/launch.ts'
 import {
   decodeError,
   encodeFrame,
@@ -24,24 +24,21 @@ import {
   readProcessStatus,
 } from '../keeper/protocol.ts'
 import { tryConnect } from '../keeper/try-connect.ts'
+import { pauseSince } from '../keeper/waiting.ts'
 
-const ATTEMPT_MS = 50
 /**
  * How long the daemon waits for the keeper (its helper process) to respond before starting a new
  * one. A supervisor normally restarts a crashed keeper within this time. If there is still no
  * response, the supervisor must have died too.
  */
 const LAUNCH_AFTER_MS = 500
+/** How often the daemon checks whether a keeper that does not respond is alive. */
+const CHECK_INTERVAL_MS = 5_000
 /**
- * How long the daemon waits for a newly launched keeper (its helper process) to respond before
- * launching another one.
+ * A waiting request fails after this many checks that found no keeper, or found another keeper than
+ * the check before.
  */
-const LAUNCH_TIMEOUT_MS = 5_000
-/**
- * How long a request waits for a connection to the daemon's helper process (the keeper), in
- * milliseconds.
- */
-const SEND_TIMEOUT_MS = 15_000
+const MISSES_MAX = 4
 const REQUESTS_MAX = 20_000
 
 export type ConnectionOptions = {
@@ -59,6 +56,7 @@ type Pending = {
   readonly reject: (error: SwarmError) => void
   /** The encoded request, or undefined once it has been sent. */
   frame: Uint8Array | undefined
+  misses: number
 }
 
 export class KeeperConnection {
@@ -92,27 +90,9 @@ export class KeeperConnection {
     const id = this.#nextId++
     const frame = encodeFrame({ id, request })
     return new Promise((resolve, reject) => {
-      if (this.#socket !== undefined) {
-        this.#pending.set(id, { resolve, reject, frame: undefined })
-        this.#socket.write(frame)
-        return
-      }
-      const timer = setTimeout(() => {
-        if (this.#pending.get(id)?.frame === undefined) return
-        this.#pending.delete(id)
-        reject(newUnavailable(`it does not answer; see ${this.#options.paths.keeperLog}`))
-      }, SEND_TIMEOUT_MS)
-      this.#pending.set(id, {
-        resolve: (result) => {
-          clearTimeout(timer)
-          resolve(result)
-        },
-        reject: (error) => {
-          clearTimeout(timer)
-          reject(error)
-        },
-        frame,
-      })
+      const unsent = this.#socket === undefined ? frame : undefined
+      this.#pending.set(id, { resolve, reject, frame: unsent, misses: 0 })
+      this.#socket?.write(frame)
     })
   }
 
@@ -144,19 +124,35 @@ export class KeeperConnection {
   }
 
   async #stayConnected(): Promise<void> {
-    let launchAfterMs = performance.now()
+    const { paths, log, launch = launchKeeper } = this.#options
+    let sinceMs = performance.now()
+    let checkAtMs = sinceMs
+    let lastPid: number | undefined
     while (!this.#isClosed) {
-      const socket = await tryConnect(this.#options.paths.keeperSocket)
+      const socket = await tryConnect(paths.keeperSocket)
       if (socket !== undefined) {
         await this.#use(socket)
-        launchAfterMs = performance.now() + LAUNCH_AFTER_MS
-      } else if (performance.now() >= launchAfterMs) {
-        this.#options.log.info({ hash: this.#options.paths.hash }, 'keeper started')
-        const launch = this.#options.launch ?? launchKeeper
-        launch(this.#options.paths)
-        launchAfterMs = performance.now() + LAUNCH_TIMEOUT_MS
+        sinceMs = performance.now()
+        checkAtMs = sinceMs + LAUNCH_AFTER_MS
+      } else if (performance.now() >= checkAtMs) {
+        const pid = findKeeperPid(paths)
+        if (pid === undefined || pid !== lastPid) this.#countMiss()
+        if (pid === undefined) {
+          log.info({ hash: paths.hash }, 'keeper started')
+          launch(paths)
+        }
+        lastPid = pid
+        checkAtMs = performance.now() + CHECK_INTERVAL_MS
       }
-      await delay(ATTEMPT_MS)
+      await pauseSince(sinceMs)
+    }
+  }
+
+  #countMiss(): void {
+    for (const [id, pending] of this.#pending) {
+      pending.misses++
+      if (pending.misses >= MISSES_MAX)
+        this.#fail([id], `it does not answer; see ${this.#options.paths.keeperLog}`)
     }
   }
 

@@ -9,7 +9,7 @@
  * only if both the keeper and the supervisor have died.
  */
 import { spawn } from 'node:child_process'
-import { closeSync, openSync } from 'node:fs'
+import { closeSync, openSync, readFileSync, statSync } from 'node:fs'
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { HostPaths } from './host-paths.ts'
@@ -93,6 +93,25 @@ export function keeperCommand(paths: HostPaths): readonly string[] {
     '--run-dir',
     paths.runDirectory,
   ]
+}
+
+/**
+ * Returns the PID of the keeper that has locked the state directory. A keeper has the lock from its
+ * first moment, long before it responds.
+ */
+export function findKeeperPid(paths: HostPaths): number | undefined {
+  try {
+    const { dev, ino } = statSync(paths.keeperLock, { bigint: true })
+    const major = (dev >> 8n) & 0xfffn
+    const minor = (dev & 0xffn) | ((dev >> 12n) & 0xfff00n)
+    const device = [major, minor].map((part) => part.toString(16).padStart(2, '0')).join(':')
+    const line = new RegExp(`^\\d+: FLOCK +ADVISORY +WRITE +(\\d+) ${device}:${ino} `, 'm')
+    const pid = line.exec(readFileSync('/proc/locks', 'utf8'))?.[1]
+    return pid === undefined ? undefined : Number(pid)
+  } catch {
+    // No keeper has created the lock file yet, or this system has no /proc.
+    return undefined
+  }
 }
 
 /** Starts a keeper for the node, unless one is running. Does not wait until the keeper is ready. */
