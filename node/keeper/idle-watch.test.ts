@@ -22,6 +22,7 @@ function watch(part: Partial<IdleWatchOptions> = {}): IdleWatch {
   const no = (): boolean => false
   return new IdleWatch({
     ...{ paths, isConnected: no, hasProcess: no, hasPort: no, hasContainerd: () => true },
+    isUnit: false,
     onUseless: () => undefined,
     ...part,
   })
@@ -46,6 +47,10 @@ test('a keeper without a daemon and without tasks is idle after a minute', () =>
 
   expect(idle.check(nowMs + MINUTE_MS - 1_000)).toBeUndefined()
   expect(idle.check(nowMs + MINUTE_MS + 1_000)).toBe('idle')
+})
+
+test('a keeper that systemd runs stays for a daemon that starts slowly', () => {
+  expect(watch({ isUnit: true }).check(performance.now() + 60 * MINUTE_MS)).toBeUndefined()
 })
 
 test('a connected daemon resets the idle timer', () => {

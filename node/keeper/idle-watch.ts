@@ -4,7 +4,7 @@
  * If the state directory was deleted, the keeper exits once the daemon has disconnected. If tasks
  * are still running, it first waits until no daemon has been connected for a minute.
  *
- * Otherwise, the keeper exits if all of these are true:
+ * Otherwise, a keeper that a daemon launched exits if all of these are true:
  * - No task is running. A container in an external containerd counts as running while its output
  *   pipes exist.
  * - No daemon has been connected for a minute.
@@ -18,7 +18,7 @@ import type { HostPaths } from './host-paths.ts'
 const CHECK_INTERVAL_MS = 5_000
 /**
  * How long the keeper waits without a connected daemon before it may exit. This is longer than a
- * daemon restart or upgrade takes.
+ * daemon restart or upgrade usually takes.
  */
 const IDLE_MS = 60_000
 
@@ -31,6 +31,11 @@ export type ExitReason = 'idle' | 'abandoned' | 'orphaned'
 
 export type IdleWatchOptions = {
   readonly paths: HostPaths
+  /**
+   * Whether systemd runs this keeper. Such a keeper stays while the host is idle, because its
+   * daemon may need minutes to start on a slow host.
+   */
+  readonly isUnit: boolean
   readonly isConnected: () => boolean
   /** Returns whether any task is running as a process without a container. */
   readonly hasProcess: () => boolean
@@ -71,7 +76,7 @@ export class IdleWatch {
    * time.
    */
   check(nowMs: number): ExitReason | undefined {
-    const { paths, isConnected, hasProcess, hasPort, hasContainerd } = this.#options
+    const { paths, isUnit, isConnected, hasProcess, hasPort, hasContainerd } = this.#options
     if (isConnected()) this.#connectedMs = nowMs
     const bundles = listBundles(paths)
     const hasForeignPipe = !hasContainerd() && listNames(paths.pipeDirectory).length > 0
@@ -84,7 +89,7 @@ export class IdleWatch {
     if (hasProcess() || hasForeignPipe || bundles.some(isRunning))
       return isGone && isIdle ? 'orphaned' : undefined
     if (isGone) return 'abandoned'
-    return isIdle && bundles.length === 0 && !hasPort() ? 'idle' : undefined
+    return isIdle && !isUnit && bundles.length === 0 && !hasPort() ? 'idle' : undefined
   }
 }
 

@@ -80,6 +80,7 @@ async function runKeeper(paths: HostPaths): Promise<void> {
   let probe: Promise<ProbeResult> | undefined
   const idle = new IdleWatch({
     paths,
+    isUnit: !values.supervised,
     isConnected: () => server.isConnected,
     hasProcess: () => processes.isAnyRunning,
     hasPort: () => ports.list().length > 0,
