@@ -1,9 +1,16 @@
 /**
- * Tests that a node offers the cluster its machine's resources minus the configured reservations.
+ * Tests that a node offers the cluster its machine's resources minus the configured reservations,
+ * and that it waits for an external containerd.
  */
-import { expect, test } from 'vitest'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { silentLog } from '../lib/log.ts'
+import { versionService } from '../proto/gen/containerd/version.ts'
 import { emptyResources } from '../proto/gen/types.ts'
-import { offered, refusedPorts } from './runtime.ts'
+import { addService, newServer } from '../proto/grpc.ts'
+import { awaitContainerd, offered, refusedPorts } from './runtime.ts'
 
 const machine = { ...emptyResources, nanoCpus: 2e9, memoryBytes: 4_096 }
 
@@ -28,4 +35,24 @@ test('a service may publish any port except those that other nodes need', () => 
   const ports = refusedPorts({ listen: '0.0.0.0:2377', raftListen: '0.0.0.0:17946' })
 
   expect([...ports.keys()]).toEqual(['2377/tcp', '17946/tcp', '4789/udp'])
+})
+
+test('the daemon waits for an external containerd that starts late, and says so', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'ts-external-'))
+  const socket = `unix://${folder}/containerd.sock`
+  const server = newServer()
+  onTestFinished(() => {
+    server.destroy()
+    rmSync(folder, { recursive: true })
+  })
+  const handlers = { version: async () => ({ version: '2', revision: '' }) }
+  addService(server, versionService, handlers, { admit: () => {}, onError: () => {} })
+  const warn = vi.fn()
+
+  const ready = awaitContainerd(socket, { ...silentLog, warn })
+  await vi.waitFor(() => expect(warn).toHaveBeenCalled(), { timeout: 10_000 })
+  await server.listen(socket)
+
+  await ready
+  expect(warn.mock.calls[0]?.[0]).toMatchObject({ socket })
 })

@@ -4,6 +4,7 @@
  * the host features that the keeper has detected.
  */
 import { availableParallelism, hostname, totalmem } from 'node:os'
+import { untilContainerdAnswers } from '../agent/runtime/containerd/client.ts'
 import { openContainerd } from '../agent/runtime/containerd/containerd.ts'
 import { openProcessRuntime } from '../agent/runtime/process.ts'
 import type { Runtime } from '../agent/runtime/runtime.ts'
@@ -22,6 +23,7 @@ import type { Identity } from './identity/identity.ts'
 import { issuerFirst } from './io/certificate.ts'
 import { isDiskFull } from './io/disk-space.ts'
 import { openHostPaths } from './keeper/host-paths.ts'
+import { pauseSince, reportWait } from './keeper/waiting.ts'
 import { NodeLogShipping } from './log-shipping/log-shipping.ts'
 import { VERSION } from './version.ts'
 
@@ -54,6 +56,7 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
   const paths = openHostPaths(config.stateDirectory)
   const keeper = new KeeperClient({ paths, log: log.child({ component: 'keeper' }) })
   const logShipping = new NodeLogShipping(paths.logDirectory, log.child({ component: 'logs' }))
+  await reportWait(log, { program: 'keeper', socket: paths.keeperSocket }, keeper.pid())
   if (config.runtime === 'process')
     return {
       runtime: await openProcessRuntime({ keeper, paths, log, logShipping }),
@@ -62,6 +65,7 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
       logShipping,
       clean: () => Promise.resolve(),
     }
+  if (config.containerd !== undefined) await awaitContainerd(withScheme(config.containerd), log)
   const host = await openKeeperHost({
     paths,
     keeper,
@@ -100,6 +104,22 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
     await host.removeNetwork(new Set(ids.filter(isStandaloneId)))
   }
   return { runtime, networks, keeper, logShipping, clean }
+}
+
+/**
+ * Waits for an external containerd. The daemon cannot tell a containerd that starts late from one
+ * that never starts, so it logs the first failure at once and keeps waiting.
+ */
+export function awaitContainerd(socket: string, log: Log): Promise<void> {
+  const sinceMs = performance.now()
+  let isLogged = false
+  const answer = untilContainerdAnswers(socket, (reason) => {
+    const remedy = 'start that containerd, or correct --containerd'
+    if (!isLogged) log.warn({ socket, reason, remedy }, 'waiting for the external containerd')
+    isLogged = true
+    return pauseSince(sinceMs)
+  })
+  return reportWait(log, { program: 'containerd', socket }, answer)
 }
 
 export async function describeNode(

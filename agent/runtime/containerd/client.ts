@@ -4,7 +4,7 @@
  * host, each has its own containerd, and all use the same namespace name.
  */
 
-import { isCode } from '../../../lib/errors.ts'
+import { isCode, messageOf } from '../../../lib/errors.ts'
 import { containersService } from '../../../proto/gen/containerd/containers.ts'
 import { contentService } from '../../../proto/gen/containerd/content.ts'
 import { diffService } from '../../../proto/gen/containerd/diff.ts'
@@ -73,6 +73,30 @@ export function newContainerdClient(address: string): ContainerdClient {
     tasks: newClient(channel, tasksService),
     version: newClient(channel, versionService),
     close: () => channel.close(),
+  }
+}
+
+/**
+ * Resolves once the containerd at `address` answers, however long that takes. After each attempt
+ * that cannot reach containerd, it waits for `pause`.
+ */
+export async function untilContainerdAnswers(
+  address: string,
+  pause: (reason: string) => Promise<void>,
+): Promise<void> {
+  const client = newContainerdClient(address)
+  try {
+    for (;;) {
+      try {
+        await client.version.version({}, inNamespace({ deadlineMs: Infinity }))
+        return
+      } catch (error) {
+        if (!isCode(error, 'unavailable')) throw error
+        await pause(messageOf(error))
+      }
+    }
+  } finally {
+    client.close()
   }
 }
 
