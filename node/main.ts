@@ -25,6 +25,7 @@ import { isDiskFull } from './io/disk-space.ts'
 import { lazyApiSigner, lazySigner } from './io/lazy-signer.ts'
 import { newLog } from './io/log.ts'
 import { lockStateDirectory } from './io/state-lock.ts'
+import { protectFromOomKiller } from './keeper/oom-score.ts'
 import { MainLoop, ROUND_MS } from './main-loop.ts'
 import { Node } from './node.ts'
 import { describeNode, findApiSocket, offered, openRuntime } from './runtime.ts'
@@ -36,6 +37,7 @@ const DESCRIBE_MS = 20_000
 const DISK_CHECK_MS = 2_000
 
 async function main(config: Config, log: Log): Promise<void> {
+  protectFromOomKiller()
   mkdirSync(config.stateDirectory, { recursive: true, mode: 0o700 })
   await lockStateDirectory(config.stateDirectory)
   const progress = new SharedArrayBuffer(4)

@@ -23,6 +23,7 @@ import { Fields } from '../../lib/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import { enterCgroup } from './cgroup.ts'
 import type { HostPaths } from './host-paths.ts'
+import { OOM_SCORE_ADJ } from './oom-score.ts'
 import {
   identityOf,
   isAlive,
@@ -204,7 +205,7 @@ function formatConfig(paths: HostPaths): string {
   return `version = 2
 root = ${JSON.stringify(paths.containerdRoot)}
 state = ${JSON.stringify(join(paths.runDirectory, 'containerd'))}
-oom_score = -500
+oom_score = ${OOM_SCORE_ADJ}
 disabled_plugins = [
   "io.containerd.grpc.v1.cri",
   "io.containerd.cri.v1.images",

@@ -5,7 +5,7 @@
  * runs host commands. It keeps its state in files, so it can be restarted too (`docs/keeper.md`).
  * `launch.ts` or systemd starts it.
  */
-import { rmdirSync, rmSync, writeFileSync } from 'node:fs'
+import { rmdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { newFineWallClock } from '../io/clock.ts'
@@ -18,6 +18,7 @@ import { type HostPaths, openHostPaths } from './host-paths.ts'
 import { type ExitReason, IdleWatch } from './idle-watch.ts'
 import { newKeeperLog } from './keeper-log.ts'
 import { LogCollector } from './log-collector.ts'
+import { protectFromOomKiller } from './oom-score.ts'
 import { PortHolder } from './port-holder.ts'
 import { type ProbeResult, probeHost } from './probe.ts'
 import { ProcessProbes } from './process-probes.ts'
@@ -27,7 +28,6 @@ import { KeeperServer } from './server.ts'
 import { writeSysctl } from './sysctl.ts'
 import { tryConnect } from './try-connect.ts'
 
-const OOM_SCORE_ADJ = -500
 /**
  * The exit status that means another keeper process has locked the state directory. After this
  * status, neither systemd nor the supervisor script in `launch.ts` restarts the keeper.
@@ -206,12 +206,7 @@ async function exitIfAlreadyRunning(paths: HostPaths): Promise<void> {
 function isolateProcess(paths: HostPaths): void {
   if (process.getuid?.() !== 0) return
   for (const pid of ownPids) enterCgroup(`tsswarm/keeper-${paths.hash}`, pid)
-  try {
-    writeFileSync('/proc/self/oom_score_adj', String(OOM_SCORE_ADJ))
-  } catch {
-    // This write can be forbidden if tsswarm itself runs in a container. Continue without OOM
-    // protection.
-  }
+  protectFromOomKiller()
 }
 
 /**

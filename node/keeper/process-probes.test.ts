@@ -2,10 +2,10 @@
  * Tests the results and recorded output of health checks that run as real processes. No process may
  * be left behind.
  */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { ProcessProbes } from './process-probes.ts'
 
 let probes: ProcessProbes
@@ -47,6 +47,17 @@ test('a check returns its exit code and the output of both streams', async () =>
     exitCode: 3,
     output: `red\n${directory}\nbad\n`,
   })
+})
+
+test("a check does not inherit the keeper's OOM score", async () => {
+  // A higher score stands in for the keeper's lower one, which needs a privilege.
+  const path = '/proc/self/oom_score_adj'
+  const before = readFileSync(path, 'utf8')
+  onTestFinished(() => writeFileSync(path, before))
+  writeFileSync(path, '700')
+
+  expect(await run(`cat ${path}`)).toMatchObject({ output: '0\n' })
+  expect(readFileSync(path, 'utf8')).toBe('700\n')
 })
 
 test('the first 4,096 bytes of long output are kept', async () => {

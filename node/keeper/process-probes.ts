@@ -10,6 +10,7 @@ import type { ProcessProbe } from '../../agent/runtime/process.ts'
 import type { ProbeOutcome } from '../../agent/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { splitVariable } from '../../lib/variable.ts'
+import { withoutOomProtection } from './oom-score.ts'
 
 export class ProcessProbes {
   /** Each task's running health check, keyed by task id. */
@@ -26,12 +27,14 @@ export class ProcessProbes {
     // the daemon restarted, so nothing needs its result.
     this.end(taskId)
     return new Promise((resolve, reject) => {
-      const child = spawn(program, words, {
-        cwd: directory,
-        env: Object.fromEntries(env.map(splitVariable)),
-        stdio: ['ignore', 'pipe', 'pipe'],
-        detached: true,
-      })
+      const child = withoutOomProtection(() =>
+        spawn(program, words, {
+          cwd: directory,
+          env: Object.fromEntries(env.map(splitVariable)),
+          stdio: ['ignore', 'pipe', 'pipe'],
+          detached: true,
+        }),
+      )
       const output = new LimitedOutput()
       let isLate = false
       const giveUp = (): void => {
