@@ -156,6 +156,13 @@ if [ "$uninstall" = yes ]; then
   exit 0
 fi
 
+kernel=$(uname -r)
+case $kernel in
+  [0-4].* | 5.[0-9] | 5.[0-9][!0-9]*)
+    fail "this host runs Linux $kernel, but tsswarm needs Linux 5.10 or later: upgrade the kernel"
+    ;;
+esac
+
 # The bundled Node.js cannot run on a musl-based system. The shell would only report `not found`, so
 # this check gives a clearer message.
 if ! "$here/bin/node" --version >/dev/null 2>&1 && ls /lib/ld-musl-* >/dev/null 2>&1; then

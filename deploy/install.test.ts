@@ -15,7 +15,10 @@ beforeEach(() => {
   for (const name of ['bin', 'deploy', 'programs']) mkdirSync(join(folder, name))
   cpSync(join(import.meta.dirname, 'install.sh'), join(folder, 'deploy', 'install.sh'))
   program('programs/id', 'echo 0')
-  program('programs/uname', 'if [ $1 = -s ]; then echo Linux; else echo riscv64; fi')
+  program(
+    'programs/uname',
+    'case $1 in -s) echo Linux ;; -r) echo $KERNEL ;; *) echo riscv64 ;; esac',
+  )
   // Simulates a release built for a different CPU or C library, so that its Node.js binary cannot
   // run.
   program('bin/node', 'exit 126')
@@ -31,12 +34,15 @@ function program(path: string, body: string): void {
 }
 
 test.each([
-  ['with musl', 0, 'this system has musl instead of glibc (Alpine Linux)'],
-  ['with another processor', 2, 'is not a release for this processor (riscv64)'],
-])('install.sh refuses a system %s and says why', (_what, lsStatus, reason) => {
+  ['with musl', '6.1.0', 0, 'this system has musl instead of glibc (Alpine Linux)'],
+  ['with another processor', '5.10.0-28', 2, 'is not a release for this processor (riscv64)'],
+  ['with another processor and Linux 10', '10.0.1', 2, 'is not a release for this processor'],
+  ['with Linux 5.9', '5.9.16', 2, 'runs Linux 5.9.16, but tsswarm needs Linux 5.10 or later'],
+  ['with Linux 4.18', '4.18.0-553.el8', 2, 'needs Linux 5.10 or later'],
+])('install.sh refuses a system %s and says why', (_what, kernel, lsStatus, reason) => {
   // Fake `ls`, which install.sh runs to check whether musl's dynamic loader exists.
   program('programs/ls', `exit ${lsStatus}`)
-  const env = { PATH: `${join(folder, 'programs')}:${process.env['PATH']}` }
+  const env = { PATH: `${join(folder, 'programs')}:${process.env['PATH']}`, KERNEL: kernel }
 
   const { status, stderr } = spawnSync('sh', [join(folder, 'deploy', 'install.sh')], {
     ...{ env, encoding: 'utf8' },
