@@ -178,6 +178,14 @@ version=$("$here/bin/node" -p 'require(process.argv[1]).version' "$here/package.
 "$here/deploy/packages.sh" container-init:tini ||
   say 'Without such a program this host rejects tasks of services with "init: true".'
 
+"$here/deploy/packages.sh" wg:wireguard-tools ||
+  say 'Without wg this host runs no tasks on encrypted networks.'
+
+if [ "$(cat /sys/module/apparmor/parameters/enabled 2>/dev/null)" = Y ]; then
+  "$here/deploy/packages.sh" apparmor_parser:apparmor ||
+    say 'Without apparmor_parser this host runs containers without an AppArmor profile.'
+fi
+
 getent group tsswarm >/dev/null || groupadd --system tsswarm
 
 # Keep the previously installed version until the last step, so that it still works if this

@@ -75,7 +75,7 @@ if ! command -v apt-get >/dev/null 2>&1; then
   fi
   if command -v zypper >/dev/null 2>&1; then
     # shellcheck disable=SC2086
-    names=$(translate $common)
+    names=$(translate $common apparmor=apparmor-parser)
     fail 2 "missing: $names" "as root: zypper install $names"
   fi
   fail 2 "missing: $missing" "install these with this system's package manager"

@@ -121,6 +121,14 @@ test.each([
   expect(stderr).toBe(`missing: ${packages}\nas root: ${manager} install ${packages}\n`)
 })
 
+test('packages.sh names the optional packages of openSUSE', () => {
+  command('zypper', 'exit 1')
+
+  const { stderr } = run('x-wg:wireguard-tools', 'x-parser:apparmor')
+
+  expect(stderr).toContain('zypper install wireguard-tools apparmor-parser\n')
+})
+
 test('packages.sh says where RHEL gets containerd from', () => {
   command('dnf', 'exit 1')
 
