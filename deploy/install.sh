@@ -7,6 +7,7 @@
 # installs missing packages, but never removes any. It also adds the `tsswarm` group, example
 # settings in /etc/tsswarm, settings that make network managers ignore the containers' interfaces,
 # man pages, shell completions, and the systemd units if the host uses systemd.
+# It starts the units and waits until the daemon answers.
 # `--no-start` does not start the units. `--uninstall` stops tsswarm and removes everything this
 # script created, except /etc/tsswarm and /var/lib/tsswarm (the node's identity and data).
 set -eu
@@ -20,6 +21,8 @@ start=yes
 uninstall=no
 # How many seconds a process may take to stop. A manager's daemon needs time to hand off its duties.
 end_seconds=60
+# How many seconds the daemon may take to answer. A host with an emulated CPU needs minutes.
+start_seconds=900
 
 fail() {
   printf 'install.sh: %s\n' "$*" >&2
@@ -126,6 +129,31 @@ put_help() {
   "$command" completion fish >"$share/fish/vendor_completions.d/tsswarm.fish"
 }
 
+fail_start() {
+  say 'The journal of the daemon ends with:' >&2
+  journalctl --unit tsswarm.service --lines 15 --output cat --no-pager >&2 || true
+  fail "tsswarm $version is installed, but $*"
+}
+
+# Waits until the API of the unit's daemon answers. systemd restarts a daemon that exits, so the
+# daemon gets three attempts.
+await_daemon() {
+  say 'Waiting for the daemon to answer.'
+  for _ in 1 2 3; do
+    id=$(systemctl show --property MainPID --value tsswarm.service)
+    status=0
+    (cd / && "$target/bin/node" "$target/node/await-api/main.js" "$id" $start_seconds) || status=$?
+    case $status in
+      0) return ;;
+      2) fail_start "its daemon does not answer after $start_seconds s. It keeps trying: follow it with 'journalctl -fu tsswarm'" ;;
+    esac
+    # systemd needs a moment to restart the daemon, and to write its last words to the journal.
+    sleep 1
+    ! systemctl is-failed --quiet tsswarm.service || break
+  done
+  fail_start "its daemon exits at its start. Fix the cause above, then run: systemctl restart $units"
+}
+
 if [ "$uninstall" = yes ]; then
   if has_systemd; then
     for unit in tsswarm.service tsswarm-keeper.service; do
@@ -229,7 +257,9 @@ if has_systemd; then
     # Containers continue during the restart, because the new keeper takes over their pipes and
     # ports (docs/keeper.md).
     # shellcheck disable=SC2086
-    systemctl restart $units
+    systemctl restart $units ||
+      fail "systemd cannot start the units: see 'systemctl status $units'"
+    await_daemon
   fi
 fi
 

@@ -18,8 +18,13 @@ for folder in /opt /usr/local /run /var/lib; do mount -t tmpfs tmpfs $folder; do
 mkdir /run/upper /run/work
 mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work /etc
 ip link set lo up
-export PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+export PATH=/usr/local/bin:/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin
 install="$1/deploy/install.sh"
+# These stubs keep the installer from fetching optional packages that this machine lacks.
+mkdir /usr/local/sbin
+for program in tini-static wg apparmor_parser; do
+  command -v $program >/dev/null || ln -s /bin/false /usr/local/sbin/$program
+done
 until_true() {
   for attempt in $(seq 600); do
     if "$@" >/dev/null 2>&1; then return; fi
@@ -93,14 +98,19 @@ ls /usr/local/bin /opt
   expect(parts[2]).toMatch(/^Removed tsswarm\. [^\n]*\n\/opt:\n\n\/usr\/local\/bin:\n$/)
 }, 180_000)
 
-test('the installer installs tini if the host has no init program for containers', () => {
+test('the installer installs missing optional packages, and goes on without them', () => {
   // The shell code below hides programs such as `docker-init` from the installer. It also replaces
   // apt-get with a stub that records the requested package.
   const output = run(`
 for program in /usr/bin/docker-init /usr/bin/tini-static /usr/bin/catatonit \\
-  /usr/libexec/docker/docker-init /usr/libexec/podman/catatonit; do
+  /usr/libexec/docker/docker-init /usr/libexec/podman/catatonit /usr/bin/wg \\
+  /usr/sbin/apparmor_parser; do
   [ ! -e $program ] || mount --bind /dev/null $program
 done
+rm -f /usr/local/sbin/*
+mount -t tmpfs tmpfs /sys/module
+mkdir -p /sys/module/apparmor/parameters
+echo Y >/sys/module/apparmor/parameters/enabled
 mkdir /usr/local/bin
 cat >/usr/local/bin/apt-get <<'END'
 #!/bin/sh
@@ -108,7 +118,12 @@ case $* in
   'install -y'*)
     for package; do :; done
     echo "apt installs $package" >>/run/apt
-    [ -e /run/offline ] || ln -s /bin/true /usr/local/bin/tini-static ;;
+    case $package in
+      tini) program=tini-static ;;
+      wireguard-tools) program=wg ;;
+      apparmor) program=apparmor_parser ;;
+    esac
+    [ -e /run/offline ] || ln -s /bin/true /usr/local/bin/$program ;;
 esac
 END
 chmod +x /usr/local/bin/apt-get
@@ -123,8 +138,12 @@ for round in 1 2; do
 done
 `).split('====\n')
 
-  expect(output[0]).toMatch(/rejects tasks of services with "init: true".*is installed/s)
-  expect(output[1]).toMatch(/^tsswarm \S+ is installed.*\napt installs tini\n$/s)
+  expect(output[0]).toMatch(
+    /rejects tasks of services with "init: true".*encrypted networks.*AppArmor.*is installed/s,
+  )
+  expect(output[1]).toMatch(
+    /^tsswarm \S+ is installed.*\napt installs tini\napt installs wireguard-tools\napt installs apparmor\n$/s,
+  )
   expect(output[2]).toMatch(/^tsswarm \S+ is installed/)
   expect(output[2]).not.toContain('apt installs')
 }, 180_000)
@@ -148,7 +167,7 @@ test('with systemd, containers survive a restart of the units, and get their own
     `${SYSTEMD_HOST}
 boot
 inside $install >/dev/null
-until_true tsswarm info
+tsswarm info >/dev/null
 export DOCKER_HOST=unix:///run/tsswarm/docker.sock
 mkdir /run/notes
 flags='--stop-signal USR1 --mount type=bind,source=/run/notes,target=/notes'
@@ -173,3 +192,40 @@ cat /run/notes/*
 
   expect(output).toEqual(['scopes: 2\nstarted\nstarted\n', 'started\nUSR1\ndone\n'.repeat(2)])
 }, 240_000)
+
+test('with systemd, the installer reports a daemon that keeps exiting, and finds a moved socket', () => {
+  const cgroup = newCgroup()
+  onTestFinished(() => vi.waitFor(() => removeCgroupTree(cgroup), { timeout: 30_000 }))
+
+  // This host has no journal, so a stub stands in for journalctl.
+  const output = run(
+    `${SYSTEMD_HOST}
+boot
+printf '#!/bin/sh\\necho last words\\n' >/usr/local/sbin/journalctl
+chmod +x /usr/local/sbin/journalctl
+mkdir -p /etc/tsswarm
+echo '{"runtime": "process", "reserve-cpu": "9999"}' >/etc/tsswarm/daemon.json
+inside $install 2>&1 || echo status $?
+echo ====
+echo '{"runtime": "process", "api": "unix:///run/moved.sock"}' >/etc/tsswarm/daemon.json
+inside $install
+test -S /run/moved.sock
+echo ====
+inside systemctl stop tsswarm
+mkdir /etc/systemd/system/tsswarm-keeper.service.d
+printf '[Service]\\nExecStart=\\nExecStart=/bin/sh -c "echo >>/run/starts; exit 1"\\n' \\
+  >/etc/systemd/system/tsswarm-keeper.service.d/fail.conf
+inside systemctl daemon-reload
+began=$(date +%s)
+inside systemctl restart tsswarm-keeper 2>/dev/null || true
+until_true sh -c '[ $(wc -l </run/starts) -ge 6 ]'
+echo $(($(date +%s) - began))
+`,
+    { CGROUP: cgroup },
+  ).split('====\n')
+
+  expect(output[0]).toMatch(/last words\n.*daemon exits .*systemctl restart .*\nstatus 1\n$/)
+  expect(output[1]).toContain('The daemon runs')
+  // By default, systemd gives up on a unit after five starts.
+  expect(Number(output[2]), 'seconds for six starts of a failing keeper').toBeGreaterThanOrEqual(3)
+}, 180_000)

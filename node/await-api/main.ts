@@ -1,0 +1,67 @@
+/**
+ * Waits until the API of the daemon with the given PID answers. `deploy/install.sh` runs this
+ * program. It takes the API's address from that daemon's own flags and settings file. The exit
+ * status is 0 if the API answers, 1 if the daemon exits, and 2 if the time is over.
+ *
+ *     main.js PID SECONDS
+ */
+import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import { get } from 'node:http'
+import { connect } from 'node:net'
+import { parseAddress } from '../address.ts'
+import { parseConfig } from '../config.ts'
+import { identityOf, isAlive } from '../keeper/process-identity.ts'
+import { pauseSince } from '../keeper/waiting.ts'
+
+const PROGRESS_MS = 10_000
+
+const [pid = 0, secondsMax = 0] = process.argv.slice(2).map(Number)
+const daemon = identityOf(pid)
+const sinceMs = performance.now()
+setTimeout(() => process.exit(2), secondsMax * 1_000)
+setInterval(() => {
+  const seconds = Math.round((performance.now() - sinceMs) / 1_000)
+  process.stdout.write(`The daemon is still starting (${seconds} s).\n`)
+}, PROGRESS_MS)
+
+while (pid > 0 && isAlive(daemon)) {
+  // Reading a process's files fails if the process exits or closes a descriptor meanwhile.
+  if (await isAnswering().catch(() => false)) process.exit(0)
+  await pauseSince(sinceMs)
+}
+process.exit(1)
+
+async function isAnswering(): Promise<boolean> {
+  if (!hasStateLock()) return false
+  const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').slice(0, -1)
+  const { api } = parseConfig(words.slice(words.findIndex(isDaemonProgram) + 1))
+  const address = api.find((each) => each.startsWith('unix://')) ?? api[0] ?? ''
+  const place = address.slice(address.indexOf('://') + 3)
+  return await new Promise((resolve, reject) => {
+    if (address.startsWith('unix://')) {
+      // A locked manager and a manager without a quorum answer this route too.
+      const request = { socketPath: place, path: '/_ping', agent: false }
+      get(request, (response) => resolve(response.resume().statusCode === 200)).on('error', reject)
+    } else {
+      // A request over TCP needs credentials, so an accepted connection has to be enough.
+      connect(parseAddress(place, 2376), () => resolve(true)).on('error', reject)
+    }
+  })
+}
+
+function isDaemonProgram(word: string): boolean {
+  return /\/node\/main\.[jt]s$/.test(word)
+}
+
+/**
+ * Whether the daemon has locked its state directory (`io/state-lock.ts`). Until then, an answer
+ * could come from another daemon that makes this one fail.
+ */
+function hasStateLock(): boolean {
+  const folder = `/proc/${pid}/fd`
+  const files = new Set(readdirSync(folder).map((fd) => readlinkSync(`${folder}/${fd}`)))
+  const locks = readFileSync(`/proc/${pid}/net/unix`, 'utf8').matchAll(
+    /^(?:\S+ +){6}(\d+) .*daemon\.lock$/gm,
+  )
+  return [...locks].some(([, inode]) => files.has(`socket:[${inode}]`))
+}
