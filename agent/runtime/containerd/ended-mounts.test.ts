@@ -24,7 +24,7 @@ function write(path: string, text: string): void {
 }
 
 function bind(destination: string, source: string, kind = 'rbind'): OciMount {
-  return { destination, type: 'bind', source: join(top, source), options: [kind, 'rw'] }
+  return { destination, type: 'bind', source: join(top, source), options: [kind] }
 }
 
 beforeEach(async () => {

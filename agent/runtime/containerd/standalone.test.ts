@@ -7,13 +7,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../lib/log.ts'
-import { emptyContainer } from '../../../proto/gen/containerd/containers.ts'
+import { type Container, emptyContainer } from '../../../proto/gen/containerd/containers.ts'
 import { emptyAny } from '../../../proto/gen/google/protobuf/any.ts'
 import { emptyTask } from '../../../proto/gen/objects.ts'
 import { emptyMount } from '../../../proto/gen/specs.ts'
 import { emptyStandaloneOptions } from '../../../proto/gen/standalone.ts'
 import { newHost } from '../../../test/runtime-host.ts'
 import type { ContainerdClient } from './client.ts'
+import { specOf } from './container-records.ts'
 import { type ContainerdOptions, ContainerdRuntime } from './containerd.ts'
 import { STARTED_LABEL } from './labels.ts'
 import type { MountHost } from './spec/mounts.ts'
@@ -28,7 +29,10 @@ test.each<[string, string, readonly string[], boolean]>([
   ['ran before', '/proc/self/ns/net', [STARTED_LABEL], true],
 ])('a container that %s gets a new network: %s', async (_what, path, names, isRenewed) => {
   const namespaces = [{ type: 'network', path }]
-  const spec = { ...emptyAny, value: Buffer.from(JSON.stringify({ linux: { namespaces } })) }
+  const spec = {
+    ...emptyAny,
+    value: Buffer.from(JSON.stringify({ mounts: [], linux: { namespaces } })),
+  }
   const labels = new Map(names.map((name) => [name, 'x']))
   const container = { ...emptyContainer, spec, labels }
   const containers = { get: async () => ({ container }), update: async () => ({ container }) }
@@ -89,4 +93,25 @@ test('missing bind sources are created on request, except for sockets', async ()
   const made = [mount, socket, other].map(({ source }) => existsSync(source))
   expect(made).toEqual([true, false, false])
   rmSync(folder, { recursive: true })
+})
+
+test('a stored bind mount loses the option rw when its container starts', async () => {
+  const mounts = [{ destination: '/a', type: 'bind', source: '/s', options: ['rbind', 'rw'] }]
+  const value = Buffer.from(JSON.stringify({ mounts, linux: { namespaces: [] } }))
+  let container: Container = { ...emptyContainer, spec: { ...emptyAny, value } }
+  const containers = {
+    get: async () => ({ container }),
+    update: async (request: { readonly container: Container }) => {
+      container = request.container
+    },
+  }
+  const standalone = new ContainerdStandalone({
+    client: { containers },
+    lifecycle: { settle: async () => undefined },
+    processes: { start: async () => ({ containerId: '', pid: 1, hostPorts: [] }) },
+  } as unknown as ContainerdStandaloneOptions)
+
+  await standalone.start(emptyTask, emptyStandaloneOptions)
+
+  expect(specOf(container).mounts).toMatchObject([{ options: ['rbind'] }])
 })

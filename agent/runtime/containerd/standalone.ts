@@ -7,6 +7,7 @@
 import { existsSync } from 'node:fs'
 import { copyFile, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
+import { isEqual } from '../../../lib/equal.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import {
   type Container as ContainerRecord,
@@ -26,13 +27,14 @@ import type {
 import { inputOf } from './attachment.ts'
 import { readBlockLimits } from './block-limits.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'
-import { setLabels } from './container-records.ts'
+import { setLabels, specOf } from './container-records.ts'
 import type { Host } from './host.ts'
 import { ADDRESS_LABEL, EXIT_LABEL, PORTS_LABEL, STARTED_LABEL } from './labels.ts'
 import type { Lifecycle } from './lifecycle.ts'
 import type { Preparation } from './preparation.ts'
 import type { Processes } from './processes.ts'
 import type { SharedMemory } from './shared-memory.ts'
+import { withSourceFlags } from './spec/mounts.ts'
 import { decodeSpec, encodeLimits, encodeSpec, type OciMount, type OciSpec } from './spec/oci.ts'
 import { newLimits, SHM, type SpecHost } from './spec/spec.ts'
 
@@ -128,6 +130,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
     // Rewrite the container's /etc/hosts, because the addresses of linked containers (`--link`) may
     // have changed since it was created.
     else if (options.links.length > 0) await this.#options.preparation.renew(task, options)
+    await this.#keepSourceFlags(record)
     if (options.links.length > 0) await this.#setVariables(task)
     if (options.network === 'container') await this.#shareNetwork(task.id, options.networkContainer)
     if (options.pidContainer !== '') await this.#join(task.id, options.pidContainer, 'pid')
@@ -215,6 +218,13 @@ export class ContainerdStandalone implements StandaloneRuntime {
       const others = known.process.env.filter((entry) => !names.has(entry.split('=', 1)[0]))
       return { ...known, process: { ...known.process, env: [...others, ...given] } }
     })
+  }
+
+  /** Corrects the bind mounts of a container that an older version created with the option `rw`. */
+  async #keepSourceFlags(record: ContainerRecord): Promise<void> {
+    const stored = specOf(record).mounts
+    const mounts = stored.map(withSourceFlags)
+    if (!isEqual(mounts, stored)) await this.#changeSpec(record.id, (spec) => ({ ...spec, mounts }))
   }
 
   async #limitBlockDevices(id: string, limits: BlockLimits): Promise<void> {

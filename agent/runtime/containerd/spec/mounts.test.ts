@@ -58,8 +58,9 @@ const bind = { type: 'bind', source: '/s' } as const
 const readOnlyBind = { ...bind, readOnly: true } as const
 
 test.each<[Partial<Mount>, readonly string[]]>([
-  [bind, ['rbind', 'rw', 'rprivate']],
-  [{ ...bind, bindNonRecursive: true }, ['bind', 'rw', 'rprivate']],
+  [bind, ['rbind', 'rprivate']],
+  [{ type: 'volume', source: 'v' }, ['rbind', 'rprivate']],
+  [{ ...bind, bindNonRecursive: true }, ['bind', 'rprivate']],
   [{ ...readOnlyBind, propagation: 'rslave' }, ['rbind', 'rro', 'rslave']],
   [{ ...readOnlyBind, readOnlyNonRecursive: true }, ['rbind', 'ro', 'rprivate']],
   [{ ...readOnlyBind, readOnlyForceRecursive: true }, ['rbind', 'rro', 'rprivate']],

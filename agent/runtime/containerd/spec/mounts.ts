@@ -65,6 +65,14 @@ export type MountHost = {
 }
 
 const TMPFS_MODE = 0o1777
+/**
+ * The mount options that clear a flag. If a bind mount has one of them, runc 1.2 and later also
+ * clear all other flags that the host set on the source, such as `ro` and `noexec`.
+ */
+const CLEARING_OPTIONS: readonly string[] = [
+  ...['rw', 'suid', 'dev', 'exec', 'async', 'atime', 'diratime', 'symfollow'],
+  ...['nomand', 'norelatime', 'nostrictatime', 'nolazytime', 'noiversion', 'loud'],
+]
 
 /**
  * Returns the container's mounts, with parents before nested mounts. Throws SwarmError
@@ -106,11 +114,11 @@ export function newOciMount(mount: PlannedMount, source: string, host: MountHost
     case 'bind': {
       const access = accessOf(mount.readOnly, mount.readOnlyDepth, host)
       const kind = mount.isRecursive ? 'rbind' : 'bind'
-      return { destination, type: 'bind', source, options: [kind, access, mount.propagation] }
+      return { destination, type: 'bind', source, options: [kind, ...access, mount.propagation] }
     }
     case 'volume': {
       const access = accessOf(mount.readOnly, 'possible', host)
-      return { destination, type: 'bind', source, options: ['rbind', access, 'rprivate'] }
+      return { destination, type: 'bind', source, options: ['rbind', ...access, 'rprivate'] }
     }
     case 'tmpfs':
       return {
@@ -135,15 +143,23 @@ export function withTmpfsOwner(mount: OciMount, owners: readonly TmpfsOwner[]): 
   return { ...mount, options: [...mount.options, `uid=${owner.uid}`, `gid=${owner.gid}`] }
 }
 
+/** Removes the options that would clear the flags of a bind mount's source. */
+export function withSourceFlags(mount: OciMount): OciMount {
+  if (mount.type !== 'bind' && !mount.options.some((option) => /^r?bind$/.test(option)))
+    return mount
+  return { ...mount, options: mount.options.filter((each) => !CLEARING_OPTIONS.includes(each)) }
+}
+
 function accessOf(
   readOnly: boolean,
   depth: ReadOnlyDepth,
   { hasReadOnlyTrees }: MountHost,
-): string {
-  if (!readOnly) return 'rw'
+): readonly string[] {
+  // A writable mount has no access option. See `CLEARING_OPTIONS`.
+  if (!readOnly) return []
   if (depth === 'all' && !hasReadOnlyTrees)
     throw refusal('rro is not supported by this node: it needs Linux 5.12 and runc 1.1')
-  return depth !== 'top' && hasReadOnlyTrees ? 'rro' : 'ro'
+  return [depth !== 'top' && hasReadOnlyTrees ? 'rro' : 'ro']
 }
 
 /**

@@ -346,3 +346,16 @@ test.each([
 
   expect(made.process.selinuxLabel).toBe(label)
 })
+
+test('no bind mount has an option that clears the flags of its source', () => {
+  const options = ['rbind', 'rw', 'exec', 'nosuid']
+  const deviceEdits = {
+    ...NO_EDITS,
+    mounts: [{ destination: '/lib/gpu', type: 'bind', source: '/x', options }],
+  }
+
+  const { mounts } = spec({ spec: { ipcHost: true }, deviceEdits })
+
+  const used = mounts.filter(({ type }) => type === 'bind').flatMap((mount) => mount.options)
+  expect(new Set(used)).toEqual(new Set(['rbind', 'rprivate', 'nosuid']))
+})

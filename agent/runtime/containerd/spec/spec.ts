@@ -22,7 +22,7 @@ import { parseSeccompProfile } from '../../../../proto/seccomp-profile.ts'
 import { NO_LIMIT } from '../../../../proto/ulimit.ts'
 import { listCapabilities, newCapabilitySets } from './capabilities.ts'
 import { ALL_ACCESS, type DeviceEdits } from './device-edits.ts'
-import { withTmpfsOwner } from './mounts.ts'
+import { withSourceFlags, withTmpfsOwner } from './mounts.ts'
 import type { OciDeviceRule, OciMount, OciResources, OciSpec } from './oci.ts'
 import { listRlimits, type RlimitCeilings } from './rlimits.ts'
 import { evaluateProfile, evaluateSeccomp, type SeccompFacts } from './seccomp.ts'
@@ -262,7 +262,7 @@ function listEnvironment(input: SpecInput): readonly string[] {
 }
 
 function listMounts(input: SpecInput): readonly OciMount[] {
-  const access = input.container.readOnly ? 'ro' : 'rw'
+  const access = input.container.readOnly ? ['ro'] : []
   const own = [
     bindMount(input.files.resolvConf, '/etc/resolv.conf', access),
     bindMount(input.files.hostname, '/etc/hostname', access),
@@ -271,21 +271,21 @@ function listMounts(input: SpecInput): readonly OciMount[] {
   const owners = input.standalone?.tmpfsOwners ?? []
   const theirs = [
     ...input.mounts.map((mount) => withTmpfsOwner(mount, owners)),
-    ...input.deviceEdits.mounts,
+    ...input.deviceEdits.mounts.map(withSourceFlags),
   ]
   const taken = new Set(theirs.map((mount) => mount.destination))
   const system = listSystemMounts(input.container).filter(
     ({ destination }) => destination !== SHM || !input.standalone?.ipcNone,
   )
   const ours = [...system, ...own].filter((mount) => !taken.has(mount.destination))
-  const init = input.initPath === undefined ? [] : [bindMount(input.initPath, INIT, 'ro')]
+  const init = input.initPath === undefined ? [] : [bindMount(input.initPath, INIT, ['ro'])]
   return [...ours, ...theirs, ...init]
 }
 
 function listSystemMounts(container: ContainerSpec): readonly OciMount[] {
   const { privileged, ipcHost, shmSizeBytes } = container
   return SYSTEM_MOUNTS.map((mount) => {
-    if (mount.destination === SHM && ipcHost) return bindMount(SHM, SHM, 'rw')
+    if (mount.destination === SHM && ipcHost) return bindMount(SHM, SHM, [])
     if (mount.destination === SHM && shmSizeBytes > 0)
       return { ...mount, options: [...mount.options, `size=${shmSizeBytes}`] }
     if (!privileged) return mount
@@ -418,8 +418,8 @@ function characterDevice(major: number, minor: number): OciDeviceRule {
   return { allow: true, type: 'c', major, minor, access: 'rwm' }
 }
 
-function bindMount(source: string, destination: string, access: 'ro' | 'rw'): OciMount {
-  return { destination, type: 'bind', source, options: ['rbind', 'rprivate', access] }
+function bindMount(source: string, destination: string, access: readonly string[]): OciMount {
+  return { destination, type: 'bind', source, options: ['rbind', 'rprivate', ...access] }
 }
 
 function systemMount(destination: string, type: string, options: string): OciMount {
