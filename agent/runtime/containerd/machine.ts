@@ -64,6 +64,7 @@ export function readMachine(cgroups: Cgroups, apparmorProfile: string | undefine
       kernelRelease: release(),
       capabilityLast: readNumber('/proc/sys/kernel/cap_last_cap') ?? CAPABILITY_LAST,
       capabilitiesHeld: listHeldCapabilities(readText('/proc/self/status')),
+      cgroupVersion: cgroups.version,
       hasSwapLimit,
       hasSwappiness: cgroups.hasSwappiness(),
       hasSeccomp,

@@ -44,6 +44,7 @@ function input(
       kernelRelease: '6.1.0',
       capabilityLast: 40,
       capabilitiesHeld: ['CAP_CHOWN', 'CAP_SYS_ADMIN'],
+      cgroupVersion: 1,
       hasSwapLimit: true,
       hasSwappiness: true,
       hasSeccomp: true,
@@ -359,3 +360,20 @@ test('no bind mount has an option that clears the flags of its source', () => {
   const used = mounts.filter(({ type }) => type === 'bind').flatMap((mount) => mount.options)
   expect(new Set(used)).toEqual(new Set(['rbind', 'rprivate', 'nosuid']))
 })
+
+test.each<[1 | 2, string, boolean]>([
+  [1, '/data', true],
+  [1, '/sys/fs/cgroup', false],
+  [1, '/sys', false],
+  [2, '/data', false],
+])(
+  'with cgroup v%i and a mount at %s, the cgroups are a read-only path: %s',
+  (cgroupVersion, destination, isListed) => {
+    const own = { destination, type: 'bind', source: '/x', options: ['rbind'] }
+
+    const { linux, mounts } = spec({ host: { ...input({}).host, cgroupVersion }, mounts: [own] })
+
+    expect(linux.readonlyPaths.includes('/sys/fs/cgroup')).toBe(isListed)
+    for (const { type, options } of mounts) if (type === 'cgroup') expect(options).toContain('ro')
+  },
+)

@@ -36,6 +36,7 @@ export type SpecHost = {
   readonly capabilityLast: number
   /** The daemon's capability bounding set. */
   readonly capabilitiesHeld: readonly string[]
+  readonly cgroupVersion: 1 | 2
   readonly hasSwapLimit: boolean
   readonly hasSwappiness: boolean
   readonly hasSeccomp: boolean
@@ -103,12 +104,9 @@ const MASKED_PATHS: readonly string[] = [
   '/sys/devices/virtual/powercap',
 ]
 
-const READONLY_PATHS: readonly string[] = [
-  ...['bus', 'fs', 'irq', 'sys', 'sysrq-trigger'].map(inProc),
-  // With cgroup v1, a read-only cgroup mount protects only the controller subfolders. This entry
-  // makes /sys/fs/cgroup itself read-only too.
-  '/sys/fs/cgroup',
-]
+const READONLY_PATHS: readonly string[] = ['bus', 'fs', 'irq', 'sys', 'sysrq-trigger'].map(inProc)
+
+const CGROUPS = '/sys/fs/cgroup'
 
 /**
  * The device cgroup rules. A container can create any device node, but can open only the devices
@@ -132,7 +130,7 @@ const SYSTEM_MOUNTS: readonly OciMount[] = [
   systemMount('/dev', 'tmpfs', 'nosuid strictatime mode=755 size=65536k'),
   systemMount('/dev/pts', 'devpts', 'nosuid noexec newinstance ptmxmode=0666 mode=0620 gid=5'),
   systemMount('/sys', 'sysfs', 'nosuid noexec nodev ro'),
-  systemMount('/sys/fs/cgroup', 'cgroup', 'nosuid noexec nodev relatime ro'),
+  systemMount(CGROUPS, 'cgroup', 'nosuid noexec nodev relatime ro'),
   systemMount('/dev/mqueue', 'mqueue', 'nosuid noexec nodev'),
   systemMount(SHM, 'tmpfs', 'nosuid noexec nodev mode=1777 size=65536k'),
 ]
@@ -206,7 +204,7 @@ export function newSpec(input: SpecInput): OciSpec {
         ...Object.fromEntries(container.sysctls),
       },
       maskedPaths: maskedPaths?.paths ?? (privileged ? [] : MASKED_PATHS),
-      readonlyPaths: readonlyPaths?.paths ?? (privileged ? [] : READONLY_PATHS),
+      readonlyPaths: readonlyPaths?.paths ?? (privileged ? [] : listReadonlyPaths(input)),
       rootfsPropagation: input.rootPropagation,
       ...newSeccomp(container, { ...host, capabilities }),
     },
@@ -280,6 +278,16 @@ function listMounts(input: SpecInput): readonly OciMount[] {
   const ours = [...system, ...own].filter((mount) => !taken.has(mount.destination))
   const init = input.initPath === undefined ? [] : [bindMount(input.initPath, INIT, ['ro'])]
   return [...ours, ...theirs, ...init]
+}
+
+/**
+ * Returns the default read-only paths. With cgroup v1, the read-only cgroup mount protects only the
+ * controllers' folders, so their parent is listed too. runc applies this list after all mounts, so
+ * the entry would also override a mount of the user.
+ */
+function listReadonlyPaths({ host, mounts }: SpecInput): readonly string[] {
+  const isReplaced = mounts.some(({ destination }) => `${CGROUPS}/`.startsWith(`${destination}/`))
+  return host.cgroupVersion === 2 || isReplaced ? READONLY_PATHS : [...READONLY_PATHS, CGROUPS]
 }
 
 function listSystemMounts(container: ContainerSpec): readonly OciMount[] {
