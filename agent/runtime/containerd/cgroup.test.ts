@@ -98,3 +98,17 @@ test('killAll does nothing without processes', async () => {
   await cgroups.killAll('t1')
   await cgroups.killAll('none')
 })
+
+test.each<[Driver, Readonly<Record<string, string>>, string]>([
+  ['systemd', unified, scope],
+  ['cgroupfs', {}, 'pids/tsswarm/h/t1'],
+])('listPids with %s includes child cgroups', (driver, files, folder) => {
+  const cgroups = newCgroups(driver, {
+    ...files,
+    [`${folder}/cgroup.procs`]: '',
+    [`${folder}/init.scope/cgroup.procs`]: '11\n0\n',
+    [`${folder}/system.slice/web.service/cgroup.procs`]: '12\n13\n',
+  })
+
+  expect(cgroups.listPids('t1').toSorted()).toEqual([11, 12, 13])
+})

@@ -201,9 +201,24 @@ export class Cgroups {
   }
 }
 
+/**
+ * Returns the processes of a cgroup and of all cgroups below it. Programs such as systemd and
+ * dockerd move their processes into child cgroups, and `cgroup.procs` lists only direct members.
+ */
 function listPids(folder: string): readonly number[] {
-  // A cgroup that was removed after its folder was found has no processes.
-  return readText(join(folder, 'cgroup.procs')).split('\n').filter(Boolean).map(Number)
+  const own = readText(join(folder, 'cgroup.procs')).split('\n').map(Number)
+  // The kernel lists a process outside the daemon's PID namespace as 0.
+  return [...own.filter((pid) => pid > 0), ...listChildren(folder).flatMap(listPids)]
+}
+
+function listChildren(folder: string): readonly string[] {
+  try {
+    const entries = readdirSync(folder, { withFileTypes: true })
+    return entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(folder, name))
+  } catch {
+    // A cgroup can be removed at any time.
+    return []
+  }
 }
 
 /**

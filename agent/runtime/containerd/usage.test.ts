@@ -13,7 +13,8 @@ const FIRST: Readonly<Record<string, string>> = {
   'memory/memory.stat': 'inactive_file 1\ntotal_inactive_file 2000\n',
   'pids/pids.current': '4\n',
   'pids/pids.max': 'max\n',
-  'blkio/blkio.throttle.io_service_bytes': '8:0 Read 10\n8:0 Write 20\n8:16 Read 1\nTotal 31\n',
+  'blkio/blkio.throttle.io_service_bytes_recursive':
+    '8:0 Read 10\n8:0 Write 20\n8:16 Read 1\nTotal 31\n',
 }
 const SECOND: Readonly<Record<string, string>> = {
   '/cpu.stat': 'usage_usec 3000000\nuser_usec 2000000\nsystem_usec 1000000\n',

@@ -75,7 +75,7 @@ function parseCgroup({ version, cgroup }: CgroupTexts): CgroupUsage {
 
 function parseCgroupV1(cgroup: UsageTexts['cgroup']): CgroupUsage {
   const times = cgroup('cpuacct', 'cpuacct.stat')
-  const disks = cgroup('blkio', 'blkio.throttle.io_service_bytes')
+  const disks = cgroup('blkio', 'blkio.throttle.io_service_bytes_recursive')
   return {
     // Use `Number` instead of the `count` helper here. `cpuacct.usage` is in nanoseconds and can
     // exceed JavaScript's largest safe integer, in which case `count` would return 0.
