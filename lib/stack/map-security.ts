@@ -4,7 +4,7 @@ import { isAbsolute, joinPath } from '../compose/host-path.ts'
 import { type Json, textsAt } from '../json.ts'
 import { parseJsonText } from '../json-text.ts'
 import { decodeText } from '../text-file.ts'
-import { type Rule, refuse, type ServiceContext, type Setting } from './mapping.ts'
+import { note, type Rule, refuse, type ServiceContext, type Setting } from './mapping.ts'
 
 const PRIVILEGES = ['TaskTemplate', 'ContainerSpec', 'Privileges']
 const LABELS: Readonly<Record<string, string>> = {
@@ -32,7 +32,10 @@ function mapOption(text: string, path: readonly string[], context: ServiceContex
     return [[...PRIVILEGES, 'SELinuxContext', 'Disable'], true]
   const [, part = '', label = ''] = /^(user|role|type|level):(.+)$/.exec(value) ?? []
   const member = name === 'label' ? LABELS[part] : undefined
-  if (member !== undefined) return [[...PRIVILEGES, 'SELinuxContext', member], label]
+  if (member !== undefined) {
+    note(context, 'security_opt.label', 'has no effect: containers run without SELinux labels')
+    return [[...PRIVILEGES, 'SELinuxContext', member], label]
+  }
   throw refuse(
     context,
     path,

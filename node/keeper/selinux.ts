@@ -1,6 +1,6 @@
 /**
- * Warns on hosts that enforce SELinux, because containers run without SELinux labels unless their
- * service sets them. Docker behaves the same way without its `selinux-enabled` option.
+ * Warns on hosts that enforce SELinux, because containers run without SELinux labels. Docker
+ * behaves the same way without its `selinux-enabled` option.
  */
 import { readText } from '../../agent/runtime/containerd/read-text.ts'
 

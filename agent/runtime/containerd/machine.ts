@@ -70,7 +70,6 @@ export function readMachine(cgroups: Cgroups, apparmorProfile: string | undefine
       hasSeccomp,
       rlimitCeilings,
       apparmorProfile,
-      hasSelinux: existsSync('/sys/fs/selinux/enforce'),
     },
     warnings: [
       ...(hasSeccomp ? [] : [NO_SECCOMP]),

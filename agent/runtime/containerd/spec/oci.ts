@@ -41,7 +41,6 @@ export type OciProcess = {
   readonly rlimits: readonly OciRlimit[]
   readonly noNewPrivileges: boolean
   readonly apparmorProfile?: string
-  readonly selinuxLabel?: string
   readonly oomScoreAdj: number
 }
 

@@ -50,7 +50,6 @@ function input(
       hasSeccomp: true,
       rlimitCeilings: new Map(),
       apparmorProfile: undefined,
-      hasSelinux: false,
     },
     user: { uid: 0, gid: 0, additionalGids: [] },
     hostname: 'abc',
@@ -336,16 +335,10 @@ test('a container is pinned to its CPUs', () => {
   })
 })
 
-test.each([
-  ['asks for one', { type: 'svirt_t', level: 's0:c1' }, true, 'system_u:system_r:svirt_t:s0:c1'],
-  ['asks for none', { disable: true, type: 'svirt_t' }, true, undefined],
-  ['is on a node without SELinux', { type: 'svirt_t' }, false, undefined],
-])('the SELinux label of a container that %s', (_what, selinux, hasSelinux, label) => {
-  const given = input({ spec: { selinux: { ...emptySelinuxContext, ...selinux } } })
+test('an SELinux label has no effect', () => {
+  const selinux = { ...emptySelinuxContext, type: 'svirt_t' }
 
-  const made = newSpec({ ...given, host: { ...given.host, hasSelinux } })
-
-  expect(made.process.selinuxLabel).toBe(label)
+  expect(spec({ spec: { selinux } })).toEqual(spec())
 })
 
 test('no bind mount has an option that clears the flags of its source', () => {

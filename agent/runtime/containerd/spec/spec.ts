@@ -43,7 +43,6 @@ export type SpecHost = {
   readonly rlimitCeilings: RlimitCeilings
   /** The name of the AppArmor profile for containers. Undefined if AppArmor is disabled. */
   readonly apparmorProfile: string | undefined
-  readonly hasSelinux: boolean
 }
 
 export type SpecInput = {
@@ -186,7 +185,6 @@ export function newSpec(input: SpecInput): OciSpec {
       ...(host.apparmorProfile === undefined
         ? {}
         : { apparmorProfile: isUnconfined ? UNCONFINED : host.apparmorProfile }),
-      ...newSelinuxLabel(container, host),
     },
     mounts: listMounts(input),
     ...(Object.keys(hooks).length === 0 ? {} : { hooks }),
@@ -209,20 +207,6 @@ export function newSpec(input: SpecInput): OciSpec {
       ...newSeccomp(container, { ...host, capabilities }),
     },
   }
-}
-
-/**
- * Returns the SELinux label that the service sets. If it sets none, returns no label, so that the
- * host's default for containers applies.
- */
-function newSelinuxLabel(
-  { selinux, privileged }: ContainerSpec,
-  { hasSelinux }: SpecHost,
-): { readonly selinuxLabel?: string } {
-  if (selinux === undefined || selinux.disable || privileged || !hasSelinux) return {}
-  const { user, role, type, level } = selinux
-  const parts = [user || 'system_u', role || 'system_r', type || 'container_t', level || 's0']
-  return { selinuxLabel: parts.join(':') }
 }
 
 /**

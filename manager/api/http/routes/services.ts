@@ -39,6 +39,7 @@ import {
 import { serviceStatusToJson } from '../service-status.ts'
 import { serviceToJson, serviceToJsonWithDefaults } from '../shape/objects.ts'
 import { serviceSpec } from '../shape/service-spec.ts'
+import { listLabelWarnings } from '../shape/standalone-security.ts'
 import { pinImage } from './registries.ts'
 
 const MODE_NAMES: Readonly<Record<NonNullable<ServiceSpec['mode']>['kind'], string>> = {
@@ -212,12 +213,13 @@ async function writeMerged(
  * accepts them.
  */
 function listSpecWarnings({ task }: ServiceSpec): readonly string[] {
-  return (task?.placement?.preferences ?? [])
+  const preferences = (task?.placement?.preferences ?? [])
     .filter(({ label }) => !isLabelKey(label))
     .map(
       ({ label }) =>
         `TaskTemplate.Placement.Preferences: "${label}" is not a label of nodes and has no effect: write node.labels.NAME or engine.labels.NAME`,
     )
+  return [...preferences, ...listLabelWarnings(task?.container)]
 }
 
 /**

@@ -320,6 +320,15 @@ describe('a standalone container', () => {
     expect((await client.ask('POST /containers/same/update', body)).status).toBe(200)
   })
 
+  test.each([
+    ['label=type:svirt_t', [expect.stringContaining('the SELinux label has no effect')]],
+    ['label=disable', []],
+  ])('is created with the option %s and the warnings %j', async (option, Warnings) => {
+    const body = { Image: 'hello:1', HostConfig: { SecurityOpt: [option] } }
+
+    expect(await client.ask('POST /containers/create', body)).toMatchObject({ body: { Warnings } })
+  })
+
   test('keeps and shows its namespaces, protected paths and annotations', async () => {
     const HostConfig = {
       ...{ IpcMode: 'none', CgroupnsMode: 'host', Annotations: { a: 'b' } },

@@ -27,6 +27,7 @@ import {
   endpointRequest,
   NO_ENDPOINT,
 } from '../shape/standalone-request.ts'
+import { listLabelWarnings } from '../shape/standalone-security.ts'
 import {
   type NetworkReference,
   newEndpoint,
@@ -105,7 +106,7 @@ async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
     findNetwork: (name) => withoutPull(() => findNetwork(api, networks, name)),
   })
   const { id } = await backend.standalone.create(wanted)
-  return json({ Id: id, Warnings: [] }, 201)
+  return json({ Id: id, Warnings: listLabelWarnings(request.container) }, 201)
 }
 
 async function startContainer(api: Api, { params, query }: ApiRequest): Promise<Answer> {

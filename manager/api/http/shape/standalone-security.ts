@@ -36,3 +36,10 @@ function withLabel(container: ContainerSpec, label: string): ContainerSpec {
   if (key === undefined) throw refusal(`HostConfig.SecurityOpt: "label=${label}" is not a label`)
   return { ...container, selinux: { ...before, [key]: value } }
 }
+
+/** Returns a warning if the container asks for an SELinux label, because nodes set no labels. */
+export function listLabelWarnings(container: ContainerSpec | undefined): readonly string[] {
+  const { disable, user, role, type, level } = container?.selinux ?? emptySelinuxContext
+  if (disable || [user, role, type, level].every((part) => part === '')) return []
+  return ['the SELinux label has no effect: containers run without SELinux labels']
+}
