@@ -57,8 +57,8 @@ const ALWAYS_ALLOWED: readonly string[] = [
     sync syncfs fsync fdatasync sync_file_range readahead fadvise64 fadvise64_64 sendfile sendfile64
     splice tee vmsplice copy_file_range cachestat getxattr lgetxattr fgetxattr getxattrat setxattr
     lsetxattr fsetxattr setxattrat listxattr llistxattr flistxattr listxattrat removexattr
-    lremovexattr fremovexattr removexattrat file_getattr file_setattr inotify_init inotify_init1
-    inotify_add_watch inotify_rm_watch fanotify_mark`),
+    lremovexattr fremovexattr removexattrat inotify_init inotify_init1
+    inotify_add_watch inotify_rm_watch fanotify_mark name_to_handle_at statmount listmount`),
   // System calls for waiting and events.
   ...words(`
     poll ppoll ppoll_time64 select _newselect pselect6 pselect6_time64 epoll_create epoll_create1
@@ -128,7 +128,7 @@ export const SECCOMP_RULES: readonly SeccompRule[] = [
     names: words(
       'arm_fadvise64_64 arm_sync_file_range sync_file_range2 breakpoint cacheflush set_tls',
     ),
-    architectures: ['arm64'],
+    architectures: ['arm', 'arm64'],
   },
 
   // A container can create threads and processes, but not namespaces. Seccomp cannot inspect
@@ -143,10 +143,9 @@ export const SECCOMP_RULES: readonly SeccompRule[] = [
   { names: ['open_by_handle_at'], capabilities: ['CAP_DAC_READ_SEARCH'] },
   {
     names: words(`
-      bpf clone clone3 fanotify_init fsconfig fsmount fsopen fspick listmount lookup_dcookie
-      lsm_get_self_attr lsm_list_modules lsm_set_self_attr mount mount_setattr move_mount
-      name_to_handle_at open_tree perf_event_open quotactl quotactl_fd setdomainname sethostname
-      setns statmount syslog umount umount2 unshare`),
+      bpf clone clone3 fanotify_init fsconfig fsmount fsopen fspick lookup_dcookie lsm_get_self_attr
+      lsm_list_modules lsm_set_self_attr mount mount_setattr move_mount open_tree perf_event_open
+      quotactl quotactl_fd setdomainname sethostname setns syslog umount umount2 unshare`),
     capabilities: ['CAP_SYS_ADMIN'],
   },
   { names: ['reboot'], capabilities: ['CAP_SYS_BOOT'] },

@@ -56,6 +56,7 @@ test.each([
   'process_madvise',
   'move_pages',
   'acct',
+  'file_setattr',
 ])('%s is not allowed by default', (name) => {
   expect(rules(name)).toEqual([])
 })
@@ -78,6 +79,10 @@ test.each([
 ])('%s is allowed with %s', (name, capability) => {
   expect(rules(name)).toEqual([])
   expect(rules(name, withCapability(capability))).toMatchObject([{ action: 'SCMP_ACT_ALLOW' }])
+})
+
+test.each(['name_to_handle_at', 'statmount', 'listmount'])('%s needs no capability', (name) => {
+  expect(rules(name, { capabilities: [] })).toMatchObject([{ action: 'SCMP_ACT_ALLOW' }])
 })
 
 test('clone needs CAP_SYS_ADMIN to create namespaces, and clone3 is refused with ENOSYS', () => {
