@@ -133,6 +133,7 @@ async function refuseStandalone(): Promise<never> {
 }
 
 const noStandalone: StandaloneContainers = {
+  listWarnings: () => [],
   bridge: { subnet: '', gateway: '' },
   list: () => [],
   create: refuseStandalone,

@@ -94,6 +94,10 @@ export class TestStandaloneRuntime implements StandaloneRuntime {
     this.tasks.set(task.id, task)
   }
 
+  listWarnings(_task: Task, options: StandaloneOptions): readonly string[] {
+    return options.resources?.oomKillDisable === true ? ['OomKillDisable discarded.'] : []
+  }
+
   watch(onExit: (exit: Exit) => void): void {
     this.#onExit = onExit
   }

@@ -158,6 +158,8 @@ export interface StandaloneRuntime {
   connect(task: Task, options: StandaloneOptions): Promise<void>
   /** Applies the new resource limits. This also works for a running container. */
   update(task: Task, options: StandaloneOptions): Promise<void>
+  /** Returns a warning for each resource setting that has no effect on this host. */
+  listWarnings(task: Task, options: StandaloneOptions): readonly string[]
   /** Changes the container's environment variables. Running processes keep the old ones. */
   changeEnvironment(
     id: string,

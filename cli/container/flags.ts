@@ -117,6 +117,7 @@ export const CONTAINER_FLAGS: readonly FlagSpec[] = [
   },
   { flags: '--memory-swap <SIZE>', help: 'Limit for memory plus swap (-1: no limit)' },
   { flags: '--memory-swappiness <N>', help: 'Tendency to swap, 0 to 100' },
+  { flags: '--oom-kill-disable', help: 'Do not kill processes at the memory limit (cgroup v1)' },
   {
     flags: '--oom-score-adj <N>',
     help: 'Out-of-memory score, -1000 to 1000 (higher is killed first)',
@@ -165,7 +166,7 @@ const REASONS: Readonly<Record<string, string>> = {
   'it only applies to Windows': 'cpu-count cpu-percent io-maxbandwidth io-maxiops isolation',
   'containers do not have this setting': [
     'cgroup-parent cpu-rt-period cpu-rt-runtime',
-    'kernel-memory oom-kill-disable runtime userns volume-driver',
+    'kernel-memory runtime userns volume-driver',
   ].join(' '),
   'redirect the streams in your shell': 'attach',
   'name the container with --name': 'cidfile',

@@ -75,6 +75,7 @@ const HOST_LISTS: readonly Field[] = [
 const HOST_SWITCHES: readonly Field[] = [
   ['rm', 'AutoRemove'],
   ['init', 'Init'],
+  ['oom-kill-disable', 'OomKillDisable'],
   ['publish-all', 'PublishAllPorts'],
   ['read-only', 'ReadonlyRootfs'],
   ['privileged', 'Privileged'],

@@ -162,7 +162,11 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   models: notSupported('models', 'nodes do not run language models'),
   network_mode: mapNetworkMode,
   networks: mapNetworks,
-  oom_kill_disable: notSupported('oom_kill_disable', 'set oom_score_adj to -1000 for that'),
+  oom_kill_disable: (value, context) => {
+    if (value === true)
+      note(context, 'oom_kill_disable', 'has no effect: set oom_score_adj to -1000 for that')
+    return []
+  },
   oom_score_adj: to(...CONTAINER, 'OomScoreAdj'),
   pid: mapNamespace('pid', 'PidMode'),
   pids_limit: (value) => [

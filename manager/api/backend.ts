@@ -164,6 +164,8 @@ export interface StandaloneContainers {
   resume(id: string): Promise<void>
   rename(id: string, name: string): Promise<void>
   update(id: string, change: StandaloneUpdate): Promise<void>
+  /** Returns a warning for each of a container's resource settings that has no effect here. */
+  listWarnings(id: string): readonly string[]
   remove(
     id: string,
     options: { readonly isForced: boolean; readonly hasVolumes: boolean },

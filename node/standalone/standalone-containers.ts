@@ -378,6 +378,11 @@ export class NodeStandalone implements StandaloneContainers {
     })
   }
 
+  listWarnings(id: string): readonly string[] {
+    const { task = emptyTask, options = emptyStandaloneOptions } = this.#get(id).container
+    return this.#options.runtime.standalone.listWarnings(task, options)
+  }
+
   async remove(
     id: string,
     { isForced, hasVolumes }: { readonly isForced: boolean; readonly hasVolumes: boolean },

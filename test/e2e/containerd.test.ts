@@ -370,7 +370,7 @@ test('limits of memory, processes and CPU are enforced, and an OOM kill is repor
   expect(readCgroup(idle, 'pids', 'pids.max', 'pids.max')).toBe('20')
 })
 
-test('swap is limited, or refused if the host does not support it', async () => {
+test('swap is limited, and swappiness is set if the host supports it', async () => {
   const limits = { ...emptyResources, memoryBytes: 32 << 20 }
   const of = (part: Partial<ResourceRequirements>): Changes => ({
     task: { resources: { ...emptyResourceRequirements, limits, ...part } },
@@ -383,13 +383,9 @@ test('swap is limited, or refused if the host does not support it', async () => 
     String(isFirst ? 40 << 20 : 8 << 20),
   )
   const swappy = newTask({ command: ['sleep', '1000'], ...of({ memorySwappiness: 7 }) })
-  if (isFirst) {
-    await runtime.prepare(swappy, forever)
-    await runtime.start(swappy)
-    expect(readCgroup(swappy, 'memory', 'memory.swappiness', '')).toBe('7')
-  } else {
-    await expect(runtime.prepare(swappy, forever)).rejects.toThrow('Resources.MemorySwappiness')
-  }
+  await runtime.prepare(swappy, forever)
+  await runtime.start(swappy)
+  if (isFirst) expect(readCgroup(swappy, 'memory', 'memory.swappiness', '')).toBe('7')
 })
 
 function readCgroup(task: Task, hierarchy: string, v1: string, v2: string): string {

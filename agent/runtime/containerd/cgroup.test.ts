@@ -47,21 +47,16 @@ test.each<[Driver, Readonly<Record<string, string>>, boolean]>([
   expect(await newCgroups(driver, files).wasOomKilled('t1')).toBe(expected)
 })
 
-test.each<[Readonly<Record<string, string>>, boolean]>([
-  [{ 'memory/memory.memsw.limit_in_bytes': '1' }, true],
-  [{ 'memory/tasks': '' }, false],
-  [{ ...unified, 'system.slice/memory.swap.max': 'max' }, true],
-  [{ ...unified, 'system.slice/memory.max': 'max' }, false],
-])('hasSwapLimit with %j', (files, expected) => {
-  expect(newCgroups('cgroupfs', files).hasSwapLimit()).toBe(expected)
-})
-
-test.each<[Readonly<Record<string, string>>, boolean]>([
-  [{ 'memory/memory.swappiness': '60' }, true],
-  [{ 'memory/tasks': '' }, false],
-  [{ ...unified, 'memory/memory.swappiness': '60' }, false],
-])('hasSwappiness with %j', (files, expected) => {
-  expect(newCgroups('cgroupfs', files).hasSwappiness()).toBe(expected)
+test.each<[Readonly<Record<string, string>>, string]>([
+  [
+    { 'memory/memory.memsw.limit_in_bytes': '1', 'memory/memory.swappiness': '' },
+    'swap swappiness',
+  ],
+  [{ 'memory/memory.oom_control': '', 'cpu/cpu.shares': '' }, 'oomKillDisable cpuShares'],
+  [{ ...unified, 'system.slice/memory.swap.max': 'max' }, 'memory pids cpuShares cpuQuota swap'],
+  [{ 'cgroup.controllers': 'cpuset io\n' }, 'cpuset ioWeight ioLimits'],
+])('listFeatures with %j', (files, expected) => {
+  expect([...newCgroups('cgroupfs', files).listFeatures()].join(' ')).toBe(expected)
 })
 
 test.each<[Readonly<Record<string, string>>, string | undefined]>([

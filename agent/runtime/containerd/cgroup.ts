@@ -11,6 +11,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 import { systemCodeOf } from '../../../lib/system-error.ts'
 import { SIGKILL } from '../../../proto/signal.ts'
 import { readText } from './read-text.ts'
+import type { CgroupFeature } from './spec/supported-limits.ts'
 
 export type CgroupOptions = {
   /** The mount point of the cgroup file systems. */
@@ -25,6 +26,30 @@ export type CgroupOptions = {
 
 const KILL_ROUNDS = 50
 const ROUND_MS = 20
+/** The paths that show each feature with cgroup v1. */
+const FEATURE_PATHS: readonly (readonly [CgroupFeature, string])[] = [
+  ['memory', 'memory/memory.limit_in_bytes'],
+  ['swap', 'memory/memory.memsw.limit_in_bytes'],
+  ['swappiness', 'memory/memory.swappiness'],
+  ['oomKillDisable', 'memory/memory.oom_control'],
+  ['pids', 'pids/cgroup.procs'],
+  ['cpuShares', 'cpu/cpu.shares'],
+  ['cpuQuota', 'cpu/cpu.cfs_quota_us'],
+  ['cpuset', 'cpuset/cpuset.cpus'],
+  // Weights need the BFQ scheduler. The root cgroup has its statistics, but no weight.
+  ['ioWeight', 'blkio/blkio.bfq.io_serviced'],
+  ['ioLimits', 'blkio/blkio.throttle.read_bps_device'],
+]
+/** The controllers that provide each feature with cgroup v2. */
+const FEATURE_CONTROLLERS: readonly (readonly [CgroupFeature, string])[] = [
+  ['memory', 'memory'],
+  ['pids', 'pids'],
+  ['cpuShares', 'cpu'],
+  ['cpuQuota', 'cpu'],
+  ['cpuset', 'cpuset'],
+  ['ioWeight', 'io'],
+  ['ioLimits', 'io'],
+]
 
 export class Cgroups {
   readonly version: 1 | 2
@@ -94,24 +119,20 @@ export class Cgroups {
     }
   }
 
-  /** Whether containers can have a combined memory and swap limit. */
-  hasSwapLimit(): boolean {
+  /** Returns the kinds of resource settings that this host supports. */
+  listFeatures(): ReadonlySet<CgroupFeature> {
     const { root } = this.#options
-    if (this.version === 1) return existsSync(join(root, 'memory/memory.memsw.limit_in_bytes'))
-    // To detect support for swap limits, look for `memory.swap.max` in the child cgroups. The root
-    // cgroup never has this file.
-    const names = readdirSync(root, { withFileTypes: true })
-    return names.some(
-      (entry) => entry.isDirectory() && existsSync(join(root, entry.name, 'memory.swap.max')),
-    )
-  }
-
-  /**
-   * Whether swappiness can be set per container. This setting controls how readily the kernel swaps
-   * out the container's memory, and exists only in cgroup v1.
-   */
-  hasSwappiness(): boolean {
-    return this.version === 1 && existsSync(join(this.#options.root, 'memory/memory.swappiness'))
+    if (this.version === 1)
+      return new Set(
+        FEATURE_PATHS.filter(([, path]) => existsSync(join(root, path))).map(([name]) => name),
+      )
+    const controllers = this.#readWords('cgroup.controllers')
+    const found = FEATURE_CONTROLLERS.filter(([, controller]) => controllers.includes(controller))
+    const features = new Set(found.map(([name]) => name))
+    // The root cgroup has no `memory.swap.max`, unless it is the root of a cgroup namespace.
+    const folders = [root, ...listChildren(root)]
+    if (folders.some((folder) => existsSync(join(folder, 'memory.swap.max')))) features.add('swap')
+    return features
   }
 
   async wasOomKilled(taskId: string): Promise<boolean> {

@@ -233,7 +233,7 @@ export class ContainerdRuntime implements Runtime {
     this.#preparation = new Preparation({
       ...{ client, host, images, rootfs, volumes, cgroups, taskDirectory, contents, roots },
       specHost: machine.specHost,
-      templateHost,
+      ...{ templateHost, log },
     })
     this.#processes = new Processes({
       ...{ client, host, cgroups, lifecycle, volumes, taskDirectory, contents, roots },

@@ -39,7 +39,6 @@ const NO_SECCOMP =
   'the kernel does not support seccomp: containers can make any system call; use another kernel'
 
 export function readMachine(cgroups: Cgroups, apparmorProfile: string | undefined): Machine {
-  const hasSwapLimit = cgroups.hasSwapLimit()
   const limits = cgroups.findLimits()
   const hasSeccomp = existsSync('/proc/sys/kernel/seccomp/actions_avail')
   const rlimitCeilings = parseCeilings({
@@ -65,8 +64,7 @@ export function readMachine(cgroups: Cgroups, apparmorProfile: string | undefine
       capabilityLast: readNumber('/proc/sys/kernel/cap_last_cap') ?? CAPABILITY_LAST,
       capabilitiesHeld: listHeldCapabilities(readText('/proc/self/status')),
       cgroupVersion: cgroups.version,
-      hasSwapLimit,
-      hasSwappiness: cgroups.hasSwappiness(),
+      cgroupFeatures: cgroups.listFeatures(),
       hasSeccomp,
       rlimitCeilings,
       apparmorProfile,

@@ -8,6 +8,7 @@
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isCode, SwarmError } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
 import { listInterfaces } from '../../../proto/container-interface.ts'
 import { findCpuList } from '../../../proto/cpu-list.ts'
 import { type Container, emptyContainer } from '../../../proto/gen/containerd/containers.ts'
@@ -38,6 +39,7 @@ import type { LimitedRoots } from './size-limited-roots.ts'
 import { listVolumeNames, type PlannedMount, planMounts, rootPropagation } from './spec/mounts.ts'
 import { encodeSpec, type OciSpec } from './spec/oci.ts'
 import { newSpec, type SpecHost } from './spec/spec.ts'
+import { selectSupported } from './spec/supported-limits.ts'
 import { writeTaskFiles } from './task-files.ts'
 import type { ContainerVolumes } from './volumes.ts'
 
@@ -54,6 +56,7 @@ export type PreparationOptions = {
   readonly taskDirectory: string
   readonly contents: SecretFiles
   readonly roots: LimitedRoots
+  readonly log: Log
 }
 
 export type PrepareOptions = {
@@ -173,7 +176,10 @@ export class Preparation {
     const userText = container.user || image.config.user
     const user = await rootfs.resolveUser(image.chainId, userText, container.groups)
     const deviceEdits = await readDevices(container, user)
-    requireCpus(spec.resources?.cpusetCpus ?? '', cgroups)
+    const { common, warnings } = selectSupported(specHost.cgroupFeatures, spec, wanted.standalone)
+    for (const warning of warnings)
+      this.#options.log.warn({ task: task.id, warning }, 'a resource setting has no effect')
+    requireCpus(common.cpusetCpus, cgroups)
     const ociMounts = await volumes.prepare(task.id, mounts, image.chainId)
     const root = await this.#prepareRoot(task.id, image)
     if (container.rootSizeBytes > 0)
@@ -262,11 +268,7 @@ function formatLabels(labels: ReadonlyMap<string, string>): Any {
 function requireCpus(asked: string, cgroups: Cgroups): void {
   if (asked === '') return
   const there = cgroups.findCpus()
-  if (there === undefined)
-    throw new SwarmError(
-      'failed-precondition',
-      'Resources.CpusetCpus: this node has no cpuset cgroup controller, omit this setting',
-    )
+  if (there === undefined) return
   const known = findCpuList(there)
   const missing = [...(findCpuList(asked) ?? [])].filter((cpu) => !known?.has(cpu))
   if (missing.length === 0) return

@@ -16,7 +16,7 @@ import {
 import { emptyAny } from '../../../proto/gen/google/protobuf/any.ts'
 import type { NetworkAddress, Task } from '../../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec } from '../../../proto/gen/specs.ts'
-import type { BlockLimits, StandaloneOptions } from '../../../proto/gen/standalone.ts'
+import { emptyBlockLimits, type StandaloneOptions } from '../../../proto/gen/standalone.ts'
 import type {
   BridgeAddresses,
   BridgeNetworks,
@@ -37,6 +37,7 @@ import type { SharedMemory } from './shared-memory.ts'
 import { withSourceFlags } from './spec/mounts.ts'
 import { decodeSpec, encodeLimits, encodeSpec, type OciMount, type OciSpec } from './spec/oci.ts'
 import { newLimits, SHM, type SpecHost } from './spec/spec.ts'
+import { selectSupported } from './spec/supported-limits.ts'
 
 export type ContainerdStandaloneOptions = {
   readonly client: ContainerdClient
@@ -136,8 +137,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
     if (options.pidContainer !== '') await this.#join(task.id, options.pidContainer, 'pid')
     if (options.ipcContainer !== '') await this.#join(task.id, options.ipcContainer, 'ipc')
     if (options.ipcContainer !== '' || options.ipcShareable) await this.#shareMemory(task, options)
-    const blockLimits = options.resources?.blockLimits
-    if (blockLimits !== undefined) await this.#limitBlockDevices(task.id, blockLimits)
+    if (options.resources?.blockLimits !== undefined) await this.#limitBlockDevices(task, options)
     const started = await this.#options.processes.start(task, undefined, options.lastHostPorts)
     // If the network was set up again, the container might have a new address. Reload the
     // container's record to get that address.
@@ -172,6 +172,10 @@ export class ContainerdStandalone implements StandaloneRuntime {
     if ((await lifecycle.findProcess(task.id)) === undefined) return
     const resources = { ...emptyAny, typeUrl: LIMITS_TYPE, value: encodeLimits(limits) }
     await client.tasks.update({ containerId: task.id, resources }, inNamespace())
+  }
+
+  listWarnings(task: Task, options: StandaloneOptions): readonly string[] {
+    return selectSupported(this.#options.specHost.cgroupFeatures, task.spec, options).warnings
   }
 
   async changeEnvironment(
@@ -227,9 +231,10 @@ export class ContainerdStandalone implements StandaloneRuntime {
     if (!isEqual(mounts, stored)) await this.#changeSpec(record.id, (spec) => ({ ...spec, mounts }))
   }
 
-  async #limitBlockDevices(id: string, limits: BlockLimits): Promise<void> {
-    const devices = await readBlockLimits(limits)
-    await this.#changeSpec(id, (spec) => {
+  async #limitBlockDevices(task: Task, options: StandaloneOptions): Promise<void> {
+    const { own } = selectSupported(this.#options.specHost.cgroupFeatures, task.spec, options)
+    const devices = await readBlockLimits(own.blockLimits ?? emptyBlockLimits)
+    await this.#changeSpec(task.id, (spec) => {
       const { resources } = spec.linux
       const blockIO = { ...resources.blockIO, ...devices }
       return { ...spec, linux: { ...spec.linux, resources: { ...resources, blockIO } } }

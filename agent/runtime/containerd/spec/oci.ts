@@ -102,6 +102,7 @@ export type OciResources = {
     /** The combined memory and swap limit, in bytes. Absent if there is no limit. */
     readonly swap?: number
     readonly swappiness?: number
+    readonly disableOOMKiller?: boolean
   }
   readonly cpu?: {
     readonly quota?: number

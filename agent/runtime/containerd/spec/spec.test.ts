@@ -45,8 +45,16 @@ function input(
       capabilityLast: 40,
       capabilitiesHeld: ['CAP_CHOWN', 'CAP_SYS_ADMIN'],
       cgroupVersion: 1,
-      hasSwapLimit: true,
-      hasSwappiness: true,
+      cgroupFeatures: new Set([
+        'memory',
+        'swap',
+        'swappiness',
+        'pids',
+        'cpuset',
+        'cpuShares',
+        'cpuQuota',
+        'ioWeight',
+      ]),
       hasSeccomp: true,
       rlimitCeilings: new Map(),
       apparmorProfile: undefined,
@@ -225,14 +233,12 @@ test('the swap limit includes the memory limit', () => {
   expect(memoryOf({ swapBytes: 5 })).toEqual({ limit: 10, swap: 15 })
   expect(memoryOf({ swapBytes: 0, memorySwappiness: 0 })).toMatchObject({ swap: 10, swappiness: 0 })
   expect(memoryOf({ swapBytes: -1 })).toEqual({ limit: 10, swap: -1 })
-  expect(memoryOf({ swapBytes: -1 }, { hasSwapLimit: false })).toEqual({ limit: 10 })
 })
 
-test('the error for an unsupported swap setting names it', () => {
-  expect(() => memoryOf({ swapBytes: 0 }, { hasSwapLimit: false })).toThrow('Resources.SwapBytes')
-  expect(() => memoryOf({ memorySwappiness: 0 }, { hasSwappiness: false })).toThrow(
-    'Resources.MemorySwappiness: this needs cgroup v1',
-  )
+test('swap settings that the host does not support are left out', () => {
+  const cgroupFeatures = new Set(['memory'] as const)
+
+  expect(memoryOf({ swapBytes: 0, memorySwappiness: 0 }, { cgroupFeatures })).toEqual({ limit: 10 })
 })
 
 test('a very small CPU limit gets a longer period, because the quota must be at least 1 ms', () => {

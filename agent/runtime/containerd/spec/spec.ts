@@ -6,17 +6,8 @@
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { parseDeviceRule } from '../../../../proto/device-rule.ts'
-import {
-  type ContainerSpec,
-  emptyResourceRequirements,
-  type ResourceRequirements,
-  type TaskSpec,
-} from '../../../../proto/gen/specs.ts'
-import {
-  emptyStandaloneOptions,
-  emptyStandaloneResources,
-  type StandaloneOptions,
-} from '../../../../proto/gen/standalone.ts'
+import type { ContainerSpec, ResourceRequirements, TaskSpec } from '../../../../proto/gen/specs.ts'
+import { emptyStandaloneOptions, type StandaloneOptions } from '../../../../proto/gen/standalone.ts'
 import type { ImageConfig } from '../../../../proto/node-image.ts'
 import { parseSeccompProfile } from '../../../../proto/seccomp-profile.ts'
 import { NO_LIMIT } from '../../../../proto/ulimit.ts'
@@ -26,6 +17,7 @@ import { withSourceFlags, withTmpfsOwner } from './mounts.ts'
 import type { OciDeviceRule, OciMount, OciResources, OciSpec } from './oci.ts'
 import { listRlimits, type RlimitCeilings } from './rlimits.ts'
 import { evaluateProfile, evaluateSeccomp, type SeccompFacts } from './seccomp.ts'
+import { type CgroupFeature, selectSupported } from './supported-limits.ts'
 import type { ContainerUser } from './user.ts'
 
 export type SpecHost = {
@@ -37,8 +29,7 @@ export type SpecHost = {
   /** The daemon's capability bounding set. */
   readonly capabilitiesHeld: readonly string[]
   readonly cgroupVersion: 1 | 2
-  readonly hasSwapLimit: boolean
-  readonly hasSwappiness: boolean
+  readonly cgroupFeatures: ReadonlySet<CgroupFeature>
   readonly hasSeccomp: boolean
   readonly rlimitCeilings: RlimitCeilings
   /** The name of the AppArmor profile for containers. Undefined if AppArmor is disabled. */
@@ -347,11 +338,13 @@ function newResources(input: SpecInput): OciResources {
  * running.
  */
 export function newLimits({ task, host, standalone }: LimitsInput): Omit<OciResources, 'devices'> {
-  const own = standalone?.resources ?? emptyStandaloneResources
-  const nanoCpus = task.resources?.limits?.nanoCpus ?? 0
-  const pids = task.resources?.pidsLimit ?? 0
-  const memory = newMemoryLimits(task.resources ?? emptyResourceRequirements, host)
-  const cpus = task.resources?.cpusetCpus ?? ''
+  const { common, own } = selectSupported(host.cgroupFeatures, task, standalone)
+  const { pidsLimit: pids, cpusetCpus: cpus } = common
+  const nanoCpus = common.limits?.nanoCpus ?? 0
+  const memory = {
+    ...newMemoryLimits(common, host),
+    ...(own.oomKillDisable ? { disableOOMKiller: true } : {}),
+  }
   const cpu = {
     ...(nanoCpus > 0 ? newCpuQuota(nanoCpus) : {}),
     ...(cpus === '' ? {} : { cpus }),
@@ -374,21 +367,11 @@ function newMemoryLimits(
 ): NonNullable<OciResources['memory']> {
   const limit = limits?.memoryBytes ?? 0
   const reservation = reservations?.memoryBytes ?? 0
-  if (swapBytes !== undefined && swapBytes !== NO_LIMIT && !host.hasSwapLimit)
-    throw new SwarmError(
-      'failed-precondition',
-      'Resources.SwapBytes: this node cannot limit swap; start its kernel with swapaccount=1, or leave it out',
-    )
-  if (swappiness !== undefined && !host.hasSwappiness)
-    throw new SwarmError(
-      'failed-precondition',
-      'Resources.MemorySwappiness: this needs cgroup v1, and this node uses cgroup v2; leave it out',
-    )
   // As in Docker, the swap allowance defaults to the size of the memory limit.
   const swap = swapBytes === NO_LIMIT ? NO_LIMIT : limit + (swapBytes ?? limit)
   return {
     ...(limit > 0 ? { limit } : {}),
-    ...(limit > 0 && host.hasSwapLimit ? { swap } : {}),
+    ...(limit > 0 && host.cgroupFeatures.has('swap') ? { swap } : {}),
     ...(reservation > 0 ? { reservation } : {}),
     ...(swappiness === undefined ? {} : { swappiness }),
   }

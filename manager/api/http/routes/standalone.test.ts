@@ -305,6 +305,7 @@ describe('a standalone container', () => {
   test.each([
     ['Init', true],
     ['MemorySwappiness', 10],
+    ['OomKillDisable', true],
     ['Ulimits', [{ Name: 'nofile', Soft: 64, Hard: 64 }]],
     ['Devices', [{ PathOnHost: '/dev/fuse', PathInContainer: '/f', CgroupPermissions: 'rwm' }]],
     ['DeviceRequests', [{ Driver: 'cdi', DeviceIDs: ['vendor.com/class=one'] }]],
@@ -327,6 +328,20 @@ describe('a standalone container', () => {
     const body = { Image: 'hello:1', HostConfig: { SecurityOpt: [option] } }
 
     expect(await client.ask('POST /containers/create', body)).toMatchObject({ body: { Warnings } })
+  })
+
+  test('is created and updated with warnings about settings that have no effect', async () => {
+    const HostConfig = { OomKillDisable: true, KernelMemory: 2 ** 26 }
+    const Warnings = ['OomKillDisable discarded.', expect.stringContaining('kernel memory limit')]
+
+    const created = await client.ask('POST /containers/create?name=web', {
+      Image: 'hello:1',
+      HostConfig,
+    })
+    const updated = await client.ask('POST /containers/web/update', HostConfig)
+
+    expect(created).toMatchObject({ status: 201, body: { Warnings } })
+    expect(updated).toMatchObject({ status: 200, body: { Warnings } })
   })
 
   test('keeps and shows its namespaces, protected paths and annotations', async () => {

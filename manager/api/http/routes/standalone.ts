@@ -26,6 +26,7 @@ import {
   type EndpointRequest,
   endpointRequest,
   NO_ENDPOINT,
+  updateRequest,
 } from '../shape/standalone-request.ts'
 import { listLabelWarnings } from '../shape/standalone-security.ts'
 import {
@@ -46,6 +47,9 @@ const PATH = '/containers/:id'
  * during the prune.
  */
 const CHANGED: readonly string[] = ['already-exists', 'not-found']
+/** Docker's warning for `KernelMemory`. Cgroup v2 has no such limit, and runc ignores it. */
+const NO_KERNEL_MEMORY =
+  'Your kernel does not support kernel memory limit capabilities or the cgroup is not mounted. Limitation discarded.'
 
 type Connection = { readonly container: string; readonly endpoint: EndpointRequest }
 
@@ -106,7 +110,12 @@ async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
     findNetwork: (name) => withoutPull(() => findNetwork(api, networks, name)),
   })
   const { id } = await backend.standalone.create(wanted)
-  return json({ Id: id, Warnings: listLabelWarnings(request.container) }, 201)
+  const warnings = [
+    ...backend.standalone.listWarnings(id),
+    ...(request.kernelMemory > 0 ? [NO_KERNEL_MEMORY] : []),
+    ...listLabelWarnings(request.container),
+  ]
+  return json({ Id: id, Warnings: warnings }, 201)
 }
 
 async function startContainer(api: Api, { params, query }: ApiRequest): Promise<Answer> {
@@ -155,7 +164,11 @@ async function updateContainer(api: Api, { params, body }: ApiRequest): Promise<
       ...{ restart, restartsMax, resources },
     },
   })
-  return json({ Warnings: [] })
+  const warnings = [
+    ...api.backend.standalone.listWarnings(container.id),
+    ...(updateRequest.read(body ?? {}, '').kernelMemory > 0 ? [NO_KERNEL_MEMORY] : []),
+  ]
+  return json({ Warnings: warnings })
 }
 
 async function removeContainer(api: Api, { params, query }: ApiRequest): Promise<Answer> {

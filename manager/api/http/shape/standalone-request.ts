@@ -82,6 +82,8 @@ export type ContainerRequest = {
    * limit.
    */
   readonly memorySwap: number
+  /** The kernel memory limit, in bytes. It has no effect and causes a warning. */
+  readonly kernelMemory: number
   readonly networkMode: string
   /**
    * The container's MAC address on its main network (`networkMode`). Older clients send the address
@@ -116,6 +118,7 @@ const NO_REQUEST: ContainerRequest = {
   ...{ logDriver: undefined, dns: emptyDnsConfig, entrypoint: undefined, command: undefined },
   ...{
     memorySwap: 0,
+    kernelMemory: 0,
     networkMode: '',
     macAddress: '',
     isNetworkDisabled: false,
@@ -304,13 +307,13 @@ const resourceFields: Fields<ContainerRequest> = {
   CpusetMems: into('own', ofOwn.some('cpusetMems', text)),
   Devices: into('container', ofContainer.some('devices', list(device))),
   DeviceRequests: of.some('requestedDevices', deviceRequests),
-  KernelMemory: unsupported(),
+  KernelMemory: of.some('kernelMemory', integer),
   KernelMemoryTCP: unsupported(),
   MemoryReservation: into('reservations', ofAmount.some('memoryBytes', count)),
   MemorySwap: of.some('memorySwap', integer),
   MemorySwappiness: into('requirements', ofRequirements.some('memorySwappiness', swappiness)),
   NanoCpus: into('limits', ofAmount.some('nanoCpus', count)),
-  OomKillDisable: unsupported(),
+  OomKillDisable: into('own', ofOwn.some('oomKillDisable', flag)),
   Init: into('container', ofContainer.some('init', maybe(flag))),
   // The maximum number of processes. Docker's clients send -1 for no limit.
   PidsLimit: into('requirements', {

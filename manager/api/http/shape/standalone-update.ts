@@ -14,6 +14,7 @@ const FIXED: Readonly<Record<string, (request: ContainerRequest) => unknown>> = 
   DeviceRequests: ({ requestedDevices }) => requestedDevices,
   Init: ({ container }) => container.init,
   MemorySwappiness: ({ requirements }) => requirements.memorySwappiness,
+  OomKillDisable: ({ own }) => own.oomKillDisable,
   Ulimits: ({ container }) => container.ulimits,
 }
 
