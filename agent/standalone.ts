@@ -77,7 +77,8 @@ export function afterFailure(
 }
 
 export function afterExit(status: StandaloneStatus, exit: Exit): StandaloneStatus {
-  const { exitCode, oomKilled, error, atMs: finishedMs } = exit
+  const { exitCode, error, atMs: finishedMs } = exit
+  const oomKilled = status.oomKilled || exit.oomKilled
   return {
     ...status,
     ...{ state: 'exited', pid: 0, ports: [], address: '', oomKilled, error, finishedMs },

@@ -168,6 +168,7 @@ test.each<[TaskState, TaskState, string, string | undefined]>([
 
 test.each<[string, Partial<Exit>, string, string, string]>([
   ['exit 0', {}, 'complete', 'finished', ''],
+  ['exit 0 after a child ran out of memory', { oomKilled: true }, 'complete', 'finished', ''],
   ['exit 3', { exitCode: 3 }, 'failed', 'running', 'task: non-zero exit (3)'],
   [
     'out of memory',

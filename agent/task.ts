@@ -703,7 +703,8 @@ function withExitCode(record: TaskRecord, exit: Exit | undefined): TaskRecord {
  */
 function errorOf({ exitCode, oomKilled, error }: Exit, { task }: TaskRecord): string {
   if (error !== '') return `task: ${error}`
-  if (oomKilled) {
+  // A program can succeed although the kernel killed one of its child processes.
+  if (oomKilled && exitCode !== 0) {
     const limitBytes = task.spec?.resources?.limits?.memoryBytes ?? 0
     const limit = limitBytes > 0 ? `, limit ${formatMebibytes(limitBytes)}` : ''
     return `task: non-zero exit (${exitCode}): OOM killed${limit}`

@@ -47,6 +47,8 @@ export class TestStandaloneRuntime implements StandaloneRuntime {
   /** If set, every container start fails with this error. */
   failure: SwarmError | undefined
   health: ProbeOutcome = { kind: 'exited', exitCode: 0, output: '' }
+  /** Reports that the kernel killed a process for lack of memory. */
+  onOomKill: (id: string, atMs: number) => void = () => undefined
   #onExit: (exit: Exit) => void = () => undefined
   #lastPid = 100
 
@@ -100,6 +102,10 @@ export class TestStandaloneRuntime implements StandaloneRuntime {
 
   watch(onExit: (exit: Exit) => void): void {
     this.#onExit = onExit
+  }
+
+  watchOomKills(onKill: (id: string, atMs: number) => void): void {
+    this.onOomKill = onKill
   }
 
   end(id: string, exitCode: number): void {

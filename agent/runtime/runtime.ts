@@ -170,6 +170,11 @@ export interface StandaloneRuntime {
    * reports only task exits.
    */
   watch(onExit: (exit: Exit) => void): void
+  /**
+   * Registers `onKill`, which is called when the kernel kills a process of any container for lack
+   * of memory. The call can come after the container's exit.
+   */
+  watchOomKills(onKill: (id: string, atMs: number) => void): void
 }
 
 /** The networks that users created on this node for its standalone containers. */
@@ -296,6 +301,8 @@ export type Container = {
   readonly pid: number
   /** How the container exited. Undefined if it is still running or was never started. */
   readonly exit: Exit | undefined
+  /** Whether the kernel killed a process of this running container for lack of memory. */
+  readonly oomKilled?: boolean
   readonly hostPorts: readonly PortConfig[]
   /**
    * The container's node-assigned addresses, such as those on macvlan networks. Addresses assigned
@@ -502,6 +509,7 @@ export type FileReceiver = {
 export type Exit = {
   readonly taskId: string
   readonly exitCode: number
+  /** Whether the kernel killed any process of this run for lack of memory. */
   readonly oomKilled: boolean
   /** Why the exit code is unknown, such as `runtime lost`. Empty if the exit code is known. */
   readonly error: string

@@ -443,3 +443,21 @@ test('no other container or network gets the addresses of a container whose file
   await last.open()
   expect(last.createNetwork(emptyNetworkSpec).ipam[0]?.subnet).not.toBe(ipam[0]?.subnet)
 })
+
+test('an OOM kill shows at once, outlasts the daemon and the exit, and ends with a restart', async () => {
+  const id = await run()
+  const isKilled = (): boolean | undefined => containers.list()[0]?.status?.oomKilled
+
+  runtime.onOomKill(id, Date.now())
+  await expect.poll(isKilled).toBe(true)
+  containers.close()
+  containers = await open()
+  await containers.stop(id, { signal: undefined, graceMs: 0 })
+  expect(isKilled()).toBe(true)
+
+  await containers.start(id)
+  runtime.onOomKill(id, 1)
+  await containers.stop(id, { signal: undefined, graceMs: 0 })
+  expect(isKilled()).toBe(false)
+  expect(events.filter(({ action }) => action === 'oom')).toHaveLength(1)
+})

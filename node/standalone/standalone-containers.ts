@@ -136,6 +136,7 @@ export class NodeStandalone implements StandaloneContainers {
       if (isLoaded) void this.#ended(exit)
       else early.push(exit)
     })
+    runtime.standalone.watchOomKills((id, atMs) => void this.#noteOomKill(id, atMs))
     const found = new Map((await runtime.list()).map((each) => [each.taskId, each]))
     const { records, damaged } = files.load()
     for (const container of records) {
@@ -691,6 +692,7 @@ export class NodeStandalone implements StandaloneContainers {
         const run = { wallMs: Date.now(), isByUser: false, hasCheck }
         this.#setStatus(held, afterStart(status, { ...found, address: '' }, run))
       }
+      if (found.oomKilled === true) this.#setStatus(held, { ...held.status, oomKilled: true })
       void this.#watchHealth(held, found.imageCheck)
     } else if (isAlive(status) && found.exit !== undefined)
       this.#setStatus(held, afterExit(status, found.exit))
@@ -793,6 +795,19 @@ export class NodeStandalone implements StandaloneContainers {
     return !isAlive(held.status)
   }
 
+  /** Reports that the kernel killed a process for lack of memory. The container may still run. */
+  async #noteOomKill(id: string, atMs: number): Promise<void> {
+    const held = this.#held.get(id)
+    if (held === undefined || this.#isClosed) return
+    await this.#lock.run(id, async () => {
+      const { status } = held
+      const isReported = status.oomKilled && !isAlive(status)
+      if (held.isRemoved || isReported || atMs < status.startedMs) return
+      this.#setStatus(held, { ...status, oomKilled: true })
+      this.#emit(held, 'oom')
+    })
+  }
+
   /**
    * Handles a container's exit. If the container is still starting, waits for the start to complete
    * first.
@@ -803,12 +818,12 @@ export class NodeStandalone implements StandaloneContainers {
     await this.#lock.run(exit.taskId, async () => {
       if (held.isRemoved || !isAlive(held.status)) return
       held.stopTimers()
+      if (exit.oomKilled && !held.status.oomKilled) this.#emit(held, 'oom')
       const status = afterExit(held.status, exit)
       const container = { ...held.container, status }
       const isAgain = !held.isRestarting && mustRestart(container, held.isEnding)
       this.#setStatus(held, isAgain ? toRestart(status) : status)
       const seconds = Math.max(0, Math.floor((status.finishedMs - status.startedMs) / 1_000))
-      if (exit.oomKilled) this.#emit(held, 'oom')
       this.#emit(held, 'die', {
         execDuration: String(seconds),
         exitCode: String(status.exitCode),

@@ -370,6 +370,19 @@ test('limits of memory, processes and CPU are enforced, and an OOM kill is repor
   expect(readCgroup(idle, 'pids', 'pids.max', 'pids.max')).toBe('20')
 })
 
+test('an OOM kill of a child process is reported while the container runs', async () => {
+  const limits = { ...emptyResources, memoryBytes: 32 << 20 }
+  const task = { resources: { ...emptyResourceRequirements, limits, swapBytes: 0 } }
+  const killed = new Set<string>()
+  runtime.standalone.watchOomKills((id) => killed.add(id))
+
+  const parent = await run('(x=a; while :; do x=$x$x; done); sleep 1000', { task })
+
+  await expect.poll(() => killed.has(parent.id), { timeout: 20_000 }).toBe(true)
+  await runtime.inspection.signal(parent.id, 9)
+  expect(await exitOf(parent)).toMatchObject({ oomKilled: true })
+})
+
 test('swap is limited, and swappiness is set if the host supports it', async () => {
   const limits = { ...emptyResources, memoryBytes: 32 << 20 }
   const of = (part: Partial<ResourceRequirements>): Changes => ({

@@ -36,15 +36,15 @@ test('the cgroup path has the driver’s format', () => {
   expect(newCgroups('systemd', unified).specPath('t1')).toBe('tsswarm.slice:tsswarm-h:t1')
 })
 
-test.each<[Driver, Readonly<Record<string, string>>, boolean]>([
-  ['cgroupfs', { 'memory/tsswarm/h/t1/memory.oom_control': 'under_oom 0\noom_kill 1\n' }, true],
-  ['cgroupfs', { 'memory/tsswarm/h/t1/memory.oom_control': 'under_oom 1\noom_kill 0\n' }, false],
-  ['cgroupfs', { ...unified, 'tsswarm/h/t1/memory.events': 'oom 1\noom_kill 2\n' }, true],
-  ['cgroupfs', { ...unified, 'tsswarm/h/t1/memory.events': 'oom 1\noom_kill 0\n' }, false],
-  ['systemd', { ...unified, [`${scope}/memory.events`]: 'oom_kill 1\n' }, true],
-  ['cgroupfs', { 'memory/tasks': '' }, false],
-])('wasOomKilled with %s and %j', async (driver, files, expected) => {
-  expect(await newCgroups(driver, files).wasOomKilled('t1')).toBe(expected)
+test.each<[Driver, Readonly<Record<string, string>>, number | undefined]>([
+  ['cgroupfs', { 'memory/tsswarm/h/t1/memory.oom_control': 'under_oom 0\noom_kill 1\n' }, 1],
+  ['cgroupfs', { 'memory/tsswarm/h/t1/memory.oom_control': 'under_oom 1\noom_kill 0\n' }, 0],
+  ['cgroupfs', { ...unified, 'tsswarm/h/t1/memory.events': 'oom 1\noom_kill 2\n' }, 2],
+  ['cgroupfs', { ...unified, 'tsswarm/h/t1/memory.events': 'oom 1\noom_kill 0\n' }, 0],
+  ['systemd', { ...unified, [`${scope}/memory.events`]: 'oom_kill 1\n' }, 1],
+  ['cgroupfs', { 'memory/tasks': '' }, undefined],
+])('findOomKills with %s and %j', (driver, files, expected) => {
+  expect(newCgroups(driver, files).findOomKills('t1')).toBe(expected)
 })
 
 test.each<[Readonly<Record<string, string>>, string]>([

@@ -4,7 +4,7 @@
  * the container's containerd shim is gone.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
-import { readFile, writeFile } from 'node:fs/promises'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -135,12 +135,14 @@ export class Cgroups {
     return features
   }
 
-  async wasOomKilled(taskId: string): Promise<boolean> {
-    const [folder] = this.#folders(taskId, 'memory')
-    if (folder === undefined) return false
+  /**
+   * Returns how many of the container's processes the kernel killed for lack of memory. Returns
+   * undefined if the cgroup is gone.
+   */
+  findOomKills(taskId: string): number | undefined {
     const file = this.version === 2 ? 'memory.events' : 'memory.oom_control'
-    const text = await readFile(join(folder, file), 'utf8').catch(() => '')
-    return Number(/^oom_kill (\d+)$/m.exec(text)?.[1] ?? 0) > 0
+    const [, count] = /^oom_kill (\d+)$/m.exec(this.readText(taskId, 'memory', file)) ?? []
+    return count === undefined ? undefined : Number(count)
   }
 
   /**

@@ -32,6 +32,8 @@ export const STARTED_LABEL = 'io.tsswarm.started'
  * from containerd.
  */
 export const EXIT_LABEL = 'io.tsswarm.exit'
+/** This label holds the time when the kernel last killed a process for lack of memory. */
+export const OOM_LABEL = 'io.tsswarm.oom'
 export const PORTS_LABEL = 'io.tsswarm.ports'
 export const ADDRESS_LABEL = 'io.tsswarm.address'
 /**

@@ -12,7 +12,7 @@ import { isCode, SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Container as ContainerRecord } from '../../../proto/gen/containerd/containers.ts'
 import type { Process } from '../../../proto/gen/containerd/process.ts'
-import { decodeTaskExit } from '../../../proto/gen/containerd/task-events.ts'
+import { decodeTaskExit, decodeTaskOom } from '../../../proto/gen/containerd/task-events.ts'
 import type { Timestamp } from '../../../proto/gen/google/protobuf/timestamp.ts'
 import { isStandaloneId } from '../../../proto/standalone-id.ts'
 import type { LogShipping } from '../log-shipping.ts'
@@ -32,6 +32,7 @@ import {
   parsePorts,
   STARTED_LABEL,
 } from './labels.ts'
+import { OomKills } from './oom-kills.ts'
 import type { SecretFiles } from './secret-files.ts'
 import type { SharedMemory } from './shared-memory.ts'
 import type { LimitedRoots } from './size-limited-roots.ts'
@@ -68,6 +69,8 @@ const RETRY_ATTEMPTS = 20
  */
 const TIMER_MS_MAX = 2 ** 31 - 1
 const RETRY_DELAY_MS = 100
+const EXIT_TOPIC = '/tasks/exit'
+const OOM_TOPIC = '/tasks/oom'
 
 export class Lifecycle {
   readonly #options: LifecycleOptions
@@ -86,11 +89,14 @@ export class Lifecycle {
   readonly #cleanups = new Map<string, Promise<Exit | undefined>>()
   /** The IDs of exited tasks that hold no resources anymore. A task is never started again. */
   readonly #released = new Set<string>()
+  readonly #oomKills: OomKills
+  #onOomKill: ((taskId: string, atMs: number) => void) | undefined
   #onExit: ((exit: Exit) => void) | undefined
   #onStandaloneExit: ((exit: Exit) => void) | undefined
 
   constructor(options: LifecycleOptions) {
     this.#options = options
+    this.#oomKills = new OomKills({ ...options, onKill: (id, atMs) => this.#onOomKill?.(id, atMs) })
     void this.#follow()
   }
 
@@ -102,11 +108,16 @@ export class Lifecycle {
     this.#onStandaloneExit = onExit
   }
 
+  watchOomKills(onKill: (taskId: string, atMs: number) => void): void {
+    this.#onOomKill = onKill
+  }
+
   close(): void {
     this.#closed.abort()
   }
 
   async start<T>(taskId: string, start: () => Promise<T>): Promise<T> {
+    this.#oomKills.forget(taskId)
     const started = start()
     this.#starting.set(taskId, started)
     try {
@@ -156,6 +167,7 @@ export class Lifecycle {
   forget(taskId: string): void {
     this.#running.delete(taskId)
     this.#released.delete(taskId)
+    this.#oomKills.forget(taskId)
   }
 
   /** Whether this daemon saw the task exit, and has finished `release` for it. */
@@ -234,7 +246,8 @@ export class Lifecycle {
     }
     if (process !== undefined && isAlive(process)) {
       this.#markRunning(id)
-      return { ...known, state: 'running', exit: undefined }
+      const oomKilled = await this.#oomKills.checkRunning(record)
+      return { ...known, state: 'running', exit: undefined, ...(oomKilled ? { oomKilled } : {}) }
     }
     // A container that is still starting has no process yet. Report it as created, so that it is
     // not mistaken for a container whose process has disappeared.
@@ -297,7 +310,7 @@ export class Lifecycle {
     }
     if (process !== undefined && isAlive(process)) return undefined
     const exit =
-      process?.status === 'stopped' ? await this.#readExit(taskId, process) : lostExit(taskId)
+      process?.status === 'stopped' ? await this.#readExit(record, process) : lostExit(taskId)
     await this.storeExit(exit)
     await this.#releaseQuietly(taskId)
     return exit
@@ -307,11 +320,11 @@ export class Lifecycle {
     await setLabels(this.#options.client, exit.taskId, new Map([[EXIT_LABEL, formatExit(exit)]]))
   }
 
-  async #readExit(taskId: string, process: Process): Promise<Exit> {
+  async #readExit(record: ContainerRecord, process: Process): Promise<Exit> {
     const isKilled = process.exitStatus === SIGKILL_EXIT_CODE
-    const oomKilled = isKilled && (await this.#options.cgroups.wasOomKilled(taskId))
+    const oomKilled = await this.#oomKills.checkExited(record, isKilled)
     const atMs = timestampMs(process.exitedAt)
-    return { taskId, exitCode: process.exitStatus, oomKilled, error: '', atMs }
+    return { taskId: record.id, exitCode: process.exitStatus, oomKilled, error: '', atMs }
   }
 
   /**
@@ -362,13 +375,17 @@ export class Lifecycle {
     const broken = new AbortController()
     const signal = AbortSignal.any([this.#closed.signal, broken.signal])
     const events = this.#options.client.events.subscribe(
-      { filters: ['topic=="/tasks/exit"'] },
+      { filters: [EXIT_TOPIC, OOM_TOPIC].map((topic) => `topic=="${topic}"`) },
       inNamespace({ signal, deadlineMs: Infinity }),
     )
     const looks = this.#pollLoop(signal)
     try {
-      for await (const { event } of events) {
+      for await (const { topic, event, timestamp } of events) {
         if (event === undefined) continue
+        if (topic === OOM_TOPIC) {
+          void this.#oomKills.record(decodeTaskOom(event.value).containerId, timestampMs(timestamp))
+          continue
+        }
         const exit = decodeTaskExit(event.value)
         if (exit.id === exit.containerId) void this.settle(exit.containerId)
       }

@@ -29,7 +29,7 @@ import { readBlockLimits } from './block-limits.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'
 import { setLabels, specOf } from './container-records.ts'
 import type { Host } from './host.ts'
-import { ADDRESS_LABEL, EXIT_LABEL, PORTS_LABEL, STARTED_LABEL } from './labels.ts'
+import { ADDRESS_LABEL, EXIT_LABEL, OOM_LABEL, PORTS_LABEL, STARTED_LABEL } from './labels.ts'
 import type { Lifecycle } from './lifecycle.ts'
 import type { Preparation } from './preparation.ts'
 import type { Processes } from './processes.ts'
@@ -42,7 +42,10 @@ import { selectSupported } from './spec/supported-limits.ts'
 export type ContainerdStandaloneOptions = {
   readonly client: ContainerdClient
   readonly host: Host
-  readonly lifecycle: Pick<Lifecycle, 'findProcess' | 'settle' | 'watchStandalone'>
+  readonly lifecycle: Pick<
+    Lifecycle,
+    'findProcess' | 'settle' | 'watchOomKills' | 'watchStandalone'
+  >
   readonly memory: SharedMemory
   readonly preparation: Pick<Preparation, 'prepare' | 'reconnect' | 'renew'>
   readonly processes: Pick<Processes, 'start'>
@@ -192,6 +195,10 @@ export class ContainerdStandalone implements StandaloneRuntime {
     this.#options.lifecycle.watchStandalone(onExit)
   }
 
+  watchOomKills(onKill: (id: string, atMs: number) => void): void {
+    this.#options.lifecycle.watchOomKills(onKill)
+  }
+
   /**
    * Prepares an exited container for its next start. The container gets new network interfaces and
    * new network files such as `/etc/hosts`. The internal labels that record the previous run's
@@ -205,7 +212,10 @@ export class ContainerdStandalone implements StandaloneRuntime {
     const labels = new Map([
       [ADDRESS_LABEL, address],
       // Setting a label to an empty value makes containerd remove it.
-      ...[STARTED_LABEL, EXIT_LABEL, PORTS_LABEL].map((label): [string, string] => [label, '']),
+      ...[STARTED_LABEL, EXIT_LABEL, OOM_LABEL, PORTS_LABEL].map((label): [string, string] => [
+        label,
+        '',
+      ]),
     ])
     await setLabels(client, task.id, labels)
   }
