@@ -768,7 +768,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'test/e2e/containerd.test.ts',
-        test: 'swap is limited, or refused if the host does not support it',
+        test: 'swap is limited, and swappiness is set if the host supports it',
       },
     ],
   ],
@@ -787,7 +787,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
       },
       {
         file: 'agent/runtime/containerd/spec/spec.test.ts',
-        test: 'the error for an unsupported swap setting names it',
+        test: 'swap settings that the host does not support are left out',
       },
     ],
   ],

@@ -8,6 +8,9 @@ import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
 import { network } from '../../test/build.ts'
 import { CliSwarm } from '../../test/cli-world.ts'
 
+const LABEL_NOTE =
+  'note: web: security_opt.label has no effect: containers run without SELinux labels\n'
+
 const FILE = fileURLToPath(new URL('./testdata/many-keys.yaml', import.meta.url))
 
 test('exports objects with similar names, and stacks with capital letters', async () => {
@@ -54,7 +57,7 @@ test('deploying an exported stack changes nothing', async () => {
     writeFileSync(join(folder, 'exported.yaml'), exported.out)
     const again = await swarm.run(...deploy, join(folder, 'exported.yaml'), 'shop')
 
-    expect([first.code, first.err]).toEqual([0, ''])
+    expect([first.code, first.err]).toEqual([0, LABEL_NOTE])
     expect([exported.code, exported.err]).toEqual([0, ''])
     expect(exported.out).toContain('PRICE: 5$$')
     expect(again.out).toBe('stack shop: nothing has changed, revision 1\n')

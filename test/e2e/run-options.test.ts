@@ -9,6 +9,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { Cgroups } from '../../agent/runtime/containerd/cgroup.ts'
 import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
@@ -120,9 +121,12 @@ test('a container has limits for a single disk, and passes annotations to runc',
   const id = await docker('inspect -f {{.Id}} slow')
   const { stdout } = await run('runc', ['--root', join(runtimeRoot, 'tsswarm'), 'state', id])
   expect(JSON.parse(stdout)).toMatchObject({ annotations: { a: 'b' } })
-  await expect(docker(`run --rm --blkio-weight-device ${disk}:100 ${IMAGE} true`)).rejects.toThrow(
-    'needs the bfq I/O scheduler',
-  )
+  const weighted = docker(`run --rm --blkio-weight-device ${disk}:100 ${IMAGE} true`)
+  // A kernel without any support for weights discards the weight with a warning.
+  const cgroups = new Cgroups({ root: '/sys/fs/cgroup', driver: 'cgroupfs', parent: '/' })
+  if (cgroups.listFeatures().has('ioWeight'))
+    await expect(weighted).rejects.toThrow('needs the bfq I/O scheduler')
+  else await weighted
   await docker('rm -f slow')
 })
 

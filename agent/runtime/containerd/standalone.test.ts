@@ -58,7 +58,7 @@ test.each<[string, string, readonly string[], boolean]>([
 
 test('a missing AppArmor profile is loaded before the start', async () => {
   const network = { type: 'network', path: '/proc/self/ns/net' }
-  const value = Buffer.from(JSON.stringify({ linux: { namespaces: [network] } }))
+  const value = Buffer.from(JSON.stringify({ mounts: [], linux: { namespaces: [network] } }))
   const container = { ...emptyContainer, spec: { ...emptyAny, value } }
   const client = {
     containers: { get: async () => ({ container }) },
