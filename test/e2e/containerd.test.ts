@@ -713,6 +713,19 @@ test('links that are placed during a copy to a volume do not redirect it', async
   rmSync(folder, { recursive: true })
 })
 
+test('a read-only folder is copied to a volume', async () => {
+  const folder = mkdtempSync('/var/tmp/tsswarm-copy-')
+  const [from, to] = [join(folder, 'from'), join(folder, 'to')]
+  for (const each of [from, to]) mkdirSync(each)
+  mkdirSync(join(from, 'locked'), { mode: 0o555 })
+  writeFileSync(join(from, 'locked', 'file'), 'text')
+
+  await copyInto(world.host, { from, to, room: join(folder, 'room') })
+
+  expect(readFileSync(join(to, 'locked', 'file'), 'utf8')).toBe('text')
+  rmSync(folder, { recursive: true })
+})
+
 function tryLink(target: string, path: string): boolean {
   try {
     symlinkSync(target, path)

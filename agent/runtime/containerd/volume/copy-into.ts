@@ -15,11 +15,15 @@ const COPY_TIMEOUT_MS: number = 3_600_000
 /**
  * The shell script that copies the files. It runs in a private mount namespace, so its mounts
  * disappear when it ends.
+ *
+ * The C library changes some permissions through /proc/self/fd, so the sandbox has that one folder
+ * of /proc. Its links must not lead to the host's files, so even stdin is a folder in the sandbox.
  */
 const SCRIPT = `set -e
 mount -t tmpfs -o mode=0700 tmpfs "$3"
 cd "$3"
-mkdir from to
+mkdir -p from to proc/self/fd
+mount --bind /proc/$$/fd proc/self/fd
 for each in /bin /sbin /lib* /usr; do
   if [ -L "$each" ]; then cp -P "$each" ".$each"; continue; fi
   [ -d "$each" ] || continue
@@ -28,10 +32,11 @@ for each in /bin /sbin /lib* /usr; do
   mount -o remount,bind,ro ".$each"
 done
 mount --bind "$1" from
+mount -o remount,bind,ro from
 mount --bind "$2" to
 mount -o remount,bind,nodev,nosuid,noexec to
 [ -z "$(ls -A to)" ] || exit 0
-exec chroot . cp -a -T /from /to`
+exec chroot . cp -a -T /from /to < from`
 
 export type CopyRequest = {
   readonly from: string
