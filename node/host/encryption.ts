@@ -35,12 +35,12 @@ import type { Log } from '../../lib/log.ts'
 import type { PathKey } from '../../proto/gen/objects.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 import { runOrThrow } from './command-failure.ts'
-import type { KeeperClient } from './keeper-client.ts'
+import type { HostCommands } from './keeper-client.ts'
 import { applyCommands } from './kernel.ts'
 import { readJson } from './kernel-lists.ts'
 
 export type EncryptionOptions = {
-  readonly keeper: KeeperClient
+  readonly keeper: HostCommands
   readonly hash: string
   readonly firstPort: number
   readonly log: Log

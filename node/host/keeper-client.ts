@@ -44,6 +44,9 @@ export type CommandOptions = {
   readonly timeoutMs?: number
 }
 
+/** The two requests with which the daemon reads and changes the host's network. */
+export type HostCommands = Pick<KeeperClient, 'run' | 'writeSysctl'>
+
 export class KeeperClient {
   readonly #options: ConnectionOptions
   readonly #connection: KeeperConnection

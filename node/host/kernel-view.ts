@@ -6,8 +6,6 @@
  * an alias, because the daemon sets the alias last (`agent/network/commands.ts`,
  * `segment-commands.ts`).
  */
-import { existsSync } from 'node:fs'
-import { readdir } from 'node:fs/promises'
 import { inNamespace } from '../../agent/network/command.ts'
 import { parseMark } from '../../agent/network/commands.ts'
 import type { NetworkChange } from '../../agent/network/diff.ts'
@@ -39,6 +37,7 @@ import {
 } from '../../agent/network/segment-commands.ts'
 import { BRIDGE, TUNNEL } from '../../agent/network/segment-setup.ts'
 import type { Fields } from '../../lib/json-fields.ts'
+import { runOrThrow } from './command-failure.ts'
 import type { KeeperClient } from './keeper-client.ts'
 import { parseList, readJson } from './kernel-lists.ts'
 
@@ -87,18 +86,18 @@ type FoundSegment = {
  * Returns a command runner that runs at most `READERS` commands at once. To enforce that limit, it
  * spreads the commands across `READERS` serial queues.
  */
-function newReader(keeper: KeeperClient): Runner {
+function newReader(keeper: Runner): Runner {
   let count = 0
   return { run: (argv) => keeper.run(argv, { key: `read-${count++ % READERS}` }) }
 }
 
-export async function readKernel(client: KeeperClient, hash: string): Promise<KernelView> {
+export async function readKernel(client: Runner, hash: string): Promise<KernelView> {
   const keeper = newReader(client)
   const [links, routes, namespaces, firewalls, hostTable, forwarding] = await Promise.all([
     // `ip` prints interface aliases only with `-details`.
     listLinks(keeper, ['ip', '-json', '-details', 'address', 'show']),
     listRoutes(keeper),
-    listNamespaces(),
+    listNamespaces(keeper),
     findFirewalls(keeper, hash),
     readTableVersion(keeper, '', tableName(hash)),
     keeper.run(['cat', FORWARDING]),
@@ -137,15 +136,14 @@ export async function readKernel(client: KeeperClient, hash: string): Promise<Ke
 }
 
 /** Reads only the host's routes, in the form of `KernelView.routes`. */
-export async function readSiteRoutes(
-  keeper: KeeperClient,
-  hash: string,
-): Promise<readonly string[]> {
+export async function readSiteRoutes(keeper: Runner, hash: string): Promise<readonly string[]> {
   return listOthersRoutes(hash, await listRoutes(keeper))
 }
 
-async function listNamespaces(): Promise<readonly string[]> {
-  return existsSync(NAMESPACES) ? readdir(NAMESPACES) : []
+async function listNamespaces(keeper: Runner): Promise<readonly string[]> {
+  // The folder is missing until the first namespace is created.
+  const list = `[ ! -d ${NAMESPACES} ] || exec ls ${NAMESPACES}`
+  return (await runOrThrow(keeper, ['sh', '-c', list])).split('\n')
 }
 
 function listOthersRoutes(hash: string, routes: readonly Route[]): readonly string[] {
@@ -161,7 +159,7 @@ function isTaskLink(hash: string, name: string): boolean {
  * by task id. A task without a table gets an empty string.
  */
 export async function readTaskTables(
-  client: KeeperClient,
+  client: Runner,
   hash: string,
   taskIds: readonly string[],
 ): Promise<ReadonlyMap<string, string>> {

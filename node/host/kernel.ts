@@ -20,10 +20,10 @@ import {
 } from '../../agent/network/segment-commands.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { newCommandFailure, runOrThrow } from './command-failure.ts'
-import type { KeeperClient } from './keeper-client.ts'
+import type { HostCommands } from './keeper-client.ts'
 import { readKernel, readSiteRoutes, readTaskTables } from './kernel-view.ts'
 
-export function newKernel(keeper: KeeperClient, hash: string): Kernel {
+export function newKernel(keeper: HostCommands, hash: string): Kernel {
   return {
     read: () => readKernel(keeper, hash),
     readRoutes: () => readSiteRoutes(keeper, hash),
@@ -37,7 +37,7 @@ export function newKernel(keeper: KeeperClient, hash: string): Kernel {
   }
 }
 
-async function claimGateway(keeper: KeeperClient, address: string): Promise<boolean> {
+async function claimGateway(keeper: HostCommands, address: string): Promise<boolean> {
   const argv = ['ip', 'address', 'add', `${address}/32`, 'dev', 'lo']
   const result = await keeper.run(argv)
   if (result.exitCode === 0) return true
@@ -62,7 +62,7 @@ function groupByKind(changes: readonly NetworkChange[]): readonly (readonly Netw
 }
 
 async function applyGroup(
-  keeper: KeeperClient,
+  keeper: HostCommands,
   group: readonly NetworkChange[],
 ): Promise<readonly FailedChange[]> {
   const links = group.filter((change) => change.kind === 'add-link')
@@ -81,7 +81,7 @@ async function applyGroup(
  * pair.
  */
 async function addLinks(
-  keeper: KeeperClient,
+  keeper: HostCommands,
   changes: readonly LinkChange[],
 ): Promise<readonly FailedChange[]> {
   const host = await findFailure(applyCommands(keeper, [formatHostSides(changes)]))
@@ -92,7 +92,7 @@ async function addLinks(
 }
 
 async function addSegmentLinks(
-  keeper: KeeperClient,
+  keeper: HostCommands,
   changes: readonly SegmentLinkChange[],
 ): Promise<readonly FailedChange[]> {
   const made = await findFailure(applyCommands(keeper, [formatSegmentLinks(changes)]))
@@ -161,13 +161,13 @@ async function findFailure(work: Promise<void>): Promise<SwarmError | undefined>
  * remaining commands.
  */
 export async function applyCommands(
-  keeper: KeeperClient,
+  keeper: HostCommands,
   commands: readonly NetworkCommand[],
 ): Promise<void> {
   for (const command of commands) await applyCommand(keeper, command)
 }
 
-async function applyCommand(keeper: KeeperClient, command: NetworkCommand): Promise<void> {
+async function applyCommand(keeper: HostCommands, command: NetworkCommand): Promise<void> {
   switch (command.kind) {
     case 'sysctl':
       return keeper.writeSysctl(command.path, command.value)
