@@ -83,13 +83,9 @@ export function formatChange(
       return [tryRun(['conntrack', '-D', '-p', 'udp', '--orig-port-dst', port])]
     }
     case 'flush-backends': {
-      const lines = change.addresses.map((address) => `-D -p udp --reply-src ${address}`)
-      const conntrack = [...inNamespace(change.namespace), 'conntrack']
-      // `conntrack` before 1.4.7 cannot read commands from stdin. So use stdin only if there is
-      // more than one address to flush.
-      return lines.length === 1
-        ? [tryRun([...conntrack, ...lines.join().split(' ')])]
-        : [tryRun([...conntrack, '--load-file', '-'], joinLines(lines))]
+      // Each address gets its own command, because `conntrack` reads batches only since 1.4.7.
+      const flush = [...inNamespace(change.namespace), 'conntrack', '-D', '-p', 'udp']
+      return change.addresses.map((address) => tryRun([...flush, '--reply-src', address]))
     }
     case 'set-mark':
       return [formatMarks([change])]

@@ -236,7 +236,9 @@ test.each<[Exclude<NetworkChange, LinkChange | SegmentLinkChange>, readonly stri
   ],
   [
     { kind: 'flush-backends', namespace: 'n', addresses: ['10.0.1.5', '10.0.1.6'] },
-    ['nsenter --net=/run/netns/n -- conntrack --load-file -'],
+    ['10.0.1.5', '10.0.1.6'].map(
+      (address) => `nsenter --net=/run/netns/n -- conntrack -D -p udp --reply-src ${address}`,
+    ),
   ],
   [
     { kind: 'remove-gateway', address: '10.0.0.1', isForwardingEnded: false },
