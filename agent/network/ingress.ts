@@ -105,7 +105,7 @@ export function newSandboxTable(ports: readonly IngressPort[]): NftTable {
   const chains = served.map((port) => {
     const map = port.backends.map((backend, at) => `${at} : ${backend} . ${port.targetPort}`)
     return formatChain(nameOf(port), [
-      `meta l4proto ${port.protocol} dnat ip to numgen random mod ${map.length} map { ${map.join(', ')} }`,
+      `meta l4proto ${port.protocol} dnat ip addr . port to numgen random mod ${map.length} map { ${map.join(', ')} }`,
     ])
   })
   const verdicts = formatSet(

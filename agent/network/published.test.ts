@@ -39,14 +39,14 @@ test.each<[string, Partial<PublishedPort>, readonly string[]]>([
     'two backends',
     { backends: ['172.28.0.2', '172.28.0.3'] },
     [
-      'tcp dport 8080 dnat ip to numgen random mod 2 map { 0 : 172.28.0.2 . 80, 1 : 172.28.0.3 . 80 }',
+      'tcp dport 8080 dnat ip addr . port to numgen random mod 2 map { 0 : 172.28.0.2 . 80, 1 : 172.28.0.3 . 80 }',
     ],
   ],
   [
     'certain addresses',
     { openOn: ['127.0.0.1', '192.0.2.7', '192.0.2.8', '2001:db8::7'], protocol: 'sctp' },
     [
-      'ip daddr { 192.0.2.7, 192.0.2.8 } sctp dport 8080 dnat ip to numgen random mod 1 map { 0 : 172.28.0.2 . 80 }',
+      'ip daddr { 192.0.2.7, 192.0.2.8 } sctp dport 8080 dnat ip addr . port to numgen random mod 1 map { 0 : 172.28.0.2 . 80 }',
     ],
   ],
   ['addresses that are passed on', { openOn: ['::1', '127.0.0.1'] }, []],

@@ -97,7 +97,7 @@ export function formatDnatRules(ports: readonly PublishedPort[]): readonly strin
     .flatMap((port) => {
       const { backends, targetPort } = port
       const map = backends.map((backend, at) => `${at} : ${backend} . ${targetPort}`).join(', ')
-      const lead = `dnat ip to numgen random mod ${backends.length} map { ${map} }`
+      const lead = `dnat ip addr . port to numgen random mod ${backends.length} map { ${map} }`
       return matchPort(port).map((match) => `${match} ${lead}`)
     })
 }

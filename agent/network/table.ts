@@ -80,7 +80,8 @@ function formatNat(input: HostTableInput, links: string): readonly string[] {
   const { pool, gateway, ports } = input
   const leads = formatDnatRules(ports)
   const forward = (match: string): readonly string[] => [
-    `${match} dnat ip to meta l4proto . th dport map @published`,
+    // nftables 0.9.8 translates a port only after a match on the protocol.
+    `${match} meta l4proto { tcp, udp, sctp } dnat ip addr . port to meta l4proto . th dport map @published`,
     ...(leads.length === 0 ? [] : [`${match} jump lead`]),
   ]
   return [
