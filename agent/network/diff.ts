@@ -377,7 +377,8 @@ function diffSegments(before: readonly Segment[], plan: NetworkPlan): readonly N
       const outside = tunnel.isEncrypted ? pathsName(plan.hash) : ''
       tunnels.push({ kind: 'set-tunnel', namespace, outside, tunnel, mtu })
     }
-    endpoints.push(...diffEndpoints(namespace, isTunnelThere ? last : undefined, segment))
+    const kept = last === undefined || last.setup === setup ? last : withLostNeighbours(last)
+    endpoints.push(...diffEndpoints(namespace, isTunnelThere ? kept : undefined, segment))
   }
   const removed = before.filter((segment) => !wanted.has(segment.networkId))
   return [
@@ -387,6 +388,14 @@ function diffSegments(before: readonly Segment[], plan: NetworkPlan): readonly N
     ...tunnels,
     ...endpoints,
   ]
+}
+
+/**
+ * Returns a segment as it is after a new setup. The setup sets the bridge's MAC, and the kernel then
+ * drops the bridge's neighbor entries.
+ */
+function withLostNeighbours(segment: Segment): Segment {
+  return { ...segment, neighbours: new Map([...segment.neighbours].map(([each]) => [each, ''])) }
 }
 
 function diffEndpoints(

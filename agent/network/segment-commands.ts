@@ -125,8 +125,10 @@ function setEndpoints(change: EndpointsChange): readonly NetworkCommand[] {
   const removedForwards = [...change.removedForwards].map(
     ([mac, node]) => `fdb delete ${mac} dev ${TUNNEL} dst ${node} self`,
   )
-  const removedNeighbours = change.removedNeighbours.flatMap((address) =>
-    NEIGHBOUR_LINKS.map((link) => `neighbour delete ${address} dev ${link}`),
+  // `ip` ends the batch at the first entry that is missing. Only the bridge loses its entries, so
+  // the VXLAN device comes first.
+  const removedNeighbours = NEIGHBOUR_LINKS.flatMap((link) =>
+    change.removedNeighbours.map((address) => `neighbour delete ${address} dev ${link}`),
   )
   const forwards = [...change.forwards].map(
     ([mac, node]) => `fdb replace ${mac} dev ${TUNNEL} dst ${node} self permanent`,

@@ -4,7 +4,7 @@
  *
  * A digest of this configuration is stored on the bridge. If the daemon finds a different digest,
  * another version of tsswarm set up the segment, and the daemon repeats the setup. All commands are
- * idempotent, so this does not disturb connected tasks.
+ * idempotent, so tasks stay connected.
  */
 import { sha256 } from '../../lib/crypto.ts'
 import type { IpamConfig } from '../../proto/gen/specs.ts'

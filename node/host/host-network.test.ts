@@ -252,7 +252,7 @@ test('a network of another daemon version is updated in place, and its tasks sta
   const done = kernel.done.length
   await after.setTables([table([1, 100])], 'n1')
 
-  expect(kinds(kernel).slice(done)).toEqual(['set-up-segment', 'set-table'])
+  expect(kinds(kernel).slice(done)).toEqual(['set-up-segment', 'set-endpoints', 'set-table'])
   expect(kernel.state()).toEqual(state)
 })
 

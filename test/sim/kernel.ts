@@ -284,9 +284,13 @@ export class SimKernel implements Kernel {
         this.#segments.set(change.namespace, { setup: '', tunnel: undefined, mtu: 0, ...maps })
         return
       }
-      case 'set-up-segment':
-        this.#segmentOf(change.namespace).setup = change.setup
+      case 'set-up-segment': {
+        const segment = this.#segmentOf(change.namespace)
+        segment.setup = change.setup
+        // The real kernel drops the bridge's entries, so the bridge and the VXLAN device disagree.
+        for (const address of segment.neighbours.keys()) segment.neighbours.set(address, '')
         return
+      }
       case 'remove-segment':
         this.#segments.delete(change.namespace)
         return
