@@ -114,6 +114,21 @@ describe('swarm', () => {
     await fresh.close()
   })
 
+  test.each([['init'], ['join', '--token', 'SWMTKN-1-x', '10.0.0.1:2377']])(
+    '%s prints what the host lacks',
+    async (...words) => {
+      const warnings = ['the kernel has no VXLAN']
+      const fresh = await CliSwarm.start(
+        new TestBackend(undefined, { state: 'inactive', isManager: false, warnings }),
+      )
+
+      const result = await fresh.run(...words)
+
+      expect(result).toMatchObject({ code: 0, err: 'WARNING: the kernel has no VXLAN\n' })
+      await fresh.close()
+    },
+  )
+
   test('leave requires --force on a manager', async () => {
     const refused = await swarm.run('leave')
 

@@ -66,6 +66,7 @@ export type BackendOptions = {
    * daemon is overloaded.
    */
   readonly loopDelayMs: () => number
+  readonly listHostWarnings: () => readonly string[]
 }
 
 /** The process runtime has no volumes, because its tasks use the host's files directly. */
@@ -202,7 +203,8 @@ export class NodeBackend implements Backend {
       engineLabels: config.labels,
       runtime: runtime.name,
       stateDirectory: config.stateDirectory,
-      warnings: own?.description?.warnings ?? [],
+      // Only a manager can read its own description, which has more warnings.
+      warnings: own?.description?.warnings ?? this.#options.listHostWarnings(),
       managers: node.listManagers(),
     }
   }

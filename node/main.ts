@@ -58,7 +58,10 @@ async function main(config: Config, log: Log): Promise<void> {
     },
   })
   loop.start()
-  const { runtime, networks, keeper, logShipping, clean } = await openRuntime(config, log)
+  const { runtime, networks, keeper, logShipping, listHostWarnings, clean } = await openRuntime(
+    config,
+    log,
+  )
   // This call only validates the settings: it throws if the operator has reserved so much CPU or
   // memory that none is left for tasks. Otherwise the error would appear only later, each time the
   // node reports its resources.
@@ -92,6 +95,7 @@ async function main(config: Config, log: Log): Promise<void> {
   const backend = new NodeBackend({
     ...{ node, config, runtime, networks, standalone, builds, log },
     loopDelayMs: () => loopDelayMs,
+    listHostWarnings,
   })
   const auditFolder = join(config.stateDirectory, 'audit')
   const audit = new AuditFiles(auditFolder, config.audit, log.child({ component: 'audit' }))

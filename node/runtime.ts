@@ -36,6 +36,8 @@ export type OpenedRuntime = {
   readonly networks: LocalNetworks | undefined
   readonly keeper: KeeperClient
   readonly logShipping: NodeLogShipping
+  /** Returns the warnings from the last test of the host's features. */
+  readonly listHostWarnings: () => readonly string[]
   /** Removes the networks of all tasks from the host after the node has left its cluster. */
   readonly clean: () => Promise<void>
 }
@@ -63,6 +65,7 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
       networks: undefined,
       keeper,
       logShipping,
+      listHostWarnings: () => [],
       clean: () => Promise.resolve(),
     }
   if (config.containerd !== undefined) await awaitContainerd(withScheme(config.containerd), log)
@@ -103,7 +106,14 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
     const ids = (await runtime.list()).map(({ taskId }) => taskId)
     await host.removeNetwork(new Set(ids.filter(isStandaloneId)))
   }
-  return { runtime, networks, keeper, logShipping, clean }
+  return {
+    runtime,
+    networks,
+    keeper,
+    logShipping,
+    listHostWarnings: () => host.facts.warnings,
+    clean,
+  }
 }
 
 /**

@@ -2,10 +2,11 @@
  * `tsswarm info` shows this node and its view of the swarm (GET /info). It works without a quorum.
  * The format matches the Swarm section of `docker info`.
  */
+
 import { formatBytes, formatDuration } from '../../lib/amount.ts'
 import { at, flagAt, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json.ts'
 import { rewriteDockerCommands } from '../client.ts'
-import type { CommandSpec } from '../command.ts'
+import type { CommandSpec, World } from '../command.ts'
 import { formatLines, type Line } from '../pretty/lines.ts'
 import { compileTemplate } from '../text/template.ts'
 
@@ -22,9 +23,14 @@ export const infoCommand: CommandSpec = {
     else if (format !== undefined) world.print(compileTemplate(format, { isStrict: false })(info))
     else {
       world.print(formatInfo(info))
-      for (const warning of textsAt(info, 'Warnings')) world.warn(`WARNING: ${warning}`)
+      printNodeWarnings(world, info)
     }
   },
+}
+
+/** Prints what the node lacks, according to its reply to `GET /info`. */
+export function printNodeWarnings(world: World, info: Json): void {
+  for (const warning of textsAt(info, 'Warnings')) world.warn(`WARNING: ${warning}`)
 }
 
 function formatInfo(info: Json): string {

@@ -3,6 +3,7 @@
  * level. Flags, API calls and messages match Docker's, but hints refer to tsswarm commands. The
  * server chooses the defaults for omitted flags, even for `init`.
  */
+
 import { SwarmError } from '../../lib/errors.ts'
 import {
   compact,
@@ -23,6 +24,7 @@ import { applyLogDriver } from '../service/log-driver.ts'
 import { parseChoice, parseCount, parseDuration, parseInteger } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { EXTERNAL_CA_FLAG, readExternalCas } from './external-ca.ts'
+import { printNodeWarnings } from './info.ts'
 import { caCommand } from './swarm-ca.ts'
 import { reconnectCommand } from './swarm-reconnect.ts'
 
@@ -116,6 +118,7 @@ export const initCommand: CommandSpec = {
       },
     })
     if (!isForced) await warnOfSubnetOverlap(client, world, flags)
+    printNodeWarnings(world, await client.get('/info').catch(() => undefined))
     if (flags.has('json')) {
       world.print(JSON.stringify({ NodeID: nodeId }))
       return
@@ -195,6 +198,7 @@ export const joinCommand: CommandSpec = {
       body: { ...addressBody(flags), RemoteAddrs: [remote], JoinToken: token },
     })
     const info = await client.get('/info')
+    printNodeWarnings(world, info)
     const role = flagAt(info, 'Swarm', 'ControlAvailable') ? 'manager' : 'worker'
     if (flags.has('json'))
       world.print(JSON.stringify({ NodeID: textAt(info, 'Swarm', 'NodeID'), Role: role }))

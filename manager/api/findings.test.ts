@@ -9,6 +9,7 @@ import {
   type HostReport,
   type ProbedPeer,
 } from '../../proto/gen/container-streams.ts'
+import { NO_TASK_NETWORK } from '../../proto/test-network.ts'
 import {
   checkClock,
   checkConnections,
@@ -47,6 +48,15 @@ test.each<readonly [Partial<HostReport>, string]>([
 
   expect(problems.map(({ message, advice }) => `${message} ${advice}`)).toEqual([
     expect.stringContaining(wanted),
+  ])
+})
+
+test('a failed test network is a problem, and other missing features are warnings', () => {
+  const warnings = [`${NO_TASK_NETWORK}, because of something`, 'install conntrack']
+
+  expect(checkHost({ ...healthy, warnings }).slice(0, 2)).toMatchObject([
+    { check: 'kernel', result: 'problem', message: warnings[0] },
+    { check: 'kernel', result: 'warning', message: warnings[1] },
   ])
 })
 

@@ -2,6 +2,7 @@
  * Decides which problems `tsswarm doctor` reports, and what users can do about them
  * (docs/doctor.md). `http/routes/examine.ts` collects the necessary data from the nodes.
  */
+
 import type { SwarmError } from '../../lib/errors.ts'
 import type {
   Barrier,
@@ -11,6 +12,7 @@ import type {
   ProbedPeer,
   TableDifference,
 } from '../../proto/gen/container-streams.ts'
+import { NO_TASK_NETWORK } from '../../proto/test-network.ts'
 import { VXLAN_BYTES } from '../model/node.ts'
 
 export type Check =
@@ -70,7 +72,10 @@ export function checkHost(report: HostReport): readonly Finding[] {
       'kernel',
       'has all required features',
       report.warnings.map((message) => ({
-        ...{ check: 'kernel', result: 'warning', message, advice: '' },
+        check: 'kernel',
+        result: message.startsWith(NO_TASK_NETWORK) ? 'problem' : 'warning',
+        message,
+        advice: '',
       })),
     ),
     ...orOk('firewall', 'no other rules block traffic', report.barriers.map(newBarrierFinding)),

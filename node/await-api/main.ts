@@ -1,13 +1,16 @@
 /**
  * Waits until the API of the daemon with the given PID answers. `deploy/install.sh` runs this
- * program. It takes the API's address from that daemon's own flags and settings file. The exit
+ * program, which also prints the node's warnings. It takes the API's address from that daemon's own flags and settings file. The exit
  * status is 0 if the API answers, 1 if the daemon exits, and 2 if the time is over.
  *
  *     main.js PID SECONDS
  */
+import { once } from 'node:events'
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
-import { get } from 'node:http'
+import { get, type IncomingMessage } from 'node:http'
 import { connect } from 'node:net'
+import { text } from 'node:stream/consumers'
+import { parseJson, textsAt } from '../../lib/json.ts'
 import { parseAddress } from '../address.ts'
 import { parseConfig } from '../config.ts'
 import { identityOf, isAlive } from '../keeper/process-identity.ts'
@@ -37,16 +40,18 @@ async function isAnswering(): Promise<boolean> {
   const { api } = parseConfig(words.slice(words.findIndex(isDaemonProgram) + 1))
   const address = api.find((each) => each.startsWith('unix://')) ?? api[0] ?? ''
   const place = address.slice(address.indexOf('://') + 3)
-  return await new Promise((resolve, reject) => {
-    if (address.startsWith('unix://')) {
-      // A locked manager and a manager without a quorum answer this route too.
-      const request = { socketPath: place, path: '/_ping', agent: false }
-      get(request, (response) => resolve(response.resume().statusCode === 200)).on('error', reject)
-    } else {
-      // A request over TCP needs credentials, so an accepted connection has to be enough.
-      connect(parseAddress(place, 2376), () => resolve(true)).on('error', reject)
-    }
-  })
+  if (!address.startsWith('unix://')) {
+    // A request over TCP needs credentials, so an accepted connection has to be enough.
+    await once(connect(parseAddress(place, 2376)), 'connect')
+    return true
+  }
+  // A locked manager and a manager without a quorum answer this route too.
+  const response = await new Promise<IncomingMessage>((resolve, reject) =>
+    get({ socketPath: place, path: '/info', agent: false }, resolve).on('error', reject),
+  )
+  const info = parseJson(await text(response))
+  for (const warning of textsAt(info, 'Warnings')) process.stderr.write(`WARNING: ${warning}\n`)
+  return response.statusCode === 200
 }
 
 function isDaemonProgram(word: string): boolean {

@@ -3,6 +3,7 @@
  * networking in the kernel. It delegates logs, commands and published ports to the keeper, the
  * daemon's helper process.
  */
+import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { findAssignedAddress } from '../../agent/attachments.ts'
 import { PATH_PORT_FIRST } from '../../agent/network/encryption.ts'
@@ -29,6 +30,7 @@ import type { ClosedPort, NetworkAddress } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import type { LogLimits } from '../../proto/log-driver.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
+import { CoalescedRuns } from '../io/coalesced-runs.ts'
 import type { HostPaths } from '../keeper/host-paths.ts'
 import { ConfigNetworks } from './config-networks.ts'
 import { HostDiagnosis } from './diagnosis.ts'
@@ -84,6 +86,7 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
     installRuncProgram(paths, keeper),
     options.containerd === undefined ? keeper.ensureContainerd() : undefined,
   ])
+  for (const warning of probe.warnings) options.log.warn({ warning }, 'the host failed a test')
   keeper.adoptLogs(paths.pipeDirectory)
   const configNetworks = new ConfigNetworks({
     stateDirectory: paths.stateDirectory,
@@ -123,6 +126,11 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
  * is every five minutes.
  */
 const REPAIRS_PER_FEATURE_TEST = 30
+/**
+ * How long `tsswarm doctor` waits for a new test of the host's features. A slower host reports its
+ * previous result, because the manager would otherwise take it for dead.
+ */
+const DOCTOR_WAIT_MS = 4_000
 
 export class KeeperHost implements Host {
   #facts: HostFacts
@@ -136,6 +144,7 @@ export class KeeperHost implements Host {
   readonly #names: HostNames
   readonly #probes: DataPathProbes
   readonly #log: Log
+  readonly #featureTests: CoalescedRuns<void> = new CoalescedRuns(() => this.#testFeatures())
   /** The latest description of the swarm's networks received from a manager. */
   #desired: DesiredNetworks | undefined
   #onChange: () => void = () => undefined
@@ -162,9 +171,11 @@ export class KeeperHost implements Host {
     const { hash } = options.paths
     this.diagnosis = new HostDiagnosis({
       ...{ keeper, network, hash },
-      testFeatures: async () => {
-        if (this.#facts.warnings.length > 0) await this.#testFeatures()
-      },
+      testFeatures: () =>
+        Promise.race([
+          this.#featureTests.request(),
+          delay(DOCTOR_WAIT_MS, undefined, { ref: false }),
+        ]),
       skipUnreachable: (tables) => skipUnreachable(tables, this.#probes.unreachable),
     })
     this.#encryption = new Encryption({
@@ -338,7 +349,8 @@ export class KeeperHost implements Host {
     this.#repairCount += 1
     const { warnings, hasWireGuard } = this.#facts
     const isLacking = warnings.length > 0 || !hasWireGuard
-    if (isLacking && this.#repairCount % REPAIRS_PER_FEATURE_TEST === 0) await this.#testFeatures()
+    if (isLacking && this.#repairCount % REPAIRS_PER_FEATURE_TEST === 0)
+      await this.#featureTests.request()
   }
 
   /** Tests the host's features again, because the user may have installed missing programs. */

@@ -6,14 +6,21 @@
  * This module also raises the host's inotify limit. It makes no other lasting change.
  */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { extname, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { NO_TASK_NETWORK } from '../../proto/test-network.ts'
 import { hasSystemd, isUnified } from './cgroup.ts'
 import type { CommandRunner } from './command-runner.ts'
 import type { HostPaths } from './host-paths.ts'
 import type { CommandResult } from './protocol.ts'
 import { findSelinux } from './selinux.ts'
 
-const TIMEOUT_MS = 10_000
+/** A probe that takes longer counts as failed, so even a very slow host must meet this limit. */
+const TIMEOUT_MS = 300_000
+/** This file has the extension `.ts` in a checkout and `.js` in a release, and so has the worker. */
+const TEST_NETWORK_WORKER = fileURLToPath(
+  new URL(`../host/test-network-worker${extname(import.meta.url)}`, import.meta.url),
+)
 /**
  * The host's inotify instance limit is raised to this value. With cgroup v2, each container's shim
  * needs one instance, so the kernel's default allows only about 128 containers.
@@ -29,17 +36,10 @@ export type ProbeResult = {
   readonly warnings: readonly string[]
 }
 
-type Command = { readonly argv: readonly string[]; readonly input?: string }
-
-type Attempt = Command & {
-  /** The warning shown if the host lacks the feature, including how to fix it. */
-  readonly remedy: string
-}
-
-type Attempts = (command: Command) => Promise<CommandResult>
+type Attempts = (argv: readonly string[]) => Promise<CommandResult>
 
 /**
- * Probes which container and network features the host supports. This takes about half a second. A
+ * Probes which container and network features the host supports. This takes about a second. A
  * non-root node needs none of these features, so it skips the probes.
  */
 export async function probeHost(paths: HostPaths, commands: CommandRunner): Promise<ProbeResult> {
@@ -47,7 +47,7 @@ export async function probeHost(paths: HostPaths, commands: CommandRunner): Prom
   const cgroupDriver = hasSystemd() && isUnified() ? 'systemd' : 'cgroupfs'
   if (process.getuid?.() !== 0)
     return { snapshotter: 'native', cgroupDriver, hasWireGuard: false, warnings: [] }
-  const warnings = [...raiseInotifyLimit(), ...findSelinux(), ...(await tryNetwork(attempt, paths))]
+  const warnings = [...raiseInotifyLimit(), ...findSelinux(), ...(await tryNetwork(attempt))]
   const hasWireGuard = await tryWireGuard(attempt, paths)
   const overlay = await tryOverlay(attempt, paths)
   if (overlay.exitCode === 0)
@@ -88,7 +88,7 @@ async function tryOverlay(attempt: Attempts, paths: HostPaths): Promise<CommandR
     'mount -t overlay overlay -o lowerdir=lower2:lower1,upperdir=upper,workdir=work merged && ' +
     'echo x >merged/made && rm merged/below && ! test -e merged/below'
   const argv = ['unshare', '--mount', '--', 'sh', '-c', `cd "$1" && ${script}`, 'probe', folder]
-  const result = await attempt({ argv })
+  const result = await attempt(argv)
   rmSync(folder, { recursive: true, force: true })
   return result
 }
@@ -99,76 +99,51 @@ async function tryOverlay(attempt: Attempts, paths: HostPaths): Promise<CommandR
  * reports which nodes lack it.
  */
 async function tryWireGuard(attempt: Attempts, paths: HostPaths): Promise<boolean> {
-  const tools = await attempt({ argv: ['wg', '--version'] })
+  const tools = await attempt(['wg', '--version'])
   if (tools.exitCode !== 0) return false
-  const program = await attempt({ argv: ['wireguard-go', '--version'] })
+  const program = await attempt(['wireguard-go', '--version'])
   if (program.exitCode === 0) return true
   const link = `ts${paths.hash}wp`
-  const made = await attempt({ argv: ['ip', 'link', 'add', link, 'type', 'wireguard'] })
-  if (made.exitCode === 0) await attempt({ argv: ['ip', 'link', 'delete', link] })
+  const made = await attempt(['ip', 'link', 'add', link, 'type', 'wireguard'])
+  if (made.exitCode === 0) await attempt(['ip', 'link', 'delete', link])
   return made.exitCode === 0
 }
 
-async function tryNetwork(attempt: Attempts, paths: HostPaths): Promise<readonly string[]> {
-  const namespace = `ts-probe-${paths.hash}`
+/**
+ * Sets up a whole test network and connects through it (`test-network-worker.ts`). The test's own
+ * /run/netns holds its namespaces and its one file, so nothing is left even if it is killed.
+ */
+async function tryNetwork(attempt: Attempts): Promise<readonly string[]> {
+  const script = 'mkdir -p /run/netns && mount -t tmpfs test /run/netns && exec "$@" /run/netns'
+  const isolated = ['unshare', '--net', '--mount', '--', 'sh', '-c', script, 'probe']
+  const test = await attempt([...isolated, process.execPath, TEST_NETWORK_WORKER])
+  const flush = await attempt(['unshare', '--net', '--', 'conntrack', '-C'])
   const warnings: string[] = []
-  const made = await attempt({ argv: ['ip', 'netns', 'add', namespace] })
-  if (made.exitCode !== 0) {
-    return [`network namespaces cannot be created (${firstLine(made.stderr)}): install iproute2`]
-  }
-  for (const each of networkAttempts(namespace)) {
-    const result = await attempt(each)
-    if (result.exitCode !== 0) warnings.push(`${each.remedy} (${firstLine(result.stderr)})`)
-  }
-  await attempt({ argv: ['ip', 'netns', 'delete', namespace] })
+  if (test.exitCode !== 0)
+    warnings.push(
+      `${NO_TASK_NETWORK}, because a test network failed (${firstLine(test.stderr)}): the node needs ` +
+        'Linux 5.10 or later with the modules veth, bridge, vxlan and nf_tables, and the packages ' +
+        'iproute2 and nftables; after a kernel upgrade, reboot',
+    )
+  if (flush.exitCode !== 0)
+    warnings.push(
+      'connection tracking entries of stopped tasks cannot be flushed: install conntrack ' +
+        `(${firstLine(flush.stderr)})`,
+    )
   return warnings
 }
 
-function networkAttempts(namespace: string): readonly Attempt[] {
-  const inside = ['nsenter', `--net=/run/netns/${namespace}`, '--']
-  return [
-    {
-      argv: ['ip', '-n', namespace, 'link', 'add', 'probe0', 'type', 'veth', 'peer', 'probe1'],
-      remedy: 'tasks get no outside access: the kernel has no veth links; load the module veth',
-    },
-    {
-      argv: [
-        ...['ip', '-n', namespace, 'link', 'add', 'probe2', 'type', 'vxlan', 'id', '1048576'],
-        ...['dstport', '4789', 'nolearning', 'proxy'],
-      ],
-      remedy: 'overlay networks do not work: the kernel has no vxlan; load the module vxlan',
-    },
-    {
-      argv: [...inside, 'nft', '-f', '-'],
-      input: NFT_TEXT,
-      remedy:
-        'ports cannot be published: nftables with nat, numgen and fib does not work; ' +
-        'install nftables and load nft_nat, nft_masq, nft_numgen and nft_fib_inet',
-    },
-    {
-      argv: [...inside, 'conntrack', '-C'],
-      remedy: 'connection tracking entries of stopped tasks cannot be flushed: install conntrack',
-    },
-  ]
-}
-
-const NFT_TEXT = `
-table inet probe {
-  map backends { type inet_proto . inet_service : ipv4_addr . inet_service; }
-  chain output {
-    type nat hook output priority -100;
-    fib daddr type local dnat ip to meta l4proto . th dport map @backends
-    ip daddr 192.0.2.1 dnat to numgen random mod 2 map { 0 : 192.0.2.2, 1 : 192.0.2.3 }
-  }
-  chain postrouting { type nat hook postrouting priority srcnat; oifname "probe0" masquerade; }
-}
-`
-
 /** Returns a function that runs a probe command. A missing program counts as a failed probe. */
 function newAttempts(commands: CommandRunner): Attempts {
-  return async ({ argv, input = '' }) => {
+  return async (argv) => {
     try {
-      return await commands.run({ kind: 'run', key: 'probe', argv, input, timeoutMs: TIMEOUT_MS })
+      return await commands.run({
+        kind: 'run',
+        key: 'probe',
+        argv,
+        input: '',
+        timeoutMs: TIMEOUT_MS,
+      })
     } catch (error) {
       const stderr = error instanceof Error ? error.message : 'failed'
       return { exitCode: 127, stdout: '', stderr }

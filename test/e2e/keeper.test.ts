@@ -33,6 +33,7 @@ import { emptyTask, type Task } from '../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec } from '../../proto/gen/specs.ts'
 import { emptyPortConfig, type PortConfig } from '../../proto/gen/types.ts'
 import { LOG_LIMITS } from '../../proto/log-driver.ts'
+import { NO_TASK_NETWORK } from '../../proto/test-network.ts'
 import { readLogPieces, textOf } from '../log-pieces.ts'
 import { startFirewalld } from './firewalld.ts'
 import { openTestHost } from './keeper-host.ts'
@@ -657,8 +658,33 @@ test('a program that was installed later is noticed', async () => {
   rmSync(join(programs, 'conntrack'))
   await host.diagnosis.testFeatures()
 
-  expect(host.facts.warnings).toEqual([])
+  await expect.poll(() => host.facts.warnings).toEqual([])
   expect(onChange).toHaveBeenCalledOnce()
+})
+
+test.each([
+  [
+    'refuses a command',
+    'ip',
+    'case "$*" in *vxlan*) echo "Error: Unknown device type." >&2; exit 2; esac; exec $real "$@"',
+    'type vxlan id 1 dstport 4789 nolearning proxy" failed: Error: Unknown device type.',
+  ],
+  [
+    'accepts all commands but loses packets',
+    'nft',
+    'sed "s/oifname eth0 masquerade//; s/iifname eth1 ct state new.*/tcp dport 8080 reject/" | $real "$@"',
+    'a connection through a published port fails with ECONNREFUSED',
+  ],
+])('the test network notices a host that %s', async (_, program, script, reason) => {
+  const host = await openHost()
+  expect(host.facts.warnings).toEqual([])
+  const real = `real=$(PATH=\${PATH#*:} command -v ${program})`
+  writeFileSync(join(programs, program), `#!/bin/sh\n${real}\n${script}\n`, { mode: 0o755 })
+
+  await host.diagnosis.testFeatures()
+
+  await expect.poll(() => host.facts.warnings).toEqual([expect.stringContaining(reason)])
+  expect(host.facts.warnings[0]).toContain(NO_TASK_NETWORK)
 })
 
 test('a new route of the host is reported', async () => {
@@ -682,6 +708,6 @@ test('the host’s features are probed without leftovers', async () => {
 
   expect(report.warnings).toEqual([])
   expect(report.snapshotter).toBe('overlayfs')
-  expect(readdirSync('/run/netns')).not.toContain(`ts-probe-${paths.hash}`)
+  expect(readdirSync('/run/netns')).not.toContain('ts-test-task')
   expect(readdirSync(paths.stateDirectory)).not.toContain('probe-overlay')
 })
