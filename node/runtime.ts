@@ -19,6 +19,7 @@ import { parseAddress } from './address.ts'
 import type { Config } from './config.ts'
 import { openKeeperHost } from './host/host.ts'
 import { KeeperClient } from './host/keeper-client.ts'
+import { startRepairLoop } from './host/repair-loop.ts'
 import type { Identity } from './identity/identity.ts'
 import { issuerFirst } from './io/certificate.ts'
 import { isDiskFull } from './io/disk-space.ts'
@@ -42,11 +43,6 @@ export type OpenedRuntime = {
   readonly clean: () => Promise<void>
 }
 
-/**
- * How often the daemon repairs the node's network setup, in case other programs have removed parts
- * of it.
- */
-const REPAIR_INTERVAL_MS = 10_000
 /** The node reports at most this many imported images (`docker load`) to the managers. */
 const LOADED_IMAGES_MAX = 64
 
@@ -96,11 +92,7 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
   // Cleans up the network links and published ports of tasks whose containers are gone.
   const containers = await runtime.list()
   await host.retain(new Set(containers.map((container) => container.taskId)))
-  setInterval(() => {
-    host.repairNetwork().catch((error: unknown) => {
-      log.warn({ error: String(error) }, 'could not repair the task network')
-    })
-  }, REPAIR_INTERVAL_MS).unref()
+  startRepairLoop(() => host.repairNetwork(), log)
   const networks = host.configNetworks
   const clean = async (): Promise<void> => {
     const ids = (await runtime.list()).map(({ taskId }) => taskId)

@@ -329,7 +329,7 @@ export class KeeperHost implements Host {
 
   /**
    * Restores the parts of tsswarm's network configuration that other programs have removed from the
-   * kernel, such as network links and firewall rules. Must be called every ten seconds.
+   * kernel, such as network links and firewall rules. `repair-loop.ts` calls it regularly.
    */
   async repairNetwork(): Promise<void> {
     await this.#encryption.reconcile()
