@@ -1,9 +1,11 @@
 /**
- * Defines three groups of tests, called projects:
+ * Defines five groups of tests, called projects:
  * - `unit`: tests that need neither root nor a container runtime.
  * - `e2e`: end-to-end tests, which simulate hosts with network namespaces and need root on Linux.
  *   They spend much of their time waiting, so two files run at once.
  * - `e2e-alone`: end-to-end tests that must run without other load.
+ * - `kernel`: the network commands on Debian 12's kernel, in a virtual machine.
+ * - `vm`: all tests in virtual machines, which only `npm run test:vm` runs.
  */
 import { join } from 'node:path'
 import type { ViteUserConfig } from 'vitest/config'
@@ -27,6 +29,14 @@ const alias = [
   },
 ]
 const e2e = { ...common, testTimeout: 240_000, hookTimeout: 240_000 }
+/** An emulated processor is about thirty times slower, and the first run builds the machines. */
+const vm = {
+  ...common,
+  expect: { poll: { timeout: 600_000, interval: 3_000 } },
+  testTimeout: 1_800_000,
+  hookTimeout: 1_800_000,
+}
+const KERNEL = 'test/vm/kernel.test.ts'
 /**
  * Tests that must run alone. They expect every request to succeed, or every heartbeat to arrive in
  * time. The load from another cluster on the same CPUs could make them fail. The dashboard's tests
@@ -50,7 +60,7 @@ const config: ViteUserConfig = {
             '{lib,proto,manager,agent,node,cli,test,bench,deploy}/**/*.test.ts',
             'ui/**/*.test.js',
           ],
-          exclude: ['test/e2e/**'],
+          exclude: ['test/e2e/**', 'test/vm/**'],
           testTimeout: 60_000,
           hookTimeout: 60_000,
         },
@@ -74,6 +84,17 @@ const config: ViteUserConfig = {
           include: ALONE,
           fileParallelism: false,
           sequence: { groupOrder: 2 },
+        },
+      },
+      { test: { ...vm, name: 'kernel', include: [KERNEL], sequence: { groupOrder: 3 } } },
+      {
+        test: {
+          ...vm,
+          name: 'vm',
+          include: ['test/vm/*.test.ts'],
+          exclude: [KERNEL],
+          fileParallelism: false,
+          sequence: { groupOrder: 4 },
         },
       },
     ],

@@ -1,8 +1,9 @@
 /**
- * `npm test` runs all tests in two phases:
+ * `npm test` runs all tests in three phases:
  * 1. Unit tests, including conformance tests and style checks, which need no privileges.
  * 2. End-to-end tests, which need network namespaces and containerd. The simulator runs in
  *    parallel, with 30 random seeds.
+ * 3. The kernel test, which runs the network commands in a virtual machine.
  *
  * On Debian, it installs any packages that the end-to-end tests need. If those tests cannot run
  * here, the output says why.
@@ -24,10 +25,12 @@ import {
 import { join } from 'node:path'
 import { type Json, numberAt } from '../lib/json.ts'
 import { listFailures } from './failure-list.ts'
+import { findVmObstacle, VM_COMMANDS } from './vm/requirements.ts'
 
 const ROOT = join(import.meta.dirname, '..')
 const REPORTS = join(ROOT, '.cache', 'test')
 const VITEST = join(ROOT, 'node_modules', 'vitest', 'vitest.mjs')
+const PACKAGES = join(ROOT, 'deploy', 'packages.sh')
 const SEEDS = 30
 
 /** The commands that the end-to-end tests need, and the Debian packages that contain them. */
@@ -152,16 +155,24 @@ async function runE2eAndSimulator(): Promise<readonly Count[]> {
     say(`e2e is not selected: ${why}`)
     return [await runSimulator(false)]
   }
-  const packages = join(ROOT, 'deploy', 'packages.sh')
-  const status = statusOf(run(packages, E2E_COMMANDS))
+  const status = statusOf(run(PACKAGES, E2E_COMMANDS))
   if (status === NO_APT_STATUS) {
     say('e2e is not selected: commands that it needs are missing (see above)')
     return [await runSimulator(false)]
   }
   if (status !== 0) return [await runSimulator(false), { name: 'e2e', passed: 0, failed: 1 }]
   const simulator = runSimulator(true)
-  const counts = [runProject('e2e'), runProject('e2e-alone')]
+  const counts = [runProject('e2e'), runProject('e2e-alone'), ...runKernelTest()]
   return [await simulator, ...counts]
+}
+
+function runKernelTest(): readonly Count[] {
+  const why = findVmObstacle()
+  const status = why === undefined ? statusOf(run(PACKAGES, VM_COMMANDS)) : NO_APT_STATUS
+  if (status === 0) return [runProject('kernel')]
+  if (status !== NO_APT_STATUS) return [{ name: 'kernel', passed: 0, failed: 1 }]
+  say(`kernel is not selected: ${why ?? 'commands that it needs are missing (see above)'}`)
+  return []
 }
 
 /**

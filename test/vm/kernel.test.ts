@@ -1,0 +1,5 @@
+/** The kernel test of `npm test`: the daemon's network commands work on Debian 12's kernel. */
+import { describeKernel } from './kernel-tests.ts'
+import { KERNEL_ONLY } from './systems.ts'
+
+describeKernel(KERNEL_ONLY)

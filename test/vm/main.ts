@@ -1,0 +1,30 @@
+/**
+ * `npm run test:vm` installs what the tests in virtual machines need, and runs all of them
+ * (docs/testing.md). Further arguments go to vitest, for example a part of a file's name.
+ */
+import { spawnSync } from 'node:child_process'
+import { join } from 'node:path'
+import { findVmObstacle, VM_COMMANDS } from './requirements.ts'
+
+const ROOT = join(import.meta.dirname, '..', '..')
+const SERVER_COMMANDS = ['docker:docker.io', 'ip:iproute2', 'nsenter:util-linux']
+
+function run(command: string, args: readonly string[]): void {
+  const { status } = spawnSync(command, args, { cwd: ROOT, stdio: 'inherit' })
+  if (status !== 0) process.exit(status ?? 1)
+}
+
+const why = findVmObstacle()
+if (why !== undefined) {
+  process.stderr.write(`test:vm cannot run here: ${why}\n`)
+  process.exit(1)
+}
+run(join(ROOT, 'deploy', 'packages.sh'), [...VM_COMMANDS, ...SERVER_COMMANDS])
+run(process.execPath, [
+  join(ROOT, 'node_modules', 'vitest', 'vitest.mjs'),
+  'run',
+  '--project=kernel',
+  '--project=vm',
+  '--reporter=verbose',
+  ...process.argv.slice(2),
+])

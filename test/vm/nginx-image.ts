@@ -1,0 +1,72 @@
+/**
+ * Builds the container images for the tests in virtual machines, from Debian's packages. They
+ * contain nginx, busybox and perl, but only the files that these programs need, because an emulated
+ * machine unpacks slowly.
+ */
+import { execFileSync } from 'node:child_process'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import {
+  buildImage,
+  busyboxLayer,
+  formatDockerArchive,
+  type ImageFile,
+  imageFile,
+  imageFolder,
+} from '../../deploy/quickstart/image.ts'
+import { bootstrap, getCached } from './images.ts'
+
+const PACKAGES = ['nginx', 'perl-base', 'busybox-static']
+const PROGRAMS = ['/usr/sbin/nginx', '/usr/bin/perl']
+const LOADER = '/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2'
+
+/**
+ * Writes `nginx:1` and `nginx:2` to the archives `nginx-1.tar` and `nginx-2.tar` in `folder`. Each
+ * server answers with its version and its container's hostname.
+ */
+export function writeNginxImages(folder: string): void {
+  const root = getCached('nginx', PACKAGES, (into) =>
+    bootstrap('bookworm', into, ['--variant=extract', `--include=${PACKAGES.join()}`]),
+  )
+  const base = [
+    ...busyboxLayer(join(root, 'bin/busybox')),
+    ...listProgramFiles(root),
+    imageFolder('var/lib/nginx'),
+  ]
+  for (const version of [1, 2]) {
+    const image = buildImage({
+      name: `nginx:${version}`,
+      layers: [base, [imageFile('etc/nginx/nginx.conf', formatSettings(version))]],
+      config: { Cmd: ['nginx', '-e', 'stderr'], Env: ['PATH=/usr/sbin:/usr/bin:/bin'] },
+    })
+    writeFileSync(join(folder, `nginx-${version}.tar`), formatDockerArchive(image))
+  }
+}
+
+function listProgramFiles(root: string): readonly ImageFile[] {
+  const inRoot = (...argv: readonly string[]): string =>
+    execFileSync('chroot', [root, ...argv], { encoding: 'utf8' })
+  const libraries = PROGRAMS.flatMap((program) =>
+    [...inRoot(LOADER, '--list', program).matchAll(/(\/\S+) (?:=>|\()/g)].map(([, path]) => path),
+  )
+  return [...new Set([...PROGRAMS, ...libraries])].map((path = '') => {
+    // The root can have absolute links, so the paths are resolved inside of it.
+    const real = inRoot('/bin/busybox', 'realpath', path).trim()
+    return imageFile(path.slice(1), readFileSync(join(root, real)), 0o755)
+  })
+}
+
+function formatSettings(version: number): string {
+  return `daemon off;
+user web www;
+pid /tmp/nginx.pid;
+events {}
+http {
+  access_log /dev/stdout;
+  server {
+    listen 80;
+    return 200 "${version} $hostname";
+  }
+}
+`
+}

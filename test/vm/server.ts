@@ -1,0 +1,125 @@
+/**
+ * Provides servers for tests: virtual machines with systemd on a common LAN. Each one finds this
+ * checkout's release and the test images in root's home folder, as if a user had copied them there.
+ */
+import { execFile, execFileSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { basename, join } from 'node:path'
+import { promisify } from 'node:util'
+import { afterAll, afterEach, beforeAll } from 'vitest'
+import { inNamespace } from '../../agent/network/command.ts'
+import {
+  addressOf,
+  makeHosts,
+  type Net,
+  netnsOf,
+  removeHosts,
+} from '../../deploy/quickstart/hosts.ts'
+import { makeRelease } from '../../deploy/release.ts'
+import { bootMachine, type Machine } from './machine.ts'
+import { writeNginxImages } from './nginx-image.ts'
+import type { System } from './systems.ts'
+
+const NET: Net = { prefix: 'tsvm', number: 77 }
+/** The namespace that holds the LAN's bridge. */
+const LAN = netnsOf(NET, 'net')
+/** This port leads to the API socket, so that `docker` can run at full speed outside the machine. */
+export const API_PORT = 2_375
+const REQUEST_MS = 30_000
+
+export type Server = {
+  readonly name: string
+  readonly address: string
+  readonly machine: Machine
+  /** Runs the two installation commands of the README, and returns all of their output. */
+  readonly install: () => Promise<string>
+  /** Runs `docker` against the server. Throws if the command fails. */
+  readonly docker: (...args: readonly string[]) => Promise<{ stdout: string; stderr: string }>
+}
+
+/** Sets up the LAN for a test file. Returns the function that boots the server with a number. */
+export function useServers(
+  kernelArguments: readonly string[] = [],
+): (system: System, number: number) => Promise<Server> {
+  const folder = mkdtempSync(join(tmpdir(), 'tsswarm-servers-'))
+  const files = join(folder, 'files.tar')
+  const machines: Machine[] = []
+  let release = ''
+
+  beforeAll(() => {
+    const home = join(folder, 'home')
+    mkdirSync(home)
+    release = basename(makeRelease(home), '.tar.gz')
+    writeNginxImages(home)
+    execFileSync('tar', ['-cf', files, '-C', home, '.'])
+    removeHosts(NET)
+    makeHosts(NET, [])
+  })
+
+  afterEach(async ({ task }) => {
+    if (task.result?.state !== 'fail') return
+    const journal = 'journalctl --unit tsswarm --lines 40 --no-pager --output cat'
+    for (const machine of machines) console.log(await machine.sh(`hostname; ${journal}`))
+  })
+
+  afterAll(async () => {
+    await Promise.all(machines.map((machine) => machine.stop()))
+    removeHosts(NET)
+    rmSync(folder, { recursive: true })
+  })
+
+  return async (system, number) => {
+    const [name, address] = [`h${number}`, addressOf(NET, number)]
+    const input = `tuntap add ${name} mode tap\nlink set ${name} master br0 up\n`
+    execFileSync('ip', ['-n', LAN, '-batch', '-'], { input })
+    const machine = await bootMachine({
+      system,
+      kernelArguments: [
+        `systemd.hostname=${name}`,
+        'systemd.firstboot=0',
+        'systemd.debug_shell=ttyS1',
+        ...kernelArguments,
+      ],
+      devices: [
+        ['-drive', `file=${files},format=raw,if=virtio,readonly=on`],
+        ['-netdev', `tap,id=lan,ifname=${name},script=no,downscript=no`],
+        ['-device', `virtio-net-pci,netdev=lan,romfile=,mac=52:54:00:00:00:0${number}`],
+      ].flat(),
+      prefix: inNamespace(LAN),
+    })
+    machines.push(machine)
+    await machine.sh(formatSetUp(address))
+    return {
+      name,
+      address,
+      machine,
+      install: () => machine.sh(`tar -xzf ${release}.tar.gz; ${release}/deploy/install.sh 2>&1`),
+      docker: (...args) =>
+        promisify(execFile)('docker', ['--host', `tcp://${address}:${API_PORT}`, ...args]),
+    }
+  }
+}
+
+function formatSetUp(address: string): string {
+  return `
+printf '[Match]\\nName=eth0\\n[Network]\\nAddress=${address}/24\\nGateway=${addressOf(NET, -9)}\\n' \\
+  >/etc/systemd/network/20-lan.network
+printf '[Socket]\\nListenStream=${API_PORT}\\n[Install]\\nWantedBy=sockets.target\\n' \\
+  >/etc/systemd/system/api.socket
+printf '[Service]\\nExecStart=/lib/systemd/systemd-socket-proxyd /run/tsswarm/docker.sock\\n' \\
+  >/etc/systemd/system/api.service
+systemctl restart systemd-networkd
+systemctl enable --now api.socket
+tar -xf /dev/vdb`
+}
+
+/** Requests a page on a new connection. Returns the page, or the error. */
+export async function fetchPage({ address }: Server, port: number): Promise<string> {
+  const request = { headers: { connection: 'close' }, signal: AbortSignal.timeout(REQUEST_MS) }
+  try {
+    return await (await fetch(`http://${address}:${port}/`, request)).text()
+  } catch (error) {
+    return String(error instanceof Error ? (error.cause ?? error) : error)
+  }
+}

@@ -1,0 +1,55 @@
+/**
+ * Lists the Debian systems that the tests boot in virtual machines. `images.ts` builds their disks.
+ */
+
+export type System = {
+  readonly name: string
+  readonly suite: string
+  readonly packages: readonly string[]
+  /** Packages that are only downloaded, so that `deploy/install.sh` can install them offline. */
+  readonly downloads: readonly string[]
+}
+
+const BOOT = ['linux-image-amd64', 'initramfs-tools', 'kmod', 'qemu-guest-agent', 'busybox-static']
+const NETWORK_TOOLS = ['iproute2', 'nftables', 'conntrack', 'wireguard-tools', 'iptables']
+const RUNTIME = ['containerd', 'runc', 'tini']
+const SERVER = ['systemd', 'systemd-sysv', 'dbus', 'udev', 'apparmor', 'procps', 'libstdc++6']
+
+/** Debian 12's kernel and network tools, without systemd. */
+export const KERNEL_ONLY: System = {
+  name: 'debian-12-kernel',
+  suite: 'bookworm',
+  packages: [...BOOT, ...NETWORK_TOOLS],
+  downloads: [],
+}
+
+/** The oldest kernel and tools that tsswarm supports. They are older than RHEL 9's. */
+export const DEBIAN_11: System = {
+  name: 'debian-11',
+  suite: 'bullseye',
+  packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME],
+  downloads: [],
+}
+
+/** A server without the programs that tsswarm needs. The installer has to add them. */
+export const DEBIAN_12: System = {
+  name: 'debian-12',
+  suite: 'bookworm',
+  packages: [...BOOT, ...SERVER, 'iproute2', 'ufw'],
+  downloads: [...RUNTIME, ...NETWORK_TOOLS],
+}
+
+export const DEBIAN_13: System = {
+  name: 'debian-13',
+  suite: 'trixie',
+  packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME, 'firewalld', 'nfs-kernel-server'],
+  downloads: [],
+}
+
+/** The newest kernel and tools, with containerd 2 and runc 1.3. */
+export const UNSTABLE: System = {
+  name: 'debian-unstable',
+  suite: 'unstable',
+  packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME],
+  downloads: [],
+}
