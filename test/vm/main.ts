@@ -7,7 +7,12 @@ import { join } from 'node:path'
 import { findVmObstacle, VM_COMMANDS } from './requirements.ts'
 
 const ROOT = join(import.meta.dirname, '..', '..')
-const SERVER_COMMANDS = ['docker:docker.io', 'ip:iproute2', 'nsenter:util-linux']
+const SERVER_COMMANDS = [
+  'docker:docker.io',
+  'faketime:faketime',
+  'ip:iproute2',
+  'nsenter:util-linux',
+]
 
 function run(command: string, args: readonly string[]): void {
   const { status } = spawnSync(command, args, { cwd: ROOT, stdio: 'inherit' })

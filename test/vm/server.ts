@@ -27,6 +27,7 @@ const LAN = netnsOf(NET, 'net')
 /** This port leads to the API socket, so that `docker` can run at full speed outside the machine. */
 export const API_PORT = 2_375
 const REQUEST_MS = 30_000
+const FAKETIME = '/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1'
 
 export type Server = {
   readonly name: string
@@ -38,10 +39,13 @@ export type Server = {
   readonly docker: (...args: readonly string[]) => Promise<{ stdout: string; stderr: string }>
 }
 
-/** Sets up the LAN for a test file. Returns the function that boots the server with a number. */
-export function useServers(
-  kernelArguments: readonly string[] = [],
-): (system: System, number: number) => Promise<Server> {
+/**
+ * Sets up the LAN for a test file. Returns the function that boots the server with a number. With a
+ * `clockRate` below 1, time passes more slowly in the servers, so their processors seem faster.
+ */
+export function useServers(clockRate = 1): (system: System, number: number) => Promise<Server> {
+  const clock =
+    clockRate === 1 ? [] : ['env', `LD_PRELOAD=${FAKETIME}`, `FAKETIME=+0 x${clockRate}`]
   const folder = mkdtempSync(join(tmpdir(), 'tsswarm-servers-'))
   const files = join(folder, 'files.tar')
   const machines: Machine[] = []
@@ -79,14 +83,13 @@ export function useServers(
         `systemd.hostname=${name}`,
         'systemd.firstboot=0',
         'systemd.debug_shell=ttyS1',
-        ...kernelArguments,
       ],
       devices: [
         ['-drive', `file=${files},format=raw,if=virtio,readonly=on`],
         ['-netdev', `tap,id=lan,ifname=${name},script=no,downscript=no`],
         ['-device', `virtio-net-pci,netdev=lan,romfile=,mac=52:54:00:00:00:0${number}`],
       ].flat(),
-      prefix: inNamespace(LAN),
+      prefix: [...inNamespace(LAN), ...clock],
     })
     machines.push(machine)
     await machine.sh(formatSetUp(address))

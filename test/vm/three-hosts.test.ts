@@ -11,14 +11,10 @@ import { DEBIAN_12, DEBIAN_13 } from './systems.ts'
 /** The ports that the README tells users to open. Published ports need no rule. */
 const PORTS = ['2377/tcp', '7946/tcp', '4789/udp', '51820/udp', '51821/udp', `${API_PORT}/tcp`]
 
-/**
- * Three emulated managers on two cores miss Raft's fixed timeouts. These arguments tell the kernels
- * that their processors run at 10 GHz, and take away the timer that would reveal the truth. The
- * machines' clocks then run three to four times slower than real time.
- */
-const SLOW_CLOCK = ['tsc_early_khz=10000000', 'tsc=reliable', 'clocksource=tsc', 'pmtmr=0']
+/** At the normal rate, three emulated managers on two cores miss Raft's fixed timeouts. */
+const CLOCK_RATE = 0.25
 
-const bootServer = useServers(SLOW_CLOCK)
+const bootServer = useServers(CLOCK_RATE)
 let servers: readonly [Server, Server, Server]
 
 /** Runs `tsswarm` on the first server. */
