@@ -98,8 +98,12 @@ export function useServers(clockRate = 1): (system: System, number: number) => P
       address,
       machine,
       install: () => machine.sh(`tar -xzf ${release}.tar.gz; ${release}/deploy/install.sh 2>&1`),
-      docker: (...args) =>
-        promisify(execFile)('docker', ['--host', `tcp://${address}:${API_PORT}`, ...args]),
+      docker: (command = '', ...args) => {
+        // systemd's proxy ends a connection when the client closes its input, so it must stay open.
+        const input = command === 'run' || command === 'exec' ? ['--interactive'] : []
+        const host = `tcp://${address}:${API_PORT}`
+        return promisify(execFile)('docker', ['--host', host, command, ...input, ...args])
+      },
     }
   }
 }
