@@ -21,9 +21,6 @@ import { bootMachine, type Machine } from './machine.ts'
 import { writeNginxImages } from './nginx-image.ts'
 import type { System } from './systems.ts'
 
-const NET: Net = { prefix: 'tsvm', number: 77 }
-/** The namespace that holds the LAN's bridge. */
-const LAN = netnsOf(NET, 'net')
 /** This port leads to the API socket, so that `docker` can run at full speed outside the machine. */
 export const API_PORT = 2_375
 const REQUEST_MS = 30_000
@@ -43,7 +40,12 @@ export type Server = {
  * Sets up the LAN for a test file. Returns the function that boots the server with a number. With a
  * `clockRate` below 1, time passes more slowly in the servers, so their processors seem faster.
  */
-export function useServers(clockRate = 1): (system: System, number: number) => Promise<Server> {
+export function useServers(
+  net: Net,
+  clockRate = 1,
+): (system: System, number: number) => Promise<Server> {
+  // This namespace holds the LAN's bridge.
+  const lan = netnsOf(net, 'net')
   const clock =
     clockRate === 1 ? [] : ['env', `LD_PRELOAD=${FAKETIME}`, `FAKETIME=+0 x${clockRate}`]
   const folder = mkdtempSync(join(tmpdir(), 'tsswarm-servers-'))
@@ -57,8 +59,8 @@ export function useServers(clockRate = 1): (system: System, number: number) => P
     release = basename(makeRelease(home), '.tar.gz')
     writeNginxImages(home)
     execFileSync('tar', ['-cf', files, '-C', home, '.'])
-    removeHosts(NET)
-    makeHosts(NET, [])
+    removeHosts(net)
+    makeHosts(net, [])
   })
 
   afterEach(async ({ task }) => {
@@ -69,14 +71,14 @@ export function useServers(clockRate = 1): (system: System, number: number) => P
 
   afterAll(async () => {
     await Promise.all(machines.map((machine) => machine.stop()))
-    removeHosts(NET)
+    removeHosts(net)
     rmSync(folder, { recursive: true })
   })
 
   return async (system, number) => {
-    const [name, address] = [`h${number}`, addressOf(NET, number)]
+    const [name, address] = [`h${number}`, addressOf(net, number)]
     const input = `tuntap add ${name} mode tap\nlink set ${name} master br0 up\n`
-    execFileSync('ip', ['-n', LAN, '-batch', '-'], { input })
+    execFileSync('ip', ['-n', lan, '-batch', '-'], { input })
     const machine = await bootMachine({
       system,
       kernelArguments: [
@@ -89,7 +91,7 @@ export function useServers(clockRate = 1): (system: System, number: number) => P
         ['-netdev', `tap,id=lan,ifname=${name},script=no,downscript=no`],
         ['-device', `virtio-net-pci,netdev=lan,romfile=,mac=52:54:00:00:00:0${number}`],
       ].flat(),
-      prefix: [...inNamespace(LAN), ...clock],
+      prefix: [...inNamespace(lan), ...clock],
     })
     machines.push(machine)
     await machine.sh(formatSetUp(address))
@@ -110,7 +112,7 @@ export function useServers(clockRate = 1): (system: System, number: number) => P
 
 function formatSetUp(address: string): string {
   return `
-printf '[Match]\\nName=eth0\\n[Network]\\nAddress=${address}/24\\nGateway=${addressOf(NET, -9)}\\n' \\
+printf '[Match]\\nName=eth0\\n[Network]\\nAddress=${address}/24\\nGateway=${address.replace(/\d+$/, '1')}\\n' \\
   >/etc/systemd/network/20-lan.network
 printf '[Socket]\\nListenStream=${API_PORT}\\n[Install]\\nWantedBy=sockets.target\\n' \\
   >/etc/systemd/system/api.socket

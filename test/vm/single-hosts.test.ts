@@ -7,12 +7,12 @@ import { testHost } from './host-tests.ts'
 import { fetchPage, type Server, useServers } from './server.ts'
 import { DEBIAN_11, UNSTABLE } from './systems.ts'
 
-const bootServer = useServers()
+const bootServer = useServers({ prefix: 'tsvs', number: 75 })
 
 // The two machines run at the same time, but each one runs its tests in order.
 describe.concurrent.each([
-  { system: DEBIAN_11, number: 1 },
-  { system: UNSTABLE, number: 2 },
+  { system: DEBIAN_11, number: 4 },
+  { system: UNSTABLE, number: 5 },
 ])('a single host with $system.name', ({ system, number }) => {
   describe('in order', { concurrent: false }, () => {
     let server: Server

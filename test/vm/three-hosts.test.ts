@@ -14,7 +14,7 @@ const PORTS = ['2377/tcp', '7946/tcp', '4789/udp', '51820/udp', '51821/udp', `${
 /** At the normal rate, three emulated managers on two cores miss Raft's fixed timeouts. */
 const CLOCK_RATE = 0.25
 
-const bootServer = useServers(CLOCK_RATE)
+const bootServer = useServers({ prefix: 'tsvm', number: 73 }, CLOCK_RATE)
 let servers: readonly [Server, Server, Server]
 
 /** Runs `tsswarm` on the first server. */
