@@ -200,10 +200,13 @@ version=$("$here/bin/node" -p 'require(process.argv[1]).version' "$here/package.
   fail "$here is not a release for this processor ($(uname -m))"
 
 "$here/deploy/packages.sh" containerd:containerd containerd-shim-runc-v2:containerd runc:runc \
-  nft:nftables ip:iproute2 conntrack:conntrack nsenter:util-linux flock:util-linux ||
+  nft:nftables ip:iproute2 conntrack:conntrack nsenter:util-linux flock:util-linux \
+  groupadd:passwd ||
   fail 'install these packages, then run it again'
 
+# After Debian 13, the static program has its own package.
 "$here/deploy/packages.sh" container-init:tini ||
+  "$here/deploy/packages.sh" container-init:tini-static ||
   say 'Without such a program this host rejects tasks of services with "init: true".'
 
 "$here/deploy/packages.sh" wg:wireguard-tools ||

@@ -63,10 +63,10 @@ translate() {
 }
 
 if ! command -v apt-get >/dev/null 2>&1; then
-  common='conntrack=conntrack-tools xz-utils=xz tini=catatonit'
+  common='conntrack=conntrack-tools xz-utils=xz tini=catatonit tini-static=catatonit'
   if command -v dnf >/dev/null 2>&1; then
     # shellcheck disable=SC2086
-    names=$(translate $common iproute2=iproute busybox-static=busybox)
+    names=$(translate $common iproute2=iproute busybox-static=busybox passwd=shadow-utils)
     case " $names " in
       *' containerd '*) hint="RHEL has no containerd: add Docker's repository and install containerd.io" ;;
       *) hint= ;;
@@ -75,7 +75,7 @@ if ! command -v apt-get >/dev/null 2>&1; then
   fi
   if command -v zypper >/dev/null 2>&1; then
     # shellcheck disable=SC2086
-    names=$(translate $common apparmor=apparmor-parser)
+    names=$(translate $common apparmor=apparmor-parser passwd=shadow)
     fail 2 "missing: $names" "as root: zypper install $names"
   fi
   fail 2 "missing: $missing" "install these with this system's package manager"

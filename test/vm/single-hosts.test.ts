@@ -26,7 +26,7 @@ describe.concurrent.each([
 
       await server.docker('version')
       expect(output).toContain('The daemon runs')
-      expect(output).not.toContain('WARNING')
+      expect(output).not.toMatch(/WARNING|Without/)
     })
 
     test('a service answers on its published port', async () => {

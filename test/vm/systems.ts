@@ -51,5 +51,5 @@ export const UNSTABLE: System = {
   name: 'debian-unstable',
   suite: 'unstable',
   packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME],
-  downloads: [],
+  downloads: ['passwd', 'tini-static'],
 }
