@@ -3,7 +3,7 @@
  * A stub with one container stands in for containerd.
  */
 import { PassThrough } from 'node:stream'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../lib/log.ts'
 import { type Container, emptyContainer } from '../../../proto/gen/containerd/containers.ts'
 import { emptyProcess } from '../../../proto/gen/containerd/process.ts'
@@ -13,8 +13,11 @@ import {
   encodeTaskOom,
 } from '../../../proto/gen/containerd/task-events.ts'
 import type { Exit } from '../runtime.ts'
+import { listLoggedOomKills } from './kernel-log.ts'
 import { OOM_LABEL, STARTED_LABEL } from './labels.ts'
 import { Lifecycle, type LifecycleOptions } from './lifecycle.ts'
+
+vi.mock('./kernel-log.ts', () => ({ listLoggedOomKills: vi.fn(() => []) }))
 
 let labels: Map<string, string>
 let process: typeof emptyProcess
@@ -108,6 +111,13 @@ test('a kill without an event is found in the cgroup after a reconnect', async (
   kills = undefined
 
   expect(await end(1)).toMatchObject({ oomKilled: true })
+})
+
+test('the kernel’s log shows a kill whose event and cgroup are lost', async () => {
+  await lifecycle.list()
+  vi.mocked(listLoggedOomKills).mockReturnValueOnce([1424])
+
+  expect(await end(137)).toMatchObject({ oomKilled: true })
 })
 
 test('a cgroup that outlasts the exit shows a kill without an event', async () => {

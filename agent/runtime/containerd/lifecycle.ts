@@ -321,8 +321,8 @@ export class Lifecycle {
   }
 
   async #readExit(record: ContainerRecord, process: Process): Promise<Exit> {
-    const isKilled = process.exitStatus === SIGKILL_EXIT_CODE
-    const oomKilled = await this.#oomKills.checkExited(record, isKilled)
+    const killedPid = process.exitStatus === SIGKILL_EXIT_CODE ? process.pid : undefined
+    const oomKilled = await this.#oomKills.checkExited(record, killedPid)
     const atMs = timestampMs(process.exitedAt)
     return { taskId: record.id, exitCode: process.exitStatus, oomKilled, error: '', atMs }
   }

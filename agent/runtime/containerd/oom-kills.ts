@@ -1,16 +1,20 @@
 /**
  * Remembers the containers in which the kernel killed a process for lack of memory (an OOM kill).
- * There are two sources, because neither is complete. containerd's events are lost while the daemon
- * is not connected. The cgroup counts the kills, but systemd removes it when the last process ends.
+ * There are three sources, because none is complete:
+ * - containerd's events are lost while the daemon is not connected, and if the cgroup goes too soon.
+ * - The cgroup counts the kills, but systemd removes it when the last process ends.
+ * - The kernel's log leaves out kills that come in quick succession.
  * `lifecycle.ts` receives the events, and adds the result to the container's exit status.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { isCode } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Container as ContainerRecord } from '../../../proto/gen/containerd/containers.ts'
+import { isStandaloneId } from '../../../proto/standalone-id.ts'
 import type { Cgroups } from './cgroup.ts'
 import type { ContainerdClient } from './client.ts'
 import { setLabels } from './container-records.ts'
+import { listLoggedOomKills } from './kernel-log.ts'
 import { OOM_LABEL, STARTED_LABEL } from './labels.ts'
 
 export type OomKillsOptions = {
@@ -57,12 +61,15 @@ export class OomKills {
     return true
   }
 
-  /** Whether an exited container had a kill. `isKilled` says whether SIGKILL ended it. */
-  async checkExited(record: ContainerRecord, isKilled: boolean): Promise<boolean> {
+  /** Whether an exited container had a kill. `killedPid` is its main process, if SIGKILL ended it. */
+  async checkExited(record: ContainerRecord, killedPid: number | undefined): Promise<boolean> {
     if (this.#isKnown(record)) return true
     const count = this.#options.cgroups.findOomKills(record.id)
-    if (count !== undefined) return count > 0
-    if (isKilled) await delay(LATE_EVENT_MS)
+    if (count !== undefined || killedPid === undefined) return (count ?? 0) > 0
+    const pids = listLoggedOomKills(record.id)
+    // A standalone container keeps its ID when it restarts, so only the PID identifies this run.
+    if (isStandaloneId(record.id) ? pids.includes(killedPid) : pids.length > 0) return true
+    await delay(LATE_EVENT_MS)
     return this.#isKnown(record)
   }
 
