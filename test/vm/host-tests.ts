@@ -1,8 +1,9 @@
 /**
  * Tests what only a real host can show: systemd with cgroup v2, AppArmor, and the host's own
- * containerd and runc. The server must be a manager that has the image `nginx:1`.
+ * containerd and runc. The server must be a manager that has the image `nginx:1`. Tests of
+ * several servers run at the same time, so each test takes `expect` from its context.
  */
-import { expect, test } from 'vitest'
+import { test } from 'vitest'
 import type { Server } from './server.ts'
 
 const EAT_MEMORY = 'x=a; while :; do x=$x$x; done'
@@ -19,7 +20,9 @@ export function testHost(getServer: () => Server): void {
   const inspect = (name: string, format: string): Promise<string> =>
     docker('inspect', '--format', format, name)
 
-  test('a container has its limits, an AppArmor profile and a scope of systemd', async () => {
+  test('a container has its limits, an AppArmor profile and a scope of systemd', async ({
+    expect,
+  }) => {
     const limits = ['--memory', '64m', '--cpus', '0.5', '--pids-limit', '50']
     await start('limited', limits, 'yes | head -c 20000000 >/dev/shm/x; exec sleep 9999')
     const pid = await inspect('limited', '{{.State.Pid}}')
@@ -39,7 +42,9 @@ export function testHost(getServer: () => Server): void {
       .toMatch(/^(?:19|2\d)(?:\.\d+)?MiB \/ 64MiB 1$/)
   })
 
-  test('the OOM killer spares tsswarm, but not containers and their commands', async () => {
+  test('the OOM killer spares tsswarm, but not containers and their commands', async ({
+    expect,
+  }) => {
     const scores = await getServer().machine.sh(`
       for unit in tsswarm tsswarm-keeper; do
         cat /proc/$(systemctl show --property MainPID --value $unit)/oom_score_adj
@@ -55,7 +60,7 @@ export function testHost(getServer: () => Server): void {
     await docker('rm', '--force', 'limited')
   })
 
-  test('AppArmor denies a mount even with CAP_SYS_ADMIN', async () => {
+  test('AppArmor denies a mount even with CAP_SYS_ADMIN', async ({ expect }) => {
     const mount = 'mount -t tmpfs none /tmp && echo mounted'
     const admin = ['--cap-add', 'SYS_ADMIN']
 
@@ -63,7 +68,9 @@ export function testHost(getServer: () => Server): void {
     expect(await run([...admin, '--security-opt', 'apparmor=unconfined'], mount)).toBe('mounted')
   })
 
-  test('a container that exceeds its memory limit is reported as OOM killed', async () => {
+  test('a container that exceeds its memory limit is reported as OOM killed', async ({
+    expect,
+  }) => {
     await start('greedy', SMALL, EAT_MEMORY)
 
     expect(await docker('wait', 'greedy')).toBe('137')
@@ -73,7 +80,9 @@ export function testHost(getServer: () => Server): void {
     expect(await docker('events', ...past, '--format', '{{.Action}}')).toContain('oom\ndie')
   })
 
-  test('the OOM kill of a child process is reported while the container runs', async () => {
+  test('the OOM kill of a child process is reported while the container runs', async ({
+    expect,
+  }) => {
     await start('parent', SMALL, `(${EAT_MEMORY}); exec sleep 9999`)
 
     await expect
@@ -82,7 +91,7 @@ export function testHost(getServer: () => Server): void {
     await docker('rm', '--force', 'parent')
   })
 
-  test('`service ps` says that a task was OOM killed', async () => {
+  test('`service ps` says that a task was OOM killed', async ({ expect }) => {
     const name = `greedy-${getServer().name}`
     await docker(
       ...['service', 'create', '--detach', '--no-resolve-image', '--name', name],
@@ -97,7 +106,9 @@ export function testHost(getServer: () => Server): void {
     await docker('service', 'rm', name)
   })
 
-  test('settings that cgroup v2 lacks cause a warning, and the container starts', async () => {
+  test('settings that cgroup v2 lacks cause a warning, and the container starts', async ({
+    expect,
+  }) => {
     const settings = ['--memory', '32m', '--memory-swappiness', '0', '--oom-kill-disable']
 
     const result = await getServer().docker('run', '--rm', ...settings, 'nginx:1', 'echo', 'runs')
@@ -107,7 +118,9 @@ export function testHost(getServer: () => Server): void {
     expect(result.stderr).toContain('OomKillDisable discarded')
   })
 
-  test('a container cannot write to a folder that the host mounted read-only', async () => {
+  test('a container cannot write to a folder that the host mounted read-only', async ({
+    expect,
+  }) => {
     await getServer().machine.sh(`mkdir -p /srv/sealed /srv/strict
       mount -t tmpfs -o ro,noexec,nosuid,nodev none /srv/sealed`)
     const options = ['type=none', 'device=/srv/strict', 'o=bind,ro,noexec,nosuid']
@@ -126,7 +139,7 @@ export function testHost(getServer: () => Server): void {
     ])
   })
 
-  test('the cgroups are writable only if the user mounts them', async () => {
+  test('the cgroups are writable only if the user mounts them', async ({ expect }) => {
     const create = 'mkdir /sys/fs/cgroup/new && rmdir /sys/fs/cgroup/new && echo written'
     const mounted = ['--cgroupns', 'host', '--volume', '/sys/fs/cgroup:/sys/fs/cgroup:rw']
 
@@ -134,7 +147,7 @@ export function testHost(getServer: () => Server): void {
     expect(await run(mounted, create)).toBe('written')
   })
 
-  test('`top` lists processes in child cgroups', async () => {
+  test('`top` lists processes in child cgroups', async ({ expect }) => {
     const move = 'mkdir /sys/fs/cgroup/child && echo 1 >/sys/fs/cgroup/child/cgroup.procs'
     await start('nested', ['--privileged'], `${move} && exec sleep 9999`)
 
@@ -142,7 +155,9 @@ export function testHost(getServer: () => Server): void {
     await docker('rm', '--force', 'nested')
   })
 
-  test('seccomp lets `name_to_handle_at`, `statmount` and `listmount` reach the kernel', async () => {
+  test('seccomp lets `name_to_handle_at`, `statmount` and `listmount` reach the kernel', async ({
+    expect,
+  }) => {
     // Calls with invalid arguments fail with EPERM (1) only if seccomp refuses them. The last call
     // is `reboot`, which stays refused.
     const calls = 'for (303, 457, 458, 169) { syscall($_, 0, 0, 0, 0, 0); print $! == 1 ? 0 : 1 }'

@@ -66,7 +66,8 @@ export function useServers(
   afterEach(async ({ task }) => {
     if (task.result?.state !== 'fail') return
     const journal = 'journalctl --unit tsswarm --lines 40 --no-pager --output cat'
-    for (const machine of machines) console.log(await machine.sh(`hostname; ${journal}`))
+    for (const machine of machines)
+      console.log(await machine.sh(`hostname; ${journal}`).catch(String))
   })
 
   afterAll(async () => {

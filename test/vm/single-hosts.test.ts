@@ -2,7 +2,7 @@
  * Installs the release on the oldest and on the newest system, and runs the README's first service
  * and the host tests there. `three-hosts.test.ts` covers the two systems in between.
  */
-import { beforeAll, describe, expect, test } from 'vitest'
+import { beforeAll, describe, test } from 'vitest'
 import { testHost } from './host-tests.ts'
 import { fetchPage, type Server, useServers } from './server.ts'
 import { DEBIAN_11, UNSTABLE } from './systems.ts'
@@ -21,7 +21,7 @@ describe.concurrent.each([
       server = await bootServer(system, number)
     })
 
-    test('the installer returns when the API answers, and has no warnings', async () => {
+    test('the installer returns when the API answers, and has no warnings', async ({ expect }) => {
       const output = await server.install()
 
       await server.docker('version')
@@ -29,10 +29,10 @@ describe.concurrent.each([
       expect(output).not.toMatch(/WARNING|Without/)
     })
 
-    test('a service answers on its published port', async () => {
+    test('a service answers on its published port', async ({ expect }) => {
       await server.machine.sh(`tsswarm init --dispatcher-heartbeat 10s
         tsswarm image load --input nginx-1.tar
-        tsswarm service create --name web --publish 8080:80 nginx:1`)
+        tsswarm service create --detach --name web --publish 8080:80 nginx:1`)
 
       await expect.poll(() => fetchPage(server, 8080)).toMatch(/^1 \w+$/)
     })
