@@ -151,7 +151,7 @@ export function testHost(getServer: () => Server): void {
     const move = 'mkdir /sys/fs/cgroup/child && echo 1 >/sys/fs/cgroup/child/cgroup.procs'
     await start('nested', ['--privileged'], `${move} && exec sleep 9999`)
 
-    await expect.poll(() => docker('top', 'nested')).toMatch(/\d sleep 9999$/)
+    await expect.poll(() => docker('top', 'nested')).toMatch(/\d +sleep 9999$/)
     await docker('rm', '--force', 'nested')
   })
 
