@@ -185,5 +185,10 @@ describe.concurrent.each([
   { name: DEBIAN_12.name, at: 0 },
   { name: DEBIAN_13.name, at: 1 },
 ] as const)('the host with $name', ({ at }) => {
-  describe('in order', { concurrent: false }, () => testHost(() => servers[at]))
+  describe('in order', { concurrent: false }, () => {
+    // A node that got the image from another node knows it only by its digest.
+    beforeAll(() => servers[at].machine.sh('tsswarm image load --input nginx-1.tar'))
+
+    testHost(() => servers[at])
+  })
 })
