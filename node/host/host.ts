@@ -116,7 +116,7 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
     hasWireGuard: probe.hasWireGuard,
     warnings: probe.warnings,
   }
-  const host = new KeeperHost(options, facts, { network, configNetworks })
+  const host = new KeeperHost(options, facts, { network, configNetworks, testMs: probe.durationMs })
   await host.adoptEncryption()
   return host
 }
@@ -126,10 +126,7 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
  * is every five minutes.
  */
 const REPAIRS_PER_FEATURE_TEST = 30
-/**
- * How long `tsswarm doctor` waits for a new test of the host's features. A slower host reports its
- * previous result, because the manager would otherwise take it for dead.
- */
+/** How long `tsswarm doctor` waits for a new test of the host's features. */
 const DOCTOR_WAIT_MS = 4_000
 
 export class KeeperHost implements Host {
@@ -149,6 +146,8 @@ export class KeeperHost implements Host {
   #desired: DesiredNetworks | undefined
   #onChange: () => void = () => undefined
   #repairCount = 0
+  /** How long the last test of the host's features took. */
+  #testMs: number
   /**
    * The configuration of the swarm's networks that was last applied to the kernel. In this copy,
    * tasks on unreachable nodes are marked as not accepting connections.
@@ -161,8 +160,13 @@ export class KeeperHost implements Host {
     {
       network,
       configNetworks,
-    }: Pick<KeeperHost, 'configNetworks'> & { readonly network: HostNetwork },
+      testMs,
+    }: Pick<KeeperHost, 'configNetworks'> & {
+      readonly network: HostNetwork
+      readonly testMs: number
+    },
   ) {
+    this.#testMs = testMs
     this.#facts = facts
     this.configNetworks = configNetworks
     this.#keeper = options.keeper
@@ -171,11 +175,7 @@ export class KeeperHost implements Host {
     const { hash } = options.paths
     this.diagnosis = new HostDiagnosis({
       ...{ keeper, network, hash },
-      testFeatures: () =>
-        Promise.race([
-          this.#featureTests.request(),
-          delay(DOCTOR_WAIT_MS, undefined, { ref: false }),
-        ]),
+      testFeatures: () => this.#testFeaturesForDoctor(),
       skipUnreachable: (tables) => skipUnreachable(tables, this.#probes.unreachable),
     })
     this.#encryption = new Encryption({
@@ -353,9 +353,20 @@ export class KeeperHost implements Host {
       await this.#featureTests.request()
   }
 
+  /**
+   * A slow host reports its previous result, and repeats the test only if it failed. The test would
+   * delay the host's other answers, and the manager would take the host for dead.
+   */
+  async #testFeaturesForDoctor(): Promise<void> {
+    if (this.#testMs > DOCTOR_WAIT_MS && this.#facts.warnings.length === 0) return
+    const late = delay(DOCTOR_WAIT_MS, undefined, { ref: false })
+    await Promise.race([this.#featureTests.request(), late])
+  }
+
   /** Tests the host's features again, because the user may have installed missing programs. */
   async #testFeatures(): Promise<void> {
-    const { warnings, hasWireGuard } = await this.#keeper.probe(true)
+    const { warnings, hasWireGuard, durationMs } = await this.#keeper.probe(true)
+    this.#testMs = durationMs
     this.#changeFacts({ warnings, hasWireGuard })
   }
 

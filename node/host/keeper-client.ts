@@ -32,6 +32,8 @@ export type ProbeReport = {
   readonly cgroupDriver: 'cgroupfs' | 'systemd'
   readonly hasWireGuard: boolean
   readonly warnings: readonly string[]
+  /** How long the test took. It is 0 if an older keeper does not say. */
+  readonly durationMs: number
 }
 
 export type CommandOptions = {
@@ -78,6 +80,7 @@ export class KeeperClient {
       cgroupDriver: result.choice('cgroupDriver', ['cgroupfs', 'systemd']),
       hasWireGuard: result.flag('hasWireGuard'),
       warnings: result.texts('warnings'),
+      durationMs: result.has('durationMs') ? result.integer('durationMs') : 0,
     }
   }
 

@@ -76,7 +76,11 @@ async function runKeeper(paths: HostPaths): Promise<void> {
   const ports = new PortHolder(join(paths.runDirectory, 'ports'), log)
   const resolver = new Resolver(join(paths.runDirectory, 'names'), log)
   const relay = new ApiRelay(paths.apiRelay, log)
-  const test = (): Promise<ProbeResult> => probeHost(paths, commands)
+  const test = async (): Promise<ProbeResult & { readonly durationMs: number }> => {
+    const sinceMs = performance.now()
+    const result = await probeHost(paths, commands)
+    return { ...result, durationMs: Math.round(performance.now() - sinceMs) }
+  }
   let probe: Promise<ProbeResult> | undefined
   const idle = new IdleWatch({
     paths,

@@ -676,15 +676,14 @@ test.each([
     'a connection through a published port fails with ECONNREFUSED',
   ],
 ])('the test network notices a host that %s', async (_, program, script, reason) => {
-  const host = await openHost()
-  expect(host.facts.warnings).toEqual([])
+  expect((await keeper.probe()).warnings).toEqual([])
   const real = `real=$(PATH=\${PATH#*:} command -v ${program})`
   writeFileSync(join(programs, program), `#!/bin/sh\n${real}\n${script}\n`, { mode: 0o755 })
 
-  await host.diagnosis.testFeatures()
+  const { warnings } = await keeper.probe(true)
 
-  await expect.poll(() => host.facts.warnings).toEqual([expect.stringContaining(reason)])
-  expect(host.facts.warnings[0]).toContain(NO_TASK_NETWORK)
+  expect(warnings).toEqual([expect.stringContaining(reason)])
+  expect(warnings[0]).toContain(NO_TASK_NETWORK)
 })
 
 test('a new route of the host is reported', async () => {
