@@ -201,7 +201,7 @@ version=$("$here/bin/node" -p 'require(process.argv[1]).version' "$here/package.
 
 "$here/deploy/packages.sh" containerd:containerd containerd-shim-runc-v2:containerd runc:runc \
   nft:nftables ip:iproute2 conntrack:conntrack nsenter:util-linux flock:util-linux \
-  groupadd:passwd ||
+  groupadd:passwd mount:mount ||
   fail 'install these packages, then run it again'
 
 # After Debian 13, the static program has its own package.

@@ -63,7 +63,7 @@ translate() {
 }
 
 if ! command -v apt-get >/dev/null 2>&1; then
-  common='conntrack=conntrack-tools xz-utils=xz tini=catatonit tini-static=catatonit'
+  common='conntrack=conntrack-tools xz-utils=xz tini=catatonit tini-static=catatonit mount=util-linux'
   if command -v dnf >/dev/null 2>&1; then
     # shellcheck disable=SC2086
     names=$(translate $common iproute2=iproute busybox-static=busybox passwd=shadow-utils)

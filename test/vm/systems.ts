@@ -51,5 +51,5 @@ export const UNSTABLE: System = {
   name: 'debian-unstable',
   suite: 'unstable',
   packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME],
-  downloads: ['passwd', 'tini-static'],
+  downloads: ['passwd', 'mount', 'tini-static'],
 }
