@@ -27,7 +27,7 @@ export type GuestHost = {
   readonly encryption: Encryption
 }
 
-/** What the hosts have asked of the kernel so far. */
+/** Records the network changes and the failed commands of all hosts. */
 export type Journal = {
   readonly changes: NetworkChange[]
   /** Each failed command with its message, including those whose failure the daemon ignores. */
