@@ -61,3 +61,18 @@ test('a chain with policy accept blocks traffic only if one of its rules certain
   expect(find(forward(rule('drop', match(''))))).toEqual([])
   expect(find(forward(rule('drop', match('iifname', 'ts*'))))).toEqual(['fwd outgoing'])
 })
+
+test.each([
+  ['return', rule('return', match(''))],
+  ['goto', lead('goto', 'empty', match(''))],
+])(
+  'a drop is not certain after a %s that may apply, as in the chain `ufw-not-local`',
+  (_, exit) => {
+    const others = [chain('not-local', '', '', [exit, rule('drop')]), chain('empty', '', '')]
+    const input = (...rules: readonly Rule[]): Chain =>
+      chain('in', 'input', 'drop', [lead('jump', 'not-local'), ...rules])
+
+    expect(find(input(rule('accept', match('l4proto', 'udp'))), ...others)).toEqual([])
+    expect(find(input(), ...others)).toEqual(['in tunnel', 'in names'])
+  },
+)

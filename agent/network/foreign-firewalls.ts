@@ -111,13 +111,16 @@ function walk(
   at: { readonly packet: SamplePacket; readonly depth: number },
 ): Outcome {
   if (at.depth > DEPTH_MAX) return 'accept'
+  // After a rule that may have taken the packet out of this chain, no later drop is certain.
+  let dropped: Outcome = 'drop'
   for (const { matches, verdict } of chain.rules) {
     const fits = matches.map((match) => fitsMatch(match, at.packet))
     if (fits.includes('no')) continue
     const isSure = !fits.includes('maybe')
     if (verdict.kind === 'accept') return 'accept'
-    if (verdict.kind === 'drop' && isSure) return 'drop'
+    if (verdict.kind === 'drop' && isSure) return dropped
     if (verdict.kind === 'return' && isSure) return 'continue'
+    if (verdict.kind === 'return') dropped = 'continue'
     if (verdict.kind !== 'jump' && verdict.kind !== 'goto') continue
     const next = chains.find(
       ({ family, table, name }) =>
@@ -125,8 +128,10 @@ function walk(
     )
     const outcome =
       next === undefined ? 'continue' : walk(chains, next, { ...at, depth: at.depth + 1 })
-    if (outcome === 'accept' || (outcome === 'drop' && isSure)) return outcome
+    if (outcome === 'accept') return outcome
+    if (outcome === 'drop' && isSure) return dropped
     if (verdict.kind === 'goto' && isSure) return 'continue'
+    if (verdict.kind === 'goto' && outcome === 'continue') dropped = 'continue'
   }
   return 'continue'
 }
