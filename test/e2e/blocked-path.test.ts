@@ -137,6 +137,11 @@ test('on a macvlan network, a name omits the task of a silent host within two se
       .split('\n')
       .filter((line) => line.includes(prefix))
   await expect.poll(lookUp).toHaveLength(2)
+  // A host is skipped only if it has answered a probe. The answer is an ICMP error.
+  const countAnswers = (): number =>
+    Number(/\d+/.exec(outputIn(first.netns, 'nstat', '-asz', 'IcmpInDestUnreachs'))?.[0])
+  const answers = countAnswers()
+  await expect.poll(countAnswers).toBeGreaterThan(answers)
 
   cluster.setLink(second, false)
   await sleep(HARM_MS)
