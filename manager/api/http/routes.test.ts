@@ -870,6 +870,23 @@ describe('the node', () => {
     expect((await client.ask('GET /networks/lan-config')).status).toBe(404)
   })
 
+  test.each(['overlay', 'bridge'])(
+    'gives the name of a removed network to a new %s network, before its agent hears of the removal',
+    async (Driver) => {
+      const backend = new TestBackend()
+      const client = new ApiClient(backend)
+      await client.ask('POST /networks/create', { Name: 'front', Driver: 'overlay' })
+      const held = [...backend.store.view().networks.list()]
+      backend.listNetworks = () => held
+      const create = () => client.ask('POST /networks/create', { Name: 'front', Driver })
+      expect((await create()).status).toBe(409)
+
+      await client.ask('DELETE /networks/front')
+
+      expect((await create()).status).toBe(201)
+    },
+  )
+
   test('creates networks only on managers', async () => {
     const client = new ApiClient(new TestBackend(SMALL_WORLD, { isManager: false }))
 

@@ -148,8 +148,10 @@ async function createNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
       `Scope: "${scope}" is not valid for this network: use "${isLocal ? 'local' : 'swarm'}"`,
     )
   const name = spec.annotations?.name ?? ''
-  const known = listKnown(api, isConfigOnly ? await findStaleView(api) : undefined)
-  if (known.some((network) => !isPredefined(network.id) && nameOf(network) === name))
+  const isTaken = (view: View | undefined): boolean =>
+    listKnown(api, view).some((network) => !isPredefined(network.id) && nameOf(network) === name)
+  // This node's agent holds a swarm network for a moment after its removal, so the store decides.
+  if ((isConfigOnly || isTaken(undefined)) && isTaken(await findStaleView(api)))
     throw new SwarmError('already-exists', `network with name ${name} already exists`)
   if (isConfigOnly) {
     const { id } = api.backend.networks.create(newConfigNetwork(spec))
@@ -257,8 +259,8 @@ async function findView(api: Api, ask: ApiRequest): Promise<View | undefined> {
 
 /**
  * Returns this manager's copy of the cluster state, or undefined if this node is not a manager.
- * This works without a leader, but the copy may be slightly stale. Requests for config-only
- * networks can tolerate that, because those networks exist only on this node.
+ * This works without a leader, but the copy may be slightly stale. Networks that exist only on
+ * this node can therefore be created without one.
  */
 async function findStaleView({ backend }: Api): Promise<View | undefined> {
   return backend.local().isManager ? backend.read('stale') : undefined
