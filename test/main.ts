@@ -23,13 +23,13 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import { type Json, numberAt } from '../lib/json.ts'
-import { listFailures } from './failure-list.ts'
+import { type Json, numberAt, textsAt } from '../lib/json.ts'
 import { findVmObstacle, VM_COMMANDS } from './vm/requirements.ts'
 
 const ROOT = join(import.meta.dirname, '..')
 const REPORTS = join(ROOT, '.cache', 'test')
 const VITEST = join(ROOT, 'node_modules', 'vitest', 'vitest.mjs')
+const REPORTER = join(import.meta.dirname, 'summary-reporter.ts')
 const PACKAGES = join(ROOT, 'deploy', 'packages.sh')
 const SEEDS = 30
 
@@ -104,15 +104,15 @@ function runProject(name: string): Count {
       ...[VITEST, 'run', '--project', name],
       // By default, vitest leaves one core idle, which doubles the run time on a two-core machine.
       ...(name === 'unit' ? ['--maxWorkers=100%'] : []),
-      ...['--reporter=default', '--reporter=json', `--outputFile.json=${path}`],
+      ...['--reporter=default', `--reporter=${REPORTER}`, `--outputFile=${path}`],
     ]),
   )
   const report: Json = existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : {}
-  const passed = numberAt(report, 'numPassedTests')
-  const failed = numberAt(report, 'numFailedTests')
+  const passed = numberAt(report, 'passed')
+  const failed = numberAt(report, 'failed')
   const isWhole = status === 0 && passed > 0
   if (isWhole) return { name, passed, failed }
-  return { name, passed, failed: Math.max(1, failed), failures: listFailures(name, report) }
+  return { name, passed, failed: Math.max(1, failed), failures: textsAt(report, 'failures') }
 }
 
 /**

@@ -1,0 +1,47 @@
+/**
+ * A vitest reporter that writes a run's counts and first failures to `--outputFile`, for the end of
+ * the output of `npm test`. vitest's JSON report lacks unhandled errors and those of suites' hooks.
+ */
+import { writeFileSync } from 'node:fs'
+import type { Reporter, SerializedError, TestModule, Vitest } from 'vitest/node'
+
+const FAILURES_MAX = 8
+const ERROR_CHARACTERS_MAX = 700
+
+export default class SummaryReporter implements Reporter {
+  #path = ''
+
+  onInit({ config }: Vitest): void {
+    this.#path = String(config.outputFile)
+  }
+
+  onTestRunEnd(files: readonly TestModule[], unhandled: readonly SerializedError[]): void {
+    const count = (state: 'passed' | 'failed'): number =>
+      files.flatMap(({ children }) => [...children.allTests(state)]).length
+    const failures = [...files.flatMap(listFailures), ...format('outside of the tests', unhandled)]
+    const summary = {
+      passed: count('passed'),
+      failed: count('failed'),
+      failures: failures.slice(0, FAILURES_MAX),
+    }
+    writeFileSync(this.#path, JSON.stringify(summary))
+  }
+}
+
+function listFailures(file: TestModule): readonly string[] {
+  const { moduleId, children } = file
+  return [
+    ...format(moduleId, file.errors()),
+    ...[...children.allSuites()].flatMap((suite) =>
+      format(`${moduleId}: ${suite.fullName}`, suite.errors()),
+    ),
+    ...[...children.allTests('failed')].flatMap((test) =>
+      format(`${moduleId}: ${test.fullName}`, test.result().errors ?? []),
+    ),
+  ]
+}
+
+function format(name: string, errors: readonly SerializedError[]): readonly string[] {
+  const text = errors.map(({ stack, message }) => stack ?? message).join('\n')
+  return errors.length === 0 ? [] : [`FAILED ${name}\n${text.slice(0, ERROR_CHARACTERS_MAX)}`]
+}
