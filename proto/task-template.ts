@@ -28,10 +28,12 @@ const WORK_MAX = 50_000
  */
 const TEXTS_WORK_MAX = 1_000_000
 /**
- * Limits the cost of expanding the template in one secret or config, counted in evaluation steps
- * and processed characters.
+ * Limits the cost of expanding the templates in all secrets and configs of one task, counted in
+ * evaluation steps and processed characters.
  */
 const CONTENTS_WORK_MAX = 10_000_000
+/** The work that is charged for parsing one `{{…}}`. */
+const ACTION_COST = 30
 /**
  * Matches valid hostnames, which may include a domain. The kernel stores at most 64 bytes, and a
  * name in `/etc/hosts` must be a single word.
@@ -120,18 +122,33 @@ export function checkContents(text: string): void {
 }
 
 /**
- * Expands the template in a secret or config for this task. Besides the task's data, the template
- * can use `secret "TARGET"`, `config "TARGET"` and `env "NAME"`. Throws an `invalid-argument`
- * SwarmError on failure.
+ * Returns a function that expands the templates in this task's secrets and configs. Its calls share
+ * one work limit. Besides the task's data, a template can use `secret "TARGET"`, `config "TARGET"`
+ * and `env "NAME"`. The function throws an `invalid-argument` SwarmError on failure.
  */
-export function expandContents(
-  text: string,
+export function newContentsExpander(
   task: Task,
   host: TemplateHost,
   lookup: Lookup,
-): string {
-  const options = { isStrict: true, workMax: CONTENTS_WORK_MAX, functions: functionsOf(lookup) }
-  return compileTemplate(text, options)(contextOf(task, host))
+): (text: string) => string {
+  const account = { left: CONTENTS_WORK_MAX }
+  const options = {
+    isStrict: true,
+    workMax: CONTENTS_WORK_MAX,
+    account,
+    functions: functionsOf(lookup),
+  }
+  const context = contextOf(task, host)
+  return (text) => {
+    // Parsing is work too, even if the template then does nothing.
+    account.left -= text.length + ACTION_COST * (text.split('{{').length - 1)
+    if (account.left < 0)
+      throw new SwarmError(
+        'invalid-argument',
+        'the templates of the task take too much time or memory: use fewer or smaller templates',
+      )
+    return compileTemplate(text, options)(context)
+  }
 }
 
 function functionsOf(lookup: Lookup): Readonly<Record<string, Method>> {

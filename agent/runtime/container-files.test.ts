@@ -84,3 +84,32 @@ test('the error names a secret that was removed from the swarm', () => {
     'config "motd" no longer exists in the swarm',
   )
 })
+
+/** Lists the files of `count` configs with the same content. `idOf` says which of them are one. */
+function listMany(count: number, content: Content, idOf: (at: number) => string) {
+  const configs = Array.from({ length: count }, (_, at) => ({
+    ...emptyFileReference,
+    id: idOf(at),
+    target: `/${at}`,
+  }))
+  const contents = new Map(configs.map(({ id }) => [id, content]))
+  const env = [`BIG=${'x'.repeat(100_000)}`]
+  return listFiles(task(), { ...emptyContainerSpec, env, configs }, host, contents)
+}
+
+const costly = holding('{{len (env "BIG")}}'.repeat(50), true)
+
+test('a template that is mounted at many paths is expanded once', () => {
+  const files = listMany(3_000, costly, () => 'c1')
+
+  expect(new Set(files.map(({ data }) => data)).size).toBe(1)
+})
+
+test('the templates of a task share one work limit', () => {
+  expect(() => listMany(3, costly, String)).toThrow('too much time or memory')
+  expect(() => listMany(30, holding('x'.repeat(500_000), true), String)).toThrow('too much time')
+})
+
+test('the files of a task are limited in total size', () => {
+  expect(() => listMany(3_000, holding('x'.repeat(500_000)), () => 'c1')).toThrow('in total')
+})

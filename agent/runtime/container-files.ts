@@ -2,13 +2,18 @@
  * Plans the files that contain a container's secrets and configs: their paths, owners, permissions
  * and data. The container runtime writes the files and mounts them into the container.
  */
+
 import { SwarmError, withErrorContext } from '../../lib/errors.ts'
 import { decodeLeniently } from '../../lib/text-file.ts'
+import { splitVariable } from '../../lib/variable.ts'
 import { type FileKind, locateFile } from '../../proto/file-target.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { ContainerSpec, FileReference } from '../../proto/gen/specs.ts'
-import { expandContents, type TemplateHost } from '../../proto/task-template.ts'
+import { newContentsExpander, type TemplateHost } from '../../proto/task-template.ts'
 import type { Contents } from './runtime.ts'
+
+/** The files are held in the node's memory, and count toward no container's memory limit. */
+const FILES_BYTES_MAX: number = 256 * 1024 ** 2
 
 export type ContainerFile = {
   /** The absolute path of the file in the container. */
@@ -31,7 +36,7 @@ export function listFileTargets(
 /**
  * Returns the secret and config files for a task's container, with templates expanded. Throws
  * SwarmError `failed-precondition` if a secret or config was removed from the swarm, and
- * `invalid-argument` if a template is invalid.
+ * `invalid-argument` if a template is invalid or the files are too large.
  */
 export function listFiles(
   task: Task,
@@ -40,29 +45,46 @@ export function listFiles(
   contents: Contents = new Map(),
 ): readonly ContainerFile[] {
   const references = listReferences(container)
-  const find =
-    (wanted: FileKind) =>
-    (target: string): string | undefined => {
-      const found = references.find(
-        ({ kind, reference }) => kind === wanted && reference.target === target,
-      )
-      const content = found && contents.get(found.reference.id)
-      return content && decodeLeniently(content.data)
+  const find = (wanted: FileKind): ((target: string) => string | undefined) => {
+    const ofKind = references.filter(({ kind }) => kind === wanted)
+    const ids = new Map(ofKind.map(({ reference }) => [reference.target, reference.id]))
+    const texts = new Map<string, string>()
+    return (target) => {
+      const id = ids.get(target) ?? ''
+      const content = contents.get(id)
+      if (content !== undefined && !texts.has(id)) texts.set(id, decodeLeniently(content.data))
+      return texts.get(id)
     }
-  const env = (name: string): string | undefined =>
-    container.env.findLast((entry) => entry.startsWith(`${name}=`))?.slice(name.length + 1)
-  const lookup = { secret: find('secret'), config: find('config'), env }
+  }
+  const variables = new Map(container.env.filter((entry) => entry.includes('=')).map(splitVariable))
+  const env = (name: string): string | undefined => variables.get(name)
+  const expand = newContentsExpander(task, host, {
+    secret: find('secret'),
+    config: find('config'),
+    env,
+  })
+  // A template gives the same text at every path, so it is expanded only once.
+  const expanded = new Map<string, Uint8Array>()
+  let totalBytes = 0
   return references.map(({ kind, target, reference }) => {
     const { id, name, uid, gid, mode } = reference
     const content = contents.get(id)
     if (content === undefined)
       throw new SwarmError('failed-precondition', `${kind} "${name}" no longer exists in the swarm`)
-    const { data, isTemplate } = content
-    if (!isTemplate) return { target, uid, gid, mode, data }
-    const text = withErrorContext(`${kind} "${name}"`, () =>
-      expandContents(decodeLeniently(data), task, host, lookup),
-    )
-    return { target, uid, gid, mode, data: new TextEncoder().encode(text) }
+    if (content.isTemplate && !expanded.has(id)) {
+      const text = withErrorContext(`${kind} "${name}"`, () =>
+        expand(decodeLeniently(content.data)),
+      )
+      expanded.set(id, new TextEncoder().encode(text))
+    }
+    const data = expanded.get(id) ?? content.data
+    totalBytes += data.length
+    if (totalBytes > FILES_BYTES_MAX)
+      throw new SwarmError(
+        'invalid-argument',
+        `the secrets and configs of the task are larger than ${FILES_BYTES_MAX} bytes in total: mount fewer of them, or use a volume`,
+      )
+    return { target, uid, gid, mode, data }
   })
 }
 
