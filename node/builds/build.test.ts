@@ -251,3 +251,24 @@ test('files of an image keep their owner, mode and name', async () => {
   expect([copied.mode & 0o7777, copied.uid]).toEqual([0o4755, process.getuid?.()])
   expect(await readFile(join(root, 'bin', '-a b'), 'utf8')).toBe('program')
 })
+
+test.each([
+  ['/gone/', '/gone is a symbolic link that leads to no folder'],
+  ['/gone/deep/a', '/gone is a symbolic link that leads to no folder'],
+  ['/loop/a', '/loop is a symbolic link that leads to no folder'],
+  [`/${'n'.repeat(300)}/`, 'the name is too long'],
+  [`/${'n'.repeat(300)}`, 'the name is too long'],
+  ['/a\0/', 'zero byte'],
+  ['/a\0', 'zero byte'],
+])('a destination that cannot be created is refused (%#)', async (path, reason) => {
+  const root = write({})
+  await symlink('/nowhere', join(root, 'gone'))
+  await symlink('loop', join(root, 'loop'))
+  const sources = await findSources(write({ a: '' }), 'a', { isAdded: false, name: 'COPY' })
+  const target = { path, directory: '/', owner: undefined, mode: undefined }
+
+  await expect(copySources(root, sources, target, { host, folder })).rejects.toMatchObject({
+    code: 'invalid-argument',
+    message: expect.stringContaining(reason),
+  })
+})

@@ -21,11 +21,17 @@ import {
 } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
+import {
+  checkPath,
+  newDanglingLink,
+  toRefusal,
+} from '../../agent/runtime/containerd/files/open-in-root.ts'
 import { unpack } from '../../agent/runtime/containerd/files/unpack.ts'
 import { decompress } from '../../agent/runtime/containerd/image/compression.ts'
 import { findInRoot } from '../../agent/runtime/containerd/rootfs.ts'
 import { joinPath } from '../../lib/dockerfile/settings.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { systemCodeOf } from '../../lib/system-error.ts'
 import { matchesPattern } from '../../manager/api/http/name-pattern.ts'
 import { FILES_MS, type HostPrograms, isArchive } from './context.ts'
 
@@ -146,7 +152,9 @@ export async function copySources(
         isFolderPath(target.path) || (there !== undefined && (await stat(there)).isDirectory())
       const folder = await makeFolder(root, isFolder ? path : dirname(path), target)
       const to = join(folder, isFolder ? source.name : basename(path))
-      await copyOne(source.path, to, target, tools)
+      await copyOne(source.path, to, target, tools).catch((error: unknown) => {
+        throw toRefusal(error, path)
+      })
     }
   }
 }
@@ -160,13 +168,17 @@ export async function makeFolder(
   path: string,
   { owner = ROOT }: Pick<CopyTarget, 'owner'>,
 ): Promise<string> {
+  checkPath(path)
   const found = await findInRoot(root, path)
   if (found !== undefined) {
     if ((await stat(found)).isDirectory()) return found
     throw new SwarmError('invalid-argument', `cannot copy to non-directory: ${path}`)
   }
   const folder = join(await makeFolder(root, dirname(path), { owner }), basename(path))
-  await mkdir(folder)
+  await mkdir(folder).catch((error: unknown) => {
+    // The name exists but was not found, so it is a link that leads nowhere or in a circle.
+    throw systemCodeOf(error) === 'EEXIST' ? newDanglingLink(path) : toRefusal(error, path)
+  })
   await chmod(folder, 0o755)
   await chown(folder, owner.uid, owner.gid)
   return folder

@@ -15,6 +15,8 @@ import { systemCodeOf } from '../../../../lib/system-error.ts'
  */
 export const O_PATH = 0o10000000
 const LINKS_MAX = 40
+/** The kernel's limit on the length of a path. */
+const PATH_LENGTH_MAX = 4_096
 
 export type OpenedFile = {
   /**
@@ -73,6 +75,7 @@ export async function followPath(
   path: string,
   { isLastFollowed, leadsOut, findMounted }: LookupOptions,
 ): Promise<OpenedFile> {
+  checkPath(path)
   const isFolder = /\/\.?$/.test(path)
   const way: { readonly handle: FileHandle; readonly name: string }[] = []
   let lastTarget = ''
@@ -131,6 +134,25 @@ export async function followPath(
   }
 }
 
+/** Throws SwarmError `invalid-argument` if no file can have this path. */
+export function checkPath(path: string): void {
+  if (path.length > PATH_LENGTH_MAX)
+    throw new SwarmError('invalid-argument', `${path.slice(0, 100)}…: the name is too long`)
+  if (path.includes('\0'))
+    throw new SwarmError(
+      'invalid-argument',
+      `${JSON.stringify(path)}: the name contains a zero byte`,
+    )
+}
+
+/** Returns the error for a folder that cannot be created, because a link has its name. */
+export function newDanglingLink(path: string): SwarmError {
+  return new SwarmError(
+    'invalid-argument',
+    `${path} is a symbolic link that leads to no folder: create its target first, or use another path`,
+  )
+}
+
 /**
  * Returns a path to the entry `name` in an open folder. The path goes through the folder's file
  * descriptor in /proc, so it stays valid if the folder is moved.
@@ -161,6 +183,13 @@ const REFUSALS: ReadonlyMap<string, readonly [SwarmError['code'], string]> = new
   ['EBUSY', ['failed-precondition', 'something is mounted there']],
   ['EXDEV', ['invalid-argument', 'a hard link must be on the same mount as its target']],
   ['ENAMETOOLONG', ['invalid-argument', 'the name is too long']],
+  ['EISDIR', ['invalid-argument', 'is a directory']],
+  ['ENOTEMPTY', ['invalid-argument', 'the directory is not empty']],
+  ['EMLINK', ['invalid-argument', 'too many links']],
+  ['EFBIG', ['invalid-argument', 'the file is too large']],
+  // Node.js refuses these values before it calls the kernel.
+  ['ERR_INVALID_ARG_VALUE', ['invalid-argument', 'a name contains a zero byte']],
+  ['ERR_OUT_OF_RANGE', ['invalid-argument', 'an owner, mode or time is out of range']],
   ['EROFS', ['permission-denied', 'the file system is read-only']],
   ['EPERM', ['permission-denied', 'the file system does not allow it']],
   ['EACCES', ['permission-denied', 'the file system does not allow it']],

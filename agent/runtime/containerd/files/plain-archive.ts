@@ -8,11 +8,10 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Transform } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { messageOf, SwarmError } from '../../../../lib/errors.ts'
-import { systemCodeOf } from '../../../../lib/system-error.ts'
 import {
   type DecompressOptions,
   decompress,
+  findDamageError,
   findDecompressor,
   isCompressed,
   limitBytes,
@@ -78,8 +77,5 @@ async function* decompressStream(
 }
 
 function toFailure(cause: unknown): unknown {
-  const isDamaged = /^Z/.test(systemCodeOf(cause))
-  if (!isDamaged) return toRefusal(cause, 'the archive')
-  const message = `the archive cannot be unpacked: ${messageOf(cause)}`
-  return new SwarmError('invalid-argument', message, { cause })
+  return findDamageError(cause) ?? toRefusal(cause, 'the archive')
 }

@@ -241,3 +241,26 @@ test('a truncated archive is refused', async () => {
   await expect(unpack(root, '/data/a', half())).rejects.toThrow('is not a directory')
   await expect(unpack(root, '/none', half())).rejects.toMatchObject({ code: 'not-found' })
 })
+
+test.each([
+  ['/data/a\0', 'zero byte'],
+  ['/a'.repeat(3_000), 'too long'],
+])('an impossible path is refused (%#)', async (path, reason) => {
+  await expect(read(path)).rejects.toMatchObject({
+    code: 'invalid-argument',
+    message: expect.stringContaining(reason),
+  })
+})
+
+test.each<readonly [Given, string]>([
+  [{ name: 'gone/file' }, '/data/gone is a symbolic link that leads to no folder'],
+  [{ name: 'gone/deep/file' }, '/data/gone is a symbolic link that leads to no folder'],
+  [{ name: 'b', kind: 'same', target: 'none' }, 'a hard link to a file that does not exist: none'],
+])('the entry %j is refused with its real cause', async (entry, reason) => {
+  symlinkSync('/nowhere', join(root, 'data/gone'))
+
+  await expect(unpack(root, '/data', archive(entry))).rejects.toMatchObject({
+    code: 'invalid-argument',
+    message: expect.stringContaining(reason),
+  })
+})

@@ -17,7 +17,7 @@ import {
 import { isCode, SwarmError } from '../../../../lib/errors.ts'
 import { systemCodeOf } from '../../../../lib/system-error.ts'
 import { readTar, type TarEntry } from '../../../../lib/tar.ts'
-import { entryOf, namesOf, O_PATH, openInRoot, toRefusal } from './open-in-root.ts'
+import { entryOf, namesOf, newDanglingLink, O_PATH, openInRoot, toRefusal } from './open-in-root.ts'
 import { removeTree } from './remove-tree.ts'
 
 const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = constants
@@ -130,8 +130,14 @@ async function openFolder(root: string, names: readonly string[]): Promise<FileH
     if (!isMissing || names.length === 1) throw error
   }
   const parent = await openFolder(root, names.slice(0, -1))
+  const path = entryOf(parent, names.at(-1) ?? '')
   try {
-    await mkdir(entryOf(parent, names.at(-1) ?? ''), FOLDER_MODE)
+    await mkdir(path, FOLDER_MODE)
+  } catch (error) {
+    const there = await lstat(path).catch(() => undefined)
+    throw there?.isSymbolicLink()
+      ? newDanglingLink(`/${namesOf(names.join('/')).join('/')}`)
+      : error
   } finally {
     await parent.close()
   }
@@ -179,7 +185,11 @@ async function makeHardLink(
 ): Promise<void> {
   const names = splitArchivePath(target)
   await using parent = await openFolder(root, [folder, ...names.slice(0, -1)])
-  await link(entryOf(parent, names.at(-1) ?? ''), path)
+  await link(entryOf(parent, names.at(-1) ?? ''), path).catch((cause: unknown) => {
+    if (systemCodeOf(cause) !== 'ENOENT') throw cause
+    const message = `the archive has a hard link to a file that does not exist: ${target}`
+    throw new SwarmError('invalid-argument', message, { cause })
+  })
 }
 
 /** Splits a path from the archive into its names. Throws if one of them is `..`. */

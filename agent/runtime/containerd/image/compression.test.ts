@@ -93,3 +93,11 @@ test('xz is stopped when its output exceeds the limit', async () => {
     code: 'resource-exhausted',
   })
 })
+
+test.each([
+  ['gzip', gzipSync(ARCHIVE).fill(0xff, 10)],
+  ['cut gzip', gzipSync(ARCHIVE).subarray(0, 60)],
+  ['zstd', zstdCompressSync(ARCHIVE).fill(0xff, 4)],
+])('damaged %s data is refused', async (_name, damaged) => {
+  await expect(unpack(damaged)).rejects.toMatchObject({ code: 'invalid-argument' })
+})

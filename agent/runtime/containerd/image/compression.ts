@@ -11,7 +11,8 @@ import { Socket } from 'node:net'
 import type { Transform } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip, createZstdDecompress } from 'node:zlib'
-import { SwarmError } from '../../../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../../../lib/errors.ts'
+import { systemCodeOf } from '../../../../lib/system-error.ts'
 import type { Host, RunResult } from '../host.ts'
 
 export type DecompressOptions = {
@@ -71,8 +72,19 @@ export async function decompress(
   const decompressor = findDecompressor(head)
   if (decompressor === undefined) return false
   const { signal } = unpacking
-  await pipeline(createReadStream(path), decompressor, createWriteStream(target), { signal })
+  await pipeline(createReadStream(path), decompressor, createWriteStream(target), { signal }).catch(
+    (error: unknown) => {
+      throw findDamageError(error) ?? error
+    },
+  )
   return true
+}
+
+/** Returns a refusal if `cause` is the error of a decompressor that was given damaged data. */
+export function findDamageError(cause: unknown): SwarmError | undefined {
+  if (!/^Z(?:STD)?_/.test(systemCodeOf(cause))) return undefined
+  const message = `the archive cannot be unpacked: ${messageOf(cause)}`
+  return new SwarmError('invalid-argument', message, { cause })
 }
 
 /** Returns a stream that decompresses gzip or zstd. `head` is the archive's first bytes, in hex. */
