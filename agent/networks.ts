@@ -8,7 +8,7 @@
 import { ZERO_MARK } from '../proto/assignment-mark.ts'
 import type { AssignmentMark, Assignments } from '../proto/gen/dispatcher.ts'
 import type { Network, Task } from '../proto/gen/objects.ts'
-import { type LinkOptions, parseLinkOptions } from '../proto/link-options.ts'
+import { type LinkOptions, parseStoredLinkOptions } from '../proto/link-options.ts'
 import type { NetworkTable } from '../proto/network-table.ts'
 import { changeTable } from './network/network-table.ts'
 import type { DesiredNetworks } from './runtime/runtime.ts'
@@ -72,7 +72,7 @@ export class Networks {
       if (wanted.length > 0)
         linkOptions.set(
           id,
-          new Map(wanted.map((each) => [each.target, parseLinkOptions(each.driverOptions)])),
+          new Map(wanted.map((each) => [each.target, parseStoredLinkOptions(each.driverOptions)])),
         )
     }
     const tables = [...this.#tables.values()]

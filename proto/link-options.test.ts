@@ -1,6 +1,6 @@
 /** Tests parsing and validation of the options for a task's network interfaces. */
 import { expect, test } from 'vitest'
-import { parseLinkOptions } from './link-options.ts'
+import { parseLinkOptions, parseStoredLinkOptions } from './link-options.ts'
 
 const NAME = 'com.docker.network.endpoint.ifname'
 const SYSCTLS = 'com.docker.network.endpoint.sysctls'
@@ -41,3 +41,13 @@ test.each([
 test('options outside of Docker’s namespace are ignored', () => {
   expect(parseLinkOptions(new Map([['foo', 'bar']]))).toEqual(parseLinkOptions(new Map()))
 })
+
+test.each(['a#b', '"a', "'a", 'a\\', 'a\0', 'é'.repeat(8)])(
+  'the name %j never reaches ip',
+  (name) => {
+    const options = new Map([[NAME, name]])
+
+    expect(() => parseLinkOptions(options)).toThrow('is not a name for a link')
+    expect(parseStoredLinkOptions(options).name).toBe('')
+  },
+)

@@ -16,15 +16,17 @@ const DOCKER_OPTIONS = 'com.docker.network.'
 const NAME_OPTION = 'com.docker.network.endpoint.ifname'
 const SYSCTLS_OPTION = 'com.docker.network.endpoint.sysctls'
 /**
- * Matches the names that a user can give to a container's network interface. Any valid Linux
- * interface name is allowed, except `lo` and `ethN`, which are reserved for the node's own use.
+ * Matches the names that a user can give to a container's network interface. `lo` and `ethN` are
+ * reserved for the node's own use. Quotes, backslashes and `#` are refused, because `ip -batch`
+ * interprets them, and one batch holds the commands for many containers.
  */
-const NAME = /^(?!eth[0-9]+$|lo$|\.{1,2}$)[^\s:/,%]{1,15}$/
+const NAME = /^(?!eth[0-9]+$|lo$|\.{1,2}$)[^\s\p{Cc}:/,%#"'\\]+$/u
+const NAME_BYTES_MAX = 15
 /**
  * Matches a per-interface sysctl with its value. The literal text IFNAME is a placeholder for the
  * interface's name.
  */
-const SYSCTL = /^net\.(ipv[46]|mpls)\.(conf|neigh)\.IFNAME\.([a-z0-9_]+)=([^\s/]+)$/
+const SYSCTL = /^net\.(ipv[46]|mpls)\.(conf|neigh)\.IFNAME\.([a-z0-9_]+)=([^\s\p{Cc}/]+)$/u
 
 export type LinkOptions = {
   /** The interface name inside the container. If empty, the node chooses one. */
@@ -48,9 +50,9 @@ export function parseLinkOptions(options: ReadonlyMap<string, string>): LinkOpti
   let sysctls: readonly LinkSysctl[] = []
   for (const [option, value] of options) {
     if (option === NAME_OPTION) {
-      if (!NAME.test(value))
+      if (!NAME.test(value) || new TextEncoder().encode(value).length > NAME_BYTES_MAX)
         throw refusal(
-          `${option}: "${value}" is not a name for a link: use up to 15 characters, and not eth0`,
+          `${option}: "${value}" is not a name for a link: use up to 15 letters, digits or dashes, and not eth0`,
         )
       name = value
     } else if (option === SYSCTLS_OPTION) sysctls = value.split(',').map(parseSysctl)
@@ -60,6 +62,18 @@ export function parseLinkOptions(options: ReadonlyMap<string, string>): LinkOpti
       )
   }
   return { name, sysctls }
+}
+
+/**
+ * Like `parseLinkOptions`, but returns the defaults if an option is invalid. A node uses this,
+ * because an older manager may have accepted such an option.
+ */
+export function parseStoredLinkOptions(options: ReadonlyMap<string, string>): LinkOptions {
+  try {
+    return parseLinkOptions(options)
+  } catch {
+    return { name: '', sysctls: [] }
+  }
 }
 
 function parseSysctl(text: string): LinkSysctl {

@@ -44,7 +44,7 @@ import { type UnpackRules, unpack } from './files/unpack.ts'
 import type { Host } from './host.ts'
 import { EXIT_LABEL } from './labels.ts'
 import { isAlive, type Lifecycle, notRunning } from './lifecycle.ts'
-import { parseProcessTable } from './process-table.ts'
+import { parseProcessTable, parsePsArgs } from './process-table.ts'
 import type { Processes } from './processes.ts'
 import type { Rootfs } from './rootfs.ts'
 import type { LimitedRoots } from './size-limited-roots.ts'
@@ -225,12 +225,7 @@ export class ContainerdInspection implements ContainerInspection {
 
   async listProcesses(taskId: string, psArgs: string): Promise<ProcessTable> {
     if ((await this.#findPid(taskId)) === undefined) throw notRunning(taskId)
-    const args = (psArgs.trim() || PS_ARGS_DEFAULT).split(/\s+/)
-    // Refuse `ps` arguments that rename columns. A user could otherwise name another column PID,
-    // and its values would be mistaken for process IDs.
-    const renamed = args.find((arg) => arg.includes('='))
-    if (renamed !== undefined)
-      throw new SwarmError('invalid-argument', `ps_args: columns cannot be renamed: "${renamed}"`)
+    const args = parsePsArgs(psArgs.trim() || PS_ARGS_DEFAULT)
     const { exitCode, stdout, stderr } = await this.#options.host.run(['ps', ...args])
     if (exitCode !== 0)
       throw new SwarmError('invalid-argument', `ps ${args.join(' ')}: ${stderr.trim()}`)

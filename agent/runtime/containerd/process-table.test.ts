@@ -1,6 +1,6 @@
 /** Tests picking out a container's processes from the host's process list. */
 import { expect, test } from 'vitest'
-import { parseProcessTable } from './process-table.ts'
+import { parseProcessTable, parsePsArgs } from './process-table.ts'
 
 const OUTPUT = `UID          PID    PPID  C STIME TTY          TIME CMD
 root           1       0  0 10:00 ?        00:00:01 /sbin/init
@@ -17,4 +17,9 @@ test('returns only the container’s processes, with their complete commands', (
 
 test('refuses an output without process IDs', () => {
   expect(() => parseProcessTable('COMMAND\ninit\n', new Set([1]))).toThrow('find PID field')
+})
+
+test('ps gets options and column names, but no formats', () => {
+  expect(parsePsArgs('-eo pid,%cpu,wchan:14')).toEqual(['-eo', 'pid,%cpu,wchan:14'])
+  for (const text of ['-o ppid=PID', '-o %p7%a']) expect(() => parsePsArgs(text)).toThrow('ps_args')
 })
