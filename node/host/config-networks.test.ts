@@ -1,5 +1,5 @@
 /** Tests that a node's config-only networks survive restarts and cannot be removed while in use. */
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
@@ -58,4 +58,14 @@ test('an unreadable file is never replaced by new networks', () => {
   rmSync(path)
   mkdirSync(path)
   refuses()
+})
+
+test('one damaged network leaves the others available, and stays in the file', () => {
+  const path = join(stateDirectory, 'config-networks.json')
+  const made = open().create(wanted)
+  writeFileSync(path, readFileSync(path, 'utf8').replace('[', '[{"name": "half"},'))
+
+  expect(open().list()).toEqual([made])
+  expect(open().damage?.path).toBe(path)
+  expect(() => open().remove(made.id)).toThrow('config-networks.json cannot be read')
 })

@@ -34,21 +34,20 @@ export class ConfigNetworks implements LocalNetworks {
 
   /**
    * The error from reading the file that stores this node's config-only networks. Undefined if the
-   * file is intact. While this field is set, the stored networks are unavailable. New networks are
-   * refused too, because saving them would overwrite the damaged file.
+   * file is intact. While this field is set, only the intact networks are available. Changes are
+   * refused, because saving them would overwrite the damaged file.
    */
   readonly damage: Damage | undefined
 
   constructor(options: ConfigNetworksOptions) {
     this.#options = options
     const path = this.#path
-    try {
-      this.#networks = readNetworks(path)
-    } catch (cause) {
-      this.#networks = []
-      this.damage = { path, cause }
-      options.log.error({ path, error: cause }, 'config-only networks of this node cannot be read')
-    }
+    const { networks, causes } = readNetworks(path)
+    this.#networks = networks
+    if (causes.length === 0) return
+    const [cause] = causes
+    this.damage = { path, cause }
+    options.log.error({ path, error: cause }, 'config-only networks of this node cannot be read')
   }
 
   get #path(): string {
@@ -64,12 +63,6 @@ export class ConfigNetworks implements LocalNetworks {
   }
 
   create(wanted: ConfigNetworkSpec): ConfigNetwork {
-    if (this.damage !== undefined)
-      throw new SwarmError(
-        'data-loss',
-        `${this.damage.path} cannot be read: remove it, restart the daemon, and recreate the config-only networks of this node`,
-        { cause: this.damage.cause },
-      )
     if (this.find(wanted.name) !== undefined)
       throw new SwarmError('already-exists', `network with name ${wanted.name} already exists`)
     const id = randomBytes(ID_BYTES).toString('hex')
@@ -90,6 +83,12 @@ export class ConfigNetworks implements LocalNetworks {
   }
 
   #save(networks: readonly ConfigNetwork[]): void {
+    if (this.damage !== undefined)
+      throw new SwarmError(
+        'data-loss',
+        `${this.damage.path} cannot be read: remove it, restart the daemon, and recreate the config-only networks of this node`,
+        { cause: this.damage.cause },
+      )
     const text = JSON.stringify({ networks: networks.map(toJson) }, undefined, 2)
     writeFileSync(`${this.#path}.new`, `${text}\n`, { mode: 0o600, flush: true })
     renameSync(`${this.#path}.new`, this.#path)
@@ -106,17 +105,27 @@ function toJson({ ipam, labels, options, ...rest }: ConfigNetwork): unknown {
   }
 }
 
-function readNetworks(path: string): readonly ConfigNetwork[] {
-  let text: string
+/** Returns the intact networks, and an error for each part of the file that cannot be read. */
+function readNetworks(path: string): {
+  readonly networks: readonly ConfigNetwork[]
+  readonly causes: readonly unknown[]
+} {
+  const networks: ConfigNetwork[] = []
+  const causes: unknown[] = []
   try {
-    text = readFileSync(path, 'utf8')
+    new Fields(JSON.parse(readFileSync(path, 'utf8'))).objects('networks', (fields) => {
+      try {
+        networks.push(readNetwork(fields))
+      } catch (error) {
+        causes.push(error)
+      }
+    })
   } catch (error) {
     // Treat only a missing file as an empty list. If an I/O error counted as empty too, the next
     // change would overwrite the file and lose its networks.
-    if (systemCodeOf(error) === 'ENOENT') return []
-    throw error
+    if (systemCodeOf(error) !== 'ENOENT') causes.push(error)
   }
-  return new Fields(JSON.parse(text)).objects('networks', readNetwork)
+  return { networks, causes }
 }
 
 function readNetwork(fields: Fields): ConfigNetwork {

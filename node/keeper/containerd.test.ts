@@ -58,3 +58,14 @@ test('a containerd that exits is reported with the end of its log', async () => 
 test('a containerd that is not installed is reported', async () => {
   await expect(containerd.ensure()).rejects.toThrow('"containerd" is not installed')
 })
+
+test('containerd starts despite a damaged record of its process, and without the restart plugin', async () => {
+  install('exit 1')
+  containerd.end()
+  writeFileSync(join(paths.runDirectory, 'containerd.json'), '{')
+  containerd = new Containerd(paths, silentLog)
+
+  await expect(containerd.ensure()).rejects.toThrow('containerd exited before it answered')
+  const config = readFileSync(join(paths.runDirectory, 'containerd.toml'), 'utf8')
+  expect(config).toContain('"io.containerd.internal.v1.restart"')
+})

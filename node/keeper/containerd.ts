@@ -19,10 +19,10 @@ import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../lib/errors.ts'
-import { Fields } from '../../lib/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import { enterCgroup } from './cgroup.ts'
 import type { HostPaths } from './host-paths.ts'
+import { findJsonFile } from './json-file.ts'
 import { OOM_SCORE_ADJ } from './oom-score.ts'
 import {
   identityOf,
@@ -163,8 +163,7 @@ export class Containerd {
   }
 
   #readIdentity(): ProcessIdentity | undefined {
-    if (!existsSync(this.#pidFile())) return undefined
-    return readProcessIdentity(new Fields(JSON.parse(readFileSync(this.#pidFile(), 'utf8'))))
+    return findJsonFile(this.#pidFile(), readProcessIdentity)
   }
 
   #newFailure(): SwarmError {
@@ -199,7 +198,8 @@ export class Containerd {
 /**
  * Returns the contents of containerd's configuration file. It disables the Kubernetes plugins. It
  * also disables the `opt` plugin, because all containerd instances on a machine would share its
- * directory under /opt.
+ * directory under /opt. The `restart` plugin is off because it obeys container labels. Its name
+ * differs between containerd 1 and 2.
  */
 function formatConfig(paths: HostPaths): string {
   return `version = 2
@@ -212,6 +212,8 @@ disabled_plugins = [
   "io.containerd.cri.v1.runtime",
   "io.containerd.nri.v1.nri",
   "io.containerd.internal.v1.opt",
+  "io.containerd.internal.v1.restart",
+  "io.containerd.monitor.container.v1.restart",
 ]
 
 [grpc]

@@ -4,7 +4,7 @@
  */
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { connect, createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -197,4 +197,16 @@ test('an SCTP port is recorded for the next keeper but not bound', async () => {
 
   expect(await holder.open(wanted)).toEqual(wanted.ports)
   expect(holder.list()).toEqual([wanted])
+})
+
+test('a damaged file does not keep the other ports from being reopened', async () => {
+  const first = newHolder()
+  await first.open(of('b', tcp()))
+  first.end()
+  writeFileSync(join(folder, 'ports', 'a.json'), '{')
+  const second = newHolder()
+
+  await second.reopen()
+
+  expect(second.list().map(({ taskId }) => taskId)).toEqual(['b'])
 })

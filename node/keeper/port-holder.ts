@@ -3,12 +3,12 @@
  * file, so that a restarted keeper can reopen them. `held-port.ts` opens and forwards a single
  * port.
  */
-import { mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { Fields } from '../../lib/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import { replaceFile } from '../io/safe-file.ts'
 import { HeldPort } from './held-port.ts'
+import { findJsonFile } from './json-file.ts'
 import { type HostPort, readTaskPorts, type TaskPorts } from './protocol.ts'
 
 const REOPEN_MS = 1_000
@@ -62,7 +62,7 @@ export class PortHolder {
 
   /** Returns all published ports, including those waiting for another program to release them. */
   list(): readonly TaskPorts[] {
-    return this.#names().map((name) => this.#read(name))
+    return this.#names().flatMap((name) => this.#find(name) ?? [])
   }
 
   /** Closes all ports. The files that record them are kept for the next keeper. */
@@ -85,7 +85,12 @@ export class PortHolder {
   }
 
   async #reopen(name: string): Promise<void> {
-    const request = this.#read(name)
+    const request = this.#find(name)
+    if (request === undefined) {
+      const path = join(this.#directory, name)
+      this.#log.error({ path }, 'the record of published ports is damaged: restart their container')
+      return
+    }
     try {
       await this.#runLocked(request.taskId, () => this.#open(request))
     } catch (error) {
@@ -104,9 +109,8 @@ export class PortHolder {
     return readdirSync(this.#directory).filter((name) => name.endsWith('.json'))
   }
 
-  #read(name: string): TaskPorts {
-    const text = readFileSync(join(this.#directory, name), 'utf8')
-    return readTaskPorts(new Fields(JSON.parse(text)))
+  #find(name: string): TaskPorts | undefined {
+    return findJsonFile(join(this.#directory, name), readTaskPorts)
   }
 
   #save(request: TaskPorts): void {

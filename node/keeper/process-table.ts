@@ -26,9 +26,9 @@ import { constants } from 'node:os'
 import { join } from 'node:path'
 import type { ProcessStatus } from '../../agent/runtime/process.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { Fields } from '../../lib/json-fields.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import { replaceFile } from '../io/safe-file.ts'
+import { findJsonFile } from './json-file.ts'
 import {
   identityOf,
   isAlive,
@@ -40,6 +40,13 @@ import type { StartProcessRequest } from './protocol.ts'
 /** How often the keeper polls for the exit of tasks that a previous keeper process started. */
 const CHECK_INTERVAL_MS = 250
 const KILLED_CODE = 137
+const DAMAGED_EXIT = {
+  label: '',
+  pid: 0,
+  exitCode: -1,
+  error: 'its record is damaged',
+  exitedAtMs: 0,
+}
 
 /**
  * The wrapper script that runs a task's command and waits for it. The wrapper and the command share
@@ -119,16 +126,14 @@ export class ProcessTable {
     if (!existsSync(this.#path(taskId, 'exit.json'))) {
       throw new SwarmError('not-found', `task "${taskId}" has no process`)
     }
-    const exit = new Fields(JSON.parse(readFileSync(this.#path(taskId, 'exit.json'), 'utf8')))
-    return {
-      taskId,
-      label: exit.text('label'),
-      pid: exit.integer('pid'),
-      state: 'exited',
-      exitCode: exit.integer('exitCode'),
-      error: exit.text('error'),
-      exitedAtMs: exit.integer('exitedAtMs'),
-    }
+    const exit = findJsonFile(this.#path(taskId, 'exit.json'), (fields) => ({
+      label: fields.text('label'),
+      pid: fields.integer('pid'),
+      exitCode: fields.integer('exitCode'),
+      error: fields.text('error'),
+      exitedAtMs: fields.integer('exitedAtMs'),
+    }))
+    return { taskId, state: 'exited', ...(exit ?? DAMAGED_EXIT) }
   }
 
   get isAnyRunning(): boolean {
@@ -242,20 +247,22 @@ export class ProcessTable {
 
   #exitCode(taskId: string, waiterCode: number | undefined): number | undefined {
     const code = this.#path(taskId, 'code')
-    if (existsSync(code)) return Number.parseInt(readFileSync(code, 'utf8'), 10)
+    const written = existsSync(code) ? Number.parseInt(readFileSync(code, 'utf8'), 10) : Number.NaN
+    if (!Number.isNaN(written)) return written
     return existsSync(this.#path(taskId, 'killed')) ? KILLED_CODE : waiterCode
   }
 
   /**
    * Reads the saved identity (PID, start time and boot id) of a task's process. The file is missing
-   * if the keeper crashed while starting the process. In that case, returns a placeholder that
-   * matches no process, so the task counts as exited.
+   * if the keeper crashed while starting the process. If it is missing or damaged, returns a
+   * placeholder that matches no process, so the task counts as exited.
    */
   #readRecord(taskId: string): ProcessRecord {
-    const path = this.#path(taskId, 'process.json')
-    if (!existsSync(path)) return { pid: 0, startTime: '', bootId: 'none', label: '' }
-    const fields = new Fields(JSON.parse(readFileSync(path, 'utf8')))
-    return { ...readProcessIdentity(fields), label: fields.text('label') }
+    const record = findJsonFile(this.#path(taskId, 'process.json'), (fields) => ({
+      ...readProcessIdentity(fields),
+      label: fields.text('label'),
+    }))
+    return record ?? { pid: 0, startTime: '', bootId: 'none', label: '' }
   }
 
   #path(taskId: string, file = ''): string {

@@ -3,8 +3,11 @@
  * the node is in a swarm. Each has its own file. The files have mode 0600, because environment
  * variables often contain passwords.
  */
+
 import { mkdirSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { findSubnet } from '../../lib/cidr.ts'
+import { isObject, parseJson } from '../../lib/json.ts'
 import type { Log } from '../../lib/log.ts'
 import { decodeNetwork, encodeNetwork, type Network } from '../../proto/gen/objects.ts'
 import {
@@ -38,9 +41,14 @@ export type Codec<T> = {
   readonly decode: (bytes: Uint8Array) => T
 }
 
+type CheckedCodec<T> = Codec<T> & {
+  /** A file that is cut between two fields still decodes, so this checks for the later fields. */
+  readonly isComplete: (record: T) => boolean
+}
+
 function newRecordFiles<T extends { readonly id: string }>(
   directory: string,
-  { encode, decode, log }: Codec<T> & { readonly log: Log },
+  { log, ...codec }: CheckedCodec<T> & { readonly log: Log },
 ): RecordFiles<T> {
   mkdirSync(directory, { recursive: true, mode: 0o700 })
   const pathOf = (id: string): string => join(directory, id)
@@ -51,7 +59,7 @@ function newRecordFiles<T extends { readonly id: string }>(
       for (const id of readdirSync(directory).filter(isStandaloneId)) {
         const path = pathOf(id)
         try {
-          records.push(readRecord(path, id, decode))
+          records.push(readRecord(path, id, codec))
         } catch (error) {
           damaged.add(id)
           log.error({ path, error }, DAMAGED)
@@ -59,7 +67,7 @@ function newRecordFiles<T extends { readonly id: string }>(
       }
       return { records, damaged }
     },
-    save: (record) => writeFileSafely(pathOf(record.id), encode(record)),
+    save: (record) => writeFileSafely(pathOf(record.id), codec.encode(record)),
     remove: (id) => removeFileSafely(pathOf(id)),
     pathOf,
   }
@@ -69,12 +77,27 @@ export function newContainerFiles(
   stateDirectory: string,
   log: Log,
 ): RecordFiles<StandaloneContainer> {
-  const codec = { encode: encodeStandaloneContainer, decode: decodeStandaloneContainer }
+  const codec = {
+    encode: encodeStandaloneContainer,
+    decode: decodeStandaloneContainer,
+    isComplete: ({ task, options, config, hostConfig }: StandaloneContainer) =>
+      task?.spec?.container !== undefined &&
+      options !== undefined &&
+      [config, hostConfig].every((text) => isObject(parseJson(text))),
+  }
   return newRecordFiles(join(stateDirectory, 'containers'), { ...codec, log })
 }
 
 export function newNetworkFiles(stateDirectory: string, log: Log): RecordFiles<Network> {
-  const codec = { encode: encodeNetwork, decode: decodeNetwork }
+  const codec = {
+    encode: encodeNetwork,
+    decode: decodeNetwork,
+    isComplete: ({ spec, vni, ipam }: Network) =>
+      spec !== undefined &&
+      vni > 0 &&
+      ipam.length > 0 &&
+      ipam.every(({ subnet }) => findSubnet(subnet) !== undefined),
+  }
   return newRecordFiles(join(stateDirectory, 'networks'), { ...codec, log })
 }
 
@@ -84,11 +107,10 @@ const DAMAGED =
 function readRecord<T extends { readonly id: string }>(
   path: string,
   id: string,
-  decode: (bytes: Uint8Array) => T,
+  { decode, isComplete }: CheckedCodec<T>,
 ): T {
   const record = decode(readFileSync(path))
-  // An empty file decodes without an error, but yields a record without an id. Checking the id
-  // detects this.
-  if (record.id === id) return record
-  throw new Error(record.id === '' ? 'the file is incomplete' : `the file belongs to ${record.id}`)
+  if (!isComplete(record)) throw new Error('the file is incomplete')
+  if (record.id !== id) throw new Error(`the file belongs to ${record.id}`)
+  return record
 }

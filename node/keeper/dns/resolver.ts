@@ -11,10 +11,10 @@ import { join } from 'node:path'
 import type { Worker } from 'node:worker_threads'
 import { readText } from '../../../agent/runtime/containerd/read-text.ts'
 import { SwarmError } from '../../../lib/errors.ts'
-import { Fields } from '../../../lib/json-fields.ts'
 import type { Log } from '../../../lib/log.ts'
 import { replaceFile } from '../../io/safe-file.ts'
 import { startThread } from '../../io/thread.ts'
+import { findJsonFile } from '../json-file.ts'
 
 const RESTART_MS = 1_000
 const NO_NAMES = '{"networks":[],"askers":[]}'
@@ -55,10 +55,11 @@ export class Resolver {
 
   /** Reopens the resolver on its previous address and port after a keeper restart. */
   reopen(): void {
-    const text = readText(this.#endpointPath)
-    if (text === '') return
-    const place = new Fields(JSON.parse(text))
-    void this.#start(place.text('address'), place.integer('port'))
+    const place = findJsonFile(this.#endpointPath, (fields) => ({
+      address: fields.text('address'),
+      port: fields.integer('port'),
+    }))
+    if (place !== undefined) void this.#start(place.address, place.port)
   }
 
   /**
