@@ -8,6 +8,7 @@
 import type {
   Barrier,
   ContainerUsage,
+  DamagedRecord,
   FileChange,
   FileStat,
   HeldNetwork,
@@ -72,6 +73,8 @@ export interface Runtime {
    * last restarted.
    */
   list(): Promise<readonly Container[]>
+  /** Returns the containers and volumes whose records are damaged, for `tsswarm doctor`. */
+  listDamaged?(): Promise<readonly DamagedRecord[]>
   /**
    * Pulls the image and creates the volumes and the container, but starts nothing. Throws a
    * SwarmError on failure. If the error is `retriable`, the same call may succeed later. Any other

@@ -36,6 +36,10 @@ test.each<readonly [Partial<HostReport>, string]>([
   [{ freeInodes: 3 }, 'only has room for 3 more files'],
   [{ warnings: ['install conntrack'] }, 'install conntrack'],
   [{ damagedFiles: ['/s/containers/1'] }, '/s/containers/1 cannot be read'],
+  [
+    { damagedRecords: [{ name: 'volume db', reason: 'why', advice: '' }] },
+    'volume db is damaged: why',
+  ],
   [{ barriers: [barrier] }, 'nft insert rule inet fw in udp dport 4789 accept'],
   [{ barriers: [{ ...barrier, traffic: 'published' }] }, 'fw in oifname "tsabc-*" accept'],
   [{ barriers: [{ ...barrier, table: 'firewalld' }] }, '--permanent --add-port=4789/udp; '],

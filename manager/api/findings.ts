@@ -87,6 +87,9 @@ export function checkHost(report: HostReport): readonly Finding[] {
         'restore the file from a backup, or remove it; then restart the daemon',
       ),
     ),
+    ...report.damagedRecords.map(({ name, reason, advice }) =>
+      problem('disk', `the record of ${name} is damaged: ${reason}`, advice),
+    ),
   ]
 }
 

@@ -21,7 +21,7 @@ import { systemClock } from '../io/clock.ts'
 import { listDamagedFiles } from './damaged-files.ts'
 
 export type ExamineOptions = {
-  readonly runtime: Pick<Runtime, 'describe' | 'diagnosis'>
+  readonly runtime: Pick<Runtime, 'describe' | 'diagnosis' | 'listDamaged'>
   readonly stateDirectory: string
 }
 
@@ -90,6 +90,7 @@ async function reportHost(
   return {
     ...{ warnings, stateDirectory, connections, barriers, closedPorts },
     damagedFiles: listDamagedFiles(stateDirectory),
+    damagedRecords: (await runtime.listDamaged?.()) ?? [],
     freeBytes: disk.bavail * disk.bsize,
     totalBytes: disk.blocks * disk.bsize,
     freeInodes: disk.ffree,

@@ -242,6 +242,30 @@ test('ctr lists the task’s own id in namespace tsswarm, with Swarm’s labels'
   })
 })
 
+test('reserved labels have no effect, an older record is cleaned, and a damaged one is reported', async () => {
+  const given = { 'containerd.io/restart.status': 'stopped', 'io.tsswarm.exit': 'x' }
+  const task = await run('sleep 1000', { labels: new Map(Object.entries(given)) })
+  const ctr = ['ctr', '--address', world.paths.containerdSocket, '--namespace', 'tsswarm']
+  const listReserved = async (): Promise<readonly string[]> => {
+    const { stdout } = await world.keeper.run([...ctr, 'containers', 'info', task.id])
+    return Object.keys(JSON.parse(stdout).Labels).filter((name) => name in given)
+  }
+  expect(await listReserved()).toEqual([])
+  await runtime.close()
+  const labels = [...Object.entries(given).map((pair) => pair.join('=')), 'io.tsswarm.ports=x']
+  await world.keeper.run([...ctr, 'containers', 'label', task.id, ...labels])
+  expect(await listReserved()).toHaveLength(2)
+
+  runtime = await openRuntime()
+
+  expect(await listReserved()).toEqual([])
+  expect(await runtime.list()).toMatchObject([{ taskId: task.id, state: 'running' }])
+  expect(await runtime.listDamaged()).toMatchObject([{ name: `container web.1.${task.id}` }])
+  const plugins = await world.keeper.run([...ctr, 'plugins', 'list'])
+  expect(plugins.stdout).toContain('overlayfs')
+  expect(plugins.stdout).not.toMatch(/restart.*ok/)
+})
+
 test('the image and the service define command, user and directory', async () => {
   const rich = newTask({ image: 'rich:1', env: ['BOTH=service', 'OWN=1'] })
   await runtime.prepare(rich, forever)

@@ -1,6 +1,7 @@
 /** Reads and updates the records that containerd keeps of containers. */
 
 import { SwarmError } from '../../../lib/errors.ts'
+import { isObject } from '../../../lib/json.ts'
 import { type Container, emptyContainer } from '../../../proto/gen/containerd/containers.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from './client.ts'
 import { decodeSpec, type OciSpec } from './spec/oci.ts'
@@ -46,6 +47,22 @@ export async function setLabels(
   await client.containers.update({ container, updateMask }, inNamespace())
 }
 
+/** Returns the container's runtime spec. Throws SwarmError `data-loss` if it is damaged. */
 export function specOf(record: Container): OciSpec {
-  return decodeSpec(record.spec?.value ?? new Uint8Array())
+  const spec = findSpec(record)
+  if (spec !== undefined) return spec
+  throw new SwarmError(
+    'data-loss',
+    `the record of container ${record.id} is damaged: replace the container`,
+  )
+}
+
+/** Returns the container's runtime spec, or undefined if it is damaged. */
+export function findSpec(record: Container): OciSpec | undefined {
+  try {
+    const spec = decodeSpec(record.spec?.value ?? new Uint8Array())
+    return isObject(spec) ? spec : undefined
+  } catch {
+    return undefined
+  }
 }

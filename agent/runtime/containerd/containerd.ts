@@ -9,6 +9,7 @@ import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import { isCode, SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
+import type { DamagedRecord } from '../../../proto/gen/container-streams.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import { LOG_DRIVERS } from '../../../proto/log-driver.ts'
 import type { ContainerHostInfo, LocalImages } from '../../../proto/node-stores.ts'
@@ -36,8 +37,10 @@ import type {
 } from '../runtime.ts'
 import { type AppArmor, loadAppArmor } from './apparmor.ts'
 import { Cgroups } from './cgroup.ts'
+import { cleanRecords } from './clean-records.ts'
 import { type ContainerdClient, inNamespace, NAMESPACE, newContainerdClient } from './client.ts'
 import { ContainerdInspection } from './container-inspection.ts'
+import { listRecords } from './container-records.ts'
 import { ContainerRoot } from './container-root.ts'
 import { DockerEngine } from './docker-engine.ts'
 import { ExecProcesses } from './exec-processes.ts'
@@ -53,13 +56,14 @@ import { Pruner, type Retention } from './image/pruner.ts'
 import { Registry } from './image/registry.ts'
 import { SharedImages } from './image/shared-images.ts'
 import { Unpacker } from './image/unpack.ts'
-import { EXIT_LABEL } from './labels.ts'
+import { CONTAINER_FILTERS, EXIT_LABEL } from './labels.ts'
 import { Lifecycle } from './lifecycle.ts'
 import { readLogs } from './logs.ts'
 import { type Machine, readMachine } from './machine.ts'
 import { Preparation } from './preparation.ts'
 import { Probes } from './probes.ts'
 import { Processes } from './processes.ts'
+import { findRecordDamage } from './record-damage.ts'
 import { Rootfs } from './rootfs.ts'
 import { SecretFiles } from './secret-files.ts'
 import { SharedMemory } from './shared-memory.ts'
@@ -307,6 +311,12 @@ export class ContainerdRuntime implements Runtime {
     return withRetriableErrors('list containers', () => this.#lifecycle.list())
   }
 
+  async listDamaged(): Promise<readonly DamagedRecord[]> {
+    const records = await listRecords(this.#client, CONTAINER_FILTERS)
+    const containers = records.flatMap((record) => findRecordDamage(record) ?? [])
+    return [...containers, ...(await this.volumes.listDamaged())]
+  }
+
   prepare(
     task: Task,
     signal: AbortSignal,
@@ -421,6 +431,7 @@ export async function openContainerd(options: ContainerdOptions): Promise<Contai
       throw error
     }
   }
+  await cleanRecords(client, options.log)
   const apparmor = await loadAppArmor(options.host, stateDirectory)
   const mountHost = await readMountHost(options.host)
   const runtime = new ContainerdRuntime(options, client, { apparmor, mountHost })

@@ -16,7 +16,9 @@ import type { ImageConfig } from '../../../proto/node-image.ts'
 
 export const IMAGE_CHECK_EXTENSION = 'io.tsswarm.image-check'
 
-const SHELL_DEFAULT = ['/bin/sh', '-c']
+export type ImageCheck = { readonly shell: readonly string[]; readonly imageCheck: Healthcheck }
+
+const NO_CHECK: ImageCheck = { shell: ['/bin/sh', '-c'], imageCheck: emptyHealthcheck }
 
 /**
  * Encodes the image's HEALTHCHECK and SHELL settings for storage in containerd's record of the
@@ -31,18 +33,24 @@ export function formatImageCheck({ shell, healthcheck }: ImageConfig): Any {
 /**
  * Reads the image's HEALTHCHECK and SHELL settings from the container's record in containerd.
  * Records from older tsswarm versions lack these settings. For such a record, the function returns
- * an empty health check and the default shell.
+ * an empty health check and the default shell. It does the same if the settings are damaged.
  */
-export function parseImageCheck(record: ContainerRecord): {
-  readonly shell: readonly string[]
-  readonly imageCheck: Healthcheck
-} {
+export function parseImageCheck(record: ContainerRecord): ImageCheck {
+  return findImageCheck(record) ?? NO_CHECK
+}
+
+/** Like `parseImageCheck`, but returns undefined if the settings are damaged. */
+export function findImageCheck(record: ContainerRecord): ImageCheck | undefined {
   const extension = record.extensions.get(IMAGE_CHECK_EXTENSION)
-  if (extension === undefined) return { shell: SHELL_DEFAULT, imageCheck: emptyHealthcheck }
-  const json = parseJsonObject(extension.value, 'the extension of a health check')
-  const shell = textsAt(json, 'shell')
-  return {
-    shell: shell.length === 0 ? SHELL_DEFAULT : shell,
-    imageCheck: decodeHealthcheck(Buffer.from(textAt(json, 'check'), 'base64')),
+  if (extension === undefined) return NO_CHECK
+  try {
+    const json = parseJsonObject(extension.value, 'the extension of a health check')
+    const shell = textsAt(json, 'shell')
+    return {
+      shell: shell.length === 0 ? NO_CHECK.shell : shell,
+      imageCheck: decodeHealthcheck(Buffer.from(textAt(json, 'check'), 'base64')),
+    }
+  } catch {
+    return undefined
   }
 }

@@ -65,7 +65,7 @@ test('a standalone container does not have the labels by which older versions fi
 
   expect([...labels.keys()].filter((name) => name.startsWith('com.docker.swarm'))).toEqual([])
   expect(Object.fromEntries(labels)).toMatchObject({ mine: 'x', 'io.tsswarm.volumes': 'a b' })
-  const isFound = [...selectStorable(labels).keys()].some((name) =>
+  const isFound = [...selectStorable('ab'.repeat(32), labels).keys()].some((name) =>
     CONTAINER_FILTERS.includes(`labels."${name}"`),
   )
   expect(isFound).toBe(true)
@@ -85,7 +85,7 @@ test('selectStorable omits labels that containerd refuses or drops', () => {
     ['bytes', 'é'.repeat(2_047)],
   ])
 
-  expect([...selectStorable(labels).keys()]).toEqual(['fits'])
+  expect([...selectStorable('t1', labels).keys()]).toEqual(['fits'])
 })
 
 test.each<Exit>([
@@ -118,4 +118,29 @@ test('parsePorts reverses formatPorts', () => {
 
   expect(parsePorts(formatPorts(ports))).toEqual(ports)
   expect(parsePorts('')).toEqual([])
+})
+
+test.each([
+  'containerd.io/restart.loguri',
+  'containerd.io/gc.ref.content.x',
+  'io.containerd.runc.v2.group',
+  'nerdctl/log-uri',
+  'example.com/anything',
+  'io.tsswarm.exit',
+  'io.tsswarm.started',
+  'io.tsswarm.ports',
+  'io.tsswarm.standalone',
+])('a user’s label %s stays out of containerd’s labels', (name) => {
+  const labels = newLabels(newTask({ [name]: 'x', 'com.example.mine': 'x' }), facts)
+
+  expect(labels.get(name)).toBe('x')
+  expect(selectStorable('t1', labels).has(name)).toBe(false)
+  expect(selectStorable('t1', labels).has('com.example.mine')).toBe(true)
+})
+
+test('a standalone container cannot pass for a task', () => {
+  const id = 'ab'.repeat(32)
+  const labels = newLabels(newTask({ 'com.docker.swarm.service.id': 's2' }, { id }), facts)
+
+  expect(selectStorable(id, labels).has('com.docker.swarm.service.id')).toBe(false)
 })

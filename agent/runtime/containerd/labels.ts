@@ -1,15 +1,30 @@
 /**
  * Reads and writes the labels on containerd's container records. The Docker Swarm labels are
  * informational, for users and external tools. tsswarm's own labels tell a restarted daemon what
- * state the container is in.
+ * state the container is in. A damaged label reads as a missing one, and `listDamagedLabels` names
+ * it. Users' labels are copied only if their names are plain (`reserved-names.ts`).
  */
 
-import { integerAt, objectsAt, parseJsonObject, textAt, textsAt } from '../../../lib/json.ts'
-import type { NetworkAddress, Task } from '../../../proto/gen/objects.ts'
+import { findAddress, withoutPrefixLength } from '../../../lib/cidr.ts'
+import {
+  at,
+  integerAt,
+  isObject,
+  type Json,
+  labelsAt,
+  objectsAt,
+  parseJson,
+  textAt,
+  textsAt,
+} from '../../../lib/json.ts'
+import type { Container } from '../../../proto/gen/containerd/containers.ts'
+import { emptyTask, type NetworkAddress, type Task } from '../../../proto/gen/objects.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import { UNNAMED } from '../../../proto/node-image.ts'
+import { parseSignal } from '../../../proto/signal.ts'
 import { isStandaloneId } from '../../../proto/standalone-id.ts'
 import type { Exit } from '../runtime.ts'
+import { isPlainLabel } from './reserved-names.ts'
 
 export const TASK_ID_LABEL = 'com.docker.swarm.task.id'
 /**
@@ -21,6 +36,7 @@ const STANDALONE_LABEL = 'io.tsswarm.standalone'
 export const CONTAINER_FILTERS: readonly string[] = [TASK_ID_LABEL, STANDALONE_LABEL].map(
   (label) => `labels."${label}"`,
 )
+export const TASK_NAME_LABEL = 'com.docker.swarm.task.name'
 export const SERVICE_ID_LABEL = 'com.docker.swarm.service.id'
 /**
  * This label is set before the container's process is created. If it is missing, the process was
@@ -96,6 +112,18 @@ export const LABELS_EXTENSION = 'io.tsswarm.labels'
 /** containerd's limit on the combined length of a label's key and value. */
 const LABEL_BYTES_MAX = 4_096
 
+/** The labels that every container gets when it is prepared. They replace a user's values. */
+const PREPARED_LABELS: readonly string[] = [
+  STOP_SIGNAL_LABEL,
+  ADDRESS_LABEL,
+  NETWORKS_LABEL,
+  VOLUMES_LABEL,
+]
+/** The labels that are set after the container is prepared. */
+const STATE_LABELS: readonly string[] = [STARTED_LABEL, EXIT_LABEL, OOM_LABEL, PORTS_LABEL]
+const SWARM_LABELS: readonly string[] = listSwarmLabels(emptyTask).map(([name]) => name)
+const PORT_MAX = 65_535
+
 export type PreparedFacts = {
   readonly stopSignal: string
   readonly address: string | undefined
@@ -122,7 +150,7 @@ function listSwarmLabels(task: Task): readonly (readonly [string, string])[] {
   return [
     ['com.docker.swarm.task', ''],
     [TASK_ID_LABEL, task.id],
-    ['com.docker.swarm.task.name', taskName(task)],
+    [TASK_NAME_LABEL, taskName(task)],
     ['com.docker.swarm.node.id', task.nodeId],
     [SERVICE_ID_LABEL, task.serviceId],
     ['com.docker.swarm.service.name', task.serviceAnnotations?.name ?? ''],
@@ -130,16 +158,79 @@ function listSwarmLabels(task: Task): readonly (readonly [string, string])[] {
 }
 
 /**
- * Returns the labels that can be copied to containerd's own label field, where other tools can read
- * them. Empty and oversized labels are left out, because containerd does not store them.
+ * Returns the labels of `newLabels` that go to containerd's own label field: the system labels, and
+ * users' labels with plain names. Empty and oversized labels are left out, because containerd does
+ * not store them.
  */
-export function selectStorable(labels: ReadonlyMap<string, string>): ReadonlyMap<string, string> {
+export function selectStorable(
+  id: string,
+  labels: ReadonlyMap<string, string>,
+): ReadonlyMap<string, string> {
   const length = (text: string): number => Buffer.byteLength(text)
   return new Map(
     [...labels].filter(
-      ([key, value]) => value !== '' && length(key) + length(value) <= LABEL_BYTES_MAX,
+      ([key, value]) =>
+        isStorable(id, key) && value !== '' && length(key) + length(value) <= LABEL_BYTES_MAX,
     ),
   )
+}
+
+function isStorable(id: string, name: string): boolean {
+  const isOfKind = isStandaloneId(id) ? name === STANDALONE_LABEL : SWARM_LABELS.includes(name)
+  return isOfKind || PREPARED_LABELS.includes(name) || isPlainLabel(name)
+}
+
+/**
+ * Returns the names of the `stored` labels that do not belong in containerd's label field. `given`
+ * holds the labels that the container was created with. A state label that still has its value from
+ * there came from the user.
+ */
+export function listForeignLabels(
+  id: string,
+  stored: ReadonlyMap<string, string>,
+  given: ReadonlyMap<string, string> | undefined,
+): readonly string[] {
+  return [...stored.keys()].filter((name) =>
+    STATE_LABELS.includes(name) ? stored.get(name) === given?.get(name) : !isStorable(id, name),
+  )
+}
+
+/**
+ * Returns the labels that the container was created with, including all of the user's. Returns
+ * undefined if the extension that holds them is damaged.
+ */
+export function findAllLabels({ extensions }: Container): ReadonlyMap<string, string> | undefined {
+  const extension = extensions.get(LABELS_EXTENSION)
+  if (extension === undefined) return NO_LABELS
+  const json = parseJson(new TextDecoder().decode(extension.value))
+  return isObject(json) ? labelsAt(json) : undefined
+}
+
+/** Returns the names of tsswarm's own labels that cannot be read. */
+export function listDamagedLabels(labels: ReadonlyMap<string, string>): readonly string[] {
+  const readers: readonly (readonly [string, (text: string) => unknown])[] = [
+    [EXIT_LABEL, () => findExit('', labels)],
+    [PORTS_LABEL, findPorts],
+    [NETWORKS_LABEL, findNetworks],
+    [STOP_SIGNAL_LABEL, findSignal],
+  ]
+  return readers.flatMap(([name, read]) => {
+    const text = labels.get(name) ?? ''
+    return text !== '' && read(text) === undefined ? [name] : []
+  })
+}
+
+/** Returns the number of the container's stop signal, or the default if the label is damaged. */
+export function parseStopSignal(labels: ReadonlyMap<string, string>): number {
+  return findSignal(labels.get(STOP_SIGNAL_LABEL) ?? '') ?? parseSignal('')
+}
+
+function findSignal(text: string): number | undefined {
+  try {
+    return parseSignal(text)
+  } catch {
+    return undefined
+  }
 }
 
 /**
@@ -154,16 +245,23 @@ function formatNetworks(task: Task, networks: readonly NetworkAddress[]): string
 
 /**
  * Parses the addresses that `formatNetworks` wrote to a label. Returns an empty list if the label
- * is missing.
+ * is missing or damaged.
  */
 export function parseNetworks(labels: ReadonlyMap<string, string>): readonly NetworkAddress[] {
   const text = labels.get(NETWORKS_LABEL) ?? ''
-  if (text === '') return []
-  const value = parseJsonObject(text, 'the networks label')
-  return objectsAt(value, 'networks').map((each) => ({
+  return text === '' ? [] : (findNetworks(text) ?? [])
+}
+
+function findNetworks(text: string): readonly NetworkAddress[] | undefined {
+  const value = parseJson(text)
+  const networks = objectsAt(value, 'networks').map((each) => ({
     networkId: textAt(each, 'networkId'),
     addresses: textsAt(each, 'addresses'),
   }))
+  const isValid = networks
+    .flatMap(({ addresses }) => addresses)
+    .every((address) => findAddress(withoutPrefixLength(address)) !== undefined)
+  return isValid && Array.isArray(at(value, 'networks')) ? networks : undefined
 }
 
 export function formatPorts(ports: readonly PortConfig[]): string {
@@ -172,11 +270,20 @@ export function formatPorts(ports: readonly PortConfig[]): string {
 
 /**
  * Parses the published ports that `formatPorts` wrote to a label. Returns an empty list if the
- * string is empty.
+ * string is empty or damaged.
  */
 export function parsePorts(text: string): readonly PortConfig[] {
-  if (text === '') return []
-  return objectsAt(parseJsonObject(text, 'the ports label'), 'ports').map((port) => ({
+  return text === '' ? [] : (findPorts(text) ?? [])
+}
+
+function findPorts(text: string): readonly PortConfig[] | undefined {
+  const value = parseJson(text)
+  const ports = objectsAt(value, 'ports')
+  const isValid = ports.every((port) =>
+    ['targetPort', 'publishedPort'].every((name) => isInRange(at(port, name), 0, PORT_MAX)),
+  )
+  if (!isValid || !Array.isArray(at(value, 'ports'))) return undefined
+  return ports.map((port) => ({
     name: textAt(port, 'name'),
     protocol: parseProtocol(textAt(port, 'protocol')),
     targetPort: integerAt(port, 'targetPort'),
@@ -197,12 +304,15 @@ export function formatExit(exit: Exit): string {
 
 /**
  * Returns the container's exit status from the label that `formatExit` wrote, or undefined if the
- * container has not exited.
+ * container has not exited or the label is damaged.
  */
 export function findExit(taskId: string, labels: ReadonlyMap<string, string>): Exit | undefined {
   const text = labels.get(EXIT_LABEL) ?? ''
   if (text === '') return undefined
-  const value = parseJsonObject(text, 'the exit label')
+  const value = parseJson(text)
+  const isValid =
+    isInRange(at(value, 'exitCode'), -1, 2 ** 31 - 1) && isInRange(at(value, 'atMs'), 0, 2 ** 48)
+  if (!isValid) return undefined
   return {
     taskId,
     exitCode: integerAt(value, 'exitCode'),
@@ -210,6 +320,10 @@ export function findExit(taskId: string, labels: ReadonlyMap<string, string>): E
     error: textAt(value, 'error'),
     atMs: integerAt(value, 'atMs'),
   }
+}
+
+function isInRange(value: Json, min: number, max: number): boolean {
+  return typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max
 }
 
 function taskName(task: Task): string {

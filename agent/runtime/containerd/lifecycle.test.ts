@@ -1,6 +1,6 @@
 /**
  * Tests how OOM kills reach a container's exit status on a host that removes the cgroup at the exit.
- * A stub with one container stands in for containerd.
+ * Also tests damaged labels. A stub with one container stands in for containerd.
  */
 import { PassThrough } from 'node:stream'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
@@ -14,13 +14,14 @@ import {
 } from '../../../proto/gen/containerd/task-events.ts'
 import type { Exit } from '../runtime.ts'
 import { listLoggedOomKills } from './kernel-log.ts'
-import { OOM_LABEL, STARTED_LABEL } from './labels.ts'
+import { EXIT_LABEL, OOM_LABEL, PORTS_LABEL, STARTED_LABEL } from './labels.ts'
 import { Lifecycle, type LifecycleOptions } from './lifecycle.ts'
 
 vi.mock('./kernel-log.ts', () => ({ listLoggedOomKills: vi.fn(() => []) }))
 
 let labels: Map<string, string>
 let process: typeof emptyProcess
+let isDeleted: boolean
 let events: PassThrough
 let kills: number | undefined
 let onRead: () => void
@@ -29,6 +30,7 @@ let lifecycle: Lifecycle
 beforeEach(() => {
   labels = new Map([[STARTED_LABEL, new Date(Date.now() - 5_000).toISOString()]])
   process = { ...emptyProcess, id: 't1', status: 'running' }
+  isDeleted = false
   kills = undefined
   onRead = () => undefined
   lifecycle = open()
@@ -41,7 +43,10 @@ function open(): Lifecycle {
   const get = () => ({ container: { ...emptyContainer, id: 't1', labels: new Map(labels) } })
   const client = {
     events: { subscribe: () => events },
-    tasks: { get: async () => ({ process }), list: async () => ({ tasks: [process] }) },
+    tasks: {
+      get: async () => (isDeleted ? {} : { process }),
+      list: async () => ({ tasks: isDeleted ? [] : [process] }),
+    },
     containers: {
       get: async () => get(),
       listStream: () => [get()],
@@ -125,4 +130,19 @@ test('a cgroup that outlasts the exit shows a kill without an event', async () =
   kills = 1
 
   expect(await end(137)).toMatchObject({ oomKilled: true })
+})
+
+test('a container with damaged labels is listed, and its exit is seen', async () => {
+  for (const name of [EXIT_LABEL, PORTS_LABEL, 'io.tsswarm.networks']) labels.set(name, 'x')
+
+  expect(await lifecycle.list()).toMatchObject([{ state: 'running', hostPorts: [], networks: [] }])
+  expect(await end(3)).toMatchObject({ exitCode: 3 })
+})
+
+test('the damaged exit label of an ended container is kept', async () => {
+  labels.set(EXIT_LABEL, 'x')
+  isDeleted = true
+
+  expect(await lifecycle.list()).toMatchObject([{ exit: { error: 'its record is damaged' } }])
+  expect(labels.get(EXIT_LABEL)).toBe('x')
 })

@@ -309,6 +309,12 @@ export class Lifecycle {
       return known
     }
     if (process !== undefined && isAlive(process)) return undefined
+    // The exit label is damaged, and no process is left to ask. Keep the label for `tsswarm doctor`.
+    if (process === undefined && record.labels.has(EXIT_LABEL))
+      return {
+        ...lostExit(taskId),
+        error: 'its record is damaged',
+      }
     const exit =
       process?.status === 'stopped' ? await this.#readExit(record, process) : lostExit(taskId)
     await this.storeExit(exit)

@@ -4,14 +4,13 @@
  * variables and labels include those inherited from the image.
  */
 import { hostname } from 'node:os'
-import { labelsAt, parseJsonObject } from '../../../lib/json.ts'
 import type { Container as ContainerRecord } from '../../../proto/gen/containerd/containers.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { LogOrigin } from '../../../proto/log-attributes.ts'
+import { isStandaloneId } from '../../../proto/standalone-id.ts'
 import { specOf } from './container-records.ts'
-import { LABELS_EXTENSION } from './labels.ts'
+import { findAllLabels, TASK_NAME_LABEL } from './labels.ts'
 
-const TASK_NAME_LABEL = 'com.docker.swarm.task.name'
 /**
  * Prefixes of internal labels. They are hidden from log drivers, because Docker containers do not
  * have them.
@@ -24,17 +23,14 @@ export function readLogOrigin(
   imageId: string,
 ): LogOrigin {
   const { args, env } = specOf(record).process
-  const stored = record.extensions.get(LABELS_EXTENSION)?.value
-  const labels =
-    stored === undefined
-      ? record.labels
-      : labelsAt(parseJsonObject(stored, 'the labels of a container'))
+  const labels = new Map([...record.labels, ...(findAllLabels(record) ?? [])])
+  const taskName = isStandaloneId(id) ? undefined : labels.get(TASK_NAME_LABEL)
   // If the container has an init process, `args` begins with the init program. The container's own
   // command comes after `--`.
   const command = spec?.container?.init ? args.slice(args.indexOf('--') + 1) : args
   return {
     containerId: id,
-    containerName: labels.get(TASK_NAME_LABEL) ?? (serviceAnnotations?.name || id),
+    containerName: taskName ?? (serviceAnnotations?.name || id),
     imageId,
     imageName: spec?.container?.image ?? '',
     command: command.join(' '),

@@ -237,7 +237,7 @@ export class Preparation {
     const container = {
       ...emptyContainer,
       id: task.id,
-      labels: selectStorable(labels),
+      labels: selectStorable(task.id, labels),
       extensions: new Map([
         [LABELS_EXTENSION, formatLabels(labels)],
         [IMAGE_CHECK_EXTENSION, formatImageCheck(parts.image.config)],

@@ -15,7 +15,7 @@ import type { LogDriver } from '../../../proto/gen/specs.ts'
 import { emptyContainerSpec } from '../../../proto/gen/specs.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import { isShipped, type LogLimits, parseLogDriver } from '../../../proto/log-driver.ts'
-import { parseSignal, SIGKILL } from '../../../proto/signal.ts'
+import { SIGKILL } from '../../../proto/signal.ts'
 import { isStandaloneId } from '../../../proto/standalone-id.ts'
 import { listFiles } from '../container-files.ts'
 import type { LogShipping } from '../log-shipping.ts'
@@ -32,8 +32,8 @@ import {
   formatPorts,
   PORTS_LABEL,
   parseNetworks,
+  parseStopSignal,
   STARTED_LABEL,
-  STOP_SIGNAL_LABEL,
 } from './labels.ts'
 import { failedExit, type Lifecycle } from './lifecycle.ts'
 import { readLogOrigin } from './log-origin.ts'
@@ -122,7 +122,7 @@ export class Processes {
   async stop(id: string, stop: Stop): Promise<void> {
     const record = await findRecord(this.#options.client, id)
     if (record === undefined || !(await this.#isRunning(id))) return
-    const signal = stop.signal ?? parseSignal(record.labels.get(STOP_SIGNAL_LABEL) ?? '')
+    const signal = stop.signal ?? parseStopSignal(record.labels)
     await this.#kill(id, { signal, all: false })
     if (await this.#endsWithin(id, stop.graceMs ?? GRACE_MS)) return
     await this.#kill(id, { signal: SIGKILL, all: true })

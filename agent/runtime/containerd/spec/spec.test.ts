@@ -376,3 +376,17 @@ test.each<[1 | 2, string, boolean]>([
     for (const { type, options } of mounts) if (type === 'cgroup') expect(options).toContain('ro')
   },
 )
+
+test.each([
+  'org.systemd.property.ExecStopPost',
+  'org.criu.config',
+  'run.oci.hooks.stdout',
+  'io.containerd.runc.v2.group',
+  'io.kubernetes.cri.sandbox-id',
+  'bundle',
+  'bundle=/x',
+])('the annotation %s is refused', (name) => {
+  const standalone = { ...emptyStandaloneOptions, annotations: new Map([[name, 'x']]) }
+
+  expect(() => spec({ standalone })).toThrow(`annotation "${name}" is reserved`)
+})

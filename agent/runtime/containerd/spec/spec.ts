@@ -4,6 +4,7 @@
  * Otherwise these settings would be inherited from containerd or have dangerous defaults
  * (docs/containers.md). The values match Docker's defaults, so images behave the same.
  */
+
 import { SwarmError } from '../../../../lib/errors.ts'
 import { parseDeviceRule } from '../../../../proto/device-rule.ts'
 import type { ContainerSpec, ResourceRequirements, TaskSpec } from '../../../../proto/gen/specs.ts'
@@ -11,6 +12,7 @@ import { emptyStandaloneOptions, type StandaloneOptions } from '../../../../prot
 import type { ImageConfig } from '../../../../proto/node-image.ts'
 import { parseSeccompProfile } from '../../../../proto/seccomp-profile.ts'
 import { NO_LIMIT } from '../../../../proto/ulimit.ts'
+import { isPlainAnnotation } from '../reserved-names.ts'
 import { listCapabilities, newCapabilitySets } from './capabilities.ts'
 import { ALL_ACCESS, type DeviceEdits } from './device-edits.ts'
 import { withSourceFlags, withTmpfsOwner } from './mounts.ts'
@@ -142,6 +144,12 @@ export function newSpec(input: SpecInput): OciSpec {
   const { container, host } = input
   const { privileged } = container
   const { annotations, maskedPaths, readonlyPaths } = input.standalone ?? emptyStandaloneOptions
+  const reserved = [...annotations.keys()].find((name) => !isPlainAnnotation(name))
+  if (reserved !== undefined)
+    throw new SwarmError(
+      'invalid-argument',
+      `annotation "${reserved}" is reserved for the container runtime: use another name`,
+    )
   const isUnconfined = privileged || container.apparmorDisabled
   const { devices, groups, hooks } = input.deviceEdits
   const capabilities = listCapabilities({

@@ -1,9 +1,9 @@
 /** Tests that a volume is still listed if its metadata file is damaged. */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { findRecord, findShownRecord, writeRecord } from './volume-record.ts'
+import { findRecord, findRecordDamage, findShownRecord, writeRecord } from './volume-record.ts'
 
 test('a volume with a damaged record is listed, but cannot be used', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'tsswarm-volume-'))
@@ -11,8 +11,19 @@ test('a volume with a damaged record is listed, but cannot be used', async () =>
   await writeRecord(folder, record)
   expect(await findShownRecord(folder)).toEqual(record)
 
-  await writeFile(join(folder, 'volume.json'), '')
-  expect(await findShownRecord(folder)).toEqual({ ...record, labels: new Map(), createdMs: 0 })
-  await expect(findRecord(folder)).rejects.toThrow('volume.json is not a JSON object')
+  expect(await findRecordDamage('db', folder)).toBeUndefined()
+
+  const path = join(folder, 'volume.json')
+  const damages = [
+    () => writeFile(path, ''),
+    () => writeFile(path, '{}'),
+    () => rm(path).then(() => mkdir(path)),
+  ]
+  for (const damage of damages) {
+    await damage()
+    expect(await findShownRecord(folder)).toEqual({ ...record, labels: new Map(), createdMs: 0 })
+    await expect(findRecord(folder)).rejects.toThrow('volume.json cannot be read')
+    expect(await findRecordDamage('db', folder)).toMatchObject({ name: 'volume db' })
+  }
   await rm(folder, { recursive: true })
 })

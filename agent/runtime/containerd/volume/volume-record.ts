@@ -2,11 +2,13 @@
  * Stores a volume's labels, options and creation time in a file next to the volume's data. Volumes
  * created by older tsswarm versions lack this file and are treated as having no labels.
  */
+
 import { readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isCode } from '../../../../lib/errors.ts'
-import { integerAt, labelsAt, parseJsonObject } from '../../../../lib/json.ts'
+import { isCode, SwarmError } from '../../../../lib/errors.ts'
+import { at, integerAt, isObject, labelsAt, parseJson } from '../../../../lib/json.ts'
 import { ignoreMissing } from '../../../../lib/system-error.ts'
+import type { DamagedRecord } from '../../../../proto/gen/container-streams.ts'
 
 export type VolumeRecord = {
   readonly labels: ReadonlyMap<string, string>
@@ -21,15 +23,40 @@ export type VolumeRecord = {
 }
 
 const FILE = 'volume.json'
+const DAMAGE_ADVICE =
+  'restore the file from a backup, or remove the file to keep the data as a volume without labels and options'
+
+/** Describes the damage to a volume's record. Returns undefined if the record is intact. */
+export async function findRecordDamage(
+  name: string,
+  folder: string,
+): Promise<DamagedRecord | undefined> {
+  try {
+    await findRecord(folder)
+    return undefined
+  } catch {
+    const reason = `${join(folder, FILE)} cannot be read`
+    return { name: `volume ${name}`, reason, advice: DAMAGE_ADVICE }
+  }
+}
 
 /**
  * Reads the metadata record of the volume in `folder`, or returns undefined if there is no volume.
- * It does not touch the volume's data, which may be on an unresponsive server.
+ * It does not touch the volume's data, which may be on an unresponsive server. Throws SwarmError
+ * `data-loss` if the record is damaged.
  */
 export async function findRecord(folder: string): Promise<VolumeRecord | undefined> {
-  const text = await readFile(join(folder, FILE), 'utf8').catch(ignoreMissing)
+  const path = join(folder, FILE)
+  const damaged = (cause?: unknown): SwarmError =>
+    new SwarmError('data-loss', `${path} cannot be read: ${DAMAGE_ADVICE}`, { cause })
+  const text = await readFile(path, 'utf8')
+    .catch(ignoreMissing)
+    .catch((cause: unknown) => {
+      throw damaged(cause)
+    })
   if (text !== undefined) {
-    const json = parseJsonObject(text, join(folder, FILE))
+    const json = parseJson(text)
+    if (!isObject(at(json, 'options'))) throw damaged()
     const engineOptions = labelsAt(json, 'engineOptions')
     return {
       ...(engineOptions.size === 0 ? {} : { engineOptions }),

@@ -7,6 +7,7 @@
  * volume's folder when the first container that uses the volume is created. It is unmounted when
  * the last such container exits. See docs/volumes.md.
  */
+
 import { randomUUID } from 'node:crypto'
 import { lookup } from 'node:dns/promises'
 import { type FileHandle, mkdir, open, readdir, rename, rm, writeFile } from 'node:fs/promises'
@@ -15,6 +16,7 @@ import { sha256 } from '../../../../lib/crypto.ts'
 import { isEqual } from '../../../../lib/equal.ts'
 import { messageOf, SwarmError } from '../../../../lib/errors.ts'
 import { ignoreMissing } from '../../../../lib/system-error.ts'
+import type { DamagedRecord } from '../../../../proto/gen/container-streams.ts'
 import type { LocalVolumes } from '../../../../proto/node-stores.ts'
 import {
   ANONYMOUS_LABEL,
@@ -31,7 +33,13 @@ import type { Host } from '../host.ts'
 import { KeyedLock } from '../keyed-lock.ts'
 import { mountCommand, mountTimeoutMs, planDeviceMount } from './device-mount.ts'
 import { isWithin, listMountPoints } from './mount-table.ts'
-import { findRecord, findShownRecord, type VolumeRecord, writeRecord } from './volume-record.ts'
+import {
+  findRecord,
+  findRecordDamage,
+  findShownRecord,
+  type VolumeRecord,
+  writeRecord,
+} from './volume-record.ts'
 
 export type VolumeUser = {
   readonly taskId: string
@@ -235,6 +243,15 @@ export class VolumeStore implements LocalVolumes {
       }),
     )
     return volumes.flat()
+  }
+
+  async listDamaged(): Promise<readonly DamagedRecord[]> {
+    const found = await Promise.all(
+      (await this.list()).map(({ name, mountpoint }) =>
+        findRecordDamage(name, dirname(mountpoint)),
+      ),
+    )
+    return found.filter((each) => each !== undefined)
   }
 
   async get(name: string): Promise<Volume> {

@@ -3,14 +3,13 @@
  * time, because they are the only source that survives a daemon restart.
  */
 
-import { parseJsonObject, textAt } from '../../../../lib/json.ts'
 import type { Container } from '../../../../proto/gen/containerd/containers.ts'
 import type { ContainerdClient } from '../client.ts'
 import { listRecords } from '../container-records.ts'
 import {
   CONTAINER_FILTERS,
   EXIT_LABEL,
-  LABELS_EXTENSION,
+  findAllLabels,
   STARTED_LABEL,
   VOLUMES_LABEL,
 } from '../labels.ts'
@@ -26,11 +25,9 @@ export async function listVolumeUsers(client: ContainerdClient): Promise<readonl
  * `ended`. The names are normally stored in a container label. If they do not fit there, they are
  * stored in the container's `extensions` field.
  */
-export function readVolumeUser({ id, labels, extensions }: Container): VolumeUser {
-  const text = extensions.get(LABELS_EXTENSION)?.value
-  const names =
-    labels.get(VOLUMES_LABEL) ??
-    (text === undefined ? '' : textAt(parseJsonObject(text, 'the labels'), VOLUMES_LABEL))
+export function readVolumeUser(record: Container): VolumeUser {
+  const { id, labels } = record
+  const names = labels.get(VOLUMES_LABEL) ?? findAllLabels(record)?.get(VOLUMES_LABEL) ?? ''
   const isStarted = labels.has(STARTED_LABEL)
   return {
     taskId: id,
