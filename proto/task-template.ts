@@ -32,7 +32,8 @@ const TEXTS_WORK_MAX = 1_000_000
  * evaluation steps and processed characters.
  */
 const CONTENTS_WORK_MAX = 10_000_000
-/** The work that is charged for parsing one `{{…}}`. */
+/** The work that is charged for parsing one character, and for one `{{…}}`. */
+const CHARACTER_COST = 3
 const ACTION_COST = 30
 /**
  * Matches valid hostnames, which may include a domain. The kernel stores at most 64 bytes, and a
@@ -141,7 +142,7 @@ export function newContentsExpander(
   const context = contextOf(task, host)
   return (text) => {
     // Parsing is work too, even if the template then does nothing.
-    account.left -= text.length + ACTION_COST * (text.split('{{').length - 1)
+    account.left -= CHARACTER_COST * text.length + ACTION_COST * (text.split('{{').length - 1)
     if (account.left < 0)
       throw new SwarmError(
         'invalid-argument',
