@@ -35,6 +35,7 @@ import {
 import { handleCertificateIssue } from './ca/ca.ts'
 import type { Loop } from './control-loops.ts'
 import { handleNodeLeave, handleNodeRegister, handleStatusReport } from './dispatcher/handlers.ts'
+import { checkObjectSizes } from './model/object-size.ts'
 import { newDrainReconciler } from './orchestrator/drain.ts'
 import { newEnforcer } from './orchestrator/enforcer.ts'
 import { newGlobalReconciler } from './orchestrator/global.ts'
@@ -55,6 +56,12 @@ import { refuseUnsupported } from './versions.ts'
  * Returns the changes and the reply for a request. Throws a SwarmError if the request is refused.
  */
 export function handleWrite(view: View, request: WriteRequest, context: HandlerContext): Handled {
+  const handled = dispatch(view, request, context)
+  checkObjectSizes(view, handled.changes)
+  return handled
+}
+
+function dispatch(view: View, request: WriteRequest, context: HandlerContext): Handled {
   const { body } = request
   const unspoken = refuseUnsupported(view, request)
   if (unspoken !== undefined) throw unspoken
@@ -110,7 +117,7 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
     case 'certificateIssue':
       return handleCertificateIssue(view, body.certificateIssue, context)
     case 'restricted':
-      return handleRestricted(view, body.restricted, context, handleWrite)
+      return handleRestricted(view, body.restricted, context, dispatch)
     case 'tokenCreate':
       return handleTokenCreate(view, body.tokenCreate, context)
     case 'tokenRemove':

@@ -150,3 +150,16 @@ test.each([
 
   expect([run(0), run(expected - 1), run(expected)]).toEqual([0, 0, 1])
 })
+
+test('a change of a control loop that fits into no entry is left out', () => {
+  const object = node({ id: 'large', description: { hostname: 'x'.repeat(ENTRY_BYTES_MAX) } })
+  const outcomes: (readonly Change[])[] = [
+    [{ kind: 'create', table: 'nodes', object }, ...nodes(2)],
+  ]
+  const reconcile = () => ({ changes: outcomes.pop() ?? [], nextMs: undefined })
+  const loops = new ControlLoops([{ name: 'grow', reconcile }])
+  const handle = () => ({ changes: [], reply: {} })
+  const config = { store: new Store(), loops, random: newSeededRandom(1), log: silentLog, handle }
+
+  expect(runOnce(new Writer(config, 2, 0), () => false)).toEqual([2])
+})

@@ -20,12 +20,14 @@ import {
 import { type DigestCheck, encodeStoreEntry } from '../proto/gen/store.ts'
 import type { ControlLoops, LoopRun, RunOptions } from './control-loops.ts'
 import type { Origin } from './forwarded-writes.ts'
-import type { Change } from './store/change.ts'
+import { type Change, changedId } from './store/change.ts'
 import {
+  CHANGES_BYTES_MAX,
   ENTRY_BYTES_MAX,
   ENTRY_CHANGES_MAX,
   groupChanges,
   newEntry,
+  sizeOf,
   splitChanges,
 } from './store/entry.ts'
 import type { Handled, HandlerContext, ManagerReach } from './store/handler.ts'
@@ -339,8 +341,21 @@ export class Writer {
   #take({ name, outcome }: LoopRun): void {
     for (const problem of outcome.problems ?? [])
       this.#config.log.error({ loop: name, ...problem }, 'object skipped by a control loop')
-    this.#working.apply(outcome.changes)
-    this.#config.loops.noteChanges(outcome.changes, name)
+    const changes = outcome.changes.filter((change) => this.#fits(change, name))
+    this.#working.apply(changes)
+    this.#config.loops.noteChanges(changes, name)
+  }
+
+  /**
+   * Returns whether a control loop's change fits into a log entry. Requests leave room for such
+   * changes (`model/object-size.ts`), but an object from an earlier version may have none. Tasks
+   * are not measured, because there are many and their service's size limits theirs.
+   */
+  #fits(change: Change, loop: string): boolean {
+    if (change.table === 'tasks' || sizeOf([change]) <= CHANGES_BYTES_MAX) return true
+    const problem = { table: change.table, id: changedId(change), reason: 'it is too large' }
+    this.#config.log.error({ loop, ...problem }, 'object skipped by a control loop')
+    return false
   }
 
   #propose(

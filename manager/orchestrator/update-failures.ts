@@ -14,6 +14,7 @@ import type { Service, Task, UpdateStatus } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
+import { FAILED_TASKS_MAX } from '../model/object-size.ts'
 import { getState, isExcusedFailure, wasEnforced } from '../model/task.ts'
 import { listWanted } from './slots.ts'
 import { earlier } from './timers.ts'
@@ -60,6 +61,11 @@ export function countFailures(
   const last = failed.at(-1)
   if (last === undefined) return { status, end: undefined }
   const failedTaskIds = [...status.failedTaskIds, ...failed.map((task) => task.id)]
+  // The list is part of the service, which must fit into one log entry.
+  if (failedTaskIds.length > FAILED_TASKS_MAX) {
+    const full = { ...status, failedTaskIds: failedTaskIds.slice(0, FAILED_TASKS_MAX) }
+    return { status: full, end: { status: full, taskId: last.id } }
+  }
   const counted = { ...status, failedTaskIds }
   const isTooMany = failedTaskIds.length / works.length > config.maxFailureRatio
   if (!isTooMany || config.failureAction === 'continue') return { status: counted, end: undefined }

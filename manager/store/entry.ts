@@ -21,7 +21,7 @@ export const ENTRY_CHANGES_MAX = 2_000
 /**
  * The maximum size of all changes in a log entry. It leaves 64 bytes for the entry's other fields.
  */
-const CHANGES_BYTES_MAX = ENTRY_BYTES_MAX - 64
+export const CHANGES_BYTES_MAX: number = ENTRY_BYTES_MAX - 64
 /** The maximum framing overhead per change in an entry, in bytes. */
 const CHANGE_FRAME_BYTES = 5
 
@@ -108,7 +108,8 @@ function groupKey(change: Change, before: View): string {
   return `slot/${(task === undefined ? undefined : slotKey(task)) ?? id}`
 }
 
-function sizeOf(changes: readonly Change[]): number {
+/** Returns the number of bytes that the changes take in a log entry. */
+export function sizeOf(changes: readonly Change[]): number {
   let bytes = 0
   for (const change of changes)
     bytes += encodeStoreChange(toStoreChange(change)).length + CHANGE_FRAME_BYTES
