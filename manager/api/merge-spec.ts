@@ -4,8 +4,10 @@
  * then "update out of sequence", which Docker clients recognize as a conflict.
  */
 import { SwarmError } from '../../lib/errors.ts'
+import { parseReference } from '../../lib/image-reference.ts'
 import { type KeyOf, merge } from '../../lib/merge.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
+import { withoutCredentials } from '../model/stacks.ts'
 
 type Item = Readonly<Record<string, unknown>>
 
@@ -42,19 +44,24 @@ export function mergeSpecs(specs: {
   readonly asked: ServiceSpec
   readonly present: ServiceSpec
 }): ServiceSpec {
-  const { read, present } = specs
-  const merged = merge({ base: read, mine: withAuthOf(specs.asked, read), theirs: present }, keyOf)
-  if ('value' in merged) return merged.value
-  throw new SwarmError('aborted', 'update out of sequence', { facts: { field: merged.conflict } })
+  // Clients never see stored registry credentials, so those take no part in the merge. The leader
+  // must be able to tell the client's own credentials from stored ones (`restricted-write.ts`).
+  const [base, theirs] = [withoutCredentials(specs.read), withoutCredentials(specs.present)]
+  const merged = merge({ base, mine: specs.asked, theirs }, keyOf)
+  if (!('value' in merged)) throw newConflict(merged.conflict)
+  // The client's credentials are meant for its own registry, not for one that somebody else chose.
+  if (findLogin(merged.value) !== findLogin(specs.asked)) throw newConflict('task.container.image')
+  return merged.value
 }
 
-/**
- * If the request has no registry credentials, copies them from the stored spec that the client
- * based its update on. Clients never see stored credentials, so they cannot send them back. Missing
- * credentials therefore do not mean that the client wants to remove them.
- */
-function withAuthOf(asked: ServiceSpec, read: ServiceSpec): ServiceSpec {
-  return withRegistryAuth(asked, read.task?.container?.registryAuth ?? '')
+/** Returns the registry that gets the spec's credentials, or undefined if the spec has none. */
+function findLogin({ task }: ServiceSpec): string | undefined {
+  const { image = '', registryAuth = '' } = task?.container ?? {}
+  return registryAuth === '' ? undefined : parseReference(image).registry
+}
+
+function newConflict(field: string): SwarmError {
+  return new SwarmError('aborted', 'update out of sequence', { facts: { field } })
 }
 
 /** Returns the spec with these registry credentials, unless it already has some. */

@@ -124,6 +124,23 @@ describe('a deploy token', () => {
     expect(await deploy('own.example/web:1', btoa('{"username":"me"}'))).toBe(200)
   })
 
+  test('cannot send them there by an update of an outdated version', async () => {
+    const own = await new TokenWorld().deploy()
+    const ask = await own.asNew(SHOP)
+    const version = member(await own.succeed('GET /services/shop_web'), 'Version.Index')
+    const Mode = { Replicated: { Replicas: 2 } }
+    await own.update(ask, '/services/shop_web', { ...specOf('shop', 'web'), Mode })
+    const update = async (Image: string): Promise<number> => {
+      const spec = specOf('shop', 'web', { Image })
+      return (await ask(`POST /services/shop_web/update?version=${version}`, spec)).status
+    }
+
+    expect(await update('own.example/web:1')).toBe(403)
+    expect(await update('web:2')).toBe(200)
+    const [service] = own.backend.store.view().services.by('name', 'shop_web')
+    expect(service?.spec?.task?.container?.registryAuth).toBe(REGISTRY_AUTH)
+  })
+
   test('changes nothing outside its stack', async () => {
     const before = world.backend.store.view().index
     const foreignKey = (data: string) => ({
