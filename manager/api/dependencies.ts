@@ -12,6 +12,7 @@ import { isWaiting, previousSpecOf, replacesTasks, startOf } from '../model/star
 import type { Change, Put } from '../store/change.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { ConflictError } from './hidden-services.ts'
 
 const DEPENDENCIES_MAX = 100
 
@@ -32,20 +33,38 @@ export function checkDependencies({ annotations, dependencies }: ServiceSpec): v
   }
 }
 
+/** Throws SwarmError if one of these services waits, directly or not, for a cycle of services. */
 export function checkNoCycle(view: View, services: Iterable<Service>): void {
   const finished = new Set<string>()
-  const visit = (name: string, path: readonly string[]): void => {
+  // The search keeps its own stack, because a chain of services can be longer than the call stack.
+  const path: { readonly spec: ServiceSpec; next: number }[] = []
+  const entered = new Set<string>()
+  const enter = (name: string): void => {
     const key = nameKey(name)
-    const start = path.findIndex((each) => nameKey(each) === key)
-    if (start >= 0)
-      throw refusal(`services wait for each other: ${[...path.slice(start), name].join(' -> ')}`)
-    if (finished.has(key)) return
-    const [service] = view.services.by('name', key)
-    for (const next of service?.spec?.dependencies ?? []) visit(next.service, [...path, name])
-    finished.add(key)
+    const [{ spec } = { spec: undefined }] = view.services.by('name', key)
+    if (spec === undefined || finished.has(key)) return
+    if (entered.has(key)) {
+      const specs = path.map((step) => step.spec)
+      throw newCycleError([...specs.slice(specs.indexOf(spec)), spec])
+    }
+    entered.add(key)
+    path.push({ spec, next: 0 })
   }
-  for (const { spec } of services)
-    if (spec !== undefined && spec.dependencies.length > 0) visit(spec.annotations?.name ?? '', [])
+  for (const { spec } of services) {
+    if (spec !== undefined && spec.dependencies.length > 0) enter(spec.annotations?.name ?? '')
+    for (let step = path.at(-1); step !== undefined; step = path.at(-1)) {
+      const dependency = step.spec.dependencies[step.next++]
+      if (dependency !== undefined) enter(dependency.service)
+      else finished.add(nameKey(path.pop()?.spec.annotations?.name ?? ''))
+    }
+  }
+}
+
+function newCycleError(cycle: readonly ServiceSpec[]): ConflictError {
+  const services = cycle.map(({ annotations }) => annotations)
+  const unnamed = 'Dependencies: services wait for each other'
+  const named = `${unnamed}: ${services.map((service) => service?.name).join(' -> ')}`
+  return new ConflictError('invalid-argument', { named, unnamed, services })
 }
 
 /**

@@ -9,7 +9,12 @@ import { newId } from '../../lib/id.ts'
 import { ENCRYPTED_OPTION } from '../../proto/encryption.ts'
 import type { NetworkCreate, NetworkRemove, NetworkRotateKeys } from '../../proto/gen/control.ts'
 import { emptyNetwork, type Network } from '../../proto/gen/objects.ts'
-import { emptyNetworkSpec, type IpamConfig, type NetworkSpec } from '../../proto/gen/specs.ts'
+import {
+  type Annotations,
+  emptyNetworkSpec,
+  type IpamConfig,
+  type NetworkSpec,
+} from '../../proto/gen/specs.ts'
 import { checkNetworkName, formatTaskName } from '../model/naming.ts'
 import { rotateKeys } from '../model/network-keys.ts'
 import {
@@ -23,6 +28,7 @@ import { isUnderWay } from '../model/update-status.ts'
 import type { Handle } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { ConflictError } from './hidden-services.ts'
 import { checkAnnotations } from './validate.ts'
 
 /** The driver options that users can set for a network. All other options are refused. */
@@ -62,35 +68,36 @@ export const handleNetworkRemove: Handle<NetworkRemove> = (view, { id }) => {
   const network = view.networks.get(id)
   if (network === undefined) throw refusal(`network ${id} not found`, 'not-found')
   const name = network.spec?.annotations?.name ?? id
+  const inUse = (user: string, service: Annotations | undefined): ConflictError =>
+    new ConflictError('failed-precondition', {
+      named: `network ${name} is in use by ${user}`,
+      unnamed: `network ${name} is in use by another service or container`,
+      services: [service],
+    })
   for (const { spec, previousSpec, updateStatus } of view.services.list()) {
     const service = spec?.annotations?.name ?? ''
     // During an update, the networks in the service's previous spec count as in use too, because
     // the update may be rolled back.
     const before = isUnderWay(updateStatus) ? previousSpec : undefined
     if (network.spec?.ingress === true && isIngressPublished(spec?.endpoint))
-      throw refusal(
-        `ingress network cannot be removed because service ${service} depends on it`,
-        'failed-precondition',
-      )
+      throw new ConflictError('failed-precondition', {
+        named: `ingress network cannot be removed because service ${service} depends on it`,
+        unnamed: 'ingress network cannot be removed because a service depends on it',
+        services: [spec?.annotations],
+      })
     const attachments = [...listAttachments(spec?.task), ...listAttachments(before?.task)]
     if (attachments.some(({ target }) => target === id))
-      throw refusal(`network ${name} is in use by service ${service}`, 'failed-precondition')
+      throw inUse(`service ${service}`, spec?.annotations)
   }
   for (const task of view.tasks.list())
     if (!hasLeftNetworks(task) && task.networks.some(({ networkId }) => networkId === id))
-      throw refusal(
-        `network ${name} is in use by task ${formatTaskName(task)}`,
-        'failed-precondition',
-      )
+      throw inUse(`task ${formatTaskName(task)}`, task.serviceAnnotations)
   for (const { attachedAddresses, description } of view.nodes.list()) {
     const user = attachedAddresses.find(({ address }) => address?.networkId === id)
     if (user === undefined) continue
     const { name: container = user.containerId } =
       description?.attachments.find(({ containerId }) => containerId === user.containerId) ?? {}
-    throw refusal(
-      `network ${name} is in use by container ${container} on node ${description?.hostname}`,
-      'failed-precondition',
-    )
+    throw inUse(`container ${container} on node ${description?.hostname}`, undefined)
   }
   return { changes: [{ kind: 'remove', table: 'networks', id }], reply: { id } }
 }

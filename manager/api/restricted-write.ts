@@ -6,7 +6,7 @@
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { parseReference } from '../../lib/image-reference.ts'
-import type { ObjectChange, RestrictedWrite, WriteRequest } from '../../proto/gen/control.ts'
+import type { RestrictedWrite, WriteRequest } from '../../proto/gen/control.ts'
 import type { Cluster, Service, Stack } from '../../proto/gen/objects.ts'
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
 import { isServerDriver } from '../../proto/log-driver.ts'
@@ -21,26 +21,23 @@ import {
   newDenial,
   type Permission,
 } from '../model/access.ts'
-import {
-  checkGrants,
-  findForeignStack,
-  isOwnName,
-  listNeededGrants,
-  listNetworkGrants,
-} from '../model/grants.ts'
-import { listVersions } from '../model/references.ts'
-import { listStackServices, STACK_LABEL, withoutCredentials } from '../model/stacks.ts'
+import { checkGrants, hasGrant, listNeededGrants, listNetworkGrants } from '../model/grants.ts'
+import { listVersions, REFERENCE_TABLES } from '../model/references.ts'
+import { listStackServices, STACK_LABEL } from '../model/stacks.ts'
+import { findFallback, isSameWorkload } from '../model/workload.ts'
 import { type Change, changedId } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handle, Handled, HandlerContext } from '../store/handler.ts'
+import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { checkMentions, checkName, type ScopedKind, type Write } from './claimed-names.ts'
 import { listChanged } from './dependencies.ts'
+import { withoutHiddenNames } from './hidden-services.ts'
 import { listCopies } from './registry-auth.ts'
-import { isStackInScope, labelsOf } from './scoped-view.ts'
+import { isStackInScope, labelsOf, scopeView } from './scoped-view.ts'
 
-type Body = NonNullable<WriteRequest['body']>
+type Body = Write['body']
 type Annotated = { readonly annotations: Annotations | undefined }
-type ScopedKind = 'service' | 'secret' | 'config' | 'network'
 
 /** The permission required for each kind of request. Unlisted requests are admin-only. */
 const PERMISSIONS: Readonly<Partial<Record<Body['kind'], Permission>>> = {
@@ -66,8 +63,6 @@ const PERMISSIONS: Readonly<Partial<Record<Body['kind'], Permission>>> = {
   clusterUpdate: 'cluster:update',
 }
 
-type Write = { readonly caller: ApiCaller; readonly before: View; readonly after: View }
-
 /**
  * Handles a write from a caller with limited rights. `handle` computes the write's changes without
  * storing them. The write is refused if the caller lacks a permission that those changes require.
@@ -85,14 +80,21 @@ export function handleRestricted(
   const caller = getCaller(view, identity, context.wallMs)
   if (caller.isAdmin) return handle(view, request, context)
   checkRequest(view, caller, request.body)
-  const handled = handle(view, request, context)
+  checkNamed(view, caller, request.body)
+  // New credentials replace only those that the caller can see.
+  const seen = request.body.kind === 'registryAuthRenew' ? scopeView(view, caller) : view
+  const handled = withoutHiddenNames(caller, () => handle(seen, request, context))
   const draft = new Draft(view)
   draft.apply(handled.changes)
-  const write = { caller, before: view, after: draft.view }
+  const write = { caller, before: view, after: draft.view, body: request.body }
   for (const change of handled.changes) checkChange(write, change)
-  checkCredentials(write, request.body, handled.changes)
-  for (const outcome of handled.reply.objectChanges ?? []) checkUnchanged(write, outcome)
-  return handled
+  checkCredentials(write, handled.changes)
+  // A deployment also lists the services of others that restart because they depend on it.
+  const objectChanges = (handled.reply.objectChanges ?? []).filter(({ kind, id }) => {
+    const service = kind === 'service' ? write.after.services.get(id) : undefined
+    return service === undefined || isInScope(caller, labelsOf(service.spec))
+  })
+  return { ...handled, reply: { ...handled.reply, objectChanges } }
 }
 
 function checkRequest(view: View, caller: ApiCaller, body: Body): void {
@@ -178,14 +180,23 @@ function checkService(write: Write, was: Service | undefined, is: Service | unde
   if (was?.spec !== undefined && is?.spec !== undefined && isDependentRestart(was.spec, is.spec))
     return
   checkObject(write, 'service', was?.spec, is?.spec)
+  if (is?.spec === undefined) return
+  checkSpec(write, was?.spec, is.spec)
+  // A caller can make an update fail. An automatic rollback is therefore the caller's change too.
+  const fallback = findFallback(is)
+  if (was !== undefined && fallback !== undefined && !isEqual(fallback, findFallback(was)))
+    checkSpec(write, was.spec, fallback)
+}
+
+function checkSpec(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
+  const { caller, after } = write
+  checkMentions(write, was, is)
   // A service with privileged settings can be deployed only by a caller with special permissions
   // (grants). The caller also needs those grants to change what the containers run, because the
   // caller's code would get the service's privileges. Other changes, such as scaling or restarting,
   // need no grants.
-  if (is?.spec === undefined || (was?.spec !== undefined && isSameWorkload(was.spec, is.spec)))
-    return
-  const needed = listNeededGrants(write.after, write.caller, is.spec.task)
-  checkGrants(write.caller, needed, `deploy service ${nameOf(is.spec)}`)
+  if (was !== undefined && isSameWorkload(after, was, is)) return
+  checkGrants(caller, listNeededGrants(after, caller, is.task), `deploy service ${nameOf(is)}`)
 }
 
 /**
@@ -198,20 +209,12 @@ function isDependentRestart(was: ServiceSpec, is: ServiceSpec): boolean {
   return was.dependencies.length > 0 && isEqual(was, { ...is, task })
 }
 
-function isSameWorkload(...specs: readonly [ServiceSpec, ServiceSpec]): boolean {
-  const [was, is] = specs.map((spec) => {
-    const { container, networks, logDriver } = withoutCredentials(spec).task ?? {}
-    return { container, networks, logDriver }
-  })
-  return isEqual(was, is)
-}
-
 /**
  * Refuses an update that would send a service's stored credentials to a different registry. A
  * service keeps its credentials if an update omits them. A caller could therefore steal them by
  * switching the service to an image on the caller's own registry.
  */
-function checkCredentials({ caller, before }: Write, body: Body, changes: readonly Change[]): void {
+function checkCredentials({ caller, before, body }: Write, changes: readonly Change[]): void {
   for (const { id, spec } of listChanged(changes)) {
     const { image = '', registryAuth = '' } = spec?.task?.container ?? {}
     if (registryAuth === '' || before.services.get(id) === undefined) continue
@@ -246,30 +249,18 @@ function checkObject(
   const verb = was === undefined ? 'create' : is === undefined ? 'delete' : 'update'
   checkMay(caller, `${kind}:${verb}`)
   if (!isScoped(caller)) return
-  const action = `${verb} ${kind} ${nameOf(is ?? was)}`
-  if ([was, is].some((spec) => spec !== undefined && !isInScope(caller, labelsOf(spec))))
-    throw newDenial(caller, `may not ${action}: it needs ${formatScope(caller)}`)
+  // The request may have reached a hidden object without naming it, for example through a secret.
+  if (was !== undefined && !isInScope(caller, labelsOf(was)))
+    throw newDenial(caller, `may not ${verb} a ${kind} that lacks ${formatScope(caller)}`)
+  if (is !== undefined && !isInScope(caller, labelsOf(is)))
+    throw newDenial(
+      caller,
+      `may not ${verb} ${kind} ${nameOf(is)}: it needs ${formatScope(caller)}`,
+    )
   const stack = labelsOf(is).get(STACK_LABEL)
   if (stack !== undefined && stack !== labelsOf(was).get(STACK_LABEL))
     checkStack(before, caller, stack)
-  if (was === undefined) checkName(write, kind, is)
-}
-
-/**
- * Refuses to create a service, secret, config or network named `<stack>_...` if the caller has no
- * access to that stack. Deployments reuse existing objects by name. The caller could otherwise
- * plant a secret or network for that stack to use, and then read the stack's data or traffic.
- */
-function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated | undefined): void {
-  const name = nameOf(spec)
-  const other = findForeignStack(before, caller, name)
-  if (other !== undefined)
-    throw newDenial(caller, `may not create ${kind} ${name}: the name belongs to stack ${other}`)
-  const stack = labelsOf(spec).get(STACK_LABEL) ?? ''
-  if (kind === 'service' || !caller.stacks.includes(stack) || isOwnName(before, caller, name))
-    return
-  const action = `create ${kind} ${name}, whose name does not begin with ${stack}_`
-  checkGrants(caller, [`${kind}=${name}`], action)
+  if (was === undefined) checkName(write, kind, is?.annotations)
 }
 
 function checkRevision(caller: ApiCaller, stack: Stack | undefined): void {
@@ -296,14 +287,29 @@ function checkCluster(caller: ApiCaller, was: Cluster | undefined, is: Cluster |
 }
 
 /**
- * Refuses a deployment that includes another user's secret or config, even with unchanged contents.
- * Otherwise, a caller could discover a secret by deploying guesses until one is accepted as
- * unchanged.
+ * Refuses a request that names an existing secret, config or network that the caller may not
+ * change. This runs before the handler, which compares the request with the stored object. Every
+ * later reply could depend on that comparison, and so let the caller test guesses of a secret.
  */
-function checkUnchanged(write: Write, { kind, id, action }: ObjectChange): void {
-  if (action !== 'none' || (kind !== 'secret' && kind !== 'config')) return
-  const { spec } = write.before[kind === 'secret' ? 'secrets' : 'configs'].get(id) ?? {}
-  checkObject(write, kind, spec, spec)
+function checkNamed(view: View, caller: ApiCaller, body: Body): void {
+  const check = (kind: ScopedKind, name: string, stored: Annotated | undefined): void => {
+    if (stored === undefined) return
+    checkMay(caller, `${kind}:update`)
+    if (!isInScope(caller, labelsOf(stored)))
+      throw newDenial(caller, `may not update ${kind} ${name}: it needs ${formatScope(caller)}`)
+  }
+  if (body.kind === 'secretUpdate')
+    check('secret', body.secretUpdate.id, view.secrets.get(body.secretUpdate.id)?.spec)
+  if (body.kind === 'configUpdate')
+    check('config', body.configUpdate.id, view.configs.get(body.configUpdate.id)?.spec)
+  if (body.kind !== 'stackDeploy') return
+  for (const kind of ['secret', 'config'] as const)
+    for (const name of body.stackDeploy[REFERENCE_TABLES[kind]].map(nameOf))
+      for (const { spec } of listVersions(view, kind, name).slice(-1)) check(kind, name, spec)
+  for (const name of body.stackDeploy.networks.map(nameOf))
+    for (const { spec } of view.networks.by('name', nameKey(name)))
+      if (!isInScope(caller, labelsOf(spec)) && !hasGrant(caller, `network=${nameOf(spec)}`))
+        check('network', name, spec)
 }
 
 function nameOf(spec: Annotated | undefined): string {

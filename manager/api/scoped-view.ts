@@ -3,7 +3,7 @@
  * so objects that the caller may not read appear not to exist. The view contains no join tokens,
  * keys, API tokens or roles.
  */
-import { type Cluster, emptyCluster, type Stack } from '../../proto/gen/objects.ts'
+import { type Cluster, emptyCluster, type Secret, type Stack } from '../../proto/gen/objects.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
 import { type ApiCaller, isInScope, isScoped, may } from '../model/access.ts'
 import { hasGrant } from '../model/grants.ts'
@@ -86,7 +86,7 @@ export function scopeView(view: View, caller: ApiCaller): View {
     nodes: may(caller, 'node:read') ? view.nodes : scope('nodes', view.nodes),
     services: isWhole ? view.services : scope('services', view.services),
     tasks: isWhole ? view.tasks : scope('tasks', view.tasks),
-    secrets: scope('secrets', view.secrets),
+    secrets: new FilteredTable(view.secrets, (secret) => showSecret(caller, secret)),
     configs: scope('configs', view.configs),
     networks: scope('networks', view.networks),
     stacks: scope('stacks', view.stacks),
@@ -119,6 +119,17 @@ function listReadable<K extends TableName>(
   caller: ApiCaller,
 ): readonly boolean[] {
   return [before, after].map((object) => object !== undefined && mayRead(caller, table, object))
+}
+
+/**
+ * Returns a secret as the caller may see it. A plan compares the data with the caller's, so only a
+ * caller who may replace the data gets it. Others could use plans to test guesses.
+ */
+function showSecret(caller: ApiCaller, secret: Secret): Secret | undefined {
+  if (!mayRead(caller, 'secrets', secret)) return undefined
+  const { spec } = secret
+  if (spec === undefined || may(caller, 'secret:update', labelsOf(spec))) return secret
+  return { ...secret, spec: { ...spec, data: new Uint8Array() } }
 }
 
 function withoutKeys({ rootCa, ...cluster }: Cluster): Cluster {

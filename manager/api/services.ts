@@ -131,6 +131,8 @@ export function changeSpec(
     readonly registryAuthFrom?: number
     /** If true, an update reruns a job only if the spec changes. By default, every update does. */
     readonly keepsJob?: boolean
+    /** If true, a spec without registry credentials does not get the stored ones. */
+    readonly hasCredentials?: boolean
   },
   context: HandlerContext,
 ): readonly Change[] {
@@ -142,7 +144,8 @@ export function changeSpec(
     throw new SwarmError('unimplemented', 'renaming services is not supported')
   if (asked.mode?.kind !== before.mode?.kind)
     throw new SwarmError('unimplemented', 'service mode change is not allowed')
-  const complete = withRegistryAuth(asked, findRegistryAuth(service, registryAuthFrom))
+  const stored = change.hasCredentials ? '' : findRegistryAuth(service, registryAuthFrom)
+  const complete = withRegistryAuth(asked, stored)
   const isOfStack = findStackName(service) !== undefined
   const spec = isOfStack ? keepEquivalent(before, complete) : complete
   if (isEqual(spec, before) && isSettled(service, keepsJob)) return []

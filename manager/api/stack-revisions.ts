@@ -4,6 +4,7 @@
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
+import { parseReference } from '../../lib/image-reference.ts'
 import type { Random } from '../../lib/random.ts'
 import { emptyStack, encodeStack, type Service, type Stack } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
@@ -21,6 +22,7 @@ import { isWaiting } from '../model/start-order.ts'
 import type { Draft } from '../store/draft.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { withRegistryAuth } from './merge-spec.ts'
 
 /** The number of revisions that are stored for each stack. Older ones are removed. */
 export const REVISIONS_MAX = 10
@@ -61,8 +63,8 @@ export function addRevision(draft: Draft, name: string, random: Random): void {
 
 /**
  * Returns the service specs to deploy for a rollback to this revision. Existing services keep their
- * current registry credentials, which may have been renewed. Services that must be recreated get
- * the credentials stored in the revision.
+ * current registry credentials, which may have been renewed. Services that must be recreated, or
+ * that return to another registry, get the credentials stored in the revision.
  *
  * A rollback must not start jobs, so the result omits:
  * - removed jobs, which would run when recreated
@@ -73,8 +75,15 @@ export function listFormerSpecs(view: View, { services }: Stack): readonly Servi
     const [known] = view.services.by('name', nameKey(spec.annotations?.name ?? ''))
     if (known === undefined) return isJob({ spec }) ? [] : [spec]
     const isCancelled = isJob(known) && isWaiting(known) && !isSameSpec(known.spec, spec)
-    return isCancelled ? [] : [withoutCredentials(spec)]
+    if (isCancelled) return []
+    if (registryOf(spec) !== registryOf(known.spec)) return [spec]
+    const present = known.spec?.task?.container?.registryAuth ?? ''
+    return [withRegistryAuth(withoutCredentials(spec), present)]
   })
+}
+
+function registryOf(spec: ServiceSpec | undefined): string {
+  return parseReference(spec?.task?.container?.image ?? '').registry
 }
 
 /**

@@ -193,7 +193,7 @@ describe('handleStackDeploy()', () => {
     deploy(store, [web, migrate])
     const request = { ...emptyStackDeploy, name: 'shop', services: [web], prune: true }
     apply(store, handleStackDeploy(store.view(), request, CONTEXT))
-    const spec = withTask(web, { container: { image: 'by hand' } })
+    const spec = withTask(web, { container: { image: 'by-hand' } })
     applyTo(store, [
       { kind: 'update', table: 'services', object: service({ ...find(store, 'web'), spec }) },
     ])

@@ -39,6 +39,7 @@ import type { Handle, HandlerContext } from '../store/handler.ts'
 import { nameKey, slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { checkNoCycle, forgetRemoved, listChanged, restartDependents } from './dependencies.ts'
+import { ConflictError } from './hidden-services.ts'
 import { handleNetworkCreate } from './networks.ts'
 import { putVersion } from './secrets.ts'
 import { changeSpec, createService, referToVersions } from './services.ts'
@@ -174,7 +175,7 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
   // Other clients might have changed the stack since its last deployment. Save the current state as
   // a revision before rolling back, so that those changes can be restored later.
   addRevision(draft, name, context.random)
-  const stack = { name, services: listFormerSpecs(view, wanted) }
+  const stack = { name, services: listFormerSpecs(view, wanted), hasCredentials: true }
   if (stack.services.length === 0)
     throw new SwarmError(
       'failed-precondition',
@@ -224,10 +225,11 @@ function checkNetworksUnused(view: View, stack: string): void {
     if (spec?.annotations?.labels.get(STACK_LABEL) !== stack) continue
     for (const service of view.services.list())
       if (listAttachments(service.spec?.task).some(({ target }) => target === id))
-        throw new SwarmError(
-          'failed-precondition',
-          `network ${nameOf(spec)} is in use by service ${nameOf(service.spec)}, which is not part of stack ${stack}`,
-        )
+        throw new ConflictError('failed-precondition', {
+          named: `network ${nameOf(spec)} is in use by service ${nameOf(service.spec)}, which is not part of stack ${stack}`,
+          unnamed: `a network of stack ${stack} is in use by a service that is not part of it`,
+          services: [service.spec?.annotations],
+        })
   }
 }
 
@@ -342,7 +344,12 @@ function withReferences({ view }: Draft, spec: ServiceSpec): ServiceSpec {
   return { ...spec, task: { ...task, container } }
 }
 
-type StackServices = { readonly name: string; readonly services: readonly ServiceSpec[] }
+type StackServices = {
+  readonly name: string
+  readonly services: readonly ServiceSpec[]
+  /** If true, a spec without registry credentials does not get those of the existing service. */
+  readonly hasCredentials?: boolean
+}
 
 /**
  * Creates or updates a stack's services, one after another. A deployment can move a published port
@@ -352,7 +359,7 @@ type StackServices = { readonly name: string; readonly services: readonly Servic
  */
 function deployServices(
   draft: Draft,
-  { name: stack, services }: StackServices,
+  { name: stack, services, hasCredentials = false }: StackServices,
   context: HandlerContext,
 ): readonly ObjectChange[] {
   const checked = new Draft(draft.view)
@@ -362,7 +369,8 @@ function deployServices(
     for (const known of draft.view.services.by('name', nameKey(nameOf(spec))))
       if (findStackName(known) === stack) replace(withoutPorts(known))
   return services.map((spec) => {
-    const { changes, outcome } = deployService(draft.view, checked.view, { stack, spec }, context)
+    const wanted = { stack, spec, hasCredentials }
+    const { changes, outcome } = deployService(draft.view, checked.view, wanted, context)
     draft.apply(changes)
     if (outcome.action === 'create') checked.apply(changes)
     else
@@ -390,7 +398,11 @@ function withoutPorts(service: Service): Service {
 function deployService(
   view: View,
   others: View,
-  { stack, spec }: { readonly stack: string; readonly spec: ServiceSpec },
+  {
+    stack,
+    spec,
+    hasCredentials,
+  }: { readonly stack: string; readonly spec: ServiceSpec; readonly hasCredentials: boolean },
   context: HandlerContext,
 ): { readonly changes: readonly Change[]; readonly outcome: ObjectChange } {
   const name = nameOf(spec)
@@ -404,7 +416,8 @@ function deployService(
       throw new SwarmError('already-exists', 'a service with this name belongs to somebody else')
     const kept = keepForceUpdate(known, keepDigest(known, spec))
     const keepsJob = !hasFailed(view, known)
-    const changes = changeSpec(others, { service: known, spec: kept, keepsJob }, context)
+    const change = { service: known, spec: kept, keepsJob, hasCredentials }
+    const changes = changeSpec(others, change, context)
     const action = changes.length === 0 ? 'none' : 'update'
     return { changes, outcome: outcomeOf('service', name, known.id, action) }
   } catch (error) {

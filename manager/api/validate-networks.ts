@@ -17,6 +17,7 @@ import {
 } from '../model/networks.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { ConflictError } from './hidden-services.ts'
 
 /**
  * Docker's built-in networks that services cannot use. The third built-in network, `host`, is
@@ -78,9 +79,11 @@ export function checkPublished(view: View, spec: ServiceSpec, id: string): void 
   const { port, inWay, service } = taken
   const how = inWay.publishMode === 'ingress' ? 'an ingress port' : 'a host-published port'
   const name = service.spec?.annotations?.name ?? ''
-  throw refusal(
-    `port '${port.publishedPort}' is already in use by service '${name}' (${service.id}) as ${how}`,
-  )
+  throw new ConflictError('invalid-argument', {
+    named: `port '${port.publishedPort}' is already in use by service '${name}' (${service.id}) as ${how}`,
+    unnamed: `port '${port.publishedPort}' is already in use by another service`,
+    services: [service.spec?.annotations],
+  })
 }
 
 function resolve(view: View, attachment: NetworkAttachment): NetworkAttachment {

@@ -12,6 +12,7 @@ import {
   REFERENCE_TABLES as TABLES,
 } from '../model/references.ts'
 import type { View } from '../store/view.ts'
+import { ConflictError } from './hidden-services.ts'
 
 const FIELDS = { secret: 'Secrets', config: 'Configs' } as const
 const MODE_MAX = 0o7777
@@ -73,10 +74,15 @@ export function checkReferenced(view: View, spec: Pick<ServiceSpec, 'task'>): vo
 export function checkUnused(view: View, kind: FileKind, ids: readonly string[]): void {
   const users = [...view.services.list()]
     .filter(({ spec }) => listReferences(spec, kind).some(({ id }) => ids.includes(id)))
-    .map(({ spec }) => spec?.annotations?.name ?? '')
+    .map(({ spec }) => spec?.annotations)
   if (users.length === 0) return
   const id = ids[0] ?? ''
   const name = view[TABLES[kind]].get(id)?.spec?.annotations?.name ?? id
   const which = users.length > 1 ? 'services' : 'service'
-  throw refusal(`${kind} '${name}' is in use by the following ${which}: ${users.join(', ')}`)
+  const names = users.map((user) => user?.name).join(', ')
+  throw new ConflictError('invalid-argument', {
+    named: `${kind} '${name}' is in use by the following ${which}: ${names}`,
+    unnamed: `${kind} '${name}' is in use by another service`,
+    services: users,
+  })
 }

@@ -157,7 +157,9 @@ function withRights(
   permissions: readonly string[],
 ): ApiCaller {
   const limit = BUILT_IN_ROLES.get(caller.narrowedTo || 'admin') ?? []
-  const role = caller.narrowedTo || caller.role
+  // A limit that takes nothing away from the caller's own role does not change its name.
+  const isNarrowed = permissions.some((permission) => !limit.includes(permission))
+  const role = isNarrowed ? caller.narrowedTo : caller.role
   const isAdmin = role === 'admin' && caller.role === 'admin'
   const isPrivileged = isAdmin || caller.grants.includes('privileged')
   const allowed = permissions.filter(

@@ -14,19 +14,27 @@ import { findStackName } from './stacks.ts'
 
 const PLAIN_GRANTS = [
   ...['privileged', 'unconfined', 'host-namespaces', 'host-network', 'api-socket'],
-  ...['remote-volumes', 'log-server'],
+  ...['remote-volumes', 'log-server', 'oom-protection'],
 ]
 /**
  * These permissions take an optional argument, as in `host-path=/data`. Without one, they are
  * unlimited.
  */
-const VALUE_GRANTS = ['host-path', 'device', 'capability', 'secret', 'config', 'network', 'volume']
+const VALUE_GRANTS = [
+  'host-path',
+  'device',
+  'capability',
+  'service',
+  'secret',
+  'config',
+  'network',
+  'volume',
+]
 /**
- * Matches the permissions for secrets, configs, networks and volumes, such as `secret=db`. Only
- * these can end with `*`. In a host path, `*` could match a symlink that leads anywhere on the
- * host.
+ * Matches the permissions that name an object, such as `secret=db`. Only these can end with `*`.
+ * In a host path, `*` could match a symlink that leads anywhere on the host.
  */
-const NAME_GRANTS = /^(?:secret|config|network|volume)=/
+const NAME_GRANTS = /^(?:service|secret|config|network|volume)=/
 
 const API_SOCKETS = ['/var/run/docker.sock', '/run/docker.sock', '/run/tsswarm/docker.sock']
 const REMOTE_TYPES = ['nfs', 'nfs4', 'cifs']
@@ -102,6 +110,8 @@ function listHostGrants({ container, logDriver }: TaskSpec): readonly string[] {
     ...(container.privileged ? ['privileged'] : []),
     ...(isUnconfined ? ['unconfined'] : []),
     ...(container.pidHost || container.ipcHost ? ['host-namespaces'] : []),
+    // When memory runs out, the kernel would kill other containers and the host's programs first.
+    ...(container.oomScoreAdj < 0 ? ['oom-protection'] : []),
     // A log driver that sends logs to a server requires an extra permission. The driver runs as
     // root on the node, and its options can point it at any server and any file.
     ...(isServerDriver(logDriver?.name ?? '') ? ['log-server'] : []),
@@ -169,9 +179,10 @@ function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): reado
       return isInScope(caller, annotations?.labels) ? [] : [`${kind}=${annotations?.name ?? name}`]
     }),
   )
+  const findStack = newForeignStackFinder(view, caller)
   const volumes = (task.container?.mounts ?? [])
     .filter(({ type, source }) => type === 'volume' && source !== '')
-    .filter(({ source }) => !isOwnName(view, caller, source))
+    .filter(({ source }) => !isOwnName(view, caller, source, findStack))
     .map(({ source }) => `volume=${source}`)
   return [...files, ...volumes]
 }
@@ -181,30 +192,52 @@ function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): reado
  * a stack's objects with `<stack>_`. The managers do not store volumes, so this prefix is the only
  * way to tell a volume's stack.
  */
-export function isOwnName(view: View, caller: ApiCaller, name: string): boolean {
+export function isOwnName(
+  view: View,
+  caller: ApiCaller,
+  name: string,
+  findStack: (name: string) => string | undefined = newForeignStackFinder(view, caller),
+): boolean {
   return (
-    caller.stacks.some((stack) => name.startsWith(`${stack}_`)) &&
-    findForeignStack(view, caller, name) === undefined
+    caller.stacks.some((stack) => name.startsWith(`${stack}_`)) && findStack(name) === undefined
   )
 }
 
 /**
- * Checks if an object's name starts with `<stack>_` for a stack that the API user cannot access.
- * Returns that stack, or undefined if there is none.
+ * Returns a function that checks if an object's name starts with `<stack>_` for a stack that the
+ * API user cannot access. It returns that stack, or undefined if there is none.
  *
  * The user's own stack wins if its name is the longer prefix. For example, the owner of `shop_eu`
  * can use `shop_eu_data` even if the stack `shop` exists.
  */
-export function findForeignStack(view: View, caller: ApiCaller, name: string): string | undefined {
-  const own = caller.stacks.filter((stack) => name.startsWith(`${stack}_`))
-  const ownLength = Math.max(0, ...own.map((stack) => stack.length))
-  const [fixed = '', template] = name.toLowerCase().split(TEMPLATE)
-  for (const service of view.services.list()) {
-    const stack = findStackName(service) ?? ''
-    if (stack.length <= ownLength || isInScope(caller, service.spec?.annotations?.labels)) continue
-    const prefix = `${stack.toLowerCase()}_`
-    if (fixed.startsWith(prefix) || (template !== undefined && prefix.startsWith(fixed)))
-      return stack
+export function newForeignStackFinder(
+  view: View,
+  caller: ApiCaller,
+): (name: string) => string | undefined {
+  let stacks: ReadonlyMap<string, string> | undefined
+  return (name) => {
+    stacks ??= listForeignStacks(view, caller)
+    const own = caller.stacks.filter((stack) => name.startsWith(`${stack}_`))
+    const ownLength = Math.max(0, ...own.map((stack) => stack.length))
+    const [fixed = '', template] = name.toLowerCase().split(TEMPLATE)
+    for (const [prefix, stack] of stacks) {
+      if (stack.length <= ownLength) continue
+      if (fixed.startsWith(prefix) || (template !== undefined && prefix.startsWith(fixed)))
+        return stack
+    }
+    return undefined
   }
-  return undefined
+}
+
+/** Returns the stacks of other users, by the lowercase prefix of their objects' names. */
+function listForeignStacks(view: View, caller: ApiCaller): ReadonlyMap<string, string> {
+  const deployed = [...view.services.list()]
+    .filter(({ spec }) => !isInScope(caller, spec?.annotations?.labels))
+    .flatMap((service) => findStackName(service) ?? [])
+  // A token reserves the names of its stacks before their first deployment. A scope of labels can
+  // include any stack, so this does not apply to it.
+  const reserved = [...(caller.labels.size > 0 ? [] : view.tokens.list())]
+    .flatMap(({ stacks }) => stacks)
+    .filter((stack) => !caller.stacks.includes(stack))
+  return new Map([...deployed, ...reserved].map((stack) => [`${stack.toLowerCase()}_`, stack]))
 }

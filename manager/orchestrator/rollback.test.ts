@@ -388,7 +388,7 @@ describe.each([
 
     expect(story.status()).toMatchObject({
       state: 'paused',
-      message: expect.stringContaining('publishes port 9000/tcp, which service "other" now uses'),
+      message: expect.stringContaining('publishes port 9000/tcp, which another service now uses'),
     })
   })
 

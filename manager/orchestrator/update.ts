@@ -428,8 +428,8 @@ function findRollbackBlocker(
   const taken = findTakenPort(view, previousSpec.endpoint, id)
   if (taken === undefined) return undefined
   const { protocol, publishedPort } = taken.port
-  const name = taken.service.spec?.annotations?.name ?? ''
-  return `publishes port ${publishedPort}/${protocol}, which service "${name}" now uses`
+  // Those who read this message may not be allowed to see the other service.
+  return `publishes port ${publishedPort}/${protocol}, which another service now uses`
 }
 
 function statusChanges(service: Service, status: UpdateStatus): readonly Change[] {
