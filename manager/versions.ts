@@ -59,6 +59,9 @@ export function findDowngrade(view: View, version: number = CLUSTER_VERSION): st
  */
 export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmError | undefined {
   if (isAboutStacks(body)) return refuseNewFeature(view, { name: 'tsswarm stack', since: 3 })
+  // An older leader would not enforce the quota.
+  if (body?.kind === 'tokenCreate' && body.tokenCreate.token?.quota !== undefined)
+    return refuseNewFeature(view, { name: 'a quota', since: 4 })
   if (isAboutAccess(body)) return refuseNewFeature(view, { name: 'access control', since: 3 })
   if (body?.kind === 'servicePause')
     return refuseNewFeature(view, { name: 'pausing an update', since: 3 })

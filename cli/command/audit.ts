@@ -55,7 +55,12 @@ async function showAudit({ flags, world, client }: Invocation): Promise<void> {
 function formatEntry(entry: Json): string {
   const text = (name: string): string => textAt(entry, name)
   const skipped = numberAt(entry, 'Skipped')
-  const details = [text('Command'), text('Reason'), skipped > 0 && `${skipped} more were denied`]
+  const details = [
+    text('Command'),
+    text('Quota') && `quota: ${text('Quota')}`,
+    text('Reason'),
+    skipped > 0 && `${skipped} more were denied`,
+  ]
   return formatRow([
     text('Time').replace(/\.\d{3}Z$/, 'Z'),
     ...[text('Node'), text('User') || '-', text('From')],

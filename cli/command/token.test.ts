@@ -38,7 +38,19 @@ test('a token with a custom role is created, used, listed and removed', async ()
   expect((await cli('node ls', env)).err).toContain('the token is not valid')
 })
 
+test('a quota is set with flags, and shown in the list and to its holder', async () => {
+  const flags = '--max-tasks 20 --max-cpu 2.5 --max-memory 8g'
+  const env = { TSSWARM_TOKEN: (await cli(`token create q --role deploy ${flags}`)).out }
+  const quota = '20 tasks, 2.5 CPUs, 8GiB of memory'
+
+  expect((await cli('token whoami', env)).out).toContain(`Quota:   ${quota}\nUsage:   nothing`)
+  expect((await cli('token ls')).out).toContain(quota)
+  await cli('token rm q')
+})
+
 test.each([
+  ['token create a --role deploy --max-tasks 0', 125, '"--max-tasks": must be above 0'],
+  ['token create a --role deploy --max-memory lots', 125, 'like 8g'],
   ['token create a', 125, '--role is required'],
   ['token create a --role view --expires 0', 125, 'must be a duration like 12h or 90d'],
   ['token create a --role view --docker-context default', 125, '"--docker-context"'],

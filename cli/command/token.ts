@@ -2,8 +2,18 @@
  * `tsswarm token` creates, lists and removes API tokens for people and pipelines (docs/access.md).
  * `token create` prints only the new token on stdout, so that scripts can capture it.
  */
-import { DAY_UNITS, findDuration } from '../../lib/amount.ts'
-import { type Json, labelsAt, listAt, objectAt, textAt, textsAt, timeAt } from '../../lib/json.ts'
+import { DAY_UNITS, findBytes, findDuration, findNanoCpus } from '../../lib/amount.ts'
+import {
+  at,
+  type Json,
+  labelsAt,
+  listAt,
+  objectAt,
+  textAt,
+  textsAt,
+  timeAt,
+} from '../../lib/json.ts'
+import { formatQuota, quotaFromJson } from '../../proto/quota.ts'
 import { type CommandSpec, forEachArgument, type Invocation } from '../command.ts'
 import { confirm, FORCE_FLAG } from '../confirm.ts'
 import { checkContextName, writeContext } from '../docker-context.ts'
@@ -20,6 +30,10 @@ import { usageError } from '../usage-error.ts'
 
 const TOKENS = '/tsswarm/v1/tokens'
 const CA = '/tsswarm/v1/api-ca'
+const QUOTA_COLUMNS = [
+  { cell: '{{.Quota}}', weight: 3, widthMin: 12 },
+  { cell: '{{.Usage}}', weight: 2, widthMin: 12 },
+]
 
 export const tokenCommands: readonly CommandSpec[] = [
   {
@@ -43,6 +57,18 @@ export const tokenCommands: readonly CommandSpec[] = [
         isList: true,
       },
       {
+        flags: '--max-tasks <COUNT>',
+        help: "Most tasks that the token's services may have in total",
+      },
+      {
+        flags: '--max-cpu <CPUS>',
+        help: 'Most CPUs that these tasks may have as limits, such as 2.5',
+      },
+      {
+        flags: '--max-memory <SIZE>',
+        help: 'Most memory that these tasks may have as limits, such as 8g',
+      },
+      {
         flags: '--expires <DURATION>',
         help: 'Token lifetime, such as 12h or 90d (default: unlimited)',
       },
@@ -57,6 +83,7 @@ export const tokenCommands: readonly CommandSpec[] = [
     ],
     examples: [
       'tsswarm token create ci --role deploy --stack shop --expires 90d',
+      'tsswarm token create ci --role deploy --stack shop --max-tasks 20 --max-memory 8g',
       'tsswarm token create ada --role deploy --stack shop --docker-context shop',
     ],
     run: createToken,
@@ -112,6 +139,7 @@ async function createToken(invocation: Invocation): Promise<void> {
   const wanted = {
     ...{ Name: name, Role: role, Stacks: flags.list('stack'), Grants: flags.list('grant') },
     Labels: parseLabels(flags.list('label'), 'label'),
+    Quota: parseQuota(invocation),
     LifetimeSeconds: parseLifetime(flags.text('expires')),
   }
   const context = await planContext(invocation)
@@ -156,6 +184,27 @@ async function planContext({
   )
 }
 
+function parseQuota({ flags }: Invocation): Json {
+  const parse = (flag: string, find: (text: string) => number | undefined, example: string) => {
+    const text = flags.text(flag)
+    if (text === undefined) return undefined
+    const amount = Math.round(find(text) ?? 0)
+    if (amount > 0 && Number.isSafeInteger(amount)) return amount
+    throw usageError(`invalid argument "${text}" for "--${flag}": must be above 0, like ${example}`)
+  }
+  const quota = {
+    Tasks: parse('max-tasks', (text) => (/^\d+$/.test(text) ? Number(text) : undefined), '20'),
+    NanoCPUs: parse('max-cpu', findNanoCpus, '2.5'),
+    MemoryBytes: parse('max-memory', findBytes, '8g'),
+  }
+  // A manager of an earlier version refuses the field, so it is only sent when it is needed.
+  return Object.values(quota).some(Boolean) ? quota : undefined
+}
+
+function formatAmounts(json: Json, field: 'Quota' | 'Usage'): string {
+  return formatQuota(quotaFromJson(at(json, field)))
+}
+
 function parseLifetime(text: string | undefined): number {
   if (text === undefined) return 0
   const seconds = Math.ceil((findDuration(text, DAY_UNITS) ?? 0) / 1e9)
@@ -171,12 +220,16 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
       ...{ ID: textAt(token, 'ID'), Name: textAt(token, 'Name'), Role: textAt(token, 'Role') },
       Scope: formatScope(token),
       Grants: textsAt(token, 'Grants').join(','),
+      Quota: formatAmounts(token, 'Quota'),
+      Usage: formatAmounts(token, 'Usage'),
       CreatedAt: formatAgo(timeAt(token, 'CreatedAt'), nowMs),
       Expires: formatExpiry(timeAt(token, 'ExpiresAt'), nowMs),
     })),
     headings: {
       ...{ ID: 'ID', Name: 'NAME', Role: 'ROLE', Scope: 'SCOPE', Grants: 'GRANTS' },
       ...{ CreatedAt: 'CREATED', Expires: 'EXPIRES' },
+      Quota: 'QUOTA',
+      Usage: 'USAGE',
     },
     columns: [
       { cell: '{{.Name}}', weight: 6, widthMin: 12, cut: 'middle' },
@@ -185,6 +238,7 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
       { cell: '{{.Grants}}', weight: 2, widthMin: 12 },
       { cell: '{{.CreatedAt}}', weight: 1 },
       { cell: '{{.Expires}}', weight: 4 },
+      ...(tokens.some((token) => at(token, 'Quota') !== undefined) ? QUOTA_COLUMNS : []),
     ],
     quiet: '{{.Name}}',
     raw: { name: 'Name', role: 'Role', scope: 'Scope', expires: 'Expires' },
@@ -211,6 +265,9 @@ async function showCaller({ flags, world, client }: Invocation): Promise<void> {
   world.print(`Role:    ${textAt(caller, 'Role')}`)
   world.print(`Scope:   ${formatScope(caller)}`)
   world.print(`Grants:  ${textsAt(caller, 'Grants').join(', ') || 'none'}`)
+  world.print(`Quota:   ${formatAmounts(caller, 'Quota') || 'none'}`)
+  if (at(caller, 'Usage') !== undefined)
+    world.print(`Usage:   ${formatAmounts(caller, 'Usage') || 'nothing'}`)
   world.print('Allowed:')
   for (const kind of Object.keys(objectAt(caller, 'Allowed'))) {
     const verbs = textsAt(caller, 'Allowed', kind)

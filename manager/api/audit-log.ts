@@ -21,6 +21,8 @@ export type AuditEntry = {
    * requests.
    */
   readonly Command?: string
+  /** The quota of a new token, as text. Only set for requests that create a token with one. */
+  readonly Quota?: string
   readonly Result: 'ok' | 'denied' | 'failed'
   readonly Status: number
   /** The permission that the caller lacked. Only set for denied requests. */

@@ -26,6 +26,7 @@ export type Check =
   | 'network'
   | 'ports'
   | 'quorum'
+  | 'quotas'
   | 'services'
   | 'subnets'
 

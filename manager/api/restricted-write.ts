@@ -22,6 +22,7 @@ import {
   type Permission,
 } from '../model/access.ts'
 import { checkGrants, hasGrant, listNeededGrants, listNetworkGrants } from '../model/grants.ts'
+import { checkQuota } from '../model/quota.ts'
 import { listVersions, REFERENCE_TABLES } from '../model/references.ts'
 import { listStackServices, STACK_LABEL } from '../model/stacks.ts'
 import { findFallback, isSameWorkload } from '../model/workload.ts'
@@ -89,6 +90,8 @@ export function handleRestricted(
   const write = { caller, before: view, after: draft.view, body: request.body }
   for (const change of handled.changes) checkChange(write, change)
   checkCredentials(write, handled.changes)
+  if (handled.changes.some(({ table }) => table === 'services' || table === 'nodes'))
+    checkQuota(caller, view, write.after)
   // A deployment also lists the services of others that restart because they depend on it.
   const objectChanges = (handled.reply.objectChanges ?? []).filter(({ kind, id }) => {
     const service = kind === 'service' ? write.after.services.get(id) : undefined

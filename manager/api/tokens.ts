@@ -56,6 +56,8 @@ function checkToken(view: View, token: Token): void {
   }
   if (token.role === 'admin' && (isScoped(token) || token.grants.length > 0))
     throw refusal('the role admin may do everything, so it takes no stacks, labels or grants')
+  if (token.role === 'admin' && token.quota !== undefined)
+    throw refusal('the role admin can create tokens, so it takes no quota: use the role operator')
   if (token.stacks.includes('') || token.labels.has(''))
     throw refusal('the name of a stack or label is empty')
   for (const grant of token.grants) checkGrant(grant)

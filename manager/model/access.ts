@@ -4,7 +4,7 @@
  * labels (its scope). `grants.ts` decides which privileges a caller's services may use.
  */
 import { SwarmError } from '../../lib/errors.ts'
-import type { Identity, Token } from '../../proto/gen/access.ts'
+import type { Identity, Quota, Token } from '../../proto/gen/access.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { STACK_LABEL } from './stacks.ts'
@@ -45,7 +45,11 @@ export type ApiCaller = Identity & {
   readonly stacks: readonly string[]
   readonly labels: Labels
   readonly grants: readonly string[]
+  readonly quota?: Quota | undefined
 }
+
+/** The stacks and labels that limit a caller or token. */
+export type Scope = Pick<ApiCaller, 'stacks' | 'labels'>
 
 export const PERMISSIONS: readonly string[] = Object.entries(VERBS).flatMap(([kind, verbs]) =>
   verbs.map((verb) => `${kind}:${verb}`),
@@ -79,6 +83,9 @@ const NEEDS_PRIVILEGED = /^(?:container:create|image:update)$/
  */
 const NEEDS_NO_SCOPE =
   /^(?:volume:|image:|audit:|container:(?:create|delete)$|(?:node|cluster):(?!read$))/
+
+/** A quota cannot count standalone containers and builds, because the managers do not store them. */
+const NEEDS_NO_QUOTA = 'container:create'
 
 const NO_LABELS: Labels = new Map()
 
@@ -141,7 +148,7 @@ export function getCaller(view: View, identity: Identity, wallMs: number): ApiCa
     )
   const { id: tokenId, name, role, stacks, labels, grants } = token
   const caller = { tokenId, narrowedTo: identity.narrowedTo, name, role, stacks, labels, grants }
-  return withRights(caller, findPermissions(view, role) ?? [])
+  return withRights({ ...caller, quota: token.quota }, findPermissions(view, role) ?? [])
 }
 
 /**
@@ -166,6 +173,7 @@ function withRights(
     (permission) =>
       limit.includes(permission) &&
       (isPrivileged || !NEEDS_PRIVILEGED.test(permission)) &&
+      !(caller.quota !== undefined && permission === NEEDS_NO_QUOTA) &&
       !(isScoped(caller) && NEEDS_NO_SCOPE.test(permission)),
   )
   return { ...caller, role, isAdmin, allowed: new Set(allowed) }
@@ -186,12 +194,12 @@ export function newInvalidToken(): SwarmError {
   )
 }
 
-export function isScoped({ stacks, labels }: Pick<ApiCaller, 'stacks' | 'labels'>): boolean {
+export function isScoped({ stacks, labels }: Scope): boolean {
   return stacks.length > 0 || labels.size > 0
 }
 
 /** Returns whether an object with these labels is in the caller's scope. */
-export function isInScope(caller: ApiCaller, labels: Labels = NO_LABELS): boolean {
+export function isInScope(caller: Scope, labels: Labels = NO_LABELS): boolean {
   if (!isScoped(caller) || caller.stacks.includes(labels.get(STACK_LABEL) ?? '')) return true
   if (caller.labels.size === 0) return false
   for (const [name, value] of caller.labels) if (labels.get(name) !== value) return false
@@ -215,6 +223,8 @@ export function checkMay(caller: ApiCaller, permission: Permission, labels?: Lab
   if (may(caller, permission, labels)) return
   if (caller.allowed.has(permission))
     throw newDenial(caller, `may only change objects with ${formatScope(caller)}`)
+  if (caller.quota !== undefined && permission === NEEDS_NO_QUOTA)
+    throw newDenial(caller, `lacks the permission ${permission}, because it has a quota`)
   const hint = NEEDS_PRIVILEGED.test(permission) ? ', which also needs the grant privileged' : ''
   throw newDenial(caller, `lacks the permission ${permission}${hint}`)
 }

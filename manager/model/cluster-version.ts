@@ -6,7 +6,7 @@
 import type { View } from '../store/view.ts'
 
 /** The newest cluster version whose data this build can read and write. */
-export const CLUSTER_VERSION = 3
+export const CLUSTER_VERSION = 4
 
 /** Returns whether all managers can read the data that `version` introduced. */
 export function supportsVersion(view: View, version: number): boolean {

@@ -10,6 +10,7 @@
 import { execFileSync } from 'node:child_process'
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 
 const ROOT = join(import.meta.dirname, '..', '..')
 const PARTS = ['lib', 'proto', 'manager', 'agent', 'node', 'cli', 'ui', 'package.json']
@@ -19,8 +20,8 @@ type Edit = { readonly path: string; readonly from: string; readonly to: string 
 const EDITS: readonly Edit[] = [
   {
     path: 'manager/model/cluster-version.ts',
-    from: 'export const CLUSTER_VERSION = 3\n',
-    to: 'export const CLUSTER_VERSION = 4\n',
+    from: `export const CLUSTER_VERSION = ${CLUSTER_VERSION}\n`,
+    to: `export const CLUSTER_VERSION = ${CLUSTER_VERSION + 1}\n`,
   },
   // The newer version has an extra field in the node description. Upgraded agents send the field
   // right away, so older managers must preserve it as an unknown field.
@@ -51,7 +52,7 @@ const EDITS: readonly Edit[] = [
     from: 'const object: Config = { ...emptyConfig, id: newId(random), spec }\n',
     to:
       'const [cluster] = view.clusters.list()\n' +
-      "  const note = (cluster?.clusterVersion ?? 1) >= 4 ? 'newer' : ''\n" +
+      `  const note = (cluster?.clusterVersion ?? 1) > ${CLUSTER_VERSION} ? 'newer' : ''\n` +
       '  const object: Config = { ...emptyConfig, id: newId(random), spec, note }\n',
   },
   {

@@ -32,6 +32,7 @@ import {
   newQuorumFinding,
 } from '../../findings.ts'
 import { checkPorts } from '../../port-findings.ts'
+import { checkQuotas } from '../../quota-findings.ts'
 import { checkServices } from '../../service-findings.ts'
 import { checkSubnets } from '../../subnet-findings.ts'
 import { nextMessage } from '../container/container-messages.ts'
@@ -193,7 +194,7 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
   for await (const findings of asCompleted(probed)) yield formatFindings(findings)
   yield formatFindings({
     id: local.nodeId,
-    findings: [...checkSubnets(view), ...checkServices(view)],
+    findings: [...checkSubnets(view), ...checkServices(view), ...checkQuotas(view, api.wallMs())],
   })
 }
 

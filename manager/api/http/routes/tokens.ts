@@ -5,9 +5,12 @@
 import { randomBytes } from 'node:crypto'
 import { formatApiToken } from '../../../../lib/api-token.ts'
 import { sha256 } from '../../../../lib/crypto.ts'
+import { isEqual } from '../../../../lib/equal.ts'
 import { refusal } from '../../../../lib/errors.ts'
-import { type ApiCa, emptyToken, type Token } from '../../../../proto/gen/access.ts'
+import { type ApiCa, emptyQuota, emptyToken, type Token } from '../../../../proto/gen/access.ts'
+import { quotaToJson } from '../../../../proto/quota.ts'
 import { BUILT_IN_ROLES } from '../../../model/access.ts'
+import { newUsageMeter } from '../../../model/quota.ts'
 import { fingerprintOf, getApiCa, putApiCa } from '../api-ca.ts'
 import { findObject } from '../query.ts'
 import {
@@ -20,12 +23,13 @@ import {
   readView,
 } from '../route.ts'
 import { formatTime, type JsonObject } from '../shape/objects.ts'
-import { count, fieldsOf, flag, labels, list, object, text } from '../shape/shape.ts'
+import { QUOTA_PROPERTIES, quota } from '../shape/quota.ts'
+import { count, fieldsOf, flag, labels, list, maybe, object, text } from '../shape/shape.ts'
 
 const SECRET_BYTES = 24
 const LIFETIME_SECONDS_MAX = 20 * 365 * 86_400
 
-type WantedToken = Pick<Token, 'name' | 'role' | 'stacks' | 'labels' | 'grants'> & {
+type WantedToken = Pick<Token, 'name' | 'role' | 'stacks' | 'labels' | 'grants' | 'quota'> & {
   readonly lifetimeSeconds: number
   readonly hasCertificate: boolean
 }
@@ -35,6 +39,7 @@ const wantedToken = object<WantedToken>(
   {
     ...{ name: '', role: '', stacks: [], labels: new Map(), grants: [] },
     ...{ lifetimeSeconds: 0, hasCertificate: false },
+    quota: undefined,
   },
   {
     Name: ofToken.always('name', text),
@@ -42,6 +47,7 @@ const wantedToken = object<WantedToken>(
     Stacks: ofToken.some('stacks', list(text)),
     Labels: ofToken.some('labels', labels),
     Grants: ofToken.some('grants', list(text)),
+    Quota: ofToken.some('quota', maybe(quota)),
     LifetimeSeconds: ofToken.some('lifetimeSeconds', count),
     ClientCertificate: ofToken.some('hasCertificate', flag),
   },
@@ -64,6 +70,7 @@ const TOKEN_PROPERTIES = {
   CreatedAt: string,
   ExpiresAt: { ...string, description: 'absent if the token never expires' },
   HasCertificate: { type: 'boolean' },
+  ...QUOTA_PROPERTIES,
 }
 const ROLE_PROPERTIES = { Name: string, BuiltIn: { type: 'boolean' }, Permissions: strings }
 const ADDRESS = { ...string, description: 'where this node accepts tokens; empty if nowhere' }
@@ -95,7 +102,7 @@ export const tokenRoutes: readonly Route[] = [
     operation: {
       id: 'createToken',
       summary:
-        'Creates a token from Name, Role, Stacks, Labels, Grants, LifetimeSeconds and ClientCertificate',
+        'Creates a token from Name, Role, Stacks, Labels, Grants, Quota, LifetimeSeconds and ClientCertificate',
       success: { ...replyWith('the secrets of the token', CREATED_PROPERTIES), status: 201 },
       refusals: { 400: 'a field is invalid' },
     },
@@ -170,13 +177,17 @@ export const tokenRoutes: readonly Route[] = [
 ]
 
 async function listTokens(api: Api, ask: ApiRequest): Promise<Answer> {
+  const view = await readView(api, ask)
+  const measure = newUsageMeter(view)
   return json(
-    [...(await readView(api, ask)).tokens.list()].map((token) => ({
+    [...view.tokens.list()].map((token) => ({
       ...{ ID: token.id, Name: token.name, Role: token.role, Stacks: token.stacks },
       ...{ Labels: Object.fromEntries(token.labels), Grants: token.grants },
       CreatedAt: formatTime(token.meta?.createdMs ?? 0),
       ExpiresAt: token.expiresMs === 0 ? undefined : formatTime(token.expiresMs),
       HasCertificate: token.certificateHash !== '',
+      Quota: token.quota && quotaToJson(token.quota),
+      Usage: token.quota && quotaToJson(measure(token)),
     })),
   )
 }
@@ -202,6 +213,7 @@ async function createToken(api: Api, ask: ApiRequest): Promise<Answer> {
   const secret = randomBytes(SECRET_BYTES).toString('hex')
   const token = {
     ...{ ...emptyToken, ...wanted, expiresMs, secretHash: sha256(Buffer.from(secret)) },
+    quota: isEqual(wanted.quota, emptyQuota) ? undefined : wanted.quota,
     certificateHash: client === undefined ? '' : fingerprintOf(client),
   }
   const { id } = await api.backend.write({ kind: 'tokenCreate', tokenCreate: { token } })

@@ -2,8 +2,12 @@
  * `GET /tsswarm/v1/whoami` returns the permissions of the caller. The dashboard uses them to hide
  * actions that are not allowed.
  */
-import { VERBS } from '../../../model/access.ts'
+
+import { quotaToJson } from '../../../../proto/quota.ts'
+import { may, VERBS } from '../../../model/access.ts'
+import { newUsageMeter } from '../../../model/quota.ts'
 import { type Answer, type Api, type ApiRequest, json, type Route } from '../route.ts'
+import { QUOTA_PROPERTIES } from '../shape/quota.ts'
 
 const texts = { type: 'array', items: { type: 'string' } }
 
@@ -27,17 +31,21 @@ export const whoamiRoute: Route = {
           Stacks: texts,
           Labels: { type: 'object', additionalProperties: { type: 'string' } },
           Grants: texts,
+          ...QUOTA_PROPERTIES,
         },
       },
     },
   },
 }
 
-async function showCaller(_api: Api, { caller }: ApiRequest): Promise<Answer> {
+async function showCaller(api: Api, { caller }: ApiRequest): Promise<Answer> {
   const allowed = Object.entries(VERBS).map(([kind, verbs]) => [
     kind,
     verbs.filter((verb) => caller.allowed.has(`${kind}:${verb}`)),
   ])
+  // The usage is computed from the services and nodes, so the caller must be able to read them.
+  const isMeasured = caller.quota && may(caller, 'service:read') && may(caller, 'node:read')
+  const view = isMeasured && api.backend.local().isManager && (await api.backend.read('stale'))
   return json({
     Name: caller.name,
     Role: caller.role,
@@ -45,5 +53,7 @@ async function showCaller(_api: Api, { caller }: ApiRequest): Promise<Answer> {
     Stacks: caller.stacks,
     Labels: Object.fromEntries(caller.labels),
     Grants: caller.grants,
+    Quota: caller.quota && quotaToJson(caller.quota),
+    Usage: view ? quotaToJson(newUsageMeter(view)(caller)) : undefined,
   })
 }

@@ -13,6 +13,7 @@ import type { AuditEntry } from '../../audit-log.ts'
 import type { HttpError } from '../errors.ts'
 import { findPermission, type Guarded } from '../permissions.ts'
 import type { Api, ApiRequest } from '../route.ts'
+import { describeQuota } from '../shape/quota.ts'
 import { findMember } from '../shape/shape.ts'
 import { findForwarded } from './forwarded-caller.ts'
 import { isTrusted } from './listen.ts'
@@ -39,7 +40,7 @@ export type Attempt = {
   readonly request: IncomingMessage
   readonly route: Guarded | undefined
   caller: ApiCaller
-  subject: Pick<AuditEntry, 'Object' | 'Command'>
+  subject: Pick<AuditEntry, 'Object' | 'Command' | 'Quota'>
 }
 
 export function newAttempt(
@@ -75,6 +76,7 @@ export class Auditor {
     const [program] = Array.isArray(command) ? command : []
     attempt.subject = {
       Object: (view && findName(view, reference)) || reference || findNewName(ask),
+      ...(path === '/tsswarm/v1/tokens' && describeQuota(ask.body)),
       ...(typeof program === 'string' && {
         Command: program.split(/\s/)[0]?.slice(0, TEXT_LENGTH_MAX) ?? '',
       }),

@@ -10,6 +10,7 @@
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
 import { flagAt, labelsAt, parseJsonObject, textAt, textsAt } from '../../../../lib/json.ts'
+import { quotaFromJson, quotaToJson } from '../../../../proto/quota.ts'
 import type { ApiCaller } from '../../../model/access.ts'
 
 export const CALLER_HEADER = 'tsswarm-caller'
@@ -22,7 +23,13 @@ export type Forwarded = {
 
 export function formatForwarded({ caller, from }: Forwarded): string {
   const { allowed, labels } = caller
-  const json = { ...caller, allowed: [...allowed], labels: Object.fromEntries(labels), from }
+  const json = {
+    ...caller,
+    allowed: [...allowed],
+    labels: Object.fromEntries(labels),
+    from,
+    quota: caller.quota && quotaToJson(caller.quota),
+  }
   return Buffer.from(JSON.stringify(json)).toString('base64url')
 }
 
@@ -39,6 +46,7 @@ export function findForwarded({ headers, socket }: IncomingMessage): Forwarded |
     ...{ name: textAt(json, 'name'), role: textAt(json, 'role'), isAdmin: flagAt(json, 'isAdmin') },
     ...{ allowed: new Set(textsAt(json, 'allowed')), grants: textsAt(json, 'grants') },
     ...{ stacks: textsAt(json, 'stacks'), labels: labelsAt(json, 'labels') },
+    ...(json['quota'] !== undefined && { quota: quotaFromJson(json['quota']) }),
   }
   return { caller, from: textAt(json, 'from') }
 }
