@@ -3,8 +3,11 @@
  * ways. `restricted-write.test.ts` tests the direct ones.
  */
 import { beforeEach, describe, expect, test } from 'vitest'
+import { parseReference } from '../../lib/image-reference.ts'
+import { emptyUpdateStatus } from '../../proto/gen/objects.ts'
 import { member } from '../../test/api-client.ts'
 import { type Asker, inStack, REGISTRY_AUTH, specOf, TokenWorld } from '../../test/token-world.ts'
+import { listCopies } from './registry-auth.ts'
 
 const SHOP = { Role: 'deploy', Stacks: ['shop'] }
 const DEPLOY = 'POST /tsswarm/v1/stacks/shop'
@@ -159,4 +162,35 @@ test('a rollback of a stack does not send credentials to the registry of an old 
   const [service] = world.backend.store.view().services.by('name', 'shop_db')
   const expected = { image: 'own.example/db:1', registryAuth: '' }
   expect(service?.spec?.task?.container).toMatchObject(expected)
+})
+
+test('a token cannot arm an automatic rollback to a spec that needs a grant', async () => {
+  const Mounts = [{ Type: 'bind', Source: '/etc', Target: '/x' }]
+  await world.update(world.admin, '/services/shop_web', specOf('shop', 'web', { Mounts }))
+  await world.update(world.admin, '/services/shop_web', specOf('shop', 'web'))
+  for (const web of world.backend.store.view().services.by('name', 'shop_web')) {
+    const targetSpecVersion = web.specVersion
+    const updateStatus = { ...emptyUpdateStatus, state: 'paused', targetSpecVersion } as const
+    world.backend.commit([{ kind: 'update', table: 'services', object: { ...web, updateStatus } }])
+  }
+  const armed = { ...specOf('shop', 'web'), UpdateConfig: { FailureAction: 'rollback' } }
+
+  expect((await world.update(shop, '/services/shop_web', armed)).text).toContain('host-path')
+})
+
+test("new credentials of a token replace only those of its own stack's services", async () => {
+  const [{ id: tokenId } = { id: '' }] = world.backend.store.view().tokens.list()
+  const copies = listCopies(world.backend.store.view(), parseReference('web:1').registry)
+  const body = {
+    kind: 'registryAuthRenew',
+    registryAuthRenew: { registryAuth: 'new', copies },
+  } as const
+  const restricted = { identity: { tokenId, narrowedTo: '' }, request: { caller: undefined, body } }
+
+  await world.backend.write({ kind: 'restricted', restricted })
+
+  const stored = ['shop_web', 'blog_web']
+    .flatMap((name) => [...world.backend.store.view().services.by('name', name)])
+    .map(({ spec }) => spec?.task?.container?.registryAuth)
+  expect(stored).toEqual(['new', REGISTRY_AUTH])
 })
