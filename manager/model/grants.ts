@@ -38,6 +38,8 @@ const NAME_GRANTS = /^(?:service|secret|config|network|volume)=/
 
 const API_SOCKETS = ['/var/run/docker.sock', '/run/docker.sock', '/run/tsswarm/docker.sock']
 const REMOTE_TYPES = ['nfs', 'nfs4', 'cifs']
+/** The options with which mount(8) or its helpers open a file or device of the host. */
+const HOST_FILE_OPTION = /^\s*"?(?:offset|sizelimit|encryption|verity|u?helper|cred)/i
 const READ_ONLY = ':ro'
 const TEMPLATE = '{{'
 
@@ -147,7 +149,8 @@ export function listVolumeGrants(options: ReadonlyMap<string, string>): readonly
   // With options such as `bind` or `move`, mount(8) ignores the file system type and mounts a host
   // path. Such a volume therefore needs the `host-path` permission, even if its type is `nfs`.
   const isRemote = REMOTE_TYPES.includes(type) && !/bind|move|remount|loop|x-/i.test(o)
-  return isRemote ? ['remote-volumes'] : ['host-path']
+  const opensFile = flags.some((flag) => HOST_FILE_OPTION.test(flag))
+  return isRemote && !opensFile ? ['remote-volumes'] : ['host-path']
 }
 
 /**
