@@ -3,7 +3,7 @@
  * pattern applies to a file if it matches the file or one of its parent folders. The last pattern
  * that applies wins. A pattern that starts with `!` includes the file again.
  */
-import { SwarmError } from '../errors.ts'
+import { refusal, SwarmError } from '../errors.ts'
 import { compileLinear } from '../linear-regexp.ts'
 
 /**
@@ -11,6 +11,10 @@ import { compileLinear } from '../linear-regexp.ts'
  * could block the thread.
  */
 const STARS_MAX = 2
+const PATTERNS_MAX = 10_000
+const PATTERN_LENGTH_MAX = 4_096
+/** The maximum product of the lengths of all patterns and of the path in `isIgnored`. */
+const WORK_MAX = 10_000_000
 
 type Pattern = {
   readonly isExcluding: boolean
@@ -34,15 +38,9 @@ export type IgnoreRules = {
  * invalid.
  */
 export function parseIgnoreRules(text: string): IgnoreRules {
-  const patterns = listIgnorePatterns(text).map(newPattern)
+  const patterns = listIgnorePatterns(text).map((line) => newPattern(line, STARS_MAX))
   return {
-    excludes: (path) => {
-      const folders = path.split('/').map((_, at, names) => names.slice(0, at + 1).join('/'))
-      const last = patterns.findLast(({ expression }) =>
-        folders.some((folder) => expression.test(folder)),
-      )
-      return last?.isExcluding ?? false
-    },
+    excludes: (path) => isExcluded(patterns, path),
     mayInclude: (folder) =>
       patterns.some(
         ({ isExcluding, start }) =>
@@ -52,16 +50,39 @@ export function parseIgnoreRules(text: string): IgnoreRules {
 }
 
 /**
+ * Returns whether a `.dockerignore` file excludes one path. The daemon uses this function, because
+ * its time is limited whatever the patterns and the path are.
+ */
+export function isIgnored(text: string, path: string): boolean {
+  const lines = listIgnorePatterns(text)
+  if (lines.join('').length * path.length > WORK_MAX)
+    throw refusal(`.dockerignore has too many patterns to match against ${path}: remove some`)
+  return isExcluded(
+    lines.map((line) => newPattern(line, 0)),
+    path,
+  )
+}
+
+function isExcluded(patterns: readonly Pattern[], path: string): boolean {
+  return patterns.findLast(({ expression }) => expression.test(path))?.isExcluding ?? false
+}
+
+/**
  * Returns a `.dockerignore` file's patterns as relative paths. Negated patterns keep their leading
  * `!`.
  */
 export function listIgnorePatterns(text: string): readonly string[] {
-  return text
+  const lines = text
     .replace(/^\uFEFF/, '')
     .split(/\r?\n/)
     .filter((line) => !line.startsWith('#'))
     .map((line) => cleanPattern(line.trim()))
     .filter((line) => line !== '' && line !== '!')
+  if (lines.length > PATTERNS_MAX || lines.some((line) => line.length > PATTERN_LENGTH_MAX))
+    throw refusal(
+      `.dockerignore can have ${PATTERNS_MAX} patterns of up to ${PATTERN_LENGTH_MAX} characters: use wildcards`,
+    )
+  return lines
 }
 
 function cleanPattern(line: string): string {
@@ -73,17 +94,22 @@ function cleanPattern(line: string): string {
   return `${line.startsWith('!') ? '!' : ''}${names.join('/')}`
 }
 
-function newPattern(line: string): Pattern {
+function newPattern(line: string, starsMax: number): Pattern {
   const isExcluding = !line.startsWith('!')
   const path = line.replace(/^!/, '')
-  return { isExcluding, expression: compile(path), start: path.replace(/[*?[\\].*$/s, '') }
+  return {
+    isExcluding,
+    expression: compile(path, starsMax),
+    start: path.replace(/[*?[\\].*$/s, ''),
+  }
 }
 
-function compile(path: string): Pattern['expression'] {
+function compile(path: string, starsMax: number): Pattern['expression'] {
   try {
-    const text = `^${toExpression(path)}$`
+    // The match can end at a slash, because a pattern for a folder applies to all files in it.
+    const text = `^${toExpression(path)}(?:/|$)`
     const stars = path.match(/\*\*?/g)?.length ?? 0
-    return stars > STARS_MAX ? compileLinear(text) : new RegExp(text)
+    return stars > starsMax ? compileLinear(text) : new RegExp(text)
   } catch (cause) {
     const message = `.dockerignore: syntax error in the pattern "${path}"`
     throw new SwarmError('invalid-argument', message, { cause })
@@ -95,7 +121,7 @@ function compile(path: string): Pattern['expression'] {
  * matches one character.
  */
 function toExpression(path: string): string {
-  return path.replace(/\*\*\/?|\*|\?|\[(?:\\.|[^\]\\])*\]|\\.|[^*?[\\]|[[\\]/gs, (part) => {
+  return path.replace(/\*\*\/?|\*|\?|\[(?:\\.|[^\]\\])*\]?|\\.|[^*?[\\]|[[\\]/gs, (part) => {
     if (part === '**/') return '(?:[^]*/)?'
     if (part === '**') return '[^]*'
     if (part === '*') return '[^/]*'

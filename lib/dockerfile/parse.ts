@@ -6,6 +6,7 @@
  */
 import { refusal } from '../errors.ts'
 import { parseJson } from '../json.ts'
+import { checkFileSize, checkInstructionCount } from './limits.ts'
 
 export type Instruction = {
   /** The instruction's name in uppercase, such as `RUN`. */
@@ -44,7 +45,10 @@ const NAMES: ReadonlySet<string> = new Set([
   ...['MAINTAINER', 'ONBUILD', 'RUN', 'SHELL', 'STOPSIGNAL', 'USER', 'VOLUME', 'WORKDIR'],
 ])
 const HEREDOC_INSTRUCTIONS = ['ADD', 'COPY', 'RUN']
-const DIRECTIVE = /^#\s*([a-zA-Z][\w.-]*)\s*=\s*(.+?)\s*$/
+const FLAGS_MAX = 500
+/** COPY stores a here-document in a file of the same name, and Linux limits file names. */
+const HEREDOC_NAME_LENGTH_MAX = 255
+const DIRECTIVE = /^#\s*([a-zA-Z][\w.-]*)\s*=\s*(\S.*)$/
 const HEREDOC = /(?<=^|\s)\d*<<(-?)(["']?)([a-zA-Z_][\w.-]*)\2(?=\s|$)/g
 
 /**
@@ -52,6 +56,7 @@ const HEREDOC = /(?<=^|\s)\d*<<(-?)(["']?)([a-zA-Z_][\w.-]*)\2(?=\s|$)/g
  * line number.
  */
 export function parseDockerfile(given: string): Dockerfile {
+  checkFileSize('the Dockerfile', given.length)
   const lines = given
     .replace(/^\uFEFF/, '')
     .split('\n')
@@ -71,6 +76,7 @@ export function parseDockerfile(given: string): Dockerfile {
     const { documents, end } = readHeredocs(lines, at, inner)
     at = end
     instructions.push({ ...instruction, documents })
+    checkInstructionCount(instructions.length)
   }
   if (instructions.length === 0) throw refusal('file with no instructions')
   return { instructions, escapeChar }
@@ -85,10 +91,19 @@ export function formatWithHeredocs({
 }
 
 /**
- * Parses the instruction that an image stores as an ONBUILD trigger. In `text`, the instruction
+ * Parses the instructions that an image stores as ONBUILD triggers. In each text, the instruction
  * comes first, and any here-documents follow on the next lines.
  */
-export function parseTrigger(text: string, escapeChar: string): Instruction {
+export function parseTriggers(
+  texts: readonly string[],
+  escapeChar: string,
+): readonly Instruction[] {
+  checkInstructionCount(texts.length)
+  checkFileSize('the ONBUILD list of the base image', texts.join('').length)
+  return texts.map((text) => parseTrigger(text, escapeChar))
+}
+
+function parseTrigger(text: string, escapeChar: string): Instruction {
   const lines = text.split('\n')
   const first = joinLines(lines, 0, escapeChar)
   const instruction = parseInstruction(first.text, 0, escapeChar)
@@ -152,16 +167,16 @@ function joinLines(
   const end = escapeChar === '\\' ? /(?<!\\)\\[ \t]*$/ : /(?<!`)`[ \t]*$/
   const first = (lines[start] ?? '').trim()
   if (first === '' || first.startsWith('#')) return { text: '', next: start + 1 }
-  let text = (lines[start] ?? '').trimStart()
-  let next = start + 1
-  while (end.test(text) && next < lines.length) {
-    text = text.replace(end, '')
-    while (next < lines.length && /^\s*(?:#.*)?$/.test(lines[next] ?? '')) next += 1
-    if (next === lines.length) break
-    text += lines[next] ?? ''
+  const parts: string[] = []
+  let next = start
+  while (next < lines.length) {
+    const line = lines[next] ?? ''
     next += 1
+    parts.push(line.replace(end, ''))
+    if (!end.test(line)) break
+    while (next < lines.length && /^\s*(?:#.*)?$/.test(lines[next] ?? '')) next += 1
   }
-  return { text: text.replace(end, '').trim(), next }
+  return { text: parts.join('').trim(), next }
 }
 
 function readHeredocs(
@@ -174,6 +189,10 @@ function readHeredocs(
   const isArray = parseArray(text) !== undefined
   const marks = HEREDOC_INSTRUCTIONS.includes(name) && !isArray ? [...text.matchAll(HEREDOC)] : []
   for (const [, dash = '', quote = '', mark = ''] of marks) {
+    if (mark.length > HEREDOC_NAME_LENGTH_MAX)
+      throw refusal(
+        `dockerfile parse error line ${line}: the name of a heredoc can have at most ${HEREDOC_NAME_LENGTH_MAX} characters`,
+      )
     const content: string[] = []
     for (;;) {
       const next = lines[end]
@@ -217,6 +236,8 @@ function splitFlags(
     if (word === '--') break
     const [, name = '', value] = /^--([^=]*)(?:=(.*))?$/s.exec(word) ?? []
     flags.push({ name, value })
+    if (flags.length > FLAGS_MAX)
+      throw refusal(`an instruction has more than ${FLAGS_MAX} flags: split it into several`)
   }
   return { flags, text: rest.trim() }
 }

@@ -24,6 +24,16 @@ const HEALTHCHECK_FLAGS: Readonly<Record<string, string>> = {
   ...{ interval: 'Interval', timeout: 'Timeout', 'start-period': 'StartPeriod' },
   'start-interval': 'StartInterval',
 }
+/** The setting to which each instruction adds entries. The instruction copies the whole setting. */
+const COLLECTIONS: Readonly<Record<string, string>> = {
+  ENV: 'Env',
+  EXPOSE: 'ExposedPorts',
+  LABEL: 'Labels',
+  VOLUME: 'Volumes',
+}
+/** Linux limits the length of a path, and of each name in it. */
+const PATH_LENGTH_MAX = 4_095
+const NAME_LENGTH_MAX = 255
 const SECOND_NS = 1_000_000_000
 
 /**
@@ -48,7 +58,12 @@ export function applySetting(
   const [flag] = instruction.flags
   if (flag !== undefined && instruction.name !== 'HEALTHCHECK')
     throw refusal(`unknown flag: ${flag.name}`)
-  return apply(config, instruction, expansion)
+  const collection = config[COLLECTIONS[instruction.name] ?? '']
+  if (typeof collection === 'object')
+    expansion.budget.spendEntries(Object.keys(collection ?? {}).length)
+  const applied = apply(config, instruction, expansion)
+  expansion.budget.spendText(applied.note.length)
+  return applied
 }
 
 /** Returns the shell that runs the image's shell-form commands. The default is `/bin/sh -c`. */
@@ -77,6 +92,7 @@ function parsePairs(
     const value = text.slice(first.length).trim()
     return [[expandWord(first, expansion), expandWord(value, expansion)]]
   }
+  expansion.budget.spendEntries(words.length)
   return words.map((word) => {
     const at = word.indexOf('=')
     if (at < 0)
@@ -105,7 +121,7 @@ const SETTINGS: Readonly<Record<string, Apply>> = {
   },
   EXPOSE: (config, { text }, expansion) => {
     const words = expandWords(text, expansion)
-    const ports = words.flatMap(parsePorts)
+    const ports = words.flatMap((word) => parsePorts(word, expansion))
     return {
       config: { ...config, ExposedPorts: { ...objectAt(config, 'ExposedPorts'), ...setOf(ports) } },
       note: `EXPOSE ${words.toSorted().join(' ')}`,
@@ -146,6 +162,7 @@ const SETTINGS: Readonly<Record<string, Apply>> = {
   },
   VOLUME: (config, { text }, expansion) => {
     const given = parseArray(text) ?? splitWords(text, expansion.escapeChar)
+    expansion.budget.spendEntries(given.length)
     const paths = given.map((path) => expandWord(path, expansion).trim())
     if (paths.includes('')) throw refusal('VOLUME specified can not be an empty string')
     return {
@@ -170,7 +187,7 @@ export function withEnv(
 
 /**
  * Resolves `path` against the folder `base`, and returns an absolute path without `.` or `..`. Both
- * are container paths.
+ * are container paths. Throws a SwarmError `invalid-argument` if Linux does not allow the path.
  */
 export function joinPath(base: string, path: string): string {
   const names: string[] = []
@@ -178,16 +195,23 @@ export function joinPath(base: string, path: string): string {
     if (name === '..') names.pop()
     else if (name !== '' && name !== '.') names.push(name)
   }
-  return `/${names.join('/')}`
+  const joined = `/${names.join('/')}`
+  if (joined.includes('\0')) throw refusal('a path must not contain a NUL character')
+  if (joined.length > PATH_LENGTH_MAX || names.some((name) => name.length > NAME_LENGTH_MAX))
+    throw refusal(
+      `the path ${joined.slice(0, 60)}… is too long: it can have ${PATH_LENGTH_MAX} characters, and each name in it ${NAME_LENGTH_MAX}`,
+    )
+  return joined
 }
 
 /** Parses the ports of an EXPOSE instruction, such as `80`, `80/udp` and `8000-8010/tcp`. */
-function parsePorts(text: string): readonly string[] {
+function parsePorts(text: string, { budget }: Expansion): readonly string[] {
   const match = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp))?$/i.exec(text)
   const first = Number(match?.[1])
   const last = Number(match?.[2] ?? match?.[1])
   if (match === null || last < first || last > 65_535)
     throw refusal(`invalid containerPort: ${text}`)
+  budget.spendEntries(last - first + 1)
   const protocol = (match[3] ?? 'tcp').toLowerCase()
   return Array.from({ length: last - first + 1 }, (_, at) => `${first + at}/${protocol}`)
 }

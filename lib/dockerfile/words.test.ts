@@ -1,13 +1,13 @@
 /** Tests variable expansion in Dockerfile arguments. */
 import { expect, test } from 'vitest'
-import { expandText, expandWord, expandWords } from './words.ts'
+import { expandText, expandWord, expandWords, newExpansion } from './words.ts'
 
 const VALUES = new Map([
   ['A', 'a'],
   ['EMPTY', ''],
   ['TWO', 'x y'],
 ])
-const expansion = { find: (name: string) => VALUES.get(name), escapeChar: '\\' }
+const expansion = newExpansion((name) => VALUES.get(name), '\\')
 
 test.each([
   ['$A-$B.', 'a-.'],

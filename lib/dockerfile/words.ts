@@ -3,10 +3,20 @@
  * Docker's own lexer: `$NAME`, `${NAME}`, and `${NAME:-word}` with the operators `-`, `+` and `?`.
  */
 import { refusal } from '../errors.ts'
+import { Budget } from './limits.ts'
+
+/** The maximum depth of defaults such as `${A:-${B:-x}}`. The lexer is recursive. */
+const DEPTH_MAX = 50
 
 export type Expansion = {
   readonly find: (name: string) => string | undefined
   readonly escapeChar: string
+  readonly budget: Budget
+}
+
+/** Creates the expansion for one instruction. `find` returns the value of a variable. */
+export function newExpansion(find: Expansion['find'], escapeChar: string): Expansion {
+  return { find, escapeChar, budget: new Budget() }
 }
 
 /** Returns the text with variables expanded and quotes removed. */
@@ -63,6 +73,7 @@ class Lexer {
   readonly #text: string
   readonly #expansion: Expansion
   #at = 0
+  #depth = 0
   #result = ''
   #words: string[] = []
   #word: string | undefined
@@ -94,10 +105,8 @@ class Lexer {
     const char = this.#take()
     if (char === "'") this.#add(this.#readSingleQuoted())
     else if (char === '"') this.#add(this.#readDoubleQuoted())
-    else if (char === '$') {
-      const value = this.#variable()
-      for (const each of value) this.#addPlain(each)
-    } else if (char === this.#expansion.escapeChar) this.#add(this.#take())
+    else if (char === '$') this.#addValue(this.#variable())
+    else if (char === this.#expansion.escapeChar) this.#add(this.#take())
     else this.#addPlain(char)
   }
 
@@ -129,6 +138,16 @@ class Lexer {
   }
 
   #variable(): string {
+    this.#depth += 1
+    if (this.#depth > DEPTH_MAX)
+      throw refusal(`variables are nested more than ${DEPTH_MAX} deep: use several ARG lines`)
+    const value = this.#readVariable()
+    this.#expansion.budget.spendText(value.length)
+    this.#depth -= 1
+    return value
+  }
+
+  #readVariable(): string {
     const rest = this.#text.slice(this.#at)
     if (!rest.startsWith('{')) {
       const [name = ''] = /^(?:[a-zA-Z_]\w*|\d|[@*#?\-$!])/.exec(rest) ?? []
@@ -177,6 +196,15 @@ class Lexer {
   #add(text: string): void {
     this.#result += text
     this.#word = (this.#word ?? '') + text
+  }
+
+  /** Adds the value of an unquoted variable. Its spaces separate words. */
+  #addValue(value: string): void {
+    this.#result += value
+    for (const [at, part] of value.split(/\s+/).entries()) {
+      if (at > 0) this.#endWord()
+      if (part !== '') this.#word = (this.#word ?? '') + part
+    }
   }
 
   #addPlain(char: string): void {

@@ -272,3 +272,29 @@ test.each([
     message: expect.stringContaining(reason),
   })
 })
+
+test.each([
+  ['a large Dockerfile', `FROM base\n#${'x'.repeat(2 ** 20)}`, 'Dockerfile is larger than'],
+  ['a doubling ARG', `FROM base\nARG A=x\n${'ARG A=$A$A\n'.repeat(40)}`, 'expand to more than'],
+  ['a doubling ENV', `FROM base\nENV A=x\n${'ENV A=$A$A\n'.repeat(40)}`, 'expand to more than'],
+  ['a doubling global ARG', `ARG A=x\n${'ARG A=$A$A\n'.repeat(40)}FROM base`, 'expand to more'],
+  [
+    'many copies of a large value',
+    `FROM base\nARG A=${'x'.repeat(500_000)}\n${'LABEL a=$A\n'.repeat(40)}`,
+    'characters in total',
+  ],
+  [
+    'a large value in a here-document',
+    `FROM base\nARG A=${'x'.repeat(100_000)}\nCOPY <<E /a\n${'$A'.repeat(10_000)}\nE`,
+    'expand to more than',
+  ],
+  [
+    'triggers that run in many stages',
+    `FROM base AS a\n${'ONBUILD USER a\n'.repeat(100)}${'FROM a\n'.repeat(4_700)}`,
+    'more than 5000 instructions',
+  ],
+  ['a long folder name', `FROM base\nWORKDIR ${'x'.repeat(300)}`, 'is too long'],
+  ['a NUL in a path', 'FROM base\nCOPY ["a\\u0000", "/"]', 'NUL character'],
+])('%s is refused', async (_, text, reason) => {
+  await expect(build(text)).rejects.toThrow(reason)
+})

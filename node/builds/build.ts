@@ -11,14 +11,15 @@ import type {
   ImageBuilding,
   StepFiles,
 } from '../../agent/runtime/image-building.ts'
+import { checkInstructionCount, HISTORY_LENGTH_MAX } from '../../lib/dockerfile/limits.ts'
 import {
   formatWithHeredocs,
   type Instruction,
   parseArray,
-  parseTrigger,
+  parseTriggers,
 } from '../../lib/dockerfile/parse.ts'
 import { applySetting, isSetting, parseCommand, shellOf } from '../../lib/dockerfile/settings.ts'
-import { expandWord, splitWords } from '../../lib/dockerfile/words.ts'
+import { type Expansion, expandWord, newExpansion, splitWords } from '../../lib/dockerfile/words.ts'
 import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
 import { formatReference, parseReference } from '../../lib/image-reference.ts'
 import { textAt, textsAt } from '../../lib/json.ts'
@@ -97,6 +98,8 @@ export class Build {
   #steps: ReadonlyMap<string, BuildImage> = new Map()
   #number = 0
   #count = 0
+  #triggerCount = 0
+  #historyLength = 0
 
   constructor(options: BuildTools, parts: BuildParts) {
     this.#options = options
@@ -109,8 +112,9 @@ export class Build {
     this.#checkPlatform(request.platform)
     if (request.usesCache) this.#steps = await this.#listSteps()
     const find = (key: string): string | undefined => this.#args.findGlobal(key)
+    const expansion = newExpansion(find, this.#parts.plan.escapeChar)
     for (const instruction of this.#parts.plan.globals)
-      for (const [name, value] of this.#listArgs(instruction, find))
+      for (const [name, value] of this.#listArgs(instruction, expansion))
         this.#args.declareGlobal(name, value)
     const plan =
       request.buildx === undefined ? this.#parts.plan : withoutUnusedStages(this.#parts.plan, find)
@@ -164,17 +168,19 @@ export class Build {
     const { escapeChar } = this.#parts.plan
     await this.#begin(from)
     const find = (key: string): string | undefined => this.#args.findGlobal(key)
+    const expansion = newExpansion(find, escapeChar)
     for (const flag of from.flags) {
       if (flag.name !== 'platform') throw refusal(`unknown flag: ${flag.name}`)
-      this.#checkPlatform(expandWord(flag.value ?? '', { find, escapeChar }))
+      this.#checkPlatform(expandWord(flag.value ?? '', expansion))
     }
-    const reference = expandWord(base, { find, escapeChar })
+    const reference = expandWord(base, expansion)
     if (reference === '') throw refusal(`base name (${base}) should not be blank`)
     const image = reference === 'scratch' ? undefined : await this.#findBase(reference)
     const document = image === undefined ? {} : await this.#parts.images.read(image)
     const stage = newStage(name, image, document)
-    const texts = textsAt(document, 'config', 'OnBuild')
-    const triggers = texts.map((text) => parseTrigger(text, escapeChar))
+    const triggers = parseTriggers(textsAt(document, 'config', 'OnBuild'), escapeChar)
+    this.#triggerCount += triggers.length
+    checkInstructionCount(this.#count + this.#triggerCount)
     // With buildx, unused build stages are skipped. But the base image's ONBUILD triggers can refer
     // to a skipped stage. The triggers are known now, so run any such stage.
     const used = listUsedStages(this.#parts.plan, { ...planned, instructions: triggers }, find)
@@ -211,6 +217,12 @@ export class Build {
     const { images } = this.#parts
     const { image: parent, config, author } = stage
     const { createdBy } = outcome
+    // The history holds every expanded value, so this limit also bounds the sum of all variables.
+    this.#historyLength += createdBy.length
+    if (this.#historyLength > HISTORY_LENGTH_MAX)
+      throw refusal(
+        `the instructions expand to more than ${HISTORY_LENGTH_MAX} characters in total: keep large data in files`,
+      )
     const parts = [parent?.id ?? '', createdBy, author, config, outcome.sources]
     const key = hash('sha256', JSON.stringify(parts))
     const stored = this.#steps.get(key)
@@ -240,7 +252,7 @@ export class Build {
       return { createdBy: note(copy.note, ' '), files: async () => copy.files }
     }
     if (name === 'ARG') {
-      const args = this.#listArgs(instruction, expansion.find)
+      const args = this.#listArgs(instruction, expansion)
       for (const [key, value] of args) this.#args.declare(key, value)
       const shown = args.map(([key, value]) => (value === undefined ? key : `${key}=${value}`))
       return this.#newMetadataOutcome(note(`ARG ${shown.join(' ')}`))
@@ -444,14 +456,13 @@ export class Build {
 
   #listArgs(
     { text }: Instruction,
-    find: (name: string) => string | undefined,
+    expansion: Expansion,
   ): readonly (readonly [string, string | undefined])[] {
-    const { escapeChar } = this.#parts.plan
-    return splitWords(text, escapeChar).map((word) => {
+    return splitWords(text, expansion.escapeChar).map((word) => {
       const at = word.indexOf('=')
       if (at === 0) throw refusal('ARG names can not be blank')
       if (at < 0) return [word, undefined]
-      return [word.slice(0, at), expandWord(word.slice(at + 1), { find, escapeChar })]
+      return [word.slice(0, at), expandWord(word.slice(at + 1), expansion)]
     })
   }
 

@@ -5,6 +5,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { findInRoot } from '../../agent/runtime/containerd/rootfs.ts'
 import { listIgnorePatterns } from '../../lib/dockerfile/ignore.ts'
+import { checkFileSize } from '../../lib/dockerfile/limits.ts'
 import { joinPath } from '../../lib/dockerfile/settings.ts'
 import { decodeText } from '../../lib/text-file.ts'
 import type { ClientFolder } from '../../manager/api/local-builds.ts'
@@ -49,8 +50,11 @@ export class ClientFiles implements Files {
 /** Reads a text file in the folder `root`. The file may use any common encoding. */
 export async function findText(root: string, name: string): Promise<string | undefined> {
   const path = await findInRoot(root, name)
+  if (path === undefined) return undefined
+  const info = await stat(path)
   // Accept only regular files, because reading a device or a pipe might block forever.
-  if (path === undefined || !(await stat(path)).isFile()) return undefined
+  if (!info.isFile()) return undefined
+  checkFileSize(name, info.size)
   return decodeText(await readFile(path), name)
 }
 

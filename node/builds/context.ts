@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { downloadFile } from '../../agent/runtime/containerd/image/download.ts'
 import { findInRoot } from '../../agent/runtime/containerd/rootfs.ts'
-import { parseIgnoreRules } from '../../lib/dockerfile/ignore.ts'
+import { isIgnored } from '../../lib/dockerfile/ignore.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { findText } from './client-files.ts'
 
@@ -91,9 +91,9 @@ export class Context {
    * read them.
    */
   async removeIgnored(dockerfile: string): Promise<void> {
-    const { excludes } = parseIgnoreRules((await findText(this.root, '.dockerignore')) ?? '')
+    const text = (await findText(this.root, '.dockerignore')) ?? ''
     for (const name of [dockerfile, '.dockerignore'])
-      if (excludes(name.replace(/^(?:\.?\/)+/, ''))) {
+      if (isIgnored(text, name.replace(/^(?:\.?\/)+/, ''))) {
         const file = await findInRoot(this.root, name)
         if (file !== undefined) await rm(file)
       }

@@ -132,7 +132,9 @@ async function listSources(
       sources.push(await newSource(folder, document.name, text, 0o644))
     } else if (name === 'ADD' && /^https?:\/\//.test(each))
       sources.push(await download(each, { target, folder, signal }))
-    else sources.push(...(await findSources(root, each, { isAdded: name === 'ADD', name })))
+    else
+      for (const found of await findSources(root, each, { isAdded: name === 'ADD', name }))
+        sources.push(found)
   }
   if (sources.length === 0 && request.buildx === undefined)
     throw refusal(`${name} failed: no source files were specified`)

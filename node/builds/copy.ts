@@ -12,6 +12,7 @@ import {
   lutimes,
   mkdir,
   mkdtemp,
+  opendir,
   readdir,
   readlink,
   rename,
@@ -304,7 +305,8 @@ async function listMatches(root: string, pattern: string): Promise<readonly stri
   const found: string[] = []
   const visit = async (folder: string, level: number): Promise<void> => {
     const parts = pattern.split('/').slice(0, level).join('/')
-    for (const entry of await readdir(join(root, folder), { withFileTypes: true })) {
+    // Read a few entries at a time, so that matching a large folder does not block the thread.
+    for await (const entry of await opendir(join(root, folder), { bufferSize: 8 })) {
       const path = folder === '' ? entry.name : `${folder}/${entry.name}`
       if (!matchesPattern(parts, path)) continue
       if (level === depth) found.push(path)

@@ -4,7 +4,7 @@
  * too.
  */
 import { type Dockerfile, type Instruction, parseInstruction } from '../../lib/dockerfile/parse.ts'
-import { expandWord } from '../../lib/dockerfile/words.ts'
+import { expandWord, newExpansion } from '../../lib/dockerfile/words.ts'
 import { refusal } from '../../lib/errors.ts'
 
 export type Plan = {
@@ -68,6 +68,7 @@ export function withoutUnusedStages(plan: Plan, find: (name: string) => string |
   const { globals, escapeChar } = plan
   const used = new Set<string>()
   const stages: PlannedStage[] = []
+  const expansion = newExpansion(find, escapeChar)
   let needsAll = false
   for (const stage of plan.stages.toReversed()) {
     const isUsed = used.has(stage.name) || used.has(String(stage.position))
@@ -77,7 +78,7 @@ export function withoutUnusedStages(plan: Plan, find: (name: string) => string |
     // A variable in a `--from` flag has no known value until the instruction runs. Such a flag
     // could refer to any earlier build stage, so keep all earlier stages.
     needsAll ||= origins.some((origin) => origin.includes('$'))
-    for (const name of [expandWord(stage.base, { find, escapeChar }), ...origins])
+    for (const name of [expandWord(stage.base, expansion), ...origins])
       if (name !== '') used.add(name.toLowerCase())
   }
   return { ...plan, stages, count: countSteps(globals, stages) }
@@ -94,10 +95,11 @@ export function listUsedStages(
 }
 
 /** Returns the stages and images that an instruction takes files from. */
-function listOrigins({ name, text, flags, line }: Instruction): readonly string[] {
+function listOrigins(instruction: Instruction): readonly string[] {
+  const { name, text, line } = instruction
   // Also check the instruction that ONBUILD wraps, because a later stage based on this one will run
   // it.
-  if (name === 'ONBUILD') return listOrigins(parseInstruction(text, line, '\\'))
+  const { flags } = name === 'ONBUILD' ? parseInstruction(text, line, '\\') : instruction
   return flags.flatMap(({ name: flag, value = '' }) => {
     if (flag === 'from') return [value]
     return flag === 'mount' ? (/(?:^|,)from=([^,]*)/.exec(value)?.slice(1) ?? []) : []

@@ -4,7 +4,7 @@
  */
 import type { BuildImage } from '../../agent/runtime/image-building.ts'
 import { withEnv } from '../../lib/dockerfile/settings.ts'
-import type { Expansion } from '../../lib/dockerfile/words.ts'
+import { type Expansion, newExpansion } from '../../lib/dockerfile/words.ts'
 import { type JsonObject, objectAt, textAt, textsAt } from '../../lib/json.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import type { BuildArgs } from './build-args.ts'
@@ -49,5 +49,5 @@ export function envOf({ config }: Stage): ReadonlyMap<string, string> {
  */
 export function expansionOf(stage: Stage, args: BuildArgs, escapeChar: string): Expansion {
   const env = envOf(stage)
-  return { find: (name) => env.get(name) ?? args.find(name), escapeChar }
+  return newExpansion((name) => env.get(name) ?? args.find(name), escapeChar)
 }

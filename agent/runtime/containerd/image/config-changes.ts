@@ -6,6 +6,7 @@
 
 import { type Instruction, parseDockerfile } from '../../../../lib/dockerfile/parse.ts'
 import { applySetting, isSetting } from '../../../../lib/dockerfile/settings.ts'
+import { newExpansion } from '../../../../lib/dockerfile/words.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { type JsonObject, objectAt, textAt, textsAt } from '../../../../lib/json.ts'
 import { splitVariable } from '../../../../lib/variable.ts'
@@ -18,11 +19,13 @@ import { parseSignal } from '../../../../proto/signal.ts'
 export function applyChanges(config: JsonObject, changes: readonly string[]): JsonObject {
   let changed = config
   let hasCommand = false
+  const readEnv = () => new Map(textsAt(changed, 'Env').map(splitVariable))
+  let env = readEnv()
+  const expansion = newExpansion((variable) => env.get(variable), '\\')
   for (const instruction of changes.flatMap(parseChange)) {
     const { name } = instruction
-    const env = new Map(textsAt(changed, 'Env').map(splitVariable))
-    const expansion = { find: (variable: string) => env.get(variable), escapeChar: '\\' }
     changed = applySetting(changed, instruction, expansion).config
+    if (name === 'ENV') env = readEnv()
     if (name === 'STOPSIGNAL') parseSignal(textAt(changed, 'StopSignal'))
     // A new ENTRYPOINT removes the image's CMD, because that CMD was written for the old
     // ENTRYPOINT.
