@@ -1,4 +1,5 @@
 /** The schemas of Compose keys with special syntax, such as file modes and ulimits. */
+import { HOST_LENGTH_MAX } from './merge.ts'
 import { findText, isNull, type Json, type Node, type Path, refuseNode, valueText } from './node.ts'
 import { either, integer, list, mapOf, object, pairs, type Shape, text, texts } from './shape.ts'
 
@@ -100,9 +101,10 @@ export const extraHosts: Shape = {
   print: (node, path) => {
     const found = node.kind === 'map' ? [...node.entries].flatMap(listAddresses) : []
     for (const [index, item] of node.kind === 'list' ? node.items.entries() : [])
-      found.push(...splitHost(item, [...path, `[${index}]`]))
+      for (const host of splitHost(item, [...path, `[${index}]`])) found.push(host)
     for (const [host] of found)
-      if (host === '' || /[:=]/.test(host)) throw refuseNode(node, path, `bad host name "${host}"`)
+      if (host === '' || host.length > HOST_LENGTH_MAX || /[:=]/.test(host))
+        throw refuseNode(node, path, `bad host name "${host}"`)
     const lines = found.map(([host, address]) => `${host}=${address.replace(/^\[(.+)\]$/, '$1')}`)
     return lines.length === 0 ? undefined : (lines.sort() satisfies Json)
   },

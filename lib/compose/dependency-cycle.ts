@@ -8,11 +8,13 @@ export function findCycle(
   graph: ReadonlyMap<string, readonly string[]>,
 ): readonly string[] | undefined {
   const finished = new Set<string>()
+  const entered = new Set<string>()
   for (const start of [...graph.keys()].sort()) {
     // The depth-first search stack. For each service, `left` holds the dependencies that have not
     // been visited yet.
     const way: { readonly name: string; readonly left: string[] }[] = []
     const enter = (name: string): void => {
+      entered.add(name)
       way.push({ name, left: [...(graph.get(name) ?? [])].sort().reverse() })
     }
     if (!finished.has(start)) enter(start)
@@ -22,8 +24,10 @@ export function findCycle(
         finished.add(last.name)
         way.pop()
       } else if (!finished.has(next)) {
-        const names = way.map(({ name }) => name)
-        if (names.includes(next)) return [...names.slice(names.indexOf(next)), next]
+        if (entered.has(next)) {
+          const names = way.map(({ name }) => name)
+          return [...names.slice(names.indexOf(next)), next]
+        }
         enter(next)
       }
     }

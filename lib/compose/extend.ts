@@ -2,6 +2,7 @@
  * Resolves `extends` by merging each service with its base service. The base may be in the same
  * file or in another one, and may itself extend a service.
  */
+import { type Budget, DEPTH_MAX } from './budget.ts'
 import { applyMergeTags, mergeNodes } from './merge.ts'
 import {
   entriesOf,
@@ -20,6 +21,7 @@ export type ExtendContext = {
   readonly path: string
   /** Two folders: the base for this Compose file's relative paths, and the user's home. */
   readonly folders: Folders
+  readonly budget: Budget
   /** Returns the services of another Compose file, or undefined if it has none. */
   readonly loadServices: (path: string) => Node | undefined
 }
@@ -83,7 +85,14 @@ class Extender {
       const circle = [...steps, `${baseName} in ${base.path}`].join(' -> ')
       throw refuseNode(reference, path, `the services extend each other in a cycle: ${circle}`)
     }
+    if (steps.length >= DEPTH_MAX)
+      throw refuseNode(
+        reference,
+        path,
+        `more than ${DEPTH_MAX} services extend each other: shorten the chain`,
+      )
     const extended = this.#extend(baseName, base, steps)
+    this.#context.budget.spendTree(extended)
     if (isNull(extended)) return own
     return mergeNodes(applyMergeTags(extended), own, ['services', name])
   }

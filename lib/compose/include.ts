@@ -3,6 +3,7 @@
  * included file has its own base folder and its own variables. The including file can override the
  * included objects.
  */
+import { DEPTH_MAX } from './budget.ts'
 import { parseDotenv } from './dotenv.ts'
 import { folderOf, joinPath, showPath } from './host-path.ts'
 import { mergeNodes } from './merge.ts'
@@ -70,6 +71,12 @@ function locate(
     const shown = circle.map((each) => showPath(each, loading.shownFrom)).join(' -> ')
     throw refuseNode(item, path, `the files include each other in a cycle: ${shown}`)
   }
+  if (includedBy.length >= DEPTH_MAX)
+    throw refuseNode(
+      item,
+      path,
+      `more than ${DEPTH_MAX} files include each other: shorten the chain`,
+    )
   const own = findText(findNode(item, 'project_directory')) ?? ''
   const projectFolder = own === '' ? folderOf(main) : toAbsolute(own, from)
   const files = textsOf(findNode(item, 'env_file')).filter((each) => each !== '/dev/null')

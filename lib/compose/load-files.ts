@@ -63,13 +63,23 @@ function addFile(before: MapNode, path: string, files: Files, loading: LoadConte
     const extended = extendServices(whole, {
       path,
       folders: { folder: files.folder, home: loading.home },
+      budget: loading.budget,
       loadServices: (base) => loadServices(base, files.environment, loading),
     })
-    const merged = removeDuplicates(applyMergeTags(mergeNodes(project, extended)))
+    const merged = removeDuplicates(
+      applyMergeTags(mergeDocument(project, extended, loading.budget)),
+    )
     PROJECT_SHAPE.check(merged, [])
     project = expectMap(toCanonical(merged, loading.budget))
   }
   return project
+}
+
+/** Merges a document into the earlier ones. The steps after it visit the earlier ones again. */
+function mergeDocument(earlier: Node | undefined, document: Node, budget: Budget): Node {
+  const merged = mergeNodes(earlier, document)
+  if (entriesOf(earlier).size > 0) budget.spendTree(merged)
+  return merged
 }
 
 /**
@@ -84,7 +94,10 @@ function loadServices(
   let project: Node | undefined
   for (const document of readDocuments(path, loading)) {
     const file = interpolate(document, newSubstitution(environment, loading))
-    project = toCanonical(removeDuplicates(mergeNodes(project, file)), loading.budget)
+    project = toCanonical(
+      removeDuplicates(mergeDocument(project, file, loading.budget)),
+      loading.budget,
+    )
   }
   if (project === undefined) return undefined
   const services = newMap(

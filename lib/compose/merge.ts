@@ -20,6 +20,11 @@ import { newPathTable } from './path-table.ts'
 
 type Merger = (earlier: Node, later: Node, path: Path) => Node
 
+/** Merging can copy the keys of one address pool to all other pools of the network. */
+const POOLS_MAX = 100
+/** A name with a list of values is repeated for each value. Such names are host names. */
+export const HOST_LENGTH_MAX = 255
+
 const MERGERS = newPathTable<Merger>({
   'networks.*.ipam.config': mergePools,
   'networks.*.labels': joinPairs,
@@ -124,6 +129,12 @@ function listPairs(node: Node): readonly Node[] {
     .flatMap(([name, value]) => {
       if (value.mark === 'reset') return []
       if (isNull(value)) return [newValue(name, value.place)]
+      if (value.kind === 'list' && name.length > HOST_LENGTH_MAX)
+        throw refuseNode(
+          value,
+          [],
+          `the name is too long: the limit is ${HOST_LENGTH_MAX} characters`,
+        )
       const values = value.kind === 'list' ? value.items : [value]
       return values.map((each) => newValue(`${name}=${valueText(each)}`, each.place))
     })
@@ -195,20 +206,18 @@ function mergeLogging(earlier: Node, later: Node, path: Path): Node {
  */
 function mergePools(earlier: Node, later: Node, path: Path): Node {
   if (earlier.kind !== 'list' || later.kind !== 'list') return later
-  const pools: Node[] = []
-  const add = (pool: Node): void => {
-    const index = pools.findIndex((each) => subnetOf(each) === subnetOf(pool))
-    if (index < 0) pools.push(pool)
-    else pools[index] = pool
-  }
-  const isKnown = (pool: Node): boolean => pools.some((each) => subnetOf(each) === subnetOf(pool))
-  for (const former of earlier.items)
+  if (later.items.length > POOLS_MAX)
+    throw refuseNode(later, path, `more than ${POOLS_MAX} address pools: use fewer, larger subnets`)
+  const pools = new Map<string | undefined, Node>()
+  // As in Docker Compose, each pass over `later` replaces the pools of the pass before it. So only
+  // the last two passes have an effect.
+  for (const former of earlier.items.slice(-2))
     for (const pool of later.items) {
-      const isOther = subnetOf(former) !== subnetOf(pool)
-      if (isOther && !isKnown(pool)) pools.push(pool)
-      else add(newMap(entriesOf(mergePool(former, pool, path)), pool.place))
+      const subnet = subnetOf(pool)
+      if (subnetOf(former) !== subnet && !pools.has(subnet)) pools.set(subnet, pool)
+      else pools.set(subnet, newMap(entriesOf(mergePool(former, pool, path)), pool.place))
     }
-  return { ...earlier, items: pools }
+  return { ...earlier, items: [...pools.values()] }
 }
 
 function mergePool(former: Node, pool: Node, path: Path): Node {

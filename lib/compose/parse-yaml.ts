@@ -17,8 +17,15 @@ import {
   type YAMLSeq,
   type Scalar as YamlScalar,
 } from 'yaml'
-import type { Budget } from './budget.ts'
-import { type MapNode, type MergeTag, type Node, refuseAt, type SourceLocation } from './node.ts'
+import { type Budget, DEPTH_MAX } from './budget.ts'
+import {
+  type MapNode,
+  type MergeTag,
+  type Node,
+  refuseAt,
+  type SourceLocation,
+  type ValueNode,
+} from './node.ts'
 import { parseScalar } from './scalar.ts'
 
 /** The maximum number of nodes in a YAML document after alias expansion. */
@@ -33,12 +40,24 @@ const SEPARATORS_MAX = 100_000
 
 const MERGE_KEY = '<<'
 
-type Sized = { readonly node: Node; readonly size: number }
+/** The extent of a value after its aliases are replaced. */
+type Extent = {
+  /** The number of values. */
+  readonly size: number
+  readonly depth: number
+  /** The length of all keys and scalars. */
+  readonly characters: number
+}
+
+type Sized = Extent & { readonly node: Node }
+
+const EMPTY: Extent = { size: 1, depth: 1, characters: 0 }
 
 type ParseContext = {
   readonly file: string
   readonly lines: LineCounter
   readonly anchors: Map<string, Sized>
+  readonly budget: Budget
 }
 
 export function parseYaml(text: string, file: string, budget: Budget): readonly Node[] {
@@ -63,7 +82,7 @@ export function parseYaml(text: string, file: string, budget: Budget): readonly 
         throw refuseAt(place, `invalid YAML: ${explain(error.code, error.message)}`)
       }
       if (document.contents === null) return []
-      const reading = { file, lines, anchors: new Map<string, Sized>() }
+      const reading = { file, lines, anchors: new Map<string, Sized>(), budget }
       const { node, size } = read(document.contents, { file, line: 1 }, reading)
       budget.spendNodes(size)
       return node.kind === 'value' && node.value === undefined ? [] : [node]
@@ -101,34 +120,37 @@ function read(source: unknown, above: SourceLocation, reading: ParseContext): Si
 function readContent(source: unknown, place: SourceLocation, reading: ParseContext): Sized {
   if (isMap(source)) return readMap(source, place, reading)
   if (isSeq(source)) return readList(source, place, reading)
-  if (isScalar(source)) return { node: readScalar(source, place), size: 1 }
-  return { node: { kind: 'value', value: undefined, text: '', place }, size: 1 }
+  if (!isScalar(source))
+    return { ...EMPTY, node: { kind: 'value', value: undefined, text: '', place } }
+  const node = readScalar(source, place)
+  return { ...EMPTY, node, characters: node.text.length }
 }
 
-function readAlias(source: Alias, place: SourceLocation, { anchors }: ParseContext): Sized {
+function readAlias(source: Alias, place: SourceLocation, { anchors, budget }: ParseContext): Sized {
   const target = anchors.get(source.source)
   if (target === undefined)
     throw refuseAt(place, `alias *${source.source}: there is no such anchor before this line`)
+  budget.spendText(target.characters)
   return target
 }
 
 function readList(source: YAMLSeq, place: SourceLocation, reading: ParseContext): Sized {
   const items: Node[] = []
-  let size = 1
+  let extent = EMPTY
   for (const item of source.items) {
     const found = read(item, place, reading)
-    size = addSize(size, found.size, place)
+    extent = addChild(extent, found, place)
     // Skip list items that have the YAML tag `!reset`, which deletes a value.
     if (found.node.mark !== 'reset') items.push(found.node)
   }
-  return { node: { kind: 'list', items, place }, size }
+  return { ...extent, node: { kind: 'list', items, place } }
 }
 
 function readMap(source: YAMLMap, place: SourceLocation, reading: ParseContext): Sized {
   const lineOfKey = new Map<string, number>()
-  const merged: (readonly [string, Node])[] = []
+  let merged: readonly (readonly [string, Node])[] = []
   const entries = new Map<string, Node>()
-  let size = 1
+  let extent = EMPTY
   for (const pair of source.items) {
     const at = locationOfSource(pair.key, place, reading)
     const key = readKey(pair.key, at, reading)
@@ -140,14 +162,14 @@ function readMap(source: YAMLMap, place: SourceLocation, reading: ParseContext):
       )
     lineOfKey.set(key, at.line)
     const value = read(pair.value, at, reading)
-    size = addSize(size, value.size, at)
-    if (key === MERGE_KEY) merged.push(...listMerged(value.node, at))
+    extent = addChild(extent, { ...value, characters: key.length + value.characters }, at)
+    if (key === MERGE_KEY) merged = listMerged(value.node, at)
     // Use the key's location for the entry, so that errors point to the key's line.
     else entries.set(key, { ...value.node, place: at })
   }
   for (const [key, node] of merged) if (!entries.has(key)) entries.set(key, node)
   const node: MapNode = { kind: 'map', entries, place }
-  return { node, size }
+  return { ...extent, node }
 }
 
 /**
@@ -169,7 +191,7 @@ function readKey(source: unknown, place: SourceLocation, reading: ParseContext):
   throw refuseAt(place, `the key ${shown} is not text: write it in quotes`)
 }
 
-function readScalar(source: YamlScalar, place: SourceLocation): Node {
+function readScalar(source: YamlScalar, place: SourceLocation): ValueNode {
   const text = String(source.value ?? '')
   const kind = /^tag:yaml\.org,2002:(\w+)$/.exec(source.tag ?? '')?.[1]
   if (kind === 'str' || (kind === undefined && source.type !== 'PLAIN'))
@@ -177,10 +199,14 @@ function readScalar(source: YamlScalar, place: SourceLocation): Node {
   return { kind: 'value', ...parseScalar(text), place }
 }
 
-function addSize(size: number, more: number, place: SourceLocation): number {
-  const total = size + more
-  if (total <= NODES_MAX) return total
-  throw refuseAt(place, `too large: more than ${NODES_MAX} values after its aliases are replaced`)
+function addChild(parent: Extent, child: Extent, place: SourceLocation): Extent {
+  const size = parent.size + child.size
+  if (size > NODES_MAX)
+    throw refuseAt(place, `too large: more than ${NODES_MAX} values after its aliases are replaced`)
+  if (child.depth >= DEPTH_MAX)
+    throw refuseAt(place, `its values are nested too deeply: the limit is ${DEPTH_MAX} levels`)
+  const depth = Math.max(parent.depth, child.depth + 1)
+  return { size, depth, characters: parent.characters + child.characters }
 }
 
 function findMergeTag(tag: string | undefined): MergeTag | undefined {

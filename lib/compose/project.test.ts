@@ -143,6 +143,19 @@ describe('files that would grow without limit are refused quickly', () => {
     ],
     ['ports', { 'compose.yaml': `${WEB}    ports:\n${ranges}` }, /too large/],
     [
+      'a large file that is included many times',
+      {
+        'compose.yaml': `include: [${'a.yaml,'.repeat(2_000)}]`,
+        'a.yaml': `x-a: [${'1,'.repeat(5_000)}]`,
+      },
+      /too large/,
+    ],
+    [
+      'a file that includes itself as an override',
+      { 'compose.yaml': 'include: [{path: [a.yaml, compose.yaml]}]', 'a.yaml': WEB },
+      /more than 100 files include each other|cycle/,
+    ],
+    [
       'an include in a circle',
       { 'compose.yaml': 'include: [a.yaml]', 'a.yaml': 'include: [compose.yaml]' },
       /cycle/,

@@ -64,6 +64,8 @@ export type Project = {
   /** The same content as `model`, as a tree that records each value's source file and line. */
   readonly source: MapNode
   readonly notices: readonly string[]
+  /** Limits the size of the stack's objects, which repeat parts of the project. */
+  readonly budget: Budget
   /**
    * Returns an error about the value at `path` in `model`, citing the value's source file and line.
    */
@@ -284,7 +286,8 @@ function buildModel(project: Source, loading: LoadContext): Project {
     ...withoutUnused({ ...printed, services: complete }),
     ...Object.fromEntries(extensions.map(([key, node]) => [key, toJson(node)])),
   }
-  return { name, folder, model, source: reduced, notices: [...loading.notices], refuse }
+  const budget = loading.budget.newStackBudget()
+  return { name, folder, model, source: reduced, notices: [...loading.notices], budget, refuse }
 }
 
 /** Copies `scale` to `deploy.replicas`, because both keys have the same meaning. */

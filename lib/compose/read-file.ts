@@ -54,6 +54,7 @@ export function readText(path: string, loading: LoadContext): string {
 export function readDocuments(path: string, loading: LoadContext): readonly Node[] {
   loading.budget.spendText(LOAD_COST)
   const known = loading.parsed.get(path)
+  for (const document of known ?? []) loading.budget.spendTree(document)
   if (known !== undefined) return known
   const name = showPath(path, loading.shownFrom)
   const documents = parseYaml(readText(path, loading), name, loading.budget)

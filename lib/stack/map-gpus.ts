@@ -6,6 +6,7 @@ import { at, type Json, type JsonObject, listAt, numberAt, textAt, textsAt } fro
 import { type Rule, refuse } from './mapping.ts'
 
 const GPU = 'nvidia.com/gpu'
+const COUNT_MAX = 128
 const GPU_CAPABILITIES = ['gpu', 'nvidia']
 
 export const mapGpus: Rule = (value, context) => {
@@ -36,6 +37,8 @@ export function listGpus(
       `devices with the capabilities ${capabilities.join(', ')} are not supported: use gpu, or the driver cdi with device_ids`,
     )
   const count = numberAt(request, 'count')
+  if (count > COUNT_MAX)
+    throw refuseWith(`count can be at most ${COUNT_MAX}: write all for all GPUs`)
   const all = count < 0 ? ['all'] : Array.from({ length: count }, (_, index) => String(index))
   return (ids.length > 0 ? ids : all).map((id) => ({ PathOnHost: `${GPU}=${id}` }))
 }

@@ -34,12 +34,13 @@ const SHARED: readonly string[] = [
  */
 export function mapWithHooks(context: ServiceContext): readonly Json[] {
   const { name, service, stack } = context
-  const spec = mapService(context)
+  const { budget } = context.project
+  const spec = budget.spendJson(mapService(context))
   const hooks = listAt(service, 'pre_start')
   const names = hooks.map((_hook, index) => `${name}-pre-start-${index + 1}`)
   const jobs = hooks.map((hook, index) => {
     const job = { ...context, name: names[index] ?? '', service: toService(service, hook) }
-    return withDependency(mapService(job), stack, names[index - 1])
+    return withDependency(budget.spendJson(mapService(job)), stack, names[index - 1])
   })
   return [...jobs, withDependency(spec, stack, names.at(-1))]
 }

@@ -33,7 +33,10 @@ export const RECURSIVE_MODES: Readonly<Record<string, JsonObject>> = {
 export const mapVolumes: Rule = (value, context) => [
   [
     MOUNTS,
-    listAt(value).map((volume, index) => toMount(volume, ['volumes', String(index)], context)),
+    // Each mount copies its volume's labels, so charge it before the next one is created.
+    listAt(value).map((volume, index) =>
+      context.project.budget.spendJson(toMount(volume, ['volumes', String(index)], context)),
+    ),
   ],
 ]
 

@@ -34,7 +34,7 @@ export function mapText(stack: string, text: string, budget: Budget = new Budget
   const { Services, ...others } = mapProject({ project, stack, notes, read: () => undefined })
   return {
     objects: { ...others, Services: Services.map((Spec) => ({ Spec })) },
-    notices: [...project.notices, ...formatNotes(notes)],
+    notices: [...project.notices, ...project.budget.spendJson(formatNotes(notes))],
     locate: (error) => locateError(error, { project, stack, services: Services }),
   }
 }
