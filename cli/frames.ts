@@ -2,6 +2,7 @@
  * Parses the frames that Docker uses to multiplex stdout and stderr over one connection. A frame
  * has an 8-byte header (the stream, three zeros and the length), followed by the data.
  */
+import { FrameSplitter } from '../lib/frame-splitter.ts'
 
 export const STDOUT = 1
 export const STDERR = 2
@@ -14,16 +15,10 @@ const HEADER_BYTES = 8
 
 /** Parses frames from a byte stream that arrives in chunks of any size. */
 export async function* readFrames(chunks: AsyncIterable<Buffer>): AsyncGenerator<Frame> {
-  let buffered: Buffer = Buffer.alloc(0)
-  for await (const chunk of chunks) {
-    buffered = buffered.length === 0 ? chunk : Buffer.concat([buffered, chunk])
-    while (buffered.length >= HEADER_BYTES) {
-      const end = HEADER_BYTES + buffered.readUInt32BE(4)
-      if (buffered.length < end) break
-      yield { stream: buffered[0] ?? 0, data: buffered.subarray(HEADER_BYTES, end) }
-      buffered = buffered.subarray(end)
-    }
-  }
+  const splitter = new FrameSplitter(HEADER_BYTES)
+  for await (const chunk of chunks)
+    for (const frame of splitter.add(chunk))
+      yield { stream: frame[0] ?? 0, data: frame.subarray(HEADER_BYTES) }
 }
 
 /**
@@ -31,13 +26,16 @@ export async function* readFrames(chunks: AsyncIterable<Buffer>): AsyncGenerator
  * raw stream, without the frames that separate stdout and stderr.
  */
 export async function* readLines(chunks: AsyncIterable<Buffer>): AsyncGenerator<Frame> {
-  let buffered: Buffer = Buffer.alloc(0)
+  let begun: Buffer[] = []
   for await (const chunk of chunks) {
-    buffered = buffered.length === 0 ? chunk : Buffer.concat([buffered, chunk])
-    for (let end = buffered.indexOf('\n') + 1; end > 0; end = buffered.indexOf('\n') + 1) {
-      yield { stream: STDOUT, data: buffered.subarray(0, end) }
-      buffered = buffered.subarray(end)
+    let rest = chunk
+    for (let end = rest.indexOf('\n') + 1; end > 0; end = rest.indexOf('\n') + 1) {
+      const last = rest.subarray(0, end)
+      yield { stream: STDOUT, data: begun.length === 0 ? last : Buffer.concat([...begun, last]) }
+      begun = []
+      rest = rest.subarray(end)
     }
+    if (rest.length > 0) begun.push(rest)
   }
-  if (buffered.length > 0) yield { stream: STDOUT, data: buffered }
+  if (begun.length > 0) yield { stream: STDOUT, data: Buffer.concat(begun) }
 }

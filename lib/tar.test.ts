@@ -93,6 +93,16 @@ test.each([
   })
 })
 
+test.each([
+  ['a path is longer', { name: 'a/'.repeat(3_000) }],
+  ['a path contains a NUL', { name: `${'a'.repeat(200)}\0b` }],
+  ['a has an invalid owner', { uid: 2 ** 40 }],
+])('an entry that no file system can store is refused: %s', async (reason, change) => {
+  const bytes = await write([{ ...one, entry: { ...one.entry, ...change } }])
+
+  await expect(read(bytes, 100)).rejects.toThrow(reason)
+})
+
 test('errors of the source and the writer pass through unchanged', async () => {
   const error = new Error('away')
   async function* broken(): AsyncGenerator<Uint8Array> {

@@ -46,6 +46,10 @@ export type TarWriter = {
 
 type Pieces = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
 
+/** Linux refuses longer paths. */
+export const PATH_LENGTH_MAX = 4_096
+const ID_MAX = 2 ** 32 - 1
+
 const TYPES = {
   file: 'file',
   folder: 'directory',
@@ -89,8 +93,14 @@ export async function* readTar(archive: Pieces): AsyncGenerator<TarPart> {
         throw toError(error)
       })
       if (done) return
-      yield { entry: entryOf(value.header), data: readData(value.body, toError) }
-      if (!value.body.locked) await value.body.cancel()
+      const entry = entryOf(value.header)
+      const fault = findFault(entry)
+      if (fault !== undefined) throw toError(fault)
+      yield { entry, data: readData(value.body, toError) }
+      if (!value.body.locked)
+        await value.body.cancel().catch((error: unknown) => {
+          throw toError(error)
+        })
     }
   } finally {
     // Aborting this signal stops reading the archive and closes the source stream.
@@ -141,6 +151,16 @@ function entryOf({ name, type, size, mode, uid, gid, mtime, linkname }: TarHeade
     modifiedMs: mtime?.getTime() ?? 0,
     target: linkname ?? '',
   }
+}
+
+/** Returns why no file system can store the entry, or undefined if it is valid. */
+function findFault({ name, target, uid, gid, modifiedMs }: TarEntry): string | undefined {
+  if (Math.max(name.length, target.length) > PATH_LENGTH_MAX)
+    return `a path is longer than ${PATH_LENGTH_MAX} characters`
+  if (`${name}${target}`.includes('\0')) return 'a path contains a NUL character'
+  if (![uid, gid].every((id) => Number.isInteger(id) && id >= 0 && id <= ID_MAX))
+    return `${name} has an invalid owner`
+  return Number.isFinite(modifiedMs) ? undefined : `${name} has an invalid time`
 }
 
 function headerOf({ name, kind, sizeBytes, modifiedMs, target, ...owner }: TarEntry): TarHeader {

@@ -1,5 +1,6 @@
 /** Tests hostile templates that try to waste time, exhaust memory or leak secrets. */
 import { describe, expect, test } from 'vitest'
+import { refusalOf } from '../test/odd-input.ts'
 import { compileTemplate, type TemplateValue } from './template.ts'
 
 const SECRET = 'hunter2'
@@ -76,6 +77,25 @@ describe('an untrusted template', () => {
 
     expect(message).toMatch(/template parsing error: line 2, column \d+: /)
     expect(message).not.toContain(SECRET)
+  })
+
+  test('cannot overflow the stack with arguments', () => {
+    const source = `{{.call${' 1'.repeat(200_000)}}}`
+
+    expect(() => use(source, { call: () => '' })).toThrow('more than 1000 arguments')
+  })
+
+  test.each([
+    ['a list as an index', '{{range $x}}{{$y := index $x $x}}{{end}}'],
+    ['empty steps', `{{range $x}}{{range $x}}${'{{if 1}}{{end}}'.repeat(99)}{{end}}{{end}}`],
+    [
+      'a distant variable',
+      `${'{{if 1}}'.repeat(190)}{{range $x}}{{if or${' $x'.repeat(900)}}}{{end}}{{end}}${'{{end}}'.repeat(190)}`,
+    ],
+  ])('is charged for the time of %s', (_name, loop) => {
+    const source = `{{$x := split (printf "${'%1000s'.repeat(20)}") ""}}${loop}`
+
+    expect(refusalOf(() => use(source, {}, 10_000_000))).toContain('takes too much time')
   })
 
   test('shares a budget with other templates', () => {

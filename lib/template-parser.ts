@@ -43,6 +43,8 @@ export type TemplateNode =
  * are recursive.
  */
 const DEPTH_MAX = 200
+/** The maximum number of arguments in a call. They are passed on the stack. */
+const ARGUMENTS_MAX = 1_000
 
 /**
  * Parses a template. Throws a SwarmError `invalid-argument` with the position if there is an error.
@@ -173,6 +175,8 @@ class Parser {
     }
     const end = reader.tokens[reader.position]?.at ?? reader.at
     if (calls.some((call) => call.length === 0)) throw this.#syntaxError(end, 'missing value')
+    if (calls.some((call) => call.length > 1 + ARGUMENTS_MAX))
+      throw this.#syntaxError(end, `a call has more than ${ARGUMENTS_MAX} arguments`)
     return calls
   }
 

@@ -49,6 +49,8 @@ const WIDTH_MAX = 1_000
  * characters.
  */
 const ITEM_COST = 10
+/** The evaluation of one action or operand counts as this many characters. */
+const STEP_COST = 5
 
 type Scope = {
   readonly dot: TemplateValue
@@ -173,7 +175,7 @@ class Budget {
 function render(nodes: readonly TemplateNode[], scope: Scope): string {
   let output = ''
   for (const node of nodes) {
-    scope.work.spend(1)
+    scope.work.spend(STEP_COST)
     if (node.kind === 'text') {
       scope.work.spend(node.text.length)
       output += node.text
@@ -193,6 +195,7 @@ type Block = Extract<TemplateNode, { readonly body: unknown }>
 function renderConditional(node: Block, scope: Scope): string {
   const value = evaluate(node.pipe, scope)
   const [name] = node.names
+  scope.work.spend(ITEM_COST)
   const inner = innerScope(scope, name === undefined ? [] : [[name, value]])
   if (!isTruthy(value)) return render(node.otherwise, inner)
   return render(node.body, node.kind === 'with' ? { ...inner, dot: value } : inner)
@@ -222,8 +225,10 @@ function innerScope(outer: Scope, variables: readonly (readonly [string, Templat
 }
 
 function findVariable(name: string, from: Scope): TemplateValue {
-  for (let scope: Scope | undefined = from; scope !== undefined; scope = scope.outer)
+  for (let scope: Scope | undefined = from; scope !== undefined; scope = scope.outer) {
     if (scope.variables.has(name)) return scope.variables.get(name)
+    from.work.spend(1)
+  }
   throw refusal('undefined variable')
 }
 
@@ -268,7 +273,7 @@ function callFunction(
 
 function evaluateOperand(operand: Operand, scope: Scope): TemplateValue {
   scope.work.at = operand.at
-  scope.work.spend(1)
+  scope.work.spend(STEP_COST)
   switch (operand.kind) {
     case 'literal':
       return operand.value
@@ -315,7 +320,10 @@ const FUNCTIONS: Functions = {
   println: (values) => `${values.map(formatValue).join(' ')}\n`,
   printf: ([format, ...values], work) => printf(formatValue(format), values, work),
   len: ([value]) => (typeof value === 'string' ? value.length : countItems(value)),
-  index: ([value, ...keys]) => keys.reduce(memberOf, value),
+  index: ([value, ...keys], work) => {
+    work.spendValue(keys)
+    return keys.reduce(memberOf, value)
+  },
   eq: ([left, ...rights]) => rights.some((right) => isSame(left, right)),
   ne: ([left, right]) => !isSame(left, right),
   lt: ([left, right]) => compare(left, right) < 0,

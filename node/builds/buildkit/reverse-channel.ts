@@ -7,6 +7,7 @@ import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders }
 import { unescape as decodePercents } from 'node:querystring'
 import type { Duplex } from 'node:stream'
 import { CODES, SwarmError } from '../../../lib/errors.ts'
+import { FrameSplitter } from '../../../lib/frame-splitter.ts'
 import type { Method } from '../../../proto/wire.ts'
 
 /** The gRPC message prefix: one byte for the compression flag and four bytes for the length. */
@@ -100,19 +101,13 @@ function frame(message: Uint8Array): Buffer {
   return Buffer.concat([prefix, message])
 }
 
-async function* splitMessages(chunks: AsyncIterable<Buffer>): AsyncGenerator<Uint8Array, void> {
-  let rest: Buffer = Buffer.alloc(0)
-  for await (const chunk of chunks) {
-    rest = rest.length === 0 ? chunk : Buffer.concat([rest, chunk])
-    while (rest.length >= PREFIX_BYTES) {
-      const end = PREFIX_BYTES + rest.readUInt32BE(1)
-      if (end > MESSAGE_BYTES_MAX)
-        throw new SwarmError('resource-exhausted', 'the client sent a message larger than 16 MiB')
-      if (rest.length < end) break
-      yield rest.subarray(PREFIX_BYTES, end)
-      rest = rest.subarray(end)
-    }
-  }
+/** Yields the gRPC messages in a stream. Throws a SwarmError if a message is too large. */
+export async function* splitMessages(
+  chunks: AsyncIterable<Buffer>,
+): AsyncGenerator<Uint8Array, void> {
+  const splitter = new FrameSplitter(PREFIX_BYTES, MESSAGE_BYTES_MAX)
+  for await (const chunk of chunks)
+    for (const message of splitter.add(chunk)) yield message.subarray(PREFIX_BYTES)
 }
 
 function checkStatus({ 'grpc-status': status, 'grpc-message': text }: IncomingHttpHeaders): void {

@@ -14,6 +14,7 @@ import {
   imageFolder,
   imageLink,
 } from '../../../../deploy/quickstart/image.ts'
+import { readOrRefuse } from '../../../../test/odd-input.ts'
 import { indexTar, readAt } from './tar.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'tsswarm-tar-'))
@@ -94,4 +95,19 @@ test('indexTar refuses invalid and truncated archives', async () => {
 
   await expect(contents(Buffer.alloc(2_048, 'x'))).rejects.toThrow('is not a tar archive')
   await expect(contents(whole.slice(0, 1_024))).rejects.toThrow('is truncated')
+})
+
+test.each([
+  ['a length of many digits', [entry('x', `${'0'.repeat(500_000)}1 a`)]],
+  [
+    'many keys',
+    [
+      entry('x', Array.from({ length: 50_000 }, (_, at) => pax(`key${at}`, 'value')).join('')),
+      ...Array.from({ length: 500 }, () => entry('x', '')),
+    ],
+  ],
+])('indexTar quickly reads extended headers with %s', async (_, headers) => {
+  const bytes = Buffer.concat([...headers, entry('0', 'data')])
+
+  expect(await readOrRefuse(() => contents(bytes))).toEqual({ x: 'data' })
 })

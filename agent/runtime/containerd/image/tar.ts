@@ -7,6 +7,7 @@
 import type { FileHandle } from 'node:fs/promises'
 import { posix } from 'node:path'
 import { SwarmError } from '../../../../lib/errors.ts'
+import { PATH_LENGTH_MAX } from '../../../../lib/tar.ts'
 import { trimEndOf } from '../../../../lib/trim-end.ts'
 
 /**
@@ -21,6 +22,8 @@ const BLOCK = 512
 const ENTRIES_MAX = 100_000
 const META_BYTES_MAX = 1024 * 1024
 const LINKS_MAX = 10
+/** The keys of an extended header that the index needs. */
+const META_KEYS = ['path', 'linkpath', 'size']
 
 type Header = {
   readonly name: string
@@ -54,6 +57,8 @@ export async function indexTar(file: FileHandle, what: string): Promise<TarIndex
       continue
     }
     overrides = new Map()
+    if (Math.max(header.name.length, header.linkName.length) > PATH_LENGTH_MAX)
+      throw new SwarmError('data-loss', `${what} has a path of over ${PATH_LENGTH_MAX} characters`)
     const name = cleanName(header.name)
     if (header.type === '0' || header.type === '\0' || header.type === '') {
       places.set(name, { offset: data, sizeBytes: header.sizeBytes })
@@ -120,18 +125,20 @@ function parseSize(field: Uint8Array, what: string): number {
  * normal header: its path, link target or size.
  */
 function parseMeta(type: string, meta: Uint8Array): ReadonlyMap<string, string> {
-  const text = new TextDecoder().decode(meta)
+  const decoder = new TextDecoder()
+  const text = decoder.decode(meta)
   if (type === 'L') return new Map([['path', text.split('\0', 1)[0] ?? '']])
   if (type === 'K') return new Map([['linkpath', text.split('\0', 1)[0] ?? '']])
   const values = new Map<string, string>()
   let offset = 0
   while (offset < meta.length) {
     const space = meta.indexOf(0x20, offset)
-    const length = Number(new TextDecoder().decode(meta.subarray(offset, Math.max(space, offset))))
-    if (space === -1 || !Number.isSafeInteger(length) || length <= 0) break
-    const record = new TextDecoder().decode(meta.subarray(space + 1, offset + length - 1))
+    const length = Number(decoder.decode(meta.subarray(offset, Math.max(space, offset))))
+    if (space === -1 || !Number.isSafeInteger(length) || offset + length <= space) break
+    const record = decoder.decode(meta.subarray(space + 1, offset + length - 1))
     const equals = record.indexOf('=')
-    if (equals > 0) values.set(record.slice(0, equals), record.slice(equals + 1))
+    const key = record.slice(0, Math.max(0, equals))
+    if (META_KEYS.includes(key)) values.set(key, record.slice(equals + 1))
     offset += length
   }
   return values
