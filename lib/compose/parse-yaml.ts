@@ -6,10 +6,13 @@
  */
 import {
   type Alias,
+  CST,
+  type Document,
   isAlias,
   isMap,
   isScalar,
   isSeq,
+  Lexer,
   LineCounter,
   parseAllDocuments,
   stringify,
@@ -37,6 +40,9 @@ const NODES_MAX = 250_000
  * per value.
  */
 const SEPARATORS_MAX = 100_000
+
+/** An entry such as `key: value,` has four tokens. Anchors and tags are rare. */
+const TOKENS_PER_VALUE = 5
 
 const MERGE_KEY = '<<'
 
@@ -66,15 +72,13 @@ export function parseYaml(text: string, file: string, budget: Budget): readonly 
     throw refuseAt({ file, line: 1 }, `too large: more than ${SEPARATORS_MAX} lines and values`)
   if (!budget.hasNodes(separators))
     throw refuseAt({ file, line: 1 }, `too large: it has ${separators} lines and values`)
+  // Invalid YAML can have many tokens without any separators, and each of them causes an error.
+  const tokens = countTokens(text)
+  if (!budget.hasNodes(tokens / TOKENS_PER_VALUE))
+    throw refuseAt({ file, line: 1 }, `too large: it has ${tokens} words and signs`)
   const lines = new LineCounter()
   try {
-    const documents = parseAllDocuments(text, {
-      lineCounter: lines,
-      prettyErrors: false,
-      schema: 'failsafe',
-      uniqueKeys: false,
-      logLevel: 'silent',
-    })
+    const documents = parseDocuments(text, lines)
     return documents.flatMap((document) => {
       const [error] = document.errors
       if (error !== undefined) {
@@ -93,6 +97,31 @@ export function parseYaml(text: string, file: string, budget: Budget): readonly 
     if (error instanceof RangeError)
       throw refuseAt({ file, line: 1 }, 'its values are nested too deeply', error)
     throw error
+  }
+}
+
+function countTokens(text: string): number {
+  let count = 0
+  for (const token of new Lexer().lex(text))
+    if (token !== CST.SCALAR && !/^(?:#|\s*$)/.test(token)) count += 1
+  return count
+}
+
+function parseDocuments(text: string, lineCounter: LineCounter): readonly Document.Parsed[] {
+  // The library goes on after a mistake, and creates an Error for each one. Recording their stack
+  // traces would take most of the time.
+  const { stackTraceLimit } = Error
+  Error.stackTraceLimit = 0
+  try {
+    return parseAllDocuments(text, {
+      lineCounter,
+      prettyErrors: false,
+      schema: 'failsafe',
+      uniqueKeys: false,
+      logLevel: 'silent',
+    })
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit
   }
 }
 

@@ -47,6 +47,8 @@ test.each([
     'more than 100 services extend each other',
   ],
   ['a huge number of GPUs', `${WEB}    gpus: [{count: 9999999999}]`, 'count can be at most 128'],
+  ['many stray brackets', `a: [${']'.repeat(260_000)}`, 'too large'],
+  ['many mistakes', `a: [${'""'.repeat(70_000)}`, 'invalid YAML'],
   ['many documents', `${WEB}    labels: ${LABELS}\n${repeat('---\n{}\n', 1_000)}`, 'too large'],
   ['many address pools', `${WEB}${POOLS}---\n${POOLS}`, 'more than 100 address pools'],
   [
