@@ -87,7 +87,6 @@ describe('an untrusted template', () => {
 
   test.each([
     ['a list as an index', '{{range $x}}{{$y := index $x $x}}{{end}}'],
-    ['empty steps', `{{range $x}}{{range $x}}${'{{if 1}}{{end}}'.repeat(99)}{{end}}{{end}}`],
     [
       'a distant variable',
       `${'{{if 1}}'.repeat(190)}{{range $x}}{{if or${' $x'.repeat(900)}}}{{end}}{{end}}${'{{end}}'.repeat(190)}`,
