@@ -21,6 +21,7 @@ export async function connectApi(
     throw new SwarmError('unimplemented', 'the API of this node has no unix socket (--api)')
   const socket = createConnection({ path: socketPath, allowHalfOpen: true })
   const end = (): void => void socket.destroy()
+  socket.on('error', end)
   stream.signal.addEventListener('abort', end, { once: true })
   try {
     await once(socket, 'connect')

@@ -8,7 +8,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 import type { ContainerStream } from '../backend.ts'
 import type { Api } from './route.ts'
 
-export async function connectApi(api: Api, id: string): Promise<Duplex> {
+export async function connectApi(api: Pick<Api, 'backend'>, id: string): Promise<Duplex> {
   const stream = await api.backend.openContainer(id)
   await stream.send({ body: { kind: 'connectApi', connectApi: {} } })
   return toDuplex(stream)
@@ -50,6 +50,9 @@ function toDuplex(stream: ContainerStream): Duplex {
     final: (done) => answer(say(new Uint8Array(), true), done),
   })
   const duplex = Duplex.from({ readable: Readable.from(read(), { objectMode: false }), writable })
+  // An error without a listener would end the daemon. The code that reads or writes the connection
+  // still gets the error.
+  duplex.on('error', () => undefined)
   duplex.once('close', () => stream.close())
   return duplex
 }

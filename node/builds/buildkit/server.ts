@@ -158,7 +158,8 @@ export function toConnection(stream: BidiStream<SessionBytes, SessionBytes>): Du
   const writable = new Writable({
     write: (data: Uint8Array, _, done) => void stream.send({ data }).then(() => done(), done),
   })
-  return Duplex.from({ readable, writable })
+  // An error without a listener would end the daemon. The connection's user sees it close.
+  return Duplex.from({ readable, writable }).on('error', () => undefined)
 }
 
 function toRecord({ image, sizeBytes, isShared }: CachedStep): UsageRecord {

@@ -114,7 +114,8 @@ function followCluster(
   from: { positions: Map<string, Position>; startMs: number; signal: AbortSignal },
 ): AsyncIterable<Uint8Array> {
   const { positions, startMs, signal } = from
-  const output = new PassThrough({ signal })
+  // The signal destroys the stream with an error, possibly before anything reads the stream.
+  const output = new PassThrough({ signal }).on('error', () => undefined)
   // Disable the event listener limit. The audit logs of all nodes are read in parallel, and each
   // read adds listeners to `output` and `signal`.
   setMaxListeners(0, output, signal)
@@ -154,6 +155,8 @@ async function* readNode(
 ): AsyncGenerator<Line> {
   const isHere = node.id === api.backend.local().nodeId
   const input = isHere ? Readable.from(api.audit.read(query)) : await askNode(api, node, query)
+  // The line reader stops listening for errors when it closes, but the input can fail later.
+  input.on('error', () => undefined)
   const [startMs, repeated] = [position.timeMs, [...position.seen]]
   for await (const text of createInterface({ input })) {
     const timeMs = timeAt(parseJson(text), 'Time')

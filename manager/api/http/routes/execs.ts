@@ -120,10 +120,14 @@ async function startExec(api: Api, ask: ApiRequest): Promise<Answer> {
     kind: 'stream',
     contentType: streamType(ask.version, isFramed),
     open: (signal) => {
-      const output = new PassThrough()
+      // Output that arrives after a detach or a disconnect must not raise an unhandled error.
+      const output = new PassThrough().on('error', () => undefined)
       addAbortListener(signal, () => output.destroy())
       const client = new AttachedClient(output, { isFramed, keys: undefined })
-      void runAttached(api, exec, { start, client }).then(() => output.end())
+      runAttached(api, exec, { start, client }).then(
+        () => output.end(),
+        (error: Error) => output.destroy(error),
+      )
       return output
     },
   }

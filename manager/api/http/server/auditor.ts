@@ -135,7 +135,13 @@ function isRecorded({ route }: Attempt): boolean {
 
 function findOrigin(request: IncomingMessage): string {
   const { socket } = request
-  return (isTrusted(socket) && findForwarded(request)?.from) || (socket.remoteAddress ?? 'socket')
+  const address = socket.remoteAddress ?? 'socket'
+  try {
+    return (isTrusted(socket) && findForwarded(request)?.from) || address
+  } catch {
+    // A request with a malformed header is recorded too.
+    return address
+  }
 }
 
 function referenceOf(params: ApiRequest['params']): string {

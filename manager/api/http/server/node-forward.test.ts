@@ -15,6 +15,7 @@ import type { FromContainer, ToContainer } from '../../../../proto/gen/container
 import { SMALL_WORLD, TestBackend } from '../../../../test/backend.ts'
 import { newNodeImage } from '../../../../test/images.ts'
 import type { ContainerStream } from '../../backend.ts'
+import { connectApi as connectNode } from '../node-connection.ts'
 import { type ApiServer, newApi } from './server.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'tsswarm-forward-'))
@@ -132,4 +133,35 @@ test('an unknown node is refused by name', async () => {
   expect(await ask('gamma', 'GET', '/images/json')).toEqual({
     ...{ status: 404, text: '{"message":"node gamma not found"}\n' },
   })
+})
+
+/** Sends raw bytes, and returns all that the server sends before it closes the connection. */
+async function exchange(request: string): Promise<string> {
+  const socket = connect({ path })
+  socket.write(request)
+  let text = ''
+  for await (const chunk of socket) text += String(chunk)
+  return text
+}
+
+test.each([
+  ['Trailer: x\r\n\r\n', 200],
+  ['Trailer: x\r\nContent-Length: 0\r\n\r\n', 200],
+  ['Trailer: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nx: 1\r\n\r\n', 200],
+  ['TE: trailers\r\nUpgrade: h2c\r\nKeep-Alive: x\r\n\r\n', 200],
+  ['Authorization: Bearer TSWTKN-1-x\r\nTsswarm-Caller: !\r\n\r\n', 401],
+])('a forwarded request that ends with %j gets the status %i', async (rest, status) => {
+  const start = 'GET /_ping HTTP/1.1\r\nHost: x\r\nConnection: close\r\nTsswarm-Node: beta\r\n'
+
+  expect(await exchange(start + rest)).toContain(`HTTP/1.1 ${status} `)
+})
+
+test('a connection to a node can fail while nothing uses it', async () => {
+  const connection = await connectNode({ backend: near }, 'node2')
+  const closed = new Promise((resolve) => connection.once('close', resolve))
+
+  connection.destroy(new Error('lost'))
+
+  await closed
+  expect(await ask('beta', 'GET', '/_ping')).toMatchObject({ status: 200 })
 })

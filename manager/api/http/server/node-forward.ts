@@ -22,6 +22,17 @@ const HEADER = 'tsswarm-node'
  * never see a caller's credentials.
  */
 const OWN_HEADERS = [HEADER, CALLER_HEADER, 'expect', 'authorization', 'cookie']
+/** The headers that describe one connection (RFC 9110). Each connection sets its own. */
+const HOP_HEADERS = [
+  'connection',
+  'keep-alive',
+  'proxy-authorization',
+  'proxy-connection',
+  'te',
+  'trailer',
+  'transfer-encoding',
+  'upgrade',
+]
 /**
  * A node checks the caller's rights on forwarded requests only if it supports this cluster version.
  * Older nodes treat every caller as an administrator.
@@ -58,8 +69,10 @@ export async function forwardRequest(
     guard.watch(request, response, admission.caller)
     const connection = await connectNode(admission, node)
     response.once('close', () => connection.destroy())
+    // The client may have left while the node was connecting.
+    if (request.socket.destroyed) connection.destroy()
     const answer = await send(request, listSent(api, request, admission.caller), connection)
-    response.writeHead(answer.statusCode ?? 500, answer.statusMessage, listHeaders(answer))
+    response.writeHead(answer.statusCode ?? 500, omitHeaders(answer.rawHeaders, HOP_HEADERS))
     response.flushHeaders()
     await pipeline(answer, response)
   } catch (error) {
@@ -112,6 +125,7 @@ export async function forwardConnection(
   } catch (error) {
     api.log.warn({ node, error: String(error) }, 'connection to another node was interrupted')
     connection.destroy()
+    other.destroy()
   }
 }
 
@@ -130,8 +144,15 @@ function send(
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const { method, url: path } = request
+    // The body must be framed whatever the method is. Otherwise the target node would read it as
+    // another request, which has an administrator's rights.
+    const isChunked = Boolean(request.headers['transfer-encoding'])
+    const framing = isChunked ? ['Transfer-Encoding', 'chunked'] : []
     const sent = httpRequest({
-      ...{ method, path, headers, setHost: false },
+      method,
+      path,
+      headers: [...omitHeaders(headers, HOP_HEADERS), ...framing],
+      setHost: false,
       createConnection: () => connection,
     })
     sent.on('response', resolve)
@@ -143,9 +164,7 @@ function send(
 function listSent(api: Api, request: IncomingMessage, caller: ApiCaller): readonly string[] {
   const { rawHeaders, socket } = request
   const from = `${socket.remoteAddress ?? 'socket'} via ${api.backend.local().hostname}`
-  const kept = rawHeaders.filter(
-    (_, at) => !OWN_HEADERS.includes((rawHeaders[at - (at % 2)] ?? '').toLowerCase()),
-  )
+  const kept = omitHeaders(rawHeaders, OWN_HEADERS)
   return [CALLER_HEADER, formatForwarded({ caller, from }), ...kept]
 }
 
@@ -153,13 +172,7 @@ function formatHeaders(headers: readonly string[]): readonly string[] {
   return headers.flatMap((name, at) => (at % 2 === 0 ? [`${name}: ${headers[at + 1]}`] : []))
 }
 
-/**
- * Strips hop-by-hop headers such as `Transfer-Encoding`, because the client connection sets its
- * own.
- */
-function listHeaders({ rawHeaders }: IncomingMessage): string[] {
-  return rawHeaders.filter((_, at) => {
-    const name = (rawHeaders[at - (at % 2)] ?? '').toLowerCase()
-    return name !== 'transfer-encoding' && name !== 'connection' && name !== 'keep-alive'
-  })
+/** In `headers`, names and values alternate. */
+function omitHeaders(headers: readonly string[], names: readonly string[]): string[] {
+  return headers.filter((_, at) => !names.includes((headers[at - (at % 2)] ?? '').toLowerCase()))
 }

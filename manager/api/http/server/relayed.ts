@@ -13,6 +13,7 @@ import { distrust } from './listen.ts'
 export async function serveTunnel(server: Server, outer: Duplex): Promise<void> {
   const [inner, bridge] = duplexPair()
   distrust(inner)
+  for (const end of [inner, bridge]) end.on('error', () => outer.destroy())
   // Raise the limit to avoid a Node.js warning. A tunnel over TLS gets more than ten event
   // listeners from the HTTP server and the pipelines below.
   outer.setMaxListeners(20)

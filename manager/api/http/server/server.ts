@@ -128,11 +128,18 @@ export function newApi({
    * them, so `close` ends them separately.
    */
   const connections = new Set<Duplex>()
+  /** Ends only this connection if its handler fails, even while it reports another error. */
+  const contain = (work: Promise<void>, connection: { destroy(): void }): void => {
+    work.catch((error: unknown) => {
+      log.error({ error }, 'request failed because of a bug')
+      connection.destroy()
+    })
+  }
   const requests: Requests = {
     onRequest: (request, response) => {
       const node = findForwarding(request)
       if (node === undefined) app.routing(request, response)
-      else void forwardRequest(api, guard, { node, request, response })
+      else contain(forwardRequest(api, guard, { node, request, response }), response)
     },
     isUpgrade: (request) => isTakeover(TAKEOVERS, request),
   }
@@ -145,8 +152,9 @@ export function newApi({
       connections.add(connection)
       connection.once('close', () => connections.delete(connection))
       const node = findForwarding(request)
-      if (node === undefined) void takeOver(api, guard, TAKEOVERS, { request, connection, head })
-      else void forwardConnection(api, guard, { node, request, connection, head })
+      const upgrade = { request, connection, head }
+      if (node === undefined) contain(takeOver(api, guard, TAKEOVERS, upgrade), connection)
+      else contain(forwardConnection(api, guard, { ...upgrade, node }), connection)
     })
   }
   const relayed = createServer({ shouldUpgradeCallback: requests.isUpgrade }, requests.onRequest)
