@@ -46,6 +46,8 @@ export type ApiCaller = Identity & {
   readonly labels: Labels
   readonly grants: readonly string[]
   readonly quota?: Quota | undefined
+  /** Whether the caller is a browser that has signed in to the dashboard. */
+  readonly isSession?: boolean
 }
 
 /** The stacks and labels that limit a caller or token. */

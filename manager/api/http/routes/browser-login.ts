@@ -4,7 +4,7 @@
  * exchanges the link for a session. `browser-sessions.ts` keeps the links and the sessions.
  */
 
-import { SwarmError } from '../../../../lib/errors.ts'
+import { refusal } from '../../../../lib/errors.ts'
 import { isObject, textAt } from '../../../../lib/json.ts'
 import { narrow } from '../../../model/access.ts'
 import { findSessionSecret } from '../browser-sessions.ts'
@@ -77,10 +77,7 @@ export const browserLoginRoutes: readonly Route[] = [
     method: 'DELETE',
     path: '/tsswarm/v1/ui/sessions',
     permission: 'authenticated',
-    answer: async ({ sessions }, { headers }) => {
-      sessions.signOut(findSessionSecret(headers) ?? '')
-      return done(204)
-    },
+    answer: signOut,
     operation: {
       id: 'signOut',
       summary: 'Ends the session of the caller',
@@ -93,10 +90,7 @@ export const browserLoginTakeovers: readonly TakeoverRoute[] = [
   { path: '/tsswarm/v1/ui/connection', permission: 'authenticated', take: upgradeRelayed },
 ]
 
-async function createLink(api: Api, { caller, headers, query }: ApiRequest): Promise<Answer> {
-  // A browser session must not create login links, because it could then renew itself forever.
-  if (findSessionSecret(headers) !== undefined)
-    throw new SwarmError('permission-denied', 'a session cannot create links: run "tsswarm ui"')
+async function createLink(api: Api, { caller, query }: ApiRequest): Promise<Answer> {
   const identity = narrow(caller, query.get('role') ?? '')
   // Only managers can create login links. Reading the cluster state enforces this rule, because the
   // read throws on any other node.
@@ -108,6 +102,15 @@ async function createLink(api: Api, { caller, headers, query }: ApiRequest): Pro
 async function signIn({ sessions }: Api, { body }: ApiRequest): Promise<Answer> {
   const code = isObject(body) ? textAt(body, 'Code') : ''
   return json({ Session: sessions.redeem(code) }, 201)
+}
+
+async function signOut({ sessions }: Api, { caller, headers }: ApiRequest): Promise<Answer> {
+  const secret = findSessionSecret(headers)
+  // A forwarded request has no credentials, so this node cannot tell which session to end.
+  if (caller.isSession === true && secret === undefined)
+    throw refusal('a session ends only on its own manager: remove the header Tsswarm-Node')
+  sessions.signOut(secret ?? '')
+  return done(204)
 }
 
 /**

@@ -63,7 +63,10 @@ export const swarmRoutes: readonly Route[] = [
 ]
 
 async function inspectSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
-  return json(swarmToJson(getCluster(await readView(api, ask))))
+  const swarm = swarmToJson(getCluster(await readView(api, ask)))
+  // A join token would outlive the dashboard session that read it.
+  if (ask.caller.isSession !== true) return json(swarm)
+  return json({ ...swarm, JoinTokens: { Worker: '', Manager: '' } })
 }
 
 async function initSwarm(api: Api, ask: ApiRequest): Promise<Answer> {

@@ -41,8 +41,9 @@ export async function authenticate(gate: Gate, request: IncomingMessage): Promis
     checkSameOrigin(request)
   const secret = findSessionSecret(request.headers)
   const session = secret === undefined ? undefined : gate.sessions.getIdentity(secret)
-  if (session?.tokenId === '') return getLocalCaller(session.narrowedTo)
-  if (session !== undefined) return getCaller(await readState(gate), session, gate.wallMs())
+  if (session?.tokenId === '') return { ...getLocalCaller(session.narrowedTo), isSession: true }
+  if (session !== undefined)
+    return { ...getCaller(await readState(gate), session, gate.wallMs()), isSession: true }
   const bearer = /^bearer +(\S+)$/i.exec(request.headers.authorization ?? '')?.[1]
   // Clients on the local socket or with mutual TLS need no token. If such a client sends a bearer
   // token that is not in tsswarm's format, ignore the token. The client could be a proxy, and the

@@ -47,6 +47,7 @@ export function findForwarded({ headers, socket }: IncomingMessage): Forwarded |
     ...{ allowed: new Set(textsAt(json, 'allowed')), grants: textsAt(json, 'grants') },
     ...{ stacks: textsAt(json, 'stacks'), labels: labelsAt(json, 'labels') },
     ...(json['quota'] !== undefined && { quota: quotaFromJson(json['quota']) }),
+    isSession: flagAt(json, 'isSession'),
   }
   return { caller, from: textAt(json, 'from') }
 }

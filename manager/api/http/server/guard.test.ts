@@ -11,6 +11,7 @@ import { request as httpRequest } from 'node:http'
 import { Agent, request as httpsRequest, type RequestOptions } from 'node:https'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { json as readJson } from 'node:stream/consumers'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { connectPinned } from '../../../../cli/pinned-tls.ts'
 import { parseApiToken } from '../../../../lib/api-token.ts'
@@ -274,6 +275,24 @@ test('a page of another site cannot attach over a WebSocket, even with a client 
   expect(await statusesFor({ Origin: `https://127.0.0.1:${port}` })).toEqual([404, 404])
   expect(await statusesFor({ 'Tsswarm-Node': 'beta' })).toEqual([404, 404])
   expect(await statusesFor({ 'Sec-WebSocket-Key': 'x' })).toEqual([400, 400])
+})
+
+test('a session gets no credential that outlives it, even through another node', async () => {
+  const Code = member(await world.succeed('POST /tsswarm/v1/ui/links'), 'Code')
+  const session = member(await world.succeed('POST /tsswarm/v1/ui/sessions', { Code }), 'Session')
+  const direct = { Authorization: `Bearer ${session}` }
+  const forwarded = { ...direct, 'Tsswarm-Node': 'self' }
+
+  for (const headers of [direct, forwarded]) {
+    expect(await statusOf('POST', '/tsswarm/v1/ui/links', headers)).toBe(403)
+    expect(await statusOf('POST', '/v1.41/tsswarm/v1/%75i/links?role=view', headers)).toBe(403)
+    expect(await statusOf('POST', '/tsswarm/v1/tokens', headers)).toBe(403)
+    expect(await statusOf('GET', '/swarm/unlockkey', headers)).toBe(403)
+    const swarm = await readJson(await open('GET', '/swarm', { headers }))
+    expect(member(swarm, 'JoinTokens')).toEqual({ Worker: '', Manager: '' })
+  }
+  expect(await statusOf('DELETE', '/tsswarm/v1/ui/sessions', forwarded)).toBe(400)
+  expect(await statusOf('DELETE', '/tsswarm/v1/ui/sessions', direct)).toBe(204)
 })
 
 test('a container on another node is measured by that node', async () => {

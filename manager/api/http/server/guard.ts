@@ -9,7 +9,6 @@ import { isEqual } from '../../../../lib/equal.ts'
 import { isCode } from '../../../../lib/errors.ts'
 import { ADMIN, type ApiCaller, checkAdmin, checkMay, NOBODY } from '../../../model/access.ts'
 import { checkGrants, listNeededGrants } from '../../../model/grants.ts'
-import { findSessionSecret } from '../browser-sessions.ts'
 import { ExecTable } from '../container/exec-table.ts'
 import { findStandalone } from '../container/standalone-task.ts'
 import type { HttpError } from '../errors.ts'
@@ -19,6 +18,7 @@ import { findContainer } from '../routes/containers.ts'
 import { scopeBackend } from '../scoped-backend.ts'
 import { type Attempt, Auditor, newAttempt } from './auditor.ts'
 import { authenticate } from './authenticate.ts'
+import { checkSessionRequest } from './session-limits.ts'
 
 /** How often the credentials of open requests are checked again, in milliseconds. */
 const RECHECK_MS = 1_000
@@ -67,6 +67,7 @@ export class Guard {
       throw error
     })
     attempt.caller = caller
+    if (caller.isSession === true) checkSessionRequest(request, route)
     if (caller.isAdmin) return { api: this.#api, caller }
     if (permission === 'admin') checkAdmin(caller, `call ${route?.method} ${route?.path}`)
     else if (permission !== 'public' && permission !== 'authenticated') checkMay(caller, permission)
@@ -98,7 +99,7 @@ export class Guard {
     if (caller === NOBODY || request.socket.destroyed) return
     // The administrator on the local socket needs no periodic check, because it has no credentials
     // that could expire or be revoked.
-    if (caller === ADMIN && findSessionSecret(request.headers) === undefined) return
+    if (caller === ADMIN) return
     this.#openRequests.set(connection, { request, caller })
     connection.once('close', () => this.#openRequests.delete(connection))
     this.#timer ??= setInterval(() => this.#recheck(), RECHECK_MS).unref()

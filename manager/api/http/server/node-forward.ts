@@ -164,7 +164,9 @@ function send(
 function listSent(api: Api, request: IncomingMessage, caller: ApiCaller): readonly string[] {
   const { rawHeaders, socket } = request
   const from = `${socket.remoteAddress ?? 'socket'} via ${api.backend.local().hostname}`
-  const kept = omitHeaders(rawHeaders, OWN_HEADERS)
+  // A WebSocket carries the secret of its session as a subprotocol.
+  const secrets = caller.isSession === true ? ['sec-websocket-protocol'] : []
+  const kept = omitHeaders(rawHeaders, [...OWN_HEADERS, ...secrets])
   return [CALLER_HEADER, formatForwarded({ caller, from }), ...kept]
 }
 
