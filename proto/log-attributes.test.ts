@@ -1,6 +1,6 @@
 /** Tests the tags and attributes that Docker's log options add to container logs. */
 import { expect, test } from 'vitest'
-import { formatTag, type LogOrigin, listAttributes } from './log-attributes.ts'
+import { checkAttributes, formatTag, type LogOrigin, listAttributes } from './log-attributes.ts'
 
 const origin: LogOrigin = {
   ...{ containerId: 'abcdefghijklmnopqrstuvwxy', containerName: 'web.1.abc', createdMs: 0 },
@@ -33,4 +33,10 @@ test.each([
   [{ labels: 'OS', 'env-regex': '^O' }, { OS: 'linux' }],
 ])('%j selects attributes %j', (options, expected) => {
   expect(Object.fromEntries(listAttributes(of(options), origin))).toEqual(expected)
+})
+
+test.each(['env-regex', 'labels-regex'])('%s has a length limit', (option) => {
+  const options = of({ [option]: `${'a?'.repeat(4_000)}b` })
+
+  expect(() => checkAttributes(options, 'Options')).toThrow('at most 1024 characters')
 })

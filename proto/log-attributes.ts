@@ -3,8 +3,8 @@
  * labels and environment variables. The `labels`, `labels-regex`, `env` and `env-regex` options
  * control the selection. The rules and the tag template's variables match Docker's.
  */
-import { SwarmError } from '../lib/errors.ts'
-import { compileLinear } from '../lib/linear-regexp.ts'
+import { refusal, SwarmError, withErrorContext } from '../lib/errors.ts'
+import { type Matcher, newLinearMatcher, PatternBudget } from '../lib/pattern-budget.ts'
 import { compileTemplate, type TemplateObject } from '../lib/template.ts'
 
 export type LogOrigin = {
@@ -30,6 +30,7 @@ const SHORT_ID_LENGTH = 12
  * character counts as work.
  */
 const WORK_MAX = 50_000
+const PATTERN_LENGTH_MAX = 1_024
 const SAMPLE_ORIGIN: LogOrigin = {
   ...{ containerId: 'ID', containerName: 'NAME', imageId: 'sha256:ID', imageName: 'IMAGE' },
   ...{ command: 'COMMAND', createdMs: 0, hostname: 'HOST', env: [], labels: new Map() },
@@ -49,8 +50,36 @@ export function checkAttributes(options: Options, field: string): void {
     }
   }
   check('tag', () => formatTag(options, SAMPLE_ORIGIN, ''))
-  check('labels-regex', compileLinear)
-  check('env-regex', compileLinear)
+  check('labels-regex', compilePattern)
+  check('env-regex', compilePattern)
+}
+
+function compilePattern(pattern: string): Matcher {
+  if (pattern.length > PATTERN_LENGTH_MAX)
+    throw refusal(`a pattern can have at most ${PATTERN_LENGTH_MAX} characters`)
+  return newLinearMatcher(pattern)
+}
+
+/** Returns whether the pattern of a log option selects a name. */
+export type NameTest = (option: string, pattern: string, name: string) => boolean
+
+/**
+ * Returns a test whose calls share one budget of work, and which throws if the budget is used up.
+ * It remembers its results, because the tasks of a service mostly have the same names.
+ */
+export function newNameTest(): NameTest {
+  const budget = new PatternBudget()
+  const known = new Map<string, { matcher: Matcher; results: Map<string, boolean> }>()
+  return (option, pattern, name) => {
+    const entry = known.get(pattern) ?? {
+      matcher: withErrorContext(option, () => compilePattern(pattern)),
+      results: new Map<string, boolean>(),
+    }
+    known.set(pattern, entry)
+    const isSelected = entry.results.get(name) ?? budget.test([entry.matcher], name, option)
+    entry.results.set(name, isSelected)
+    return isSelected
+  }
 }
 
 /**
@@ -70,7 +99,7 @@ export function formatTag(options: Options, origin: LogOrigin, otherwise: string
 export function listAttributes(
   options: Options,
   { labels, env }: LogOrigin,
-  rename: (name: string) => string = (name) => name,
+  test: NameTest = newNameTest(),
 ): ReadonlyMap<string, string> {
   const variables = new Map(
     env.flatMap((entry) => {
@@ -78,12 +107,10 @@ export function listAttributes(
       return at < 0 ? [] : [[entry.slice(0, at), entry.slice(at + 1)] as const]
     }),
   )
-  return new Map(
-    [
-      ...selectAttributes(labels, options, 'labels'),
-      ...selectAttributes(variables, options, 'env'),
-    ].map(([name, value]) => [rename(name), value]),
-  )
+  return new Map([
+    ...selectAttributes(labels, options, 'labels', test),
+    ...selectAttributes(variables, options, 'env', test),
+  ])
 }
 
 export function shortId(id: string): string {
@@ -94,11 +121,13 @@ function selectAttributes(
   from: ReadonlyMap<string, string>,
   options: Options,
   option: 'labels' | 'env',
+  test: NameTest,
 ): readonly (readonly [string, string])[] {
   const names = new Set((options.get(option) ?? '').split(','))
   const pattern = options.get(`${option}-regex`) ?? ''
-  const expression = pattern === '' ? undefined : compileLinear(pattern)
-  return [...from].filter(([name]) => names.has(name) || expression?.test(name) === true)
+  return [...from].filter(
+    ([name]) => names.has(name) || (pattern !== '' && test(`${option}-regex`, pattern, name)),
+  )
 }
 
 function toTemplate(origin: LogOrigin): TemplateObject {

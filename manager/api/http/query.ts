@@ -5,7 +5,12 @@
 
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/json.ts'
-import { compileLinear, type LinearRegExp } from '../../../lib/linear-regexp.ts'
+import {
+  findBacktrackingMatcher,
+  findLinearMatcher,
+  type Matcher,
+  PatternBudget,
+} from '../../../lib/pattern-budget.ts'
 import type { ApiRequest } from './route.ts'
 import { OWN } from './shape/shape.ts'
 
@@ -110,55 +115,49 @@ export function passes(
   return filters.get(name)?.some(accepts) ?? true
 }
 
-/**
- * A regular expression risks catastrophic backtracking if it has more than this many quantifiers,
- * or several groups and more than this many `|` signs. Such an expression runs on a linear-time
- * engine.
- */
-const CHOICES_MAX = 3
-/**
- * The maximum length of a complex regular expression in a filter. Complex expressions run on a
- * linear-time engine, which is much slower than JavaScript's default engine.
- */
+const PATTERN_LENGTH_MAX = 4_096
+/** Longer expressions must be simple enough for JavaScript's own engine. */
 const LINEAR_LENGTH_MAX = 256
+
+type Patterns = {
+  readonly budget: PatternBudget
+  readonly compiled: Map<string, readonly Matcher[]>
+}
+
+/** A request reads its filters once, so the filters stand for the request. */
+const patternsOf = new WeakMap<Filters, Patterns>()
 
 /**
  * Returns whether a name passes a filter. It passes if one of the filter's values equals the name,
  * or is a regular expression that matches part of the name. If the request lacks this filter, every
- * name passes.
+ * name passes. Throws if all calls with these filters together would take too long.
  */
 export function passesPattern(filters: Filters, filter: string, name: string): boolean {
+  if (!filters.has(filter)) return true
+  const patterns = patternsOf.get(filters) ?? { budget: new PatternBudget(), compiled: new Map() }
+  patternsOf.set(filters, patterns)
+  const what = `invalid filter '${filter}'`
   return passes(filters, filter, (value) => {
     if (value === name) return true
-    if (!isSimple(value)) return compileComplex(filter, value).test(name)
-    try {
-      return new RegExp(value).test(name)
-    } catch {
-      // As in Docker, a malformed regular expression matches no name.
-      return false
-    }
+    const matchers = patterns.compiled.get(value) ?? listMatchers(value, what)
+    patterns.compiled.set(value, matchers)
+    return patterns.budget.test(matchers, name, what)
   })
 }
 
-/** Returns whether the regular expression is too simple to cause catastrophic backtracking. */
-function isSimple(pattern: string): boolean {
-  const syntax = pattern.replaceAll(/\\./gs, 'x')
-  const count = (signs: RegExp): number => syntax.match(signs)?.length ?? 0
-  const hasFewBranches = count(/\(/g) <= 1 || count(/\|/g) <= CHOICES_MAX
-  return hasFewBranches && count(/[*+?{]/g) <= CHOICES_MAX && !/\)[*+?{]/.test(syntax)
-}
-
-function compileComplex(filter: string, pattern: string): LinearRegExp {
-  const refuse = (cause?: unknown): SwarmError =>
-    new SwarmError('invalid-argument', `invalid filter '${filter}=${pattern}': too complex`, {
-      cause,
-    })
-  if (pattern.length > LINEAR_LENGTH_MAX) throw refuse()
-  try {
-    return compileLinear(pattern)
-  } catch (cause) {
-    throw refuse(cause)
-  }
+function listMatchers(given: string, what: string): readonly Matcher[] {
+  if (given.length > PATTERN_LENGTH_MAX)
+    throw refusal(`${what}: a pattern can have at most ${PATTERN_LENGTH_MAX} characters`)
+  if (/^[\w/-]*$/.test(given))
+    return [{ test: (name) => name.includes(given), estimateWork: (length) => length }]
+  // A match can begin and end anywhere, so `.*` at either end only adds work.
+  const pattern = given.replace(/^\.\*(?![?*+{])/, '').replace(/(?<!\\)\.\*$/, '')
+  const matchers = [
+    findBacktrackingMatcher(pattern),
+    pattern.length > LINEAR_LENGTH_MAX ? undefined : findLinearMatcher(pattern),
+  ].filter((matcher) => matcher !== undefined)
+  // As in Docker, a malformed regular expression matches no name.
+  return matchers.length > 0 ? matchers : [{ test: () => false, estimateWork: () => 0 }]
 }
 
 /**

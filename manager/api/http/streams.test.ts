@@ -262,6 +262,25 @@ describe('logs', () => {
     expect(framesOf(reply)).toEqual([[1, `TEAM=red%2C+blue,${swarm},tag=s1.1.t1 one\n`]])
   })
 
+  test.each([
+    [4_000, 'env-regex: a pattern can have at most 1024 characters'],
+    [500, 'env-regex: too complex'],
+  ])('lack the details if a pattern with %i choices is too slow', async (count, warning) => {
+    const options = new Map([['env-regex', `${'a?'.repeat(count)}b`]])
+    const container = { env: [`${'a'.repeat(100_000)}=1`] }
+    const spec = { container, logDriver: { name: 'json-file', options } }
+    const tasks = [task({ id: 't1', serviceId: 's1', nodeId: 'node1', spec })]
+    const client = new ApiClient(new TestBackend({ ...world, tasks }))
+    client.backend.logEvents = [line('t1', 'one')]
+
+    const reply = await client.ask('GET /tasks/t1/logs?stdout=1&details=1')
+
+    expect(framesOf(reply)).toEqual([
+      [1, expect.stringMatching(/^com\.docker\S+ one\n$/)],
+      [3, expect.stringContaining(warning)],
+    ])
+  })
+
   test('are refused if the log driver stores nothing, but still read from other tasks', async () => {
     const logDriver = { name: 'none', options: new Map() }
     const silent = task({ id: 't1', serviceId: 's1', spec: { logDriver } })

@@ -7,6 +7,7 @@
 
 import { isCode, refusal, SwarmError } from '../../../../lib/errors.ts'
 import { formatFamiliar, formatReference, parseReference } from '../../../../lib/image-reference.ts'
+import { PatternBudget, STEP_WORK } from '../../../../lib/pattern-budget.ts'
 import { isBuildStep } from '../../../../proto/image-removal.ts'
 import {
   getNodeImage,
@@ -78,6 +79,7 @@ async function listImages({ backend, wallMs }: Api, ask: ApiRequest): Promise<An
   const before = Math.min(...createdOf('before'))
   const since = Math.max(...createdOf('since'))
   const patterns = [...(filters.get('reference') ?? []), ...(name === '' ? [] : [name])]
+  checkPatternWork(all, patterns)
   const images = all.filter(
     (image) =>
       (isAll || !isBuildStep(all, image)) &&
@@ -273,6 +275,19 @@ async function loadImages(api: Api, ask: ApiRequest): Promise<Answer> {
 function refusePlatform({ query, version }: ApiRequest): void {
   if (version < SINCE.platformOfImage || (query.get('platform') ?? '') === '') return
   throw new SwarmError('unimplemented', 'platform: a node has images for its own platform only')
+}
+
+/** Throws if matching the patterns against the names of all images could take too long. */
+function checkPatternWork(images: readonly NodeImage[], patterns: readonly string[]): void {
+  const names = images.flatMap((image) => image.names)
+  const length = names.reduce((sum, { name }) => sum + name.length, 0)
+  const budget = new PatternBudget()
+  for (const pattern of patterns) {
+    // A star can keep every place in the pattern alive. A name is matched with and without its tag.
+    const steps =
+      (pattern.includes('*') ? pattern.length : 1) * length + pattern.length * names.length
+    budget.spend(2 * STEP_WORK * steps, "invalid filter 'reference'")
+  }
 }
 
 function hasMatchingName({ names }: NodeImage, pattern: string): boolean {

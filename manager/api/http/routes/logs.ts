@@ -3,9 +3,14 @@
  * tasks. This file encodes them in Docker's format, adding timestamps and other details on request.
  */
 import { refusal, SwarmError } from '../../../../lib/errors.ts'
-import { NEWLINE, splitLines } from '../../../../lib/lines.ts'
+import { type Line, NEWLINE, splitLines } from '../../../../lib/lines.ts'
 import type { Task } from '../../../../proto/gen/objects.ts'
-import { formatTag, listAttributes } from '../../../../proto/log-attributes.ts'
+import {
+  formatTag,
+  listAttributes,
+  type NameTest,
+  newNameTest,
+} from '../../../../proto/log-attributes.ts'
 import { isUnreadable } from '../../../../proto/log-driver.ts'
 import type { LogEvent, LogsRequest } from '../../backend.ts'
 import { frame, HEADER_BYTES, STREAMS, streamType, writeHeader } from '../container/frame.ts'
@@ -19,6 +24,8 @@ import { findTask } from './tasks.ts'
 
 /** How long to wait after the `until` time for delayed log lines from nodes, in milliseconds. */
 const LATE_LINES_MS = 1_000
+/** Every line repeats the details, so a batch of short lines can grow a lot. It is sent in parts. */
+const PREFIXES_BYTES_MAX = 262_144
 
 export const logRoutes: readonly Route[] = [
   { method: 'GET', path: '/services/:id/logs', answer: showServiceLogs },
@@ -73,7 +80,7 @@ export function readPastOutput(
     ...{ tail: -1, sinceMs: 0, untilMs: 0 },
   }
   const format = { ownerId: undefined, isFramed, hasTime: false, hasDetails: false }
-  return (signal) => streamLogs(api, { ...request, signal }, { ...format, attributes: new Map() })
+  return (signal) => streamLogs(api, { ...request, signal }, { ...format, tasks: new Map() })
 }
 
 function showLogsOf(api: Api, ask: ApiRequest, task: Task, ownerId: string | undefined): Answer {
@@ -103,7 +110,7 @@ function showLogs(
     isFramed: !hasTerminal,
     hasTime: isSet(query, 'timestamps'),
     hasDetails: isSet(query, 'details'),
-    attributes: new Map(isSet(query, 'details') ? tasks.map(attributesOf) : []),
+    tasks: new Map(isSet(query, 'details') ? tasks.map((task) => [task.id, task]) : []),
   }
   return {
     kind: 'stream',
@@ -117,11 +124,8 @@ type Format = {
   readonly isFramed: boolean
   readonly hasTime: boolean
   readonly hasDetails: boolean
-  /**
-   * Extra `NAME=VALUE` attributes for each task's log lines, keyed by task ID. They come from the
-   * task's log driver options.
-   */
-  readonly attributes: ReadonlyMap<string, readonly string[]>
+  /** The tasks whose log options add `NAME=VALUE` attributes to their lines, by task ID. */
+  readonly tasks: ReadonlyMap<string, Task>
 }
 
 function listReadable(tasks: readonly Task[]): readonly string[] {
@@ -141,10 +145,11 @@ async function* streamLogs(
   format: Format,
 ): AsyncGenerator<Uint8Array> {
   const gaps: string[] = []
+  const findAttributes = newAttributeFinder(format.tasks, gaps)
   const hasEnd = request.follow && request.untilMs > 0
   for await (const event of hasEnd ? followUntil(api, request) : api.backend.logs(request)) {
     if (event.kind === 'gap') gaps.push(event.message)
-    else yield formatLines(event, format)
+    else yield* formatLines(event, format, findAttributes(event.taskId))
   }
   // The warning about missing log lines is sent as an error, and Docker clients stop reading at the
   // first error. The warning therefore comes at the end of the stream.
@@ -181,10 +186,11 @@ async function* followUntil(api: Api, request: LogsRequest): AsyncGenerator<LogE
  * Converts a batch of log lines to Docker's format. This is a hot path that can see hundreds of
  * thousands of lines per second.
  */
-function formatLines(
+function* formatLines(
   { line, nodeId, taskId }: Extract<LogEvent, { kind: 'line' }>,
   format: Format,
-): Uint8Array {
+  attributes: readonly string[],
+): Generator<Uint8Array> {
   const time = format.hasTime ? `${formatNanoTime(line.timestampMs, line.timestampNs)} ` : ''
   const ids =
     format.ownerId === undefined
@@ -194,17 +200,29 @@ function formatLines(
           `com.docker.swarm.service.id=${format.ownerId}`,
           `com.docker.swarm.task.id=${taskId}`,
         ]
-  const texts = [...(format.attributes.get(taskId) ?? []), ...ids].sort()
+  const texts = [...attributes, ...ids].sort()
   const details = format.hasDetails ? `${texts.join(',')} ` : ''
   const prefix = Buffer.from(time + details)
   const lines = splitLines(line.text)
+  const step = Math.ceil(PREFIXES_BYTES_MAX / (prefix.length + 1))
+  const stream = format.isFramed ? STREAMS[line.stream] : undefined
+  for (let at = 0; at < lines.length; at += step)
+    yield encodeLines(lines.slice(at, at + step), prefix, stream)
+}
+
+/** Without a `stream`, the lines get no frame headers. */
+function encodeLines(
+  lines: readonly Line[],
+  prefix: Uint8Array,
+  stream: (typeof STREAMS)[keyof typeof STREAMS] | undefined,
+): Uint8Array {
   const sumBytes = lines.reduce((sum, { data }) => sum + data.length, 0)
-  const headBytes = format.isFramed ? HEADER_BYTES : 0
+  const headBytes = stream === undefined ? 0 : HEADER_BYTES
   const frames = Buffer.alloc(sumBytes + lines.length * (headBytes + prefix.length + 1))
   let at = 0
   for (const { data, partial } of lines) {
     const length = prefix.length + data.length + (partial ? 0 : 1)
-    if (format.isFramed) writeHeader(frames, at, { stream: STREAMS[line.stream], length })
+    if (stream !== undefined) writeHeader(frames, at, { stream, length })
     frames.set(prefix, at + headBytes)
     frames.set(data, at + headBytes + prefix.length)
     at += headBytes + length
@@ -222,10 +240,34 @@ function formatNanoTime(ms: number, ns: number): string {
 }
 
 /**
- * Returns the task's ID and the attributes that Docker's log drivers store with each log line. The
+ * Returns a function that finds a task's attributes. It computes them at the task's first line, so
+ * that many tasks do not block the thread at once. If that fails, it adds the reason to `gaps`.
+ */
+function newAttributeFinder(
+  tasks: Format['tasks'],
+  gaps: string[],
+): (taskId: string) => readonly string[] {
+  const test = newNameTest()
+  const known = new Map<string, readonly string[]>()
+  return (taskId) => {
+    const task = tasks.get(taskId)
+    try {
+      if (task !== undefined && !known.has(taskId)) known.set(taskId, attributesOf(task, test))
+    } catch (error) {
+      if (!(error instanceof SwarmError)) throw error
+      known.set(taskId, [])
+      const gap = `details are missing: ${error.message}`
+      if (!gaps.includes(gap)) gaps.push(gap)
+    }
+    return known.get(taskId) ?? []
+  }
+}
+
+/**
+ * Returns the attributes that Docker's log drivers store with each log line. The
  * `tag` attribute is included only if the task's log options set `tag`.
  */
-function attributesOf(task: Task): readonly [string, readonly string[]] {
+function attributesOf(task: Task, test: NameTest): readonly string[] {
   const { id, nodeId, slot, spec, serviceAnnotations } = task
   const options = (spec?.logDriver ?? task.logDriver)?.options ?? new Map<string, string>()
   const {
@@ -241,9 +283,13 @@ function attributesOf(task: Task): readonly [string, readonly string[]] {
     ...{ command: [...command, ...args].join(' '), env, labels },
   }
   const tag = formatTag(options, origin, '')
-  const attributes = [...listAttributes(options, origin), ...(tag === '' ? [] : [['tag', tag]])]
-  const encode = (text = ''): string => encodeURIComponent(text).replaceAll('%20', '+')
-  return [id, attributes.map(([name, value]) => `${encode(name)}=${encode(value)}`)]
+  const attributes = [
+    ...listAttributes(options, origin, test),
+    ...(tag === '' ? [] : [['tag', tag]]),
+  ]
+  const encode = (text = ''): string =>
+    encodeURIComponent(text.toWellFormed()).replaceAll('%20', '+')
+  return attributes.map(([name, value]) => `${encode(name)}=${encode(value)}`)
 }
 
 /**
