@@ -59,7 +59,7 @@ function formatEntry(entry: Json): string {
     text('Command'),
     text('Quota') && `quota: ${text('Quota')}`,
     text('Reason'),
-    skipped > 0 && `${skipped} more were denied`,
+    skipped > 0 && `${skipped} similar requests were left out`,
   ]
   return formatRow([
     text('Time').replace(/\.\d{3}Z$/, 'Z'),

@@ -28,8 +28,8 @@ export type AuditEntry = {
   /** The permission that the caller lacked. Only set for denied requests. */
   readonly Reason?: string
   /**
-   * The audit log rate-limits each caller's denied requests. This is the number of denials that
-   * were left out since the caller's last logged denial.
+   * The audit log limits the entries of denied requests and of requests that change nothing. This
+   * is the number of the caller's similar requests that were left out before this entry.
    */
   readonly Skipped?: number
 }

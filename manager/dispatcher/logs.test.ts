@@ -235,13 +235,13 @@ test('a subscription without tasks ends immediately', () => {
 test('readers beyond the limit are refused', () => {
   const logs = logsOf(world())
   const request = { ...REQUEST, follow: true }
-  for (let at = 0; at < 256; at++)
+  for (let at = 0; at < 5_000; at++)
     logs.step({ kind: 'subscribe', id: `s${at}`, selector: OF_WEB, request })
   take(logs)
 
   logs.step({ kind: 'subscribe', id: 'more', selector: OF_WEB, request })
 
   expect(take(logs)).toMatchObject([
-    { kind: 'end', id: 'more', warning: expect.stringContaining('256') },
+    { kind: 'end', id: 'more', warning: expect.stringContaining('5000') },
   ])
 })

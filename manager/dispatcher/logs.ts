@@ -19,9 +19,9 @@ import type { View } from '../store/view.ts'
 
 /**
  * The maximum number of log subscriptions, such as `docker service logs` calls, on one manager.
- * Further subscriptions end immediately with a warning.
+ * Further subscriptions end immediately with a warning. One caller alone cannot reach the limit.
  */
-const SUBSCRIPTIONS_MAX = 256
+const SUBSCRIPTIONS_MAX = 5_000
 /** The timeout for a node to open its log stream after it is asked for logs. */
 const DIAL_TIMEOUT_MS = 10_000
 const RETRY_MS = 1_000

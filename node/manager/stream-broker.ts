@@ -21,10 +21,11 @@ import { FOLLOWED_NODES_MAX } from '../usage/usage-collector.ts'
 const CONNECT_BACK_MS = 10_000
 const RETRY_MS = 200
 /**
- * The maximum number of open streams between this manager and agents. It allows 1,000 streams for
- * user requests, plus one for each node that reports its resource usage.
+ * The maximum number of open streams between this manager and agents. It allows 5,000 streams for
+ * user requests, which is more than one caller may have, plus one for each node that reports its
+ * resource usage.
  */
-const STREAMS_MAX = 1_000 + FOLLOWED_NODES_MAX
+const STREAMS_MAX = 5_000 + FOLLOWED_NODES_MAX
 
 export type StreamBrokerOptions = {
   readonly addr: () => string

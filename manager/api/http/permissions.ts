@@ -74,7 +74,7 @@ const PERMISSIONS: ReadonlyMap<string, RoutePermission> = new Map(
  * The fields that determine who may call a route. Both regular and connection-upgrading routes have
  * them.
  */
-export type Guarded = Pick<Route, 'method' | 'path' | 'permission'>
+export type Guarded = Pick<Route, 'method' | 'path' | 'permission' | 'operation'>
 
 /** Returns the permission that was declared for the route, or undefined if there is none. */
 export function findPermission({ method, path, permission }: Guarded): RoutePermission | undefined {

@@ -19,6 +19,12 @@ import { OWN } from './shape/shape.ts'
  */
 const TERMINAL_SIZE_MAX = 65_535
 
+/** Returns the query parameters of a request's URL. */
+export function parseQuery(url = ''): URLSearchParams {
+  const at = url.indexOf('?')
+  return new URLSearchParams(at < 0 ? '' : url.slice(at + 1))
+}
+
 /**
  * Returns the value of a boolean parameter. As in Docker, it is false if it is missing, empty, or
  * one of a few words such as `false`, `no` and `0`. Everything else means true.

@@ -11,7 +11,15 @@ import { checkGrants, listVolumeGrants } from '../../model/grants.ts'
 import type { Backend } from '../backend.ts'
 import { mayRead, scopeDelivery, scopeView } from '../scoped-view.ts'
 
-export function scopeBackend(backend: Backend, caller: ApiCaller): Backend {
+/**
+ * `countStream` is called for each new connection to a node, and throws if the caller has too many.
+ * It returns the function to call when the connection ends.
+ */
+export function scopeBackend(
+  backend: Backend,
+  caller: ApiCaller,
+  countStream: () => () => void,
+): Backend {
   const identity = { tokenId: caller.tokenId, narrowedTo: caller.narrowedTo }
   return override(backend, {
     read: async (consistency) => scopeView(await backend.read(consistency), caller),
@@ -29,6 +37,20 @@ export function scopeBackend(backend: Backend, caller: ApiCaller): Backend {
       ),
     listContainers: () => backend.listContainers().filter((task) => mayRead(caller, 'tasks', task)),
     listNetworks: () => backend.listNetworks().filter((each) => mayRead(caller, 'networks', each)),
+    openContainer: async (nodeId) => {
+      const release = countStream()
+      const stream = await backend.openContainer(nodeId).catch((error: unknown) => {
+        release()
+        throw error
+      })
+      if (stream.signal.aborted) release()
+      stream.signal.addEventListener('abort', release, { once: true })
+      const close = (): void => {
+        release()
+        stream.close()
+      }
+      return override(stream, { close })
+    },
     metrics: () => {
       // The metrics contain the names of all services, so a caller that is limited to some stacks
       // is not allowed to read the metrics.

@@ -52,3 +52,62 @@ test('wrong tokens neither fill the log nor make the manager ask the leader', as
   expect(world.audited.at(-1)).toMatchObject({ User: '', Status: 401, Skipped: 40 })
   expect((await world.as(token)('GET /nodes')).status).toBe(200)
 })
+
+test('plans are marked, and reads of join tokens and images are recorded', async () => {
+  const world = await new TokenWorld().deploy()
+  const ask = await world.asNew({ Role: 'operator' })
+  world.audited.length = 0
+
+  await ask('POST /tsswarm/v1/stacks/a?plan=1', { Services: [{ Spec: specOf('a', 'web') }] })
+  await ask('DELETE /secrets/shop_key?plan=1')
+  await ask('GET /swarm')
+  await world.admin('GET /swarm')
+  await ask('GET /images/a/web:1/json')
+  await ask('GET /images/a/web:1/get')
+  await ask('GET /images/get?names=web&names=db')
+
+  expect(world.audited.map((each) => [each.Action, each.Object])).toEqual([
+    ['POST /tsswarm/v1/stacks/:name?plan=1', 'a'],
+    ['DELETE /secrets/:id', 'shop_key'],
+    ['GET /swarm', ''],
+    ['GET /images/:name/get', 'a/web:1'],
+    ['GET /images/get', 'web db'],
+  ])
+})
+
+test('requests that every token may send are limited, counted, and hide nothing else', async () => {
+  const world = await new TokenWorld().deploy()
+  const ask = await world.asNew({ Role: 'deploy' })
+  world.audited.length = 0
+
+  for (let count = 0; count < 100; count++)
+    await ask(`DELETE /tsswarm/v1/ui/links/${'%01'.repeat(300)}`)
+  await ask('POST /tsswarm/v1/ui/links')
+  await ask('DELETE /services/shop_web')
+  await world.api.close()
+
+  expect(world.audited.slice(10)).toMatchObject([
+    { Action: 'POST /tsswarm/v1/ui/links' },
+    { Action: 'DELETE /services/:id', Result: 'ok' },
+    { Action: 'DELETE /tsswarm/v1/ui/links/:id', Skipped: 89 },
+  ])
+})
+
+test('a token that has filled its share of the log must wait before it changes more', async () => {
+  const world = await new TokenWorld().deploy()
+  const [ask, other] = [
+    await world.asNew({ Role: 'deploy' }),
+    await world.asNew({ Role: 'deploy' }),
+  ]
+  const flood = `DELETE /secrets/${'%01'.repeat(300)}`
+  let count = 0
+
+  while (count < 5_000 && (await ask(flood)).status === 404) count++
+
+  expect(count).toBeGreaterThan(3_000)
+  expect(count).toBeLessThan(5_000)
+  expect((await ask('GET /services/shop_web')).status).toBe(200)
+  expect((await other('DELETE /services/blog_web')).status).toBe(200)
+  world.aheadMs = 60_000
+  expect((await ask('DELETE /services/shop_web')).status).toBe(200)
+}, 60_000)

@@ -12,19 +12,16 @@ import type { View } from '../../../store/view.ts'
 import type { AuditEntry } from '../../audit-log.ts'
 import type { HttpError } from '../errors.ts'
 import { findPermission, type Guarded } from '../permissions.ts'
+import { isSet, parseQuery } from '../query.ts'
 import type { Api, ApiRequest } from '../route.ts'
 import { describeQuota } from '../shape/quota.ts'
 import { findMember } from '../shape/shape.ts'
+import { AuditLimits } from './audit-limits.ts'
+import { keyOfCaller } from './budgets.ts'
 import { findForwarded } from './forwarded-caller.ts'
 import { isTrusted } from './listen.ts'
 
 const TEXT_LENGTH_MAX = 300
-/**
- * The maximum number of denied requests that the audit log records per caller and period. Without a
- * limit, anybody could push older entries out of the log by sending wrong tokens.
- */
-const DENIALS_MAX = 10
-const DENIALS_PERIOD_MS = 60_000
 /** The query parameters that can hold the name of the object that a request affects. */
 const NAME_PARAMETERS = ['name', 'fromImage', 'repo', 't']
 /**
@@ -33,13 +30,14 @@ const NAME_PARAMETERS = ['name', 'fromImage', 'repo', 't']
  */
 const UNRECORDED = /\/(?:resize|plan|connection)$|^\/exec\/:id\/json$/
 
-type Denials = { startMs: number; count: number; skipped: number }
-
 /** An in-flight request. Its fields are filled in as it is processed. */
 export type Attempt = {
   readonly request: IncomingMessage
   readonly route: Guarded | undefined
+  readonly params: ApiRequest['params']
   caller: ApiCaller
+  /** Whether the request was admitted and read, so that its route may have run. */
+  isRun: boolean
   subject: Pick<AuditEntry, 'Object' | 'Command' | 'Quota'>
 }
 
@@ -48,16 +46,24 @@ export function newAttempt(
   route: Guarded | undefined,
   params: ApiRequest['params'] = {},
 ): Attempt {
-  return { request, route, caller: NOBODY, subject: { Object: referenceOf(params) } }
+  return {
+    request,
+    route,
+    params,
+    caller: NOBODY,
+    isRun: false,
+    subject: { Object: referenceOf(params) },
+  }
 }
 
 export class Auditor {
   readonly #api: Api
   readonly #hostname: string
-  readonly #denials = new Map<string, Denials>()
+  readonly #limits: AuditLimits
 
   constructor(api: Api) {
     this.#api = api
+    this.#limits = new AuditLimits(api)
     this.#hostname = api.backend.local().hostname
   }
 
@@ -66,9 +72,10 @@ export class Auditor {
    * because the request may remove the object.
    */
   async describe(attempt: Attempt, api: Api, ask: ApiRequest): Promise<void> {
+    attempt.isRun = true
     if (!isRecorded(attempt)) return
     const path = attempt.route?.path ?? ''
-    const given = referenceOf(ask.params)
+    const given = findSavedImage(attempt) ?? referenceOf(ask.params)
     const reference = path.includes('/exec/:id') ? (api.execs.find(given)?.taskId ?? given) : given
     const view =
       reference === '' ? undefined : await api.backend.read('stale').catch(() => undefined)
@@ -83,54 +90,85 @@ export class Auditor {
     }
   }
 
+  /**
+   * Throws SwarmError `resource-exhausted` if the request must be recorded and its caller has
+   * filled its share of the log. Administrators have no such limit.
+   */
+  checkRoom(attempt: Attempt): void {
+    if (attempt.caller.isAdmin || !isRecorded(attempt) || isMinor(attempt)) return
+    this.#limits.checkRoom(keyOfCaller(attempt.caller))
+  }
+
   record(attempt: Attempt, { status, message }: HttpError): void {
-    const { request, route, caller, subject } = attempt
+    const { request, caller, subject } = attempt
     const isDenied = status === 401 || status === 403
     if (!isDenied && !isRecorded(attempt)) return
-    const isLimited = isDenied || (caller === NOBODY && status >= 400)
-    const skipped = isLimited ? this.#countDenial(caller) : 0
-    if (skipped === undefined) return
-    this.#api.audit.append({
+    const entry: AuditEntry = {
       Time: new Date(this.#api.wallMs()).toISOString(),
       Node: this.#hostname,
       ...{ User: caller.name, Role: caller.role, TokenID: caller === NOBODY ? '' : caller.tokenId },
       From: findOrigin(request),
-      Action: route === undefined ? `${request.method}` : `${route.method} ${route.path}`,
+      Action: formatAction(attempt),
       ...{ ...subject, Object: subject.Object.slice(0, TEXT_LENGTH_MAX) },
       Result: isDenied ? 'denied' : status < 400 ? 'ok' : 'failed',
       Status: status,
       ...(isDenied && { Reason: message.slice(0, TEXT_LENGTH_MAX) }),
-      ...(skipped > 0 && { Skipped: skipped }),
-    })
+    }
+    const key = keyOfCaller(caller)
+    // A request that never reached its route has had no effect.
+    const isIdle = !caller.isAdmin && !attempt.isRun
+    if (isDenied) this.#limits.appendMinor(`${key} denied`, entry)
+    else if (isIdle) this.#limits.appendMinor(`${key} refused`, entry)
+    else if (isMinor(attempt))
+      this.#limits.appendMinor(`${key} ${entry.Action} ${entry.Result}`, entry)
+    else this.#limits.append(key, entry)
   }
 
-  /**
-   * Applies the rate limit for logging a caller's denied requests. Returns undefined if the caller
-   * is over the limit, in which case this denial must not be logged. Otherwise, returns the number
-   * of denials skipped since the last logged one.
-   */
-  #countDenial({ tokenId }: ApiCaller): number | undefined {
-    const nowMs = this.#api.wallMs()
-    const denials = this.#denials.get(tokenId) ?? { startMs: nowMs, count: 0, skipped: 0 }
-    this.#denials.set(tokenId, denials)
-    if (Math.abs(nowMs - denials.startMs) >= DENIALS_PERIOD_MS)
-      Object.assign(denials, { startMs: nowMs, count: 0 })
-    denials.count += 1
-    const { skipped } = denials
-    denials.skipped = denials.count > DENIALS_MAX ? skipped + 1 : 0
-    return denials.count > DENIALS_MAX ? undefined : skipped
+  flush(): void {
+    this.#limits.flush()
   }
 }
 
 /**
  * Returns whether the audit log records this request. It records all writes, plus reads that look
- * inside a container or return the unlock key.
+ * inside a container, export an image, or return the unlock key or the join tokens.
  */
-function isRecorded({ route }: Attempt): boolean {
+function isRecorded(attempt: Attempt): boolean {
+  const { route, caller } = attempt
   if (route === undefined || UNRECORDED.test(route.path)) return false
   const permission = findPermission(route) ?? 'admin'
   if (permission === 'container:exec' || route.path === '/swarm/unlockkey') return true
+  if (route.path === '/swarm') return caller.isAdmin && caller.isSession !== true
+  if (route.path === '/images/get' || findSavedImage(attempt) !== undefined) return true
   return route.method !== 'GET' && route.method !== 'HEAD' && !permission.endsWith(':read')
+}
+
+/**
+ * Returns whether a recorded request leaves the cluster unchanged, and is either open to every
+ * caller or often repeated by tools.
+ */
+function isMinor(attempt: Attempt): boolean {
+  const { route } = attempt
+  const permission = route && findPermission(route)
+  const isOpen = permission === 'public' || permission === 'authenticated'
+  return isOpen || route?.path === '/swarm' || isPlan(attempt)
+}
+
+/** Only a route that declares the parameter `plan` obeys it. */
+function isPlan({ request, route }: Attempt): boolean {
+  return route?.operation?.query?.['plan'] !== undefined && isSet(parseQuery(request.url), 'plan')
+}
+
+function findSavedImage({ route, params }: Attempt): string | undefined {
+  if (route?.method !== 'GET' || route.path !== '/images/*') return undefined
+  return /^(.+)\/get$/.exec(params['*'] ?? '')?.[1]
+}
+
+function formatAction(attempt: Attempt): string {
+  const { request, route } = attempt
+  if (route === undefined) return `${request.method}`
+  if (findSavedImage(attempt) !== undefined) return 'GET /images/:name/get'
+  return `${route.method} ${route.path}${isPlan(attempt) ? '?plan=1' : ''}`
 }
 
 function findOrigin(request: IncomingMessage): string {
@@ -150,7 +188,7 @@ function referenceOf(params: ApiRequest['params']): string {
 
 function findNewName({ body, query }: ApiRequest): string {
   const names = [findMember(body, 'Name'), ...NAME_PARAMETERS.map((name) => query.get(name))]
-  return names.find((name) => typeof name === 'string') ?? ''
+  return names.find((name) => typeof name === 'string') ?? query.getAll('names').join(' ')
 }
 
 function findName(view: View, id: string): string | undefined {

@@ -18,21 +18,35 @@ import { findContainer } from '../routes/containers.ts'
 import { scopeBackend } from '../scoped-backend.ts'
 import { type Attempt, Auditor, newAttempt } from './auditor.ts'
 import { authenticate } from './authenticate.ts'
+import { Budgets, type Take } from './budgets.ts'
+import { Guests } from './guests.ts'
 import { checkSessionRequest } from './session-limits.ts'
 
 /** How often the credentials of open requests are checked again, in milliseconds. */
 const RECHECK_MS = 1_000
+const REFUSAL_MS = 1_000
 
-export type Admission = { readonly api: Api; readonly caller: ApiCaller }
+export type Admission = {
+  readonly api: Api
+  readonly caller: ApiCaller
+  readonly take: Take
+  /** Counts bytes against the caller's budget until the request ends. Throws if there is no room. */
+  readonly hold: (bytes: number) => void
+}
 
 /**
  * The object to destroy in order to end an open request: the HTTP response, or the socket if the
  * connection was upgraded.
  */
-type Closable = { destroy(): void; once(event: 'close', listener: () => void): void }
+type Closable = {
+  readonly destroyed: boolean
+  destroy(): void
+  once(event: 'close', listener: () => void): void
+}
 type OpenRequest = { readonly request: IncomingMessage; readonly caller: ApiCaller }
 
 export class Guard {
+  readonly guests: Guests = new Guests()
   readonly #api: Api
   /**
    * The `docker exec` instances created by non-administrators. Each caller has a separate table, so
@@ -40,6 +54,7 @@ export class Guard {
    */
   readonly #execs = new Map<string, ExecTable>()
   readonly #auditor: Auditor
+  readonly #budgets = new Budgets()
   readonly #attempts = new WeakMap<IncomingMessage, Attempt>()
   readonly #openRequests = new Map<Closable, OpenRequest>()
   #timer: NodeJS.Timeout | undefined
@@ -51,10 +66,12 @@ export class Guard {
 
   /**
    * Authenticates the request and checks the permission that its route requires. If no route is
-   * given, any authenticated caller is allowed.
+   * given, any authenticated caller is allowed. The request counts against the caller's budget
+   * until `connection` closes.
    */
   async admit(
     request: IncomingMessage,
+    connection: Closable,
     route: Guarded | undefined,
     params: ApiRequest['params'] = {},
   ): Promise<Admission> {
@@ -68,10 +85,29 @@ export class Guard {
     })
     attempt.caller = caller
     if (caller.isSession === true) checkSessionRequest(request, route)
-    if (caller.isAdmin) return { api: this.#api, caller }
+    const { socket } = request
+    const take = this.#budgets.of(caller, socket.remoteAddress)
+    if (caller !== NOBODY && this.guests.delete(socket)) countConnection(socket, take)
     if (permission === 'admin') checkAdmin(caller, `call ${route?.method} ${route?.path}`)
     else if (permission !== 'public' && permission !== 'authenticated') checkMay(caller, permission)
-    return { api: this.#scope(caller), caller }
+    this.#auditor.checkRoom(attempt)
+    const held = [take('requests', 1)]
+    const release = (): void => {
+      for (const giveBack of held.splice(0)) giveBack()
+    }
+    const isOver = (): boolean => connection.destroyed || socket.destroyed
+    connection.once('close', release)
+    if (isOver()) release()
+    this.#watch(request, connection, caller)
+    const hold = (bytes: number): void => {
+      if (!isOver()) held.push(take('bytes', bytes))
+    }
+    return { api: caller.isAdmin ? this.#api : this.#scope(caller, take), caller, take, hold }
+  }
+
+  /** Writes the summaries of the requests that the audit log has left out so far. */
+  close(): void {
+    this.#auditor.flush()
   }
 
   /**
@@ -95,7 +131,7 @@ export class Guard {
    * Watches a long-running request. `caller` holds the rights that the request started with. The
    * connection is closed as soon as the request's credentials no longer grant those rights.
    */
-  watch(request: IncomingMessage, connection: Closable, caller: ApiCaller): void {
+  #watch(request: IncomingMessage, connection: Closable, caller: ApiCaller): void {
     if (caller === NOBODY || request.socket.destroyed) return
     // The administrator on the local socket needs no periodic check, because it has no credentials
     // that could expire or be revoked.
@@ -121,12 +157,24 @@ export class Guard {
     }
   }
 
-  #scope(caller: ApiCaller): Api {
-    const backend = scopeBackend(this.#api.backend, caller)
+  #scope(caller: ApiCaller, take: Take): Api {
+    const backend = scopeBackend(this.#api.backend, caller, () => take('containerStreams', 1))
     const key = `${caller.tokenId}/${caller.narrowedTo}`
     const execs = this.#execs.get(key) ?? new ExecTable(this.#api.wallMs)
     if (caller.allowed.has('container:exec')) this.#execs.set(key, execs)
     return { ...this.#api, backend, execs }
+  }
+}
+
+function countConnection(socket: IncomingMessage['socket'], take: Take): void {
+  try {
+    const giveBack = take('connections', 1)
+    if (socket.destroyed) giveBack()
+    else socket.once('close', giveBack)
+  } catch (error) {
+    // The client gets the error before its connection is closed.
+    setTimeout(() => socket.destroy(), REFUSAL_MS).unref()
+    throw error
   }
 }
 

@@ -65,8 +65,7 @@ export async function forwardRequest(
   { node, request, response }: Forwarding & { readonly response: ServerResponse },
 ): Promise<void> {
   try {
-    const admission = await guard.admit(request, undefined)
-    guard.watch(request, response, admission.caller)
+    const admission = await guard.admit(request, response, undefined)
     const connection = await connectNode(admission, node)
     response.once('close', () => connection.destroy())
     // The client may have left while the node was connecting.
@@ -104,12 +103,11 @@ export async function forwardConnection(
   let other: Duplex
   let headers: readonly string[]
   try {
-    const admission = await guard.admit(request, undefined)
+    const admission = await guard.admit(request, connection, undefined)
     // Only administrators can have an HTTP upgrade forwarded, because the client's bytes go
     // unchecked to the target node's admin socket. If that node declines the upgrade, it reads the
     // following bytes as new requests with admin rights.
     checkAdmin(admission.caller, 'open a two-way stream through another node')
-    guard.watch(request, connection, admission.caller)
     headers = listSent(api, request, admission.caller)
     other = await connectNode(admission, node)
   } catch (error) {

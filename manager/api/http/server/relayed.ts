@@ -9,14 +9,18 @@ import { type Duplex, duplexPair } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { distrust } from './listen.ts'
 
+/**
+ * Node.js warns about more than ten listeners for one event. A TLS connection or a tunnel gets more
+ * from the HTTP server, the budgets and its pipelines.
+ */
+export const LISTENERS_MAX = 24
+
 /** Resolves when either side closes the connection. */
 export async function serveTunnel(server: Server, outer: Duplex): Promise<void> {
   const [inner, bridge] = duplexPair()
-  distrust(inner)
+  distrust(inner.setMaxListeners(LISTENERS_MAX))
   for (const end of [inner, bridge]) end.on('error', () => outer.destroy())
-  // Raise the limit to avoid a Node.js warning. A tunnel over TLS gets more than ten event
-  // listeners from the HTTP server and the pipelines below.
-  outer.setMaxListeners(20)
+  outer.setMaxListeners(LISTENERS_MAX)
   // The in-memory socket that carries the tunnelled requests has no address. Give it the address of
   // the tunnel's client, so that the audit log can show where a request came from.
   Object.assign(inner, { remoteAddress: outer instanceof Socket ? outer.remoteAddress : undefined })

@@ -6,7 +6,7 @@
  * listeners.
  */
 
-import { createServer, type Server } from 'node:http'
+import { createServer, type IncomingMessage, type Server } from 'node:http'
 import { type Duplex, Readable } from 'node:stream'
 import { type FastifyInstance, type FastifyReply, type FastifyRequest, fastify } from 'fastify'
 import { defined } from '../../../../lib/assert.ts'
@@ -24,13 +24,14 @@ import {
   formatApiVersion,
   parseApiVersion,
 } from '../api-version.ts'
-import { BODY_BYTES_MAX, parseBody } from '../body.ts'
+import { parseBody } from '../body.ts'
 import { BrowserSessions } from '../browser-sessions.ts'
 import { ExecTable } from '../container/exec-table.ts'
 import { errorBody, type HttpError, NO_CACHE, toHttpError } from '../errors.ts'
 import { LocalEvents } from '../local-events.ts'
 import { withNames } from '../named-ids.ts'
 import { newNoRouteError } from '../no-route.ts'
+import { parseQuery } from '../query.ts'
 import type { Answer, Api, ApiRequest, Route } from '../route.ts'
 import { ROUTES, TAKEOVERS } from '../routes/all-routes.ts'
 import { drain } from './drain.ts'
@@ -42,7 +43,9 @@ import {
   forwardRequest,
   isForwardingExpected,
 } from './node-forward.ts'
-import { serveTunnel } from './relayed.ts'
+import { closeWithConnection } from './pipelined.ts'
+import { readBody } from './read-body.ts'
+import { LISTENERS_MAX, serveTunnel } from './relayed.ts'
 import { sendStream } from './stream.ts'
 import { isTakeover, takeOver } from './takeover.ts'
 
@@ -137,6 +140,11 @@ export function newApi({
   }
   const requests: Requests = {
     onRequest: (request, response) => {
+      const { socket } = request
+      closeWithConnection(request, response)
+      response.once('finish', () => {
+        if (response.statusCode < 400) guard.guests.extend(socket)
+      })
       const node = findForwarding(request)
       if (node === undefined) app.routing(request, response)
       else contain(forwardRequest(api, guard, { node, request, response }), response)
@@ -159,13 +167,18 @@ export function newApi({
   }
   const relayed = createServer({ shouldUpgradeCallback: requests.isUpgrade }, requests.onRequest)
   handleSpecialRequests(relayed)
+  relayed.on('connection', (connection) => guard.guests.add(connection))
   return {
     listen: async (listener) => {
       await app.ready()
       const listening = await listen(listener, requests)
       handleSpecialRequests(listening.server)
       servers.push(listening)
-      if (listener.kind === 'tokens') tokenPort ??= listener
+      if (listener.kind !== 'tokens') return
+      tokenPort ??= listener
+      listening.server.on('secureConnection', (socket) =>
+        guard.guests.add(socket.setMaxListeners(LISTENERS_MAX)),
+      )
     },
     close: async () => {
       events.close()
@@ -174,6 +187,7 @@ export function newApi({
       for (const connection of connections) connection.destroy()
       await Promise.all(servers.splice(0).map((server) => server.close()))
       await app.close()
+      guard.close()
     },
     inject: app.inject.bind(app),
   }
@@ -193,24 +207,20 @@ function formatTokenAddress(
 
 function newApp(api: Api, guard: Guard): FastifyInstance {
   const app = fastify({
-    bodyLimit: BODY_BYTES_MAX,
     exposeHeadRoutes: false,
     routerOptions: { maxParamLength: PARAM_LENGTH_MAX },
     frameworkErrors: (error, _request, reply) => void sendError(api, reply, error),
   })
   app.removeAllContentTypeParsers()
-  app.addContentTypeParser(
-    '*',
-    { parseAs: 'buffer' },
-    async (request: FastifyRequest, body: Buffer) =>
-      parseBody(body, request.headers['content-type'] ?? ''),
-  )
   const admissions = new WeakMap<FastifyRequest, Admission>()
+  app.addContentTypeParser('*', async (request: FastifyRequest, body: IncomingMessage) => {
+    const { 'content-length': length = 0, 'content-type': type = '' } = request.headers
+    const admission = defined(admissions.get(request), 'the admission')
+    return parseBody(await readBody(body, Number(length), admission), type)
+  })
   const admit = async (request: FastifyRequest, reply: FastifyReply, route?: Route) => {
     reply.headers(api.headers)
-    const admission = await guard.admit(request.raw, route, paramsOf(request))
-    admissions.set(request, admission)
-    guard.watch(request.raw, reply.raw, admission.caller)
+    admissions.set(request, await guard.admit(request.raw, reply.raw, route, paramsOf(request)))
   }
   app.addHook('onRequest', async (request, reply) => {
     if (!request.is404) return
@@ -269,7 +279,7 @@ function commonHeaders(backend: Backend): Readonly<Record<string, string>> {
 }
 
 async function serve(
-  { api, caller }: Admission,
+  admission: Admission,
   route: Route,
   {
     guard,
@@ -277,11 +287,15 @@ async function serve(
     reply,
   }: { readonly guard: Guard; readonly request: FastifyRequest; readonly reply: FastifyReply },
 ): Promise<FastifyReply> {
+  const { api, caller, hold } = admission
   const ask = await guard.prepare(request.raw, api, newApiRequest(request, caller, api.versionMin))
   const answering = route.answer(api, ask)
   const answer = route.isPatient ? await answering : await withTimeout(answering)
+  // A client that does not read keeps the reply in memory. The reply to a write is always sent,
+  // because the write has taken effect.
+  if (answer.kind === 'text' && route.method === 'GET') hold(answer.text.length)
   guard.record(request.raw, { status: answer.kind === 'text' ? answer.status : 200, message: '' })
-  return send(api, reply, answer)
+  return send(admission, reply, answer)
 }
 
 function paramsOf({ params }: FastifyRequest): ApiRequest['params'] {
@@ -292,8 +306,7 @@ function paramsOf({ params }: FastifyRequest): ApiRequest['params'] {
 
 function newApiRequest(request: FastifyRequest, caller: ApiCaller, versionMin: number): ApiRequest {
   const params = paramsOf(request)
-  const at = request.url.indexOf('?')
-  const query = new URLSearchParams(at < 0 ? '' : request.url.slice(at + 1))
+  const query = parseQuery(request.url)
   return {
     ...{ caller, params, query, headers: request.headers },
     body: request.body ?? undefined,
@@ -308,7 +321,7 @@ function newApiRequest(request: FastifyRequest, caller: ApiCaller, versionMin: n
  * Sends a route's reply. Passes JSON to Fastify as bytes, so that Fastify adds no charset to the
  * Content-Type. If the header has a charset, the Docker CLI prints the JSON without line breaks.
  */
-function send(api: Api, reply: FastifyReply, answer: Answer): FastifyReply {
+function send({ api, take }: Admission, reply: FastifyReply, answer: Answer): FastifyReply {
   switch (answer.kind) {
     case 'text':
       return reply
@@ -323,7 +336,7 @@ function send(api: Api, reply: FastifyReply, answer: Answer): FastifyReply {
         'Content-Type': answer.contentType,
       }
       reply.hijack()
-      sendStream(reply.raw, headers, answer.open).catch((error: unknown) =>
+      sendStream(reply.raw, headers, answer.open, take).catch((error: unknown) =>
         api.log.warn({ error: String(error) }, 'stream to a client was interrupted'),
       )
       return reply

@@ -101,8 +101,7 @@ async function find(
   for (const route of routes) {
     if (!isMatch(route.path, path)) continue
     const guarded = { ...route, method: getMethod(route) }
-    const { api, caller } = await guard.admit(request, guarded)
-    guard.watch(request, connection, caller)
+    const { api, caller } = await guard.admit(request, connection, guarded)
     const params = readParams(route.path, path)
     const body = await readBody(connection, head, headers)
     const ask = {
@@ -205,6 +204,8 @@ export function refuse(api: Api, { request, connection }: Upgrade, error: unknow
   const { status, message } = toHttpError(error, api.log)
   if (connection.destroyed) return { status, message }
   const body = errorBody(message)
+  // The client may never close its half of the connection.
+  setTimeout(() => connection.destroy(), BODY_TIMEOUT_MS).unref()
   connection.end(
     `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\nContent-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${request.method === 'HEAD' ? '' : body}`,
   )
