@@ -71,6 +71,14 @@ test('a token and its sessions share a limit of streams, which ends with their c
   await expect.poll(isFree, WAIT).toBe(true)
 }, 60_000)
 
+test('an administrator can open 1,000 streams at once', async () => {
+  const streams = Array.from({ length: 1_000 }, () => send(headOf('GET /events', 'none')))
+
+  const replies = await Promise.all(streams.map((socket) => once(socket, 'data')))
+
+  expect(replies.filter((reply) => !String(reply).startsWith('HTTP/1.1 200 '))).toEqual([])
+}, 60_000)
+
 test('unfinished bodies count against their token', async () => {
   const token = await world.createToken({ Role: 'deploy' })
   const head = headOf('POST /secrets/create', token, `Content-Length: ${BODY_BYTES_MAX}\r\n`)

@@ -72,6 +72,11 @@ const SOCKET_GROUP = 'tsswarm'
 const SOCKET_MODE = 0o660
 const SOCKET_UMASK = 0o177
 /**
+ * How many connections may wait to be accepted. A Unix socket refuses further ones at once, and a
+ * client may open thousands of streams together.
+ */
+const SOCKET_BACKLOG = 4_096
+/**
  * The mode of the socket's directory. It is open to all users, because the socket's own permissions
  * restrict access.
  */
@@ -237,7 +242,7 @@ async function listenUnix(server: Server, path: string): Promise<void> {
     // The umask is process-wide, so change it only for the duration of `listen`, which creates the
     // socket file synchronously.
     const umask = process.umask(SOCKET_UMASK)
-    server.listen(path)
+    server.listen({ path, backlog: SOCKET_BACKLOG })
     process.umask(umask)
   })
   const group = findGroup(SOCKET_GROUP)
