@@ -146,6 +146,7 @@ export class TestBackend implements Backend {
   /** Uses the given store, or creates a new one with the given objects. */
   constructor(world: World | Store = SMALL_WORLD, local: Partial<LocalNode> = {}) {
     this.store = world instanceof Store ? world : storeWith(world)
+    this.#now = Math.max(this.#now, this.store.view().timeMs)
     this.node = { ...LOCAL, ...local }
     void this.standalone.open()
   }

@@ -6,69 +6,95 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
-import { silentLog } from '../../../lib/log.ts'
-import { newApi } from '../../../manager/api/http/server/server.ts'
-import { loadSnapshot } from '../../../manager/consensus/persist.ts'
-import { Replica } from '../../../manager/replica.ts'
-import { openWal } from '../../../manager/wal/wal.ts'
-import { readDataKeys } from '../../../node/identity/data-keys.ts'
-import { LOG_MARK, loadIdentity } from '../../../node/identity/identity.ts'
-import { KeyVault } from '../../../node/identity/key-vault.ts'
-import { NodeDisk } from '../../../node/io/disk.ts'
-import { systemRandom } from '../../../node/io/random.ts'
-import { decodeSnapshotPayload } from '../../../proto/gen/consensus.ts'
-import { ApiClient } from '../../api-client.ts'
-import { TestBackend, WALL_MS } from '../../backend.ts'
+import { getCaller } from '../../../manager/model/access.ts'
+import { ApiClient, member } from '../../api-client.ts'
 import { runCli } from '../../cli-world.ts'
-import { FOLDER, listReleases, readJson, unpackHost } from './released.ts'
+import { FOLDER, type Json, listExpected, listObjects, listReleases, readJson } from './released.ts'
+import { openHost, type ReleasedHost } from './released-host.ts'
 
 const TEXTS = ['description', 'summary', 'version']
 const HOSTS = ['h1', 'h2', 'h3']
 /**
- * The API listings that are identical on every host in a cluster. All other recorded data differs
- * from host to host.
+ * The paths of the API listings that are identical on every host in a cluster, by the name of their
+ * recording. All other recorded data is that of h1.
  */
-const LISTS = ['configs', 'networks', 'nodes', 'secrets', 'services', 'tasks']
+const LISTS = {
+  configs: '/configs',
+  networks: '/networks',
+  nodes: '/nodes',
+  secrets: '/secrets',
+  services: '/services',
+  tasks: '/tasks',
+  stacks: '/tsswarm/v1/stacks',
+  tokens: '/tsswarm/v1/tokens',
+  roles: '/tsswarm/v1/roles',
+}
+/** The folder in which the state directories were recorded. */
+const RECORDED_FOLDER = '/var/lib/tsswarm-quickstart'
+const HOUR_MS = 3_600_000
 
 const releases = listReleases()
 
 test(`${releases.length === 0 ? `absent, looked for in ${FOLDER}` : 'are there'}`, () => {
-  if (process.env['CI'] !== undefined || releases.length > 0) expect(releases).not.toEqual([])
+  if (process.env['CI'] !== undefined || releases.length > 0)
+    expect(releases.map((release) => basename(release))).toEqual(
+      expect.arrayContaining(['1e3fb36', '8ae8887']),
+    )
 })
 
 describe.each(releases)('%s', (release) => {
+  const hosts = new Map<string, ReleasedHost>()
+  const hostOf = (name: string): ReleasedHost => defined(hosts.get(name), 'the host is open')
+  const get = async (name: string, path: string): Promise<unknown> =>
+    (await hostOf(name).client.askUnchecked(`GET ${path}`, undefined, {})).body
   let folder = ''
-  beforeAll(() => {
+  /** Returns recorded data, with its paths changed to those of the unpacked hosts. */
+  const moved = (json: unknown): object =>
+    JSON.parse(JSON.stringify(json).replaceAll(RECORDED_FOLDER, folder))
+
+  beforeAll(async () => {
+    // Certificates and audit entries expire, so the clock is set to shortly after the recording.
+    const createdMs = Date.parse(
+      String(member(readJson(release, 'expected/swarm.json'), 'CreatedAt')),
+    )
+    vi.setSystemTime(createdMs + HOUR_MS)
     folder = mkdtempSync(join(tmpdir(), `released-${basename(release)}-`))
+    for (const name of HOSTS) hosts.set(name, await openHost(release, name, folder))
   })
-  afterAll(() => rmSync(folder, { recursive: true }))
+  afterAll(async () => {
+    for (const host of hosts.values()) await host.close()
+    vi.useRealTimers()
+    rmSync(folder, { recursive: true })
+  })
 
   test.each(HOSTS)('every object on %s is unchanged', async (name) => {
-    const { store, nodeId } = openState(unpackHost(release, name, folder))
-    // The store does not record which manager is the leader. The test therefore finds the leader in
-    // the node list that the released version's API returned, which is saved as a fixture.
-    const leader = listObjects(readJson(release, 'expected/nodes.json')).find(
-      ({ ManagerStatus: status }) => Reflect.get(Object(status), 'Leader') === true,
-    )
-    const managers = [...store.view().nodes.list()].map(({ id, member }) => ({
-      ...{
-        nodeId: id,
-        addr: member?.addr ?? '',
-        isLeader: id === leader?.['ID'],
-        isReachable: true,
-      },
-    }))
-    const backend = new TestBackend(store, { nodeId, managers })
-    const api = newApi({ backend, log: silentLog, wallMs: () => WALL_MS })
-    const ask = async (url: string): Promise<unknown> =>
-      JSON.parse((await api.inject({ method: 'GET', url })).payload)
-
-    for (const list of LISTS) {
-      expect(byId(await ask(`/${list}`)), list).toMatchObject(byId(listExpected(release, list)))
+    for (const [list, path] of Object.entries(LISTS)) {
+      const expected = listExpected(release, list).map(withoutBridgeSubnet)
+      expect(byId(await get(name, path)), list).toMatchObject(byId(expected))
     }
-    expect(await ask('/swarm')).toMatchObject(Object(readJson(release, 'expected/swarm.json')))
+    expect(await get(name, '/swarm')).toMatchObject(moved(readJson(release, 'expected/swarm.json')))
+  })
+
+  test.each(HOSTS)('the agent of %s knows its running tasks', (name) => {
+    const { agentState, client } = hostOf(name)
+    const running = listExpected(release, 'tasks')
+      .filter(({ NodeID }) => NodeID === client.backend.node.nodeId)
+      .filter((task) => member(task, 'Status.State') === 'running')
+
+    expect(running).not.toEqual([])
+    expect(agentState.tasks.map(({ task }) => task?.id)).toEqual(
+      expect.arrayContaining(running.map(({ ID }) => ID)),
+    )
+  })
+
+  test('the volumes are unchanged', async () => {
+    const volumesOf = (json: unknown): Json => byId(member(json, 'Volumes'))
+
+    expect(volumesOf(await get('h1', '/volumes'))).toMatchObject(
+      volumesOf(moved(readJson(release, 'expected/volumes.json'))),
+    )
   })
 
   test('every command and flag still exists', async () => {
@@ -91,6 +117,75 @@ describe.each(releases)('%s', (release) => {
 
     expect([...listMissing(readJson(release, 'openapi.json'), body, '')]).toEqual([])
   })
+
+  if (basename(release) !== '8ae8887') return
+
+  test.each([
+    ['h1', 'data', 'file', 'kept\n'],
+    ['h1', 'shop_notes', 'a', 'first-note\n'],
+    ['h2', 'shop_rows', 'a', 'first-row\n'],
+  ])('on %s, the volume %s has its file', async (name, volume, file, text) => {
+    const data = String(member(await get(name, `/volumes/${volume}`), 'Mountpoint'))
+
+    expect(readFileSync(join(data, file), 'utf8')).toBe(text)
+  })
+
+  test('the standalone containers are unchanged', async () => {
+    // `Status` holds an age, and the runtime reports the id of the image.
+    const expected = listExpected(release, 'containers')
+      .filter(({ Labels }) => !Object.hasOwn(Object(Labels), 'com.docker.swarm.task.id'))
+      .map(({ Status, ImageID, ...rest }) => rest)
+
+    expect(expected).toHaveLength(2)
+    expect(byId(await get('h1', '/containers/json?all=1'))).toMatchObject(moved(byId(expected)))
+  })
+
+  test('the local networks are unchanged', async () => {
+    const expected = listExpected(release, 'all-networks').map(withoutBridgeSubnet)
+
+    expect(byId(await get('h1', '/networks'))).toMatchObject(byId(expected))
+  })
+
+  test('the tokens keep their rights', () => {
+    const view = hostOf('h2').client.backend.store.view()
+    const roles = byId(listExpected(release, 'roles'))
+
+    for (const { ID, Role, Stacks, Grants } of listExpected(release, 'tokens')) {
+      const caller = getCaller(view, { tokenId: String(ID), narrowedTo: '' }, Date.now())
+      expect(caller).toMatchObject({ isAdmin: false, stacks: Stacks, grants: Grants })
+      expect([...caller.allowed]).toEqual(member(roles, `${Role}.Permissions`))
+      expect(view.tokens.get(String(ID))?.secretHash).toHaveLength(32)
+    }
+  })
+
+  test.each(HOSTS)('the audit log of %s has all its entries', async (name) => {
+    const { client, stateDirectory } = hostOf(name)
+    const file = readFileSync(join(stateDirectory, 'audit/audit/00000001.log'), 'utf8')
+    const written = file.match(/\{"Time":.*\n/g)
+
+    const { text } = await client.ask('GET /tsswarm/v1/audit?local=1')
+
+    expect(written).not.toBeNull()
+    expect(text).toBe(written?.join(''))
+  })
+
+  // This test is the last one, because it changes the store.
+  test('the stack rolls back to its first revision, with the earlier secret', async () => {
+    const read = async (service: string, field: string): Promise<unknown> =>
+      member(await get('h3', `/services/${service}`), `Spec.TaskTemplate.ContainerSpec.${field}`)
+    const { client } = hostOf('h3')
+    const readSecret = async (): Promise<string> => {
+      const id = String(await read('shop_db', 'Secrets.0.SecretID'))
+      return new TextDecoder().decode(client.backend.store.view().secrets.get(id)?.spec?.data)
+    }
+    expect(await readSecret()).toBe('two\n')
+
+    const { body } = await client.ask('POST /tsswarm/v1/stacks/shop/rollback?revision=1')
+
+    expect(body).toMatchObject({ Revision: 3 })
+    expect(await read('shop_web', 'Env')).toEqual(['VERSION=1'])
+    expect(await readSecret()).toBe('one\n')
+  })
 })
 
 /**
@@ -110,45 +205,16 @@ function* listMissing(wanted: unknown, found: unknown, path: string): Generator<
   } else if (wanted !== found) yield path
 }
 
-/** Loads a state directory the way a manager does at startup. Returns the store and the node id. */
-function openState(stateDirectory: string): {
-  readonly store: Replica['store']
-  readonly nodeId: string
-} {
-  const vault = new KeyVault(stateDirectory)
-  const { claims, record } = defined(loadIdentity(vault), 'the host is a node of a swarm')
-  using disk = new NodeDisk(stateDirectory)
-  const opened = openWal(disk, 'raft', {
-    ...{ keys: readDataKeys(vault.loadKey('raft.key')), random: systemRandom, mark: LOG_MARK },
-    identity: { clusterId: claims.clusterId, raftId: record.raftId },
-  })
-  const replica = new Replica()
-  const snapshot = loadSnapshot(opened)
-  if (snapshot !== undefined)
-    replica.install(snapshot.index, decodeSnapshotPayload(snapshot.data).store)
-  for (const { index, term, type, data } of opened.entries)
-    replica.apply({ index, term, data: type === 'normal' ? data : new Uint8Array() })
-  return { store: replica.store, nodeId: claims.nodeId }
-}
-
-type Json = Readonly<Record<string, unknown>>
-
 /**
- * Returns the objects that a released version's API listed, for comparison with the current API.
- * The `bridge` network's IPAM settings are omitted, because the release did not report that subnet.
+ * Leaves out the `bridge` network's subnet. It depends on the host's routes, and the first release
+ * did not report it.
  */
-function listExpected(release: string, list: string): readonly Json[] {
-  return listObjects(readJson(release, `expected/${list}.json`)).map(({ IPAM, ...rest }) =>
-    IPAM === undefined || rest['Id'] === 'bridge' ? rest : { ...rest, IPAM },
-  )
-}
-
-function listObjects(list: unknown): readonly Json[] {
-  return Array.isArray(list) ? list.map((each) => ({ ...Object(each) })) : []
+function withoutBridgeSubnet({ IPAM, ...rest }: Json): Json {
+  return IPAM === undefined || rest['Id'] === 'bridge' ? rest : { ...rest, IPAM }
 }
 
 function byId(list: unknown): Json {
   return Object.fromEntries(
-    listObjects(list).map((each) => [String(each['ID'] ?? each['Id']), each]),
+    listObjects(list).map((each) => [String(each['ID'] ?? each['Id'] ?? each['Name']), each]),
   )
 }

@@ -9,6 +9,8 @@ import { join } from 'node:path'
 
 export const FOLDER: string = join(import.meta.dirname, '../../../../shared/released')
 
+export type Json = Readonly<Record<string, unknown>>
+
 export function listReleases(): readonly string[] {
   const names = existsSync(FOLDER) ? readdirSync(FOLDER) : []
   return names
@@ -18,6 +20,16 @@ export function listReleases(): readonly string[] {
 
 export function readJson(release: string, name: string): unknown {
   return JSON.parse(readFileSync(join(release, name), 'utf8'))
+}
+
+/** Returns a list that the released version's API answered. It is empty if none was recorded. */
+export function listExpected(release: string, list: string): readonly Json[] {
+  const name = `expected/${list}.json`
+  return existsSync(join(release, name)) ? listObjects(readJson(release, name)) : []
+}
+
+export function listObjects(list: unknown): readonly Json[] {
+  return Array.isArray(list) ? list.map((each) => ({ ...Object(each) })) : []
 }
 
 /** Unpacks a host's state directory into `folder` and returns its path. */
