@@ -24,12 +24,21 @@ export function medianOf(samples: readonly number[]): number {
 }
 
 export function formatFigures(title: string, figures: readonly Figure[]): string {
-  const rows = [['', 'min', 'median', 'max', 'unit', 'reference', 'ratio'], ...figures.map(cells)]
+  const head = ['', 'min', 'median', 'max', 'unit', 'reference', 'ratio']
+  return formatTable(title, [head, ...figures.map(cells)], [0, 4])
+}
+
+/** Aligns the cells to the right, except for those in the columns that `texts` lists. */
+export function formatTable(
+  title: string,
+  rows: readonly (readonly string[])[],
+  texts: readonly number[],
+): string {
   const widths = rows[0]?.map((_, i) => Math.max(...rows.map((row) => row[i]?.length ?? 0))) ?? []
   const lines = rows.map((row) =>
     row
       .map((cell, i) =>
-        i === 0 || i === 4 ? cell.padEnd(widths[i] ?? 0) : cell.padStart(widths[i] ?? 0),
+        texts.includes(i) ? cell.padEnd(widths[i] ?? 0) : cell.padStart(widths[i] ?? 0),
       )
       .join('  ')
       .trimEnd(),
@@ -74,7 +83,7 @@ function cells(figure: Figure): string[] {
 }
 
 /** Formats a number with three significant digits. */
-function formatNumber(value: number): string {
+export function formatNumber(value: number): string {
   if (!Number.isFinite(value)) return '–'
   if (Math.abs(value) >= 100) return value.toFixed(0)
   if (Math.abs(value) >= 10) return value.toFixed(1)

@@ -3,7 +3,7 @@
  * and for its main thread. This module also reads the main-thread blocking times that
  * `bench/load/slices.ts` records.
  */
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { SliceLine } from '../load/slices.ts'
 import type { Standstills } from './standstills.ts'
@@ -27,8 +27,21 @@ export function cpuSince(pid: number, before: CpuTime): CpuTime {
 }
 
 export function residentMb(pid: number): number {
+  return readStatusMb(pid, 'VmRSS')
+}
+
+/** Returns the most memory that the process has used since its start or since `resetPeak`. */
+export function peakMb(pid: number): number {
+  return readStatusMb(pid, 'VmHWM')
+}
+
+export function resetPeak(pid: number): void {
+  writeFileSync(`/proc/${pid}/clear_refs`, '5')
+}
+
+function readStatusMb(pid: number, field: string): number {
   const status = readFileSync(`/proc/${pid}/status`, 'utf8')
-  return Number(/^VmRSS:\s+(\d+) kB$/m.exec(status)?.[1] ?? Number.NaN) / 1_024
+  return Number(new RegExp(`^${field}:\\s+(\\d+) kB$`, 'm').exec(status)?.[1] ?? Number.NaN) / 1_024
 }
 
 export type SliceSpan = { readonly fromMs: number; readonly toMs: number }
