@@ -99,6 +99,16 @@ describe('service logs', () => {
     expect((await swarm.run('service', 'logs', ...flags, 'web')).out).toMatch(out)
   })
 
+  test('--raw prints a long line in one piece', async () => {
+    const text = `${'x'.repeat(40_000)}\n`
+    const line = { ...emptyLogLine, stream: 'stdout', text: Buffer.from(text) } as const
+    swarm.backend.logEvents = [{ kind: 'line', nodeId: 'node1', taskId, line }]
+
+    const { out } = await swarm.run('service', 'logs', '--raw', 'web')
+
+    expect(out.split('\n').map(({ length }) => length)).toEqual([40_000, 0])
+  })
+
   test('--json prints one object per line', async () => {
     const { out } = await swarm.run('service', 'logs', '--json', 'web')
 

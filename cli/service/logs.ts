@@ -37,9 +37,11 @@ export async function printLogs({ args, flags, world, client }: Invocation): Pro
           JSON.stringify(partsOf(line, { stream, isRaw, hasTime: flags.has('timestamps') })),
         )
       else {
-        const shown = format === undefined ? line : await format(line)
+        // A long line arrives in several frames, which `--raw` must not separate.
+        const isVerbatim = isRaw && !source.hasTerminal
+        const shown = isVerbatim ? data : Buffer.from(`${(await format?.(line)) ?? line}\n`)
         // Container output is passed through without escaping control characters.
-        await world.writeBytes(stream === STDERR ? 'stderr' : 'stdout', Buffer.from(`${shown}\n`))
+        await world.writeBytes(stream === STDERR ? 'stderr' : 'stdout', shown)
       }
     }
   })
