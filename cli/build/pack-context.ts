@@ -3,12 +3,14 @@
  * `.dockerignore` excludes are left out, except for the Dockerfile, which the daemon always needs.
  */
 import type { Hash } from 'node:crypto'
-import { createReadStream, existsSync } from 'node:fs'
-import { lstat, readdir, readlink } from 'node:fs/promises'
+import { createReadStream, existsSync, lstatSync, readFileSync } from 'node:fs'
+import { readdir, readlink } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { type IgnoreRules, parseIgnoreRules } from '../../lib/dockerfile/ignore.ts'
 import { type TarWriter, writeTar } from '../../lib/tar.ts'
 import { readText } from '../text/read-text.ts'
+
+const CHUNK_BYTES = 65_536
 
 export type ExtraFile = { readonly name: string; readonly text: string }
 
@@ -41,8 +43,22 @@ export function locateDockerfile(
 }
 
 /** Returns the build context as a tar stream. */
-export function packContext(folder: string, files: ContextFiles): AsyncGenerator<Uint8Array> {
-  return writeTar((writer) => addFiles(writer, folder, files))
+export async function* packContext(
+  folder: string,
+  files: ContextFiles,
+): AsyncGenerator<Uint8Array> {
+  // Each file yields several tiny pieces. Sending them one by one would cost more than the build.
+  let pieces: Uint8Array[] = []
+  let bytes = 0
+  for await (const piece of writeTar((writer) => addFiles(writer, folder, files))) {
+    pieces.push(piece)
+    bytes += piece.length
+    if (bytes < CHUNK_BYTES) continue
+    yield Buffer.concat(pieces)
+    pieces = []
+    bytes = 0
+  }
+  if (bytes > 0) yield Buffer.concat(pieces)
 }
 
 /** Feeds the files of the build context into a hash, ignoring their modification times. */
@@ -90,6 +106,9 @@ type Selection = {
  */
 const ENTRY_DEFAULTS = { uid: 0, gid: 0, target: '', sizeBytes: 0 }
 
+/** Files up to this size are read in one call, which costs far less than a stream. */
+const SMALL_FILE_BYTES = 65_536
+
 async function packFolder(writer: TarWriter, selection: Selection, folder: string): Promise<void> {
   const { rules, needed, omitted } = selection
   for (const child of (await readdir(join(selection.folder, folder))).toSorted()) {
@@ -97,7 +116,7 @@ async function packFolder(writer: TarWriter, selection: Selection, folder: strin
     if (name === omitted) continue
     const path = join(selection.folder, name)
     const isOut = rules.excludes(name) && !needed.includes(name)
-    const stat = await lstat(path)
+    const stat = lstatSync(path)
     const common = {
       ...ENTRY_DEFAULTS,
       name,
@@ -115,7 +134,10 @@ async function packFolder(writer: TarWriter, selection: Selection, folder: strin
       const { size } = stat
       // Read no more than the size in the tar header, because the file may grow while it is being
       // sent.
-      const data = size === 0 ? [] : createReadStream(path, { end: size - 1 })
+      const data =
+        size <= SMALL_FILE_BYTES
+          ? [readFileSync(path).subarray(0, size)]
+          : createReadStream(path, { end: size - 1 })
       await writer.add({ ...common, kind: 'file', sizeBytes: size }, data)
     }
   }

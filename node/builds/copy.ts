@@ -3,7 +3,7 @@
  * selects, where they go, and what the build cache compares.
  */
 import { createHash, randomUUID } from 'node:crypto'
-import { createReadStream, createWriteStream } from 'node:fs'
+import { createReadStream, createWriteStream, lstatSync, readFileSync } from 'node:fs'
 import {
   chmod,
   chown,
@@ -22,6 +22,7 @@ import {
 } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
+import { setImmediate } from 'node:timers/promises'
 import {
   checkPath,
   newDanglingLink,
@@ -69,6 +70,8 @@ export type CopyTarget = {
 
 export const ROOT: Owner = { uid: 0, gid: 0 }
 const EXECUTABLE = 0o111
+/** Files up to this size are read in one call, which costs far less than a stream. */
+const SMALL_FILE_BYTES = 65_536
 
 /**
  * Returns the files and folders in `root` that match a source path or pattern of COPY or ADD. Set
@@ -322,13 +325,16 @@ async function addToHash(
   path: string,
   name: string,
 ): Promise<void> {
-  const info = await lstat(path)
+  // The calls for a small file block, so other work gets a turn before each file.
+  await setImmediate()
+  const info = lstatSync(path)
   const kind = info.isDirectory() ? 'd' : info.isSymbolicLink() ? 'l' : 'f'
   hash.update(`${kind}\0${name}\0${info.mode & 0o7777}\0${kind === 'f' ? info.size : 0}\0`)
   if (kind === 'l') hash.update(await readlink(path))
   else if (kind === 'd')
     for (const child of (await readdir(path)).toSorted())
       await addToHash(hash, join(path, child), `${name}/${child}`)
+  else if (info.isFile() && info.size <= SMALL_FILE_BYTES) hash.update(readFileSync(path))
   else if (info.isFile()) for await (const chunk of createReadStream(path)) hash.update(chunk)
 }
 
