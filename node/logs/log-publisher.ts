@@ -15,6 +15,7 @@ import { type LogMessage, logsService } from '../../proto/gen/logs.ts'
 import { type Channel, newClient } from '../../proto/grpc.ts'
 import { raceTimeout } from '../io/timeout.ts'
 import { mergeByTime, type Timed } from './log-merge.ts'
+import { SharedChannels } from './shared-channels.ts'
 
 const PIECES_MAX = 512
 const BYTES_MAX = 64 * 1024
@@ -46,11 +47,13 @@ const NO_TIME: Timed = { timestampMs: 0, timestampNs: 0 }
 
 export class LogPublisher {
   #options: LogPublisherOptions
+  readonly #channels: SharedChannels<Channel>
   /** The active log streams, keyed by the id of the manager's request. */
   #running = new Map<string, Set<AbortController>>()
 
   constructor(options: LogPublisherOptions) {
     this.#options = options
+    this.#channels = new SharedChannels(options.dial)
   }
 
   /**
@@ -62,7 +65,8 @@ export class LogPublisher {
     const abort = new AbortController()
     const parts = this.#running.get(subscription.id) ?? new Set()
     this.#running.set(subscription.id, parts.add(abort))
-    this.#publish(subscription, abort)
+    this.#channels
+      .use(subscription.addr, (channel) => this.#publish(channel, subscription, abort))
       .catch((error: unknown) => {
         const fields = { subscription: subscription.id, error: String(error) }
         this.#options.log.debug(fields, 'could not publish logs')
@@ -81,8 +85,11 @@ export class LogPublisher {
     for (const id of [...this.#running.keys()]) this.cancel(id)
   }
 
-  async #publish(subscription: LogSubscription, abort: AbortController): Promise<void> {
-    const channel = this.#options.dial(subscription.addr)
+  async #publish(
+    channel: Channel,
+    subscription: LogSubscription,
+    abort: AbortController,
+  ): Promise<void> {
     const stream = newClient(channel, logsService).publish()
     stream.signal.addEventListener('abort', () => abort.abort(), { once: true })
     abort.signal.addEventListener('abort', () => stream.cancel(), { once: true })
@@ -99,7 +106,8 @@ export class LogPublisher {
       // Keep the gRPC stream open until the manager confirms that it has received all log lines.
       for await (const _ of stream) break
     } finally {
-      channel.close()
+      // The connection may stay open, so a stream that failed must be ended here.
+      abort.abort()
     }
   }
 
