@@ -10,6 +10,7 @@ import type { WriteReply } from '../../../../proto/gen/control.ts'
 import type { Service } from '../../../../proto/gen/objects.ts'
 import { emptyServiceSpec, type ServiceSpec } from '../../../../proto/gen/specs.ts'
 import { isLabelKey } from '../../../model/constraint.ts'
+import { findNamedService } from '../../../model/named-service.ts'
 import { listAttachments } from '../../../model/networks.ts'
 import { findSiteOverlaps, formatSiteOverlaps } from '../../../model/site-overlaps.ts'
 import type { View } from '../../../store/view.ts'
@@ -90,7 +91,7 @@ export function findService(view: View, reference: string): Service {
   return findObject(
     {
       kind: 'service',
-      get: (id) => view.services.get(id),
+      get: (id) => view.services.get(id) ?? findNamedService(view, id),
       list: () => view.services.list(),
       hasName: ({ spec }, name) => spec?.annotations?.name === name,
     },
