@@ -68,6 +68,7 @@ async function run({ state, host, size, step }: Trial): Promise<void> {
   await step('restart', async () => {
     await stopDaemon(state, host)
     await startDaemon(state, host)
+    await waitFor('the manager', WAIT_MS, () => call(host, 'GET', '/swarm').catch(() => undefined))
     await untilPending(size, 2)
   })
   await step('remove all', async () => {
