@@ -303,10 +303,11 @@ export type CliResult = {
 export async function tsswarm(
   host: Pick<Host, 'socket'>,
   args: readonly string[],
+  environment: Readonly<Record<string, string>> = {},
 ): Promise<CliResult> {
   try {
     const { stdout, stderr } = await promisify(execFile)(TSSWARM, args, {
-      env: { ...process.env, TSSWARM_HOST: `unix://${host.socket}` },
+      env: { ...process.env, ...environment, TSSWARM_HOST: `unix://${host.socket}` },
       maxBuffer: 16 * 1024 * 1024,
     })
     return { exitCode: 0, stdout, stderr }

@@ -1,17 +1,24 @@
 /**
- * Tests a rolling upgrade from the released version, host by host, and a downgrade of one host. No
+ * Tests a rolling upgrade from each released version, host by host, and a downgrade of one host. No
  * task may be replaced, and DNS names, published ports, secrets and logs must work on all hosts at
  * every step.
  */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
-import { type Host, mustTsswarm, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import {
+  type CliResult,
+  type Host,
+  mustTsswarm,
+  sleep,
+  tsswarm,
+  waitFor,
+} from '../../deploy/quickstart/cluster.ts'
+import { member } from '../api-client.ts'
 import { makeReleasedTree } from '../released-tree.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { findWebFailure } from './web-load.ts'
 
-const RELEASED = '1e3fb36'
 const PORT = 8_087
 const SERVICES = ['web', 'talker'] as const
 const CREATE = ['service', 'create', '--detach', '--replicas', '3', '--network', 'front']
@@ -28,12 +35,13 @@ let cluster: Cluster
 let released = ''
 let processes: readonly number[] = []
 let steps = 0
-let isLoaded = true
+let isLoaded = false
 const failures: string[] = []
 let load: Promise<unknown> = Promise.resolve()
 
-beforeAll(async () => {
-  released = makeReleasedTree(RELEASED)
+/** Starts a cluster of a released version, and begins to call its published ports. */
+async function openReleased(commit: string): Promise<void> {
+  released = makeReleasedTree(commit)
   cluster = await openCluster(33, { hosts: 3, managers: 3, program: released })
   const first = cluster.host(1)
   await mustTsswarm(first, 'network', 'create', 'front')
@@ -50,10 +58,20 @@ beforeAll(async () => {
     (await lookFromTasks()).every((seen) => seen === SEEN) ? true : undefined,
   )
   await expectAllToWork()
+  isLoaded = true
   load = callPorts()
-}, 240_000)
+}
 
-afterAll(() => cluster?.close())
+async function endLoad(): Promise<void> {
+  isLoaded = false
+  await load
+}
+
+async function close(): Promise<void> {
+  await endLoad()
+  failures.length = 0
+  cluster?.close()
+}
 
 function newFile(name: string, text: string): object {
   return { Name: name, Data: Buffer.from(text).toString('base64') }
@@ -141,37 +159,7 @@ async function runIn(pid: number, script: string): Promise<string> {
   return stdout
 }
 
-test('the first host is upgraded and downgraded', async () => {
-  await changeTo(cluster.host(1))
-  await changeTo(cluster.host(1), released)
-})
-
-test('an upgraded host joins managers of the released version, which list no members', async () => {
-  const [first, asked] = [cluster.host(1), cluster.host(2)]
-  await changeTo(first)
-  const skipped = cluster.readLog(first).length
-  await mustTsswarm(asked, 'node', 'demote', first.name)
-  await cluster.untilLogged(first, 'this node is no longer a manager', skipped)
-
-  await mustTsswarm(asked, 'node', 'promote', first.name)
-
-  await cluster.untilLogged(first, 'became a manager', skipped)
-  await cluster.untilReady(first, 3)
-  await expectAllToWork()
-})
-
-test('all hosts are upgraded in turn, with a downgrade before the last one', async () => {
-  await changeTo(cluster.host(2))
-  await changeTo(cluster.host(2), released)
-  for (const number of [2, 3]) await changeTo(cluster.host(number))
-  isLoaded = false
-  await load
-  expect(failures).toEqual([])
-  // Nodes of the released version answer the probes of upgraded nodes.
-  for (const host of cluster.hosts) expect(cluster.readLog(host)).not.toContain('skip nodes')
-})
-
-test('new tasks work on the networks that the released version has created', async () => {
+async function expectNewTasksToWork(): Promise<void> {
   const first = cluster.host(1)
   const files = ['--secret', 'token', '--config', 'settings', '--publish', `${PORT + 1}:80`]
   await mustTsswarm(first, ...CREATE, '--name', 'late', ...files, IMAGE)
@@ -188,4 +176,93 @@ test('new tasks work on the networks that the released version has created', asy
     },
     { timeout: 60_000, interval: 200 },
   )
+}
+
+describe('from 1e3fb36', () => {
+  beforeAll(() => openReleased('1e3fb36'))
+  afterAll(close)
+
+  test('the first host is upgraded and downgraded', async () => {
+    await changeTo(cluster.host(1))
+    await changeTo(cluster.host(1), released)
+  })
+
+  test('an upgraded host joins managers of the released version, which list no members', async () => {
+    const [first, asked] = [cluster.host(1), cluster.host(2)]
+    await changeTo(first)
+    const skipped = cluster.readLog(first).length
+    await mustTsswarm(asked, 'node', 'demote', first.name)
+    await cluster.untilLogged(first, 'this node is no longer a manager', skipped)
+
+    await mustTsswarm(asked, 'node', 'promote', first.name)
+
+    await cluster.untilLogged(first, 'became a manager', skipped)
+    await cluster.untilReady(first, 3)
+    await expectAllToWork()
+  })
+
+  test('all hosts are upgraded in turn, with a downgrade before the last one', async () => {
+    await changeTo(cluster.host(2))
+    await changeTo(cluster.host(2), released)
+    for (const number of [2, 3]) await changeTo(cluster.host(number))
+    await endLoad()
+    expect(failures).toEqual([])
+    // Nodes of the released version answer the probes of upgraded nodes.
+    for (const host of cluster.hosts) expect(cluster.readLog(host)).not.toContain('skip nodes')
+  })
+
+  test('new tasks work on the networks that the released version has created', expectNewTasksToWork)
+})
+
+describe('from 8ae8887', () => {
+  let token = ''
+  let soloPid: unknown
+  const readSoloPid = async (): Promise<unknown> =>
+    member(await cluster.call(cluster.host(1), 'GET', '/containers/solo/json'), 'State.Pid')
+
+  /** Uses the token on every host, so that its requests pass between the two versions. */
+  async function expectTokenToWork(): Promise<void> {
+    for (const host of cluster.hosts) {
+      const update = (name: string): Promise<CliResult> =>
+        tsswarm(host, ['service', 'update', '--detach', '--label-add', `by=${++steps}`, name], {
+          TSSWARM_TOKEN: token,
+        })
+      const [own, other] = await Promise.all([update('shop_idle'), update('web')])
+      expect(own).toMatchObject({ exitCode: 0, stderr: '' })
+      expect(other.stderr).toMatch(/not found|no such/i)
+    }
+  }
+
+  beforeAll(async () => {
+    await openReleased('8ae8887')
+    const first = cluster.host(1)
+    const idle = ['--name', 'shop_idle', '--label', 'com.docker.stack.namespace=shop']
+    await mustTsswarm(first, 'service', 'create', '--detach', '--replicas', '0', ...idle, IMAGE)
+    const rights = ['--role', 'deploy', '--stack', 'shop']
+    token = (await mustTsswarm(first, 'token', 'create', 'ci', ...rights)).trim()
+    await mustTsswarm(first, 'run', '--detach', '--name', 'solo', IMAGE)
+    soloPid = await readSoloPid()
+    expect(soloPid).toBeGreaterThan(0)
+  })
+  afterAll(close)
+
+  test('all hosts are upgraded in turn, and the first one is downgraded in between', async () => {
+    const first = cluster.host(1)
+    for (const [host, program] of [
+      [first],
+      [cluster.host(2)],
+      [first, released],
+      [cluster.host(3)],
+      [first],
+    ] as const) {
+      await changeTo(host, program)
+      await expectTokenToWork()
+    }
+    await endLoad()
+
+    expect(failures).toEqual([])
+    expect(await readSoloPid()).toBe(soloPid)
+  })
+
+  test('new tasks work on the networks that the released version has created', expectNewTasksToWork)
 })
