@@ -1,7 +1,7 @@
 /**
  * Sample requests for each HTTP API operation: one that succeeds, and one per additional status
  * code. The requests assume a node that has objects of every kind. Tests send them unchanged
- * (`statuses.test.ts`) or with random mutations (`random-requests.ts`).
+ * (`statuses.test.ts`) or with random mutations (`fuzz/requests.ts`).
  */
 import { SwarmError } from '../lib/errors.ts'
 import { writeTar } from '../lib/tar.ts'

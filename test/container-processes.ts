@@ -278,7 +278,7 @@ export class TestContainers {
   describe: () => Promise<RuntimeDescription> = () => Promise.resolve(DESCRIPTION)
 
   /** Creates the simulated containers. `root` is the temporary directory for their files. */
-  constructor(root = '/nonexistent', diagnosis?: Diagnosis) {
+  constructor(root = '/nonexistent', diagnosis?: Diagnosis, apiSocket?: string) {
     const inspection = new TestInspection(root, this)
     this.streams = new ContainerStreams({
       runtime: {
@@ -288,7 +288,7 @@ export class TestContainers {
         ...(diagnosis === undefined ? {} : { diagnosis }),
       },
       stateDirectory: '/',
-      apiSocket: undefined,
+      apiSocket,
       listTasks: () => [],
       log: silentLog,
       dial: () => {

@@ -1,0 +1,82 @@
+/**
+ * Sends generated requests to every route, as every kind of caller, directly and through another
+ * node. No request may end the process, get status 500, block the main thread for a second, leak
+ * memory, or change anything outside the caller's scope. A finding names the request that caused it.
+ */
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { newSeededRandom, type SeededRandom } from '../../lib/random.ts'
+import { measureHeap } from '../heap.ts'
+import { editAll, listLargeRequests, newRequest, TARGETS } from './requests.ts'
+import { newWorld, type World } from './world.ts'
+
+const BLOCKED_US_MAX = 1_000_000
+const KEPT_BYTES_MAX = 30 * 2 ** 20
+const TEST_MS = 600_000
+
+/** Plays each round in a new cluster, and returns the faults with the first request of each. */
+async function search(
+  rounds: number,
+  play: (world: World, random: SeededRandom) => Promise<void>,
+): Promise<readonly string[]> {
+  const faults = new Map<string, string>()
+  let current = ''
+  const report = (fault: string): void => void faults.set(fault, faults.get(fault) ?? current)
+  const onError = (error: unknown): void => report(`the daemon would exit: ${error}`)
+  // Processor time, unlike the clock, does not depend on the load of the machine.
+  let lastUs = readThreadUs()
+  const timer = setInterval(() => {
+    if (readThreadUs() - lastUs > BLOCKED_US_MAX) report('the main thread was blocked')
+    lastUs = readThreadUs()
+  }, 10)
+  process.on('uncaughtException', onError).on('unhandledRejection', onError)
+  try {
+    for (let round = 0; round < rounds; round++) {
+      const world = await newWorld(report)
+      const send: World['send'] = (request) => {
+        current = JSON.stringify({ round, ...request }).replace(/(.)\1{40,}/g, '$1…')
+        return world.send(request)
+      }
+      const random = newSeededRandom(`${fc.readConfigureGlobal().seed}/${round}`)
+      await play({ ...world, send }, random).finally(world.close)
+    }
+  } finally {
+    clearInterval(timer)
+    process.off('uncaughtException', onError).off('unhandledRejection', onError)
+  }
+  return [...faults].map(([fault, request]) => `${fault} after ${request.slice(0, 900)}`)
+}
+
+function readThreadUs(): number {
+  const { user, system } = process.threadCpuUsage()
+  return user + system
+}
+
+test('huge values cause no fault', { timeout: TEST_MS }, async () => {
+  const faults = await search(1, async ({ send }) => {
+    for (const target of TARGETS) for (const large of listLargeRequests(target)) await send(large)
+  })
+
+  expect(faults).toEqual([])
+})
+
+test('odd requests cause no fault and leak nothing', { timeout: TEST_MS }, async () => {
+  const before = measureHeap()
+  const faults = await search(12, async ({ send, ids }, random) => {
+    const targets = [...TARGETS, ...TARGETS]
+    while (targets.length > 0)
+      for (const target of targets.splice(random.integer(targets.length), 1))
+        await send(newRequest(random, target, ids))
+  })
+
+  expect(faults).toEqual([])
+  expect(measureHeap() - before).toBeLessThan(KEPT_BYTES_MAX)
+})
+
+test('edits of current and older versions cause no fault', { timeout: TEST_MS }, async () => {
+  const faults = await search(8, async ({ send }, random) => {
+    for (const role of ['deploy', 'operator'] as const) await editAll(random, send, role)
+  })
+
+  expect(faults).toEqual([])
+})
