@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { inspect } from 'node:util'
 import { type Log, silentLog } from '../../lib/log.ts'
 import { newApi } from '../../manager/api/http/server/server.ts'
 import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
@@ -47,7 +48,7 @@ export async function newWorld(report: (fault: string) => void): Promise<World> 
   writeFileSync(join(root, 'api-calls.ts'), 'data')
   const log: Log = {
     ...silentLog,
-    error: (fields, message) => report(`${message}: ${JSON.stringify(fields).slice(0, 500)}`),
+    error: (fields, message) => report(`${message}: ${inspect(fields).slice(0, 700)}`),
   }
   const start = async (nodeId: string) => {
     const backend = await newCallBackend({ root })
@@ -74,7 +75,8 @@ export async function newWorld(report: (fault: string) => void): Promise<World> 
     const before = backend.store.view()
     const bytes = encodeRequest(request, bearers.get(`${role} ${isSession}`))
     // On the socket itself, a caller without a token of tsswarm is an administrator.
-    const isAnonymous = role === 'nobody' || /^Authorization:/m.test(request.headers?.join('\n') ?? '')
+    const isAnonymous =
+      role === 'nobody' || /^Authorization:/m.test(request.headers?.join('\n') ?? '')
     const reply = await exchange(near.path, bytes, isAnonymous || isSession)
     const body = reply.slice(reply.indexOf('\r\n\r\n') + 4)
     if (reply.startsWith('HTTP/1.1 500') && !REFUSED_WITH_500.test(body))

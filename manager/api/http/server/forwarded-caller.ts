@@ -9,7 +9,8 @@
  */
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
-import { flagAt, labelsAt, parseJsonObject, textAt, textsAt } from '../../../../lib/json.ts'
+import { refusal } from '../../../../lib/errors.ts'
+import { flagAt, isObject, labelsAt, parseJson, textAt, textsAt } from '../../../../lib/json.ts'
 import { quotaFromJson, quotaToJson } from '../../../../proto/quota.ts'
 import type { ApiCaller } from '../../../model/access.ts'
 
@@ -40,7 +41,8 @@ export function formatForwarded({ caller, from }: Forwarded): string {
 export function findForwarded({ headers, socket }: IncomingMessage): Forwarded | undefined {
   const header = headers[CALLER_HEADER]
   if (header === undefined || socket instanceof TLSSocket) return undefined
-  const json = parseJsonObject(Buffer.from(String(header), 'base64url'), 'Tsswarm-Caller')
+  const json = parseJson(Buffer.from(String(header), 'base64url').toString())
+  if (!isObject(json)) throw refusal('Tsswarm-Caller: only managers set this header, leave it out')
   const caller = {
     ...{ tokenId: textAt(json, 'tokenId'), narrowedTo: textAt(json, 'narrowedTo') },
     ...{ name: textAt(json, 'name'), role: textAt(json, 'role'), isAdmin: flagAt(json, 'isAdmin') },

@@ -165,3 +165,34 @@ test('a connection to a node can fail while nothing uses it', async () => {
   await closed
   expect(await ask('beta', 'GET', '/_ping')).toMatchObject({ status: 200 })
 })
+
+test('a malformed caller header is refused', async () => {
+  const reply = await ask('', 'GET', '/info', Buffer.alloc(0), { 'Tsswarm-Caller': 'x' })
+
+  expect(reply).toMatchObject({ status: 400, text: expect.stringContaining('Tsswarm-Caller') })
+})
+
+test('a client that leaves before the node answers is not logged as a bug', async () => {
+  const errors: string[] = []
+  const backend = new TestBackend()
+  const pair = newStreamPair<FromContainer, ToContainer>()
+  backend.container = () => ({
+    signal: pair.near.signal,
+    send: (message) => pair.near.send(message),
+    close: () => pair.near.cancel(),
+    [Symbol.asyncIterator]: () => pair.near[Symbol.asyncIterator](),
+  })
+  const log = { ...silentLog, error: (_: unknown, message: string) => void errors.push(message) }
+  const server = newApi({ backend, log })
+  servers.push(server)
+  await server.listen({ kind: 'unix', path: join(folder, 'left.sock') })
+  const socket = connect(join(folder, 'left.sock'))
+  socket.write('GET /info HTTP/1.1\r\nHost: x\r\nTsswarm-Node: beta\r\n\r\n')
+  const orders = pair.far[Symbol.asyncIterator]()
+  await orders.next()
+  await orders.next()
+  socket.destroy()
+  await expect.poll(() => pair.near.signal.aborted).toBe(true)
+
+  expect(errors).toEqual([])
+})

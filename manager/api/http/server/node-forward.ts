@@ -64,20 +64,22 @@ export async function forwardRequest(
   guard: Guard,
   { node, request, response }: Forwarding & { readonly response: ServerResponse },
 ): Promise<void> {
+  // Node.js clears `request.socket` when a pipeline destroys the request.
+  const { socket } = request
   try {
     const admission = await guard.admit(request, response, undefined)
     const connection = await connectNode(admission, node)
     response.once('close', () => connection.destroy())
     // The client may have left while the node was connecting.
-    if (request.socket.destroyed) connection.destroy()
+    if (socket.destroyed) connection.destroy()
     const answer = await send(request, listSent(api, request, admission.caller), connection)
     response.writeHead(answer.statusCode ?? 500, omitHeaders(answer.rawHeaders, HOP_HEADERS))
     response.flushHeaders()
     await pipeline(answer, response)
   } catch (error) {
-    if (response.headersSent) {
-      // Part of the reply was already sent, so abort the connection to show the client that the
-      // reply is incomplete.
+    if (response.headersSent || socket.destroyed) {
+      // Either the client has left, which is no bug, or part of the reply was already sent. An
+      // aborted connection then shows the client that the reply is incomplete.
       response.destroy()
       return
     }
