@@ -256,10 +256,10 @@ test.each([
   ['/gone/', '/gone is a symbolic link that leads to no folder'],
   ['/gone/deep/a', '/gone is a symbolic link that leads to no folder'],
   ['/loop/a', '/loop is a symbolic link that leads to no folder'],
-  [`/${'n'.repeat(300)}/`, 'the name is too long'],
-  [`/${'n'.repeat(300)}`, 'the name is too long'],
-  ['/a\0/', 'zero byte'],
-  ['/a\0', 'zero byte'],
+  [`/${'n'.repeat(300)}/`, 'is too long'],
+  [`/${'n'.repeat(300)}`, 'is too long'],
+  ['/a\0/', 'NUL character'],
+  ['/a\0', 'NUL character'],
 ])('a destination that cannot be created is refused (%#)', async (path, reason) => {
   const root = write({})
   await symlink('/nowhere', join(root, 'gone'))

@@ -229,7 +229,8 @@ export function describeKernel(system: System): void {
       ['a virtual IP of an encrypted network', '10.9.2.200'],
       ['a published port of its own node', '198.18.0.1:8080'],
     ])('a task reaches a task on another node through %s', async (_, host) => {
-      expect(await fetchFrom(taskOf(first), host)).toBe('webh2')
+      // WireGuard drops handshakes that cross, and tries again after 5 or 15 seconds.
+      await expect.poll(() => fetchFrom(taskOf(first), host), { timeout: 120_000 }).toBe('webh2')
     })
 
     test('a task reaches itself through its virtual IP', async () => {

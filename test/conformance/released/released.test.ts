@@ -166,7 +166,8 @@ describe.each(releases)('%s', (release) => {
     const { text } = await client.ask('GET /tsswarm/v1/audit?local=1')
 
     expect(written).not.toBeNull()
-    expect(text).toBe(written?.join(''))
+    // The requests of the earlier tests follow the released entries.
+    expect(text.split(/(?<=\n)/).slice(0, written?.length)).toEqual(written)
   })
 
   // This test is the last one, because it changes the store.
