@@ -3,6 +3,7 @@
  * limited to the caller's rights, and terminates open requests when the caller loses those rights.
  * It also collects each request's details for the audit log (`auditor.ts`).
  */
+
 import type { IncomingMessage } from 'node:http'
 import { defined } from '../../../../lib/assert.ts'
 import { isEqual } from '../../../../lib/equal.ts'
@@ -19,6 +20,7 @@ import { scopeBackend } from '../scoped-backend.ts'
 import { type Attempt, Auditor, newAttempt } from './auditor.ts'
 import { authenticate } from './authenticate.ts'
 import { Budgets, type Take } from './budgets.ts'
+import { destroyLater } from './destroy-later.ts'
 import { Guests } from './guests.ts'
 import { checkSessionRequest } from './session-limits.ts'
 
@@ -173,7 +175,7 @@ function countConnection(socket: IncomingMessage['socket'], take: Take): void {
     else socket.once('close', giveBack)
   } catch (error) {
     // The client gets the error before its connection is closed.
-    setTimeout(() => socket.destroy(), REFUSAL_MS).unref()
+    destroyLater(socket, REFUSAL_MS)
     throw error
   }
 }

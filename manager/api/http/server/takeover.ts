@@ -4,6 +4,7 @@
  * requests bypass the HTTP library, so this file checks the permissions, API version and body
  * itself. A rejected request gets an ordinary reply, and its connection is closed.
  */
+
 import { type IncomingMessage, STATUS_CODES } from 'node:http'
 import { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
@@ -12,6 +13,7 @@ import { API_VERSION_MAX, parseApiVersion } from '../api-version.ts'
 import { parseBody } from '../body.ts'
 import { errorBody, type HttpError, toHttpError } from '../errors.ts'
 import type { Api, Takeover, TakeoverRoute } from '../route.ts'
+import { destroyLater } from './destroy-later.ts'
 import type { Guard } from './guard.ts'
 
 const BODY_BYTES_MAX = 65_536
@@ -205,7 +207,7 @@ export function refuse(api: Api, { request, connection }: Upgrade, error: unknow
   if (connection.destroyed) return { status, message }
   const body = errorBody(message)
   // The client may never close its half of the connection.
-  setTimeout(() => connection.destroy(), BODY_TIMEOUT_MS).unref()
+  destroyLater(connection, BODY_TIMEOUT_MS)
   connection.end(
     `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\nContent-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${request.method === 'HEAD' ? '' : body}`,
   )
