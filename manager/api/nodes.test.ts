@@ -42,6 +42,19 @@ describe('handleNodeUpdate()', () => {
     expect(changes).toEqual([{ kind: 'update', table: 'nodes', object }])
   })
 
+  test.each([
+    ['outside the Raft group must renew its certificate', undefined, 'worker'],
+    ['that is still a member keeps its certificate', { raftId: 1, nodeId: 'n1' }, 'manager'],
+  ])('a demoted manager that is promoted again %s', (_, member, certificateRole) => {
+    const demoted = node({ id: 'n1', certificateRole: 'manager', ...(member && { member }) })
+    const view = storeWith({ nodes: [demoted] }).view()
+    const spec: NodeSpec = { ...WORKER, role: 'manager' }
+
+    const { changes } = handleNodeUpdate(view, { id: 'n1', version: 1, spec }, context([]))
+
+    expect(changes).toMatchObject([{ object: { certificateRole } }])
+  })
+
   test.each<[string, Part<Node>, Partial<NodeSpec>, number]>([
     ['begins with its deadline', {}, { availability: 'drain', drainDeadlineMs: 5 }, NOW + 5],
     ['of nothing waits for nothing', {}, { availability: 'drain', drainDeadlineMs: 0 }, NOW],

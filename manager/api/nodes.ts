@@ -35,16 +35,22 @@ export const handleNodeUpdate: Handle<NodeUpdate> = (view, request, context) => 
   checkAnnotations(spec.annotations)
   checkSize('node spec', encodeNodeSpec(spec), ANNOTATIONS_BYTES_MAX)
   if (node.spec?.role === 'manager' && spec.role === 'worker') requireQuorum(view, node, context)
-  return {
-    changes: [
-      {
-        kind: 'update',
-        table: 'nodes',
-        object: { ...node, spec, drainUntilMs: getDrainUntilMs(node, spec, context.now) },
-      },
-    ],
-    reply: { id: node.id },
+  const object: Node = {
+    ...node,
+    spec,
+    certificateRole: getCertificateRole(node, spec),
+    drainUntilMs: getDrainUntilMs(node, spec, context.now),
   }
+  return { changes: [{ kind: 'update', table: 'nodes', object }], reply: { id: node.id } }
+}
+
+/**
+ * A demotion ends the node's session, so the node misses it if a promotion follows at once. Its old
+ * certificate then counts as a worker's, which tells the node that it is a new manager.
+ */
+function getCertificateRole(node: Node, spec: NodeSpec): Node['certificateRole'] {
+  const isPromoted = node.spec?.role === 'worker' && spec.role === 'manager'
+  return isPromoted && node.member === undefined ? 'worker' : node.certificateRole
 }
 
 /**

@@ -178,6 +178,7 @@ function nodeChangeOf(
     labels: [...(node.spec?.annotations?.labels ?? [])]
       .map(([key, value]) => `${key}=${value}`)
       .sort(),
+    isRoleChanged: isRoleOther,
     renewCertificate: isRoleOther || isRootOther,
     renewWithinMs: isRootOther && !isRoleOther ? view.nodes.size * RENEWAL_PER_NODE_MS : 0,
   }

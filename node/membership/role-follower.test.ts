@@ -212,3 +212,12 @@ test('a demotion before a manager was excluded does not remove its log', () => {
 
   expect(roles.next({ ...manager, isManager: false, isShutOut: true }, 0)).toBeUndefined()
 })
+
+test('an excluded manager rejoins when it was disconnected during its demotion', () => {
+  const roles = follower()
+  const shutOut = { ...manager, isManager: false, isShutOut: true }
+
+  roles.setDesired({ role: 'manager', renewCertificate: true, isRoleChanged: true })
+
+  expect(roles.next(shutOut, 0)).toBe('forget-member')
+})

@@ -59,7 +59,7 @@ export type RoleStep =
   | 'forget-member'
 
 type Wanted = Pick<NodeChange, 'role' | 'renewCertificate'> &
-  Partial<Pick<NodeChange, 'renewWithinMs'>>
+  Partial<Pick<NodeChange, 'renewWithinMs' | 'isRoleChanged'>>
 
 export class RoleFollower {
   /**
@@ -139,6 +139,7 @@ export class RoleFollower {
     this.#isShutOut = isShutOut
     if (isShutOut && isManager) return 'stop'
     if (!isShutOut) this.#canDeleteLog = false
+    else if (this.#wanted?.isRoleChanged === true) this.#canDeleteLog = true
     if (this.#canDeleteLog) return 'forget-member'
     if (raftId === 0) this.#isRemoved = false
     if (this.#isRemoved && !isShutOut) return isManager ? 'stop' : 'forget-member'

@@ -115,8 +115,11 @@ test('a returning member joins again after an immediate demotion and promotion',
   const id = String((await cluster.info(second))['NodeID'])
   const ls = { ...survivor, netns: '', metrics: '', flags: [] }
 
+  // A demotion ends the node's session, so the node may not hear of it before the promotion.
+  await cluster.end(second, 'SIGKILL')
   await mustTsswarm(ls, 'node', 'demote', id)
   await mustTsswarm(ls, 'node', 'promote', id)
+  await cluster.start(second)
 
   await cluster.untilManagers(survivor, 3)
   for (const host of cluster.hosts) expect(await cluster.listConfigs(host)).toEqual(written)
