@@ -45,8 +45,9 @@ export const handleNodeUpdate: Handle<NodeUpdate> = (view, request, context) => 
 }
 
 /**
- * A demotion ends the node's session, so the node misses it if a promotion follows at once. Its old
- * certificate then counts as a worker's, which tells the node that it is a new manager.
+ * Returns the role to record for the node's certificate. A demoted node may be promoted again before
+ * it receives the demotion. If it is outside the Raft group, its certificate is recorded as a
+ * worker's. The dispatcher then sends `isRoleChanged`, and the node rejoins as a new member.
  */
 function getCertificateRole(node: Node, spec: NodeSpec): Node['certificateRole'] {
   const isPromoted = node.spec?.role === 'worker' && spec.role === 'manager'

@@ -256,10 +256,10 @@ test.each([
   ['/gone/', '/gone is a symbolic link that leads to no folder'],
   ['/gone/deep/a', '/gone is a symbolic link that leads to no folder'],
   ['/loop/a', '/loop is a symbolic link that leads to no folder'],
-  [`/${'n'.repeat(300)}/`, 'is too long'],
-  [`/${'n'.repeat(300)}`, 'is too long'],
-  ['/a\0/', 'NUL character'],
-  ['/a\0', 'NUL character'],
+  [`/${'n'.repeat(300)}/`, 'is too long: it can have 4095 characters, and each name in it 255'],
+  [`/${'n'.repeat(300)}`, 'is too long: it can have 4095 characters, and each name in it 255'],
+  ['/a\0/', 'a path must not contain a NUL character'],
+  ['/a\0', 'a path must not contain a NUL character'],
 ])('a destination that cannot be created is refused (%#)', async (path, reason) => {
   const root = write({})
   await symlink('/nowhere', join(root, 'gone'))
@@ -293,7 +293,11 @@ test.each([
     `FROM base AS a\n${'ONBUILD USER a\n'.repeat(100)}${'FROM a\n'.repeat(4_700)}`,
     'more than 5000 instructions',
   ],
-  ['a long folder name', `FROM base\nWORKDIR ${'x'.repeat(300)}`, 'is too long'],
+  [
+    'a long folder name',
+    `FROM base\nWORKDIR ${'x'.repeat(300)}`,
+    'is too long: it can have 4095 characters, and each name in it 255',
+  ],
   ['a NUL in a path', 'FROM base\nCOPY ["a\\u0000", "/"]', 'NUL character'],
 ])('%s is refused', async (_, text, reason) => {
   await expect(build(text)).rejects.toThrow(reason)

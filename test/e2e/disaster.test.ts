@@ -115,7 +115,7 @@ test('a returning member joins again after an immediate demotion and promotion',
   const id = String((await cluster.info(second))['NodeID'])
   const ls = { ...survivor, netns: '', metrics: '', flags: [] }
 
-  // A demotion ends the node's session, so the node may not hear of it before the promotion.
+  // The daemon is down during both commands, so it never receives the demotion.
   await cluster.end(second, 'SIGKILL')
   await mustTsswarm(ls, 'node', 'demote', id)
   await mustTsswarm(ls, 'node', 'promote', id)

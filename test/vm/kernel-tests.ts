@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { inNamespace } from '../../agent/network/command.ts'
 import { readVirtualIps } from '../../agent/network/comparison.ts'
 import type { NetworkChange } from '../../agent/network/diff.ts'
-import { namespaceName, segmentName } from '../../agent/network/names.ts'
+import { namespaceName, pathsName, segmentName } from '../../agent/network/names.ts'
 import { readChains } from '../../node/host/ruleset.ts'
 import { emptyEndpoint, emptyNetworkService } from '../../proto/gen/dispatcher.ts'
 import type { Network } from '../../proto/gen/objects.ts'
@@ -220,6 +220,14 @@ export function describeKernel(system: System): void {
       )
     })
 
+    // If both nodes start a handshake at the same time, WireGuard retries several seconds later.
+    test('both nodes complete the WireGuard handshake', async () => {
+      for (const { hash } of [first, second]) {
+        const command = `ip netns exec ${pathsName(hash)} wg show all latest-handshakes`
+        await expect.poll(() => machine.sh(command), { timeout: 120_000 }).toMatch(/\t[1-9]\d*$/m)
+      }
+    })
+
     test.each([
       ['an overlay network', '10.9.1.12'],
       ['an overlay network with IPv6', '[fd09:1::12]'],
@@ -229,8 +237,7 @@ export function describeKernel(system: System): void {
       ['a virtual IP of an encrypted network', '10.9.2.200'],
       ['a published port of its own node', '198.18.0.1:8080'],
     ])('a task reaches a task on another node through %s', async (_, host) => {
-      // WireGuard drops handshakes that cross, and tries again after 5 or 15 seconds.
-      await expect.poll(() => fetchFrom(taskOf(first), host), { timeout: 120_000 }).toBe('webh2')
+      expect(await fetchFrom(taskOf(first), host)).toBe('webh2')
     })
 
     test('a task reaches itself through its virtual IP', async () => {

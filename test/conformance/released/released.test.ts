@@ -69,6 +69,19 @@ describe.each(releases)('%s', (release) => {
     rmSync(folder, { recursive: true })
   })
 
+  // This test is the first one, because the requests of the others add audit entries.
+  if (basename(release) === '8ae8887')
+    test.each(HOSTS)('the audit log of %s has all its entries', async (name) => {
+      const { client, stateDirectory } = hostOf(name)
+      const file = readFileSync(join(stateDirectory, 'audit/audit/00000001.log'), 'utf8')
+      const written = file.match(/\{"Time":.*\n/g)
+
+      const { text } = await client.ask('GET /tsswarm/v1/audit?local=1')
+
+      expect(written).not.toBeNull()
+      expect(text).toBe(written?.join(''))
+    })
+
   test.each(HOSTS)('every object on %s is unchanged', async (name) => {
     for (const [list, path] of Object.entries(LISTS)) {
       const expected = listExpected(release, list).map(withoutBridgeSubnet)
@@ -156,18 +169,6 @@ describe.each(releases)('%s', (release) => {
       expect([...caller.allowed]).toEqual(member(roles, `${Role}.Permissions`))
       expect(view.tokens.get(String(ID))?.secretHash).toHaveLength(32)
     }
-  })
-
-  test.each(HOSTS)('the audit log of %s has all its entries', async (name) => {
-    const { client, stateDirectory } = hostOf(name)
-    const file = readFileSync(join(stateDirectory, 'audit/audit/00000001.log'), 'utf8')
-    const written = file.match(/\{"Time":.*\n/g)
-
-    const { text } = await client.ask('GET /tsswarm/v1/audit?local=1')
-
-    expect(written).not.toBeNull()
-    // The requests of the earlier tests follow the released entries.
-    expect(text.split(/(?<=\n)/).slice(0, written?.length)).toEqual(written)
   })
 
   // This test is the last one, because it changes the store.

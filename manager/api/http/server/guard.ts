@@ -3,7 +3,6 @@
  * limited to the caller's rights, and terminates open requests when the caller loses those rights.
  * It also collects each request's details for the audit log (`auditor.ts`).
  */
-
 import type { IncomingMessage } from 'node:http'
 import { defined } from '../../../../lib/assert.ts'
 import { isEqual } from '../../../../lib/equal.ts'

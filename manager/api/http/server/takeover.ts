@@ -4,7 +4,6 @@
  * requests bypass the HTTP library, so this file checks the permissions, API version and body
  * itself. A rejected request gets an ordinary reply, and its connection is closed.
  */
-
 import { type IncomingMessage, STATUS_CODES } from 'node:http'
 import { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'

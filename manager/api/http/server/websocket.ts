@@ -8,6 +8,7 @@ import { Duplex } from 'node:stream'
 import { StringDecoder } from 'node:string_decoder'
 import { type WebSocket, WebSocketServer } from 'ws'
 import type { Takeover } from '../route.ts'
+import { destroyLater } from './destroy-later.ts'
 
 const PROTOCOL = 'tsswarm'
 const MESSAGE_BYTES_MAX = 1_048_576
@@ -75,7 +76,7 @@ function toStream(socket: WebSocket, { isText, endsInput }: Takeover): Duplex {
     if (endsInput !== true || code === LOST || stream.writableEnded) stream.destroy()
     else {
       stream.push(null)
-      setTimeout(() => stream.destroy(), LINGER_MS).unref()
+      destroyLater(stream, LINGER_MS)
     }
   })
   return stream
