@@ -8,8 +8,9 @@ import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { isJob } from '../model/mode.ts'
 import { checkServiceName } from '../model/naming.ts'
-import { isWaiting, previousSpecOf, replacesTasks, startOf } from '../model/start-order.ts'
+import { previousSpecOf, replacesTasks, startOf } from '../model/start-order.ts'
 import type { Change, Put } from '../store/change.ts'
+import type { Draft } from '../store/draft.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { ConflictError } from './hidden-services.ts'
@@ -70,37 +71,34 @@ function newCycleError(cycle: readonly ServiceSpec[]): ConflictError {
 /**
  * Returns the service updates that restart dependent services. A service can set the `restart`
  * option on a dependency. The service then restarts whenever the dependency's tasks are replaced.
- * `before` and `after` are the cluster states before and after the user's request.
+ * `before` is the cluster state before the user's request, and `draft` has the request's changes.
  *
  * A service is skipped if its own tasks are being replaced anyway. Jobs are skipped too, because a
  * job reruns only when the job itself changes.
  */
-export function restartDependents(before: View, after: View): readonly Put<'services'>[] {
-  const users = [...after.services.list()].filter(
-    (service) => !isJob(service) && service.spec?.dependencies.some(({ restart }) => restart),
+export function restartDependents(before: View, draft: Draft): readonly Put<'services'>[] {
+  const replaced = new Set<string>()
+  for (const { old, service } of listUpdated(before, draft))
+    if (replacesTasks(old, service)) replaced.add(keyOf(service))
+  if (replaced.size === 0) return []
+  const users = [...draft.view.services.by('restarts', 'restarts')].flatMap((user) =>
+    (isJob(user) ? [] : (user.spec?.dependencies ?? []))
+      .filter(({ restart }) => restart)
+      .map(({ service }) => ({ user, key: nameKey(service) })),
   )
-  if (users.length === 0) return []
-  const restarted = new Map<string, Service>()
-  const isReplaced = (name: string): boolean => {
-    const [service] = after.services.by('name', nameKey(name))
-    const old = service && before.services.get(service.id)
-    if (service === undefined || old === undefined) return false
-    return restarted.has(service.id) || (old !== service && replacesTasks(old, service))
-  }
-  // Restarts can cascade, because other services may depend on a restarted one. Repeat until a pass
-  // finds no more services to restart.
-  for (let count = -1; count < restarted.size; ) {
-    count = restarted.size
-    for (const user of users) {
+  const usersOf = Map.groupBy(users, ({ key }) => key)
+  const restarted: Service[] = []
+  // Restarts can cascade, because other services may depend on a restarted one. The loop also
+  // visits the names that it adds to the set.
+  for (const key of replaced) {
+    for (const { user } of usersOf.get(key) ?? []) {
       const old = before.services.get(user.id)
-      if (old === undefined || isReplaced(user.spec?.annotations?.name ?? '')) continue
-      const isDue = user.spec?.dependencies.some(
-        ({ restart, service }) => restart && isReplaced(service),
-      )
-      if (isDue) restarted.set(user.id, restart(old, user))
+      if (old === undefined || replaced.has(keyOf(user))) continue
+      replaced.add(keyOf(user))
+      restarted.push(restart(old, user))
     }
   }
-  return [...restarted.values()].map((object) => ({ kind: 'update', table: 'services', object }))
+  return restarted.map((object) => ({ kind: 'update', table: 'services', object }))
 }
 
 /**
@@ -123,17 +121,14 @@ function restart(old: Service, service: Service): Service {
 /**
  * Returns the changes that stop an updated service from waiting forever for a service that the same
  * request deleted. Only waits that this request started are cancelled.
- *
- * `before` and `after` are the cluster states before and after the request.
  */
-export function forgetRemoved(before: View, after: View): readonly Put<'services'>[] {
-  return [...after.services.list()].filter(isWaiting).flatMap((service) => {
-    const old = before.services.get(service.id)
+export function forgetRemoved(before: View, draft: Draft): readonly Put<'services'>[] {
+  return listUpdated(before, draft).flatMap(({ old, service }) => {
     const wasMet = (name: string): boolean =>
-      old?.spec?.dependencies.some((each) => each.service === name) === true &&
+      old.spec?.dependencies.some((each) => each.service === name) === true &&
       !old.waitsFor.includes(name)
     const isRemoved = (name: string): boolean =>
-      wasMet(name) && [...after.services.by('name', nameKey(name))].length === 0
+      wasMet(name) && [...draft.view.services.by('name', nameKey(name))].length === 0
     const waitsFor = service.waitsFor.filter((name) => !isRemoved(name))
     if (waitsFor.length === service.waitsFor.length) return []
     return [{ kind: 'update', table: 'services', object: { ...service, waitsFor } }]
@@ -145,6 +140,19 @@ export function listChanged(changes: readonly Change[]): readonly Service[] {
   return changes.flatMap((change) =>
     change.table === 'services' && change.kind !== 'remove' ? [change.object] : [],
   )
+}
+
+/** Returns the old and the new version of each service that the draft updates. */
+function listUpdated(before: View, draft: Draft): readonly { old: Service; service: Service }[] {
+  return [...new Set(listChanged(draft.changes).map(({ id }) => id))].flatMap((id) => {
+    const old = before.services.get(id)
+    const service = draft.view.services.get(id)
+    return old === undefined || service === undefined ? [] : [{ old, service }]
+  })
+}
+
+function keyOf({ spec }: Service): string {
+  return nameKey(spec?.annotations?.name ?? '')
 }
 
 function refusal(reason: string): SwarmError {

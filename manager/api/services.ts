@@ -114,8 +114,8 @@ export function withDependents(view: View, changes: readonly Change[]): readonly
   const draft = new Draft(view)
   draft.apply(changes)
   checkNoCycle(draft.view, listChanged(changes))
-  draft.apply(restartDependents(view, draft.view))
-  draft.apply(forgetRemoved(view, draft.view))
+  draft.apply(restartDependents(view, draft))
+  draft.apply(forgetRemoved(view, draft))
   return draft.changes
 }
 

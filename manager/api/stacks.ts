@@ -90,9 +90,9 @@ function applyDependencies(
   outcomes: readonly ObjectChange[],
 ): readonly ObjectChange[] {
   checkNoCycle(draft.view, listChanged(draft.changes))
-  const restarts = restartDependents(view, draft.view)
+  const restarts = restartDependents(view, draft)
   draft.apply(restarts)
-  draft.apply(forgetRemoved(view, draft.view))
+  draft.apply(forgetRemoved(view, draft))
   const restarted = new Map(
     restarts.map(({ object }) => [
       object.id,

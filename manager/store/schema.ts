@@ -94,7 +94,13 @@ export const SCHEMA: Schema = {
   },
   services: {
     name: 'services',
-    indexes: [unique('name', (service) => nameOf(service.spec))],
+    indexes: [
+      unique('name', (service) => nameOf(service.spec)),
+      // This index contains only the services that restart when one of their dependencies changes.
+      index('restarts', ({ spec }) =>
+        spec?.dependencies.some(({ restart }) => restart) ? 'restarts' : undefined,
+      ),
+    ],
     empty: emptyService,
     encode: encodeService,
     wrap: (service) => ({ kind: 'service', service }),
