@@ -57,7 +57,7 @@ const config: ViteUserConfig = {
           ...common,
           name: 'unit',
           include: [
-            '{lib,proto,manager,agent,node,cli,test,bench,deploy}/**/*.test.ts',
+            '{lib,proto,rules,manager,engine,agent,api,node,cli,test,bench,deploy}/**/*.test.ts',
             'ui/**/*.test.js',
           ],
           exclude: ['test/e2e/**', 'test/vm/**'],

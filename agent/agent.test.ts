@@ -4,6 +4,7 @@
  * down.
  */
 import { expect, test, vi } from 'vitest'
+import type { Container } from '../engine/runtime/runtime.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { silentLog } from '../lib/log.ts'
 import { newSeededRandom } from '../lib/random.ts'
@@ -20,7 +21,6 @@ import { emptyPortConfig } from '../proto/gen/types.ts'
 import { assigned, change, container, full, Host, stateOf } from '../test/agent-host.ts'
 import { task } from '../test/build.ts'
 import { Agent } from './agent.ts'
-import type { Container } from './runtime/runtime.ts'
 
 test('a task is prepared, started and reported in this order', () => {
   const host = new Host()

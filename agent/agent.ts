@@ -5,6 +5,9 @@
  * caller connects to managers, sends messages, calls the container runtime, saves the state to
  * disk, and passes the results to `step()`. See docs/sessions.md.
  */
+
+import type { Now, ProbeResult } from '../engine/runtime/health.ts'
+import type { Container, Exit, PullProgress } from '../engine/runtime/runtime.ts'
 import { assert } from '../lib/assert.ts'
 import type { SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -24,12 +27,10 @@ import type {
 } from '../proto/gen/dispatcher.ts'
 import type { Health, Network, NodeDescription, Task } from '../proto/gen/objects.ts'
 import { DurableState } from './durable-state.ts'
-import type { Now, ProbeResult } from './health.ts'
 import { ManagerContact } from './manager-contact.ts'
 import { Managers } from './managers.ts'
 import { Networks, type NetworkUpdate } from './networks.ts'
 import { Reporter } from './reporter.ts'
-import type { Container, Exit, PullProgress } from './runtime/runtime.ts'
 import { SavedState } from './saved-state.ts'
 import { Session, type SessionEffect } from './session.ts'
 import type { OperationResult } from './task.ts'

@@ -5,10 +5,11 @@
  * (docs/secrets.md). The contents are kept only in memory, so the manager resends them after the
  * daemon restarts.
  */
-import { referencesOf } from '../proto/file-target.ts'
+
+import type { Content, Contents } from '../engine/runtime/runtime.ts'
 import type { Assignments, Dependency } from '../proto/gen/dispatcher.ts'
 import type { Task } from '../proto/gen/objects.ts'
-import type { Content, Contents } from './runtime/runtime.ts'
+import { referencesOf } from '../rules/file-target.ts'
 
 export class Dependencies {
   #held = new Map<string, Content>()

@@ -5,13 +5,14 @@
  * restart, the agent leaves the kernel's configuration unchanged until a complete task list arrives
  * from the managers.
  */
+
+import type { NetworkTable } from '../engine/network/swarm/network-table.ts'
+import { changeTable } from '../engine/network/swarm/table-changes.ts'
+import type { DesiredNetworks } from '../engine/runtime/runtime.ts'
 import { ZERO_MARK } from '../proto/assignment-mark.ts'
 import type { AssignmentMark, Assignments } from '../proto/gen/dispatcher.ts'
 import type { Network, Task } from '../proto/gen/objects.ts'
-import { type LinkOptions, parseStoredLinkOptions } from '../proto/link-options.ts'
-import type { NetworkTable } from '../proto/network-table.ts'
-import { changeTable } from './network/network-table.ts'
-import type { DesiredNetworks } from './runtime/runtime.ts'
+import { type LinkOptions, parseStoredLinkOptions } from '../rules/link-options.ts'
 
 /**
  * A request to configure the node's networks in the kernel. `told` is the desired state, as told by

@@ -1,13 +1,13 @@
 /** Table-driven tests of the task state machine: its steps, states and status messages. */
 import { expect, test } from 'vitest'
+import { beginProbe, type HealthMonitor, schedule } from '../engine/runtime/health.ts'
+import type { Container, Exit } from '../engine/runtime/runtime.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { emptyKnownTask } from '../proto/gen/agent.ts'
 import { emptyTaskStatus, type Task } from '../proto/gen/objects.ts'
 import { emptyHealthcheck, emptyResourceRequirements, emptyTaskSpec } from '../proto/gen/specs.ts'
 import { emptyResources, type TaskState, TaskStateNumber } from '../proto/gen/types.ts'
 import { task } from '../test/build.ts'
-import { beginProbe, type HealthMonitor, schedule } from './health.ts'
-import type { Container, Exit } from './runtime/runtime.ts'
 import {
   adopt,
   begin,

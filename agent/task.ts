@@ -11,6 +11,18 @@
  *       │           └► rejected│         └► failed
  *       └───────────┴──────────┴─────────┴───────────┴─────► shutdown   (when no longer wanted)
  */
+
+import {
+  endProbe,
+  findCheck,
+  type HealthMonitor,
+  type Now,
+  newHealthMonitor,
+  type ProbeResult,
+  shouldReport,
+  toReported,
+} from '../engine/runtime/health.ts'
+import type { Container, Contents, Exit, PullProgress, Started } from '../engine/runtime/runtime.ts'
 import { formatMilliseconds } from '../lib/amount.ts'
 import { SECOND_MS } from '../lib/clock.ts'
 import type { SwarmError } from '../lib/errors.ts'
@@ -27,17 +39,6 @@ import {
 import type { Healthcheck } from '../proto/gen/specs.ts'
 import type { TaskState } from '../proto/gen/types.ts'
 import { compareTaskState, isTerminal, isWanted } from '../proto/task-state.ts'
-import {
-  endProbe,
-  findCheck,
-  type HealthMonitor,
-  type Now,
-  newHealthMonitor,
-  type ProbeResult,
-  shouldReport,
-  toReported,
-} from './health.ts'
-import type { Container, Contents, Exit, PullProgress, Started } from './runtime/runtime.ts'
 
 export type TaskRecord = {
   /** The latest version of the task received from the managers. */

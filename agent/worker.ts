@@ -10,6 +10,16 @@
  *
  * The state machine of a single task is in `task.ts`.
  */
+
+import {
+  beginProbe,
+  cancelProbe,
+  isDue,
+  type Now,
+  type ProbeResult,
+  schedule,
+} from '../engine/runtime/health.ts'
+import type { Container, Exit, Probe, PullProgress } from '../engine/runtime/runtime.ts'
 import { assert } from '../lib/assert.ts'
 import { type Backoff, backoffMs } from '../lib/backoff.ts'
 import type { Log } from '../lib/log.ts'
@@ -27,8 +37,6 @@ import {
 import { compareTaskState, isTerminal, isWanted } from '../proto/task-state.ts'
 import { Dependencies } from './dependencies.ts'
 import type { DurableState } from './durable-state.ts'
-import { beginProbe, cancelProbe, isDue, type Now, type ProbeResult, schedule } from './health.ts'
-import type { Container, Exit, Probe, PullProgress } from './runtime/runtime.ts'
 import {
   adopt,
   begin,

@@ -12,7 +12,6 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { LineJoiner } from '../agent/runtime/line-joiner.ts'
 import { callApi } from '../deploy/quickstart/api.ts'
 import {
   type Host,
@@ -27,6 +26,7 @@ import {
   waitFor,
 } from '../deploy/quickstart/cluster.ts'
 import { kill } from '../deploy/quickstart/processes.ts'
+import { LineJoiner } from '../engine/logs/line-joiner.ts'
 import { splitLines } from '../lib/lines.ts'
 import { silentLog } from '../lib/log.ts'
 import { KeeperClient } from '../node/host/keeper-client.ts'

@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs'
 import { messageOf } from '../lib/errors.ts'
-import { type Json, parseJson, textAt } from '../lib/json.ts'
+import { type Json, parseJson, textAt } from '../lib/json/json.ts'
 import type { World } from './command.ts'
 import { readJsonText } from './text/read-text.ts'
 

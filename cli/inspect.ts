@@ -3,7 +3,7 @@
  * as text (`--pretty`). Missing objects are reported last, and the exit code is then 1.
  */
 
-import type { Json } from '../lib/json.ts'
+import type { Json } from '../lib/json/json.ts'
 import { type FlagSpec, type Flags, forEachArgument, type World } from './command.ts'
 import { findFormat } from './docker-config.ts'
 import { escapeTexts } from './text/control-characters.ts'

@@ -28,7 +28,18 @@ describe('start-up cache', () => {
   beforeEach(() => {
     root = mkdtempSync(join(tmpdir(), 'tsswarm-start-cache-'))
     cache = join(root, '.cache', 'start')
-    for (const folder of ['lib', 'proto', 'manager', 'agent', 'node', 'cli', 'ui'])
+    for (const folder of [
+      'lib',
+      'proto',
+      'rules',
+      'manager',
+      'engine',
+      'agent',
+      'api',
+      'node',
+      'cli',
+      'ui',
+    ])
       mkdirSync(join(root, folder))
     mkdirSync(cache, { recursive: true })
     put('package.json', '{"type":"module","version":"1.2.3"}')

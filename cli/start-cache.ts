@@ -25,7 +25,7 @@ import {
 import { stripTypeScriptTypes } from 'node:module'
 import { dirname, join } from 'node:path'
 
-const FOLDERS = ['lib', 'proto', 'manager', 'agent', 'node', 'cli']
+const FOLDERS = ['lib', 'proto', 'rules', 'manager', 'engine', 'agent', 'api', 'node', 'cli']
 /**
  * The version of the cache format. Increment it whenever you change how this file converts
  * TypeScript to JavaScript, so that old cache folders are not reused.

@@ -4,7 +4,7 @@
  * or `web.<node id>` for global services) are built here, because the API does not provide them.
  */
 
-import { at, type Json, listAt, numberAt, objectAt, textAt, timeAt } from '../lib/json.ts'
+import { at, type Json, listAt, numberAt, objectAt, textAt, timeAt } from '../lib/json/json.ts'
 import type { Client } from './client.ts'
 import type { FlagSpec, Flags, World } from './command.ts'
 import { colourOfState } from './service/task-progress.ts'

@@ -1,7 +1,7 @@
 /**
  * SwarmError is the only error type for requests that are refused or cannot be carried out. Its
  * codes are named after gRPC's status codes. `proto/grpc.ts` converts the code to a gRPC status,
- * and `manager/api/http/errors.ts` converts it to Docker's HTTP status. Bugs throw an
+ * and `api/errors.ts` converts it to Docker's HTTP status. Bugs throw an
  * AssertionError (`lib/assert.ts`), never a SwarmError.
  */
 

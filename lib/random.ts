@@ -1,6 +1,6 @@
 /**
  * The Random interface provides random numbers for IDs, tokens and jitter. In production, they come
- * from the kernel's secure generator (`node/io/random.ts`).
+ * from the kernel's secure generator (`lib/io/random.ts`).
  *
  * This file also has a seeded generator for the simulator. It uses xoshiro128**, with the seed
  * expanded by splitmix32. Each part of a simulation gets its own generator from `split(name)`.

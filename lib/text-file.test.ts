@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest'
 import { savedForms } from '../test/saved-texts.ts'
-import { parseJsonText } from './json-text.ts'
+import { parseJsonText } from './json/json-text.ts'
 import { decodeCharacters, decodePem, decodeText } from './text-file.ts'
 
 const encode = (text: string): Uint8Array => new TextEncoder().encode(text)

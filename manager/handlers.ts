@@ -5,33 +5,6 @@
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
 import { newAllocator } from './allocator/allocator.ts'
-import {
-  handleNetworkCreate,
-  handleNetworkRemove,
-  handleNetworkRotateKeys,
-} from './api/networks.ts'
-import { handleNodeRemove, handleNodeUpdate } from './api/nodes.ts'
-import { handleRegistryAuthRenew } from './api/registry-auth.ts'
-import { handleRestricted } from './api/restricted-write.ts'
-import {
-  handleConfigCreate,
-  handleConfigRemove,
-  handleConfigUpdate,
-  handleSecretCreate,
-  handleSecretRemove,
-  handleSecretUpdate,
-} from './api/secrets.ts'
-import { handleServicePause } from './api/service-pause.ts'
-import { handleServiceCreate, handleServiceRemove, handleServiceUpdate } from './api/services.ts'
-import { handleStackDeploy, handleStackRemove, handleStackRollback } from './api/stacks.ts'
-import { handleClusterCreate, handleClusterUpdate } from './api/swarm.ts'
-import {
-  handleApiCaPut,
-  handleRolePut,
-  handleRoleRemove,
-  handleTokenCreate,
-  handleTokenRemove,
-} from './api/tokens.ts'
 import { handleCertificateIssue } from './ca/ca.ts'
 import type { Loop } from './control-loops.ts'
 import { handleNodeLeave, handleNodeRegister, handleStatusReport } from './dispatcher/handlers.ts'
@@ -47,6 +20,37 @@ import { newReplicatedReconciler } from './orchestrator/replicated.ts'
 import { newRestartReconciler } from './orchestrator/restart.ts'
 import { newStartOrderReconciler } from './orchestrator/start-order.ts'
 import { newUpdateReconciler } from './orchestrator/update.ts'
+import {
+  handleNetworkCreate,
+  handleNetworkRemove,
+  handleNetworkRotateKeys,
+} from './requests/networks.ts'
+import { handleNodeRemove, handleNodeUpdate } from './requests/nodes.ts'
+import { handleRegistryAuthRenew } from './requests/registry-auth.ts'
+import { handleRestricted } from './requests/restricted-write.ts'
+import {
+  handleConfigCreate,
+  handleConfigRemove,
+  handleConfigUpdate,
+  handleSecretCreate,
+  handleSecretRemove,
+  handleSecretUpdate,
+} from './requests/secrets.ts'
+import { handleServicePause } from './requests/service-pause.ts'
+import {
+  handleServiceCreate,
+  handleServiceRemove,
+  handleServiceUpdate,
+} from './requests/services.ts'
+import { handleStackDeploy, handleStackRemove, handleStackRollback } from './requests/stacks.ts'
+import { handleClusterCreate, handleClusterUpdate } from './requests/swarm.ts'
+import {
+  handleApiCaPut,
+  handleRolePut,
+  handleRoleRemove,
+  handleTokenCreate,
+  handleTokenRemove,
+} from './requests/tokens.ts'
 import { Scheduler } from './scheduler/scheduler.ts'
 import type { Handled, HandlerContext } from './store/handler.ts'
 import type { View } from './store/view.ts'

@@ -5,10 +5,10 @@
  * expires.
  */
 import { hostname, networkInterfaces } from 'node:os'
+import { getApiCa, type Issuer } from '../api/access/api-ca.ts'
+import type { ServerTls, TlsWatch } from '../api/server/listen.ts'
 import { DAY_MS } from '../lib/clock.ts'
 import type { Log } from '../lib/log.ts'
-import { getApiCa, type Issuer } from '../manager/api/http/api-ca.ts'
-import type { ServerTls, TlsWatch } from '../manager/api/http/server/listen.ts'
 
 const CHECK_MS = 1_000
 const LIFETIME_MS = 90 * DAY_MS

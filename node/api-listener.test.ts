@@ -7,8 +7,8 @@ import { silentLog } from '../lib/log.ts'
 import { TestBackend } from '../test/backend.ts'
 import { savedForms } from '../test/saved-texts.ts'
 import { listenerOf } from './api-listener.ts'
-import { type Config, parseConfig } from './config.ts'
 import { lazyApiSigner } from './io/lazy-signer.ts'
+import { type Config, parseConfig } from './settings/config.ts'
 
 const ADDRESS = 'tcp://127.0.0.1:2376'
 const ISSUER = {

@@ -4,15 +4,15 @@
  * certificate files.
  */
 import type { Server } from 'node:tls'
+import type { Issuer } from '../api/access/api-ca.ts'
+import type { ApiListener } from '../api/server/server.ts'
+import { readNamedFile } from '../lib/io/named-file.ts'
 import type { Log } from '../lib/log.ts'
 import { decodePem } from '../lib/text-file.ts'
-import type { Issuer } from '../manager/api/http/api-ca.ts'
-import type { ApiListener } from '../manager/api/http/server/server.ts'
-import { isUnspecified, parseAddress } from './address.ts'
 import { watchCertificate } from './api-certificate.ts'
-import type { Config } from './config.ts'
-import { readNamedFile } from './io/named-file.ts'
+import { isUnspecified, parseAddress } from './io/address.ts'
 import { TlsGate } from './io/tls-gate.ts'
+import type { Config } from './settings/config.ts'
 
 /**
  * The time after which a slow TLS handshake stops counting toward the limit on concurrent

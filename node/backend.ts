@@ -5,10 +5,6 @@
  */
 
 import { hostname, release } from 'node:os'
-import { readText } from '../agent/runtime/containerd/read-text.ts'
-import type { Runtime } from '../agent/runtime/runtime.ts'
-import { SwarmError } from '../lib/errors.ts'
-import type { Log } from '../lib/log.ts'
 import type {
   Backend,
   ContainerStream,
@@ -19,8 +15,14 @@ import type {
   LogEvent,
   LogsRequest,
   StandaloneContainers,
-} from '../manager/api/backend.ts'
-import type { LocalBuilds } from '../manager/api/local-builds.ts'
+} from '../api/backend.ts'
+import type { LocalBuilds } from '../engine/builds/local-builds.ts'
+import type { ContainerHostInfo, LocalImages, LocalVolumes } from '../engine/runtime/node-stores.ts'
+import type { Runtime } from '../engine/runtime/runtime.ts'
+import { SwarmError } from '../lib/errors.ts'
+import { systemClock } from '../lib/io/clock.ts'
+import { readText } from '../lib/io/read-text.ts'
+import type { Log } from '../lib/log.ts'
 import { expectedNetworks } from '../manager/expected-networks.ts'
 import { localCaller } from '../manager/manager.ts'
 import { forecastTasks } from '../manager/placement-forecast.ts'
@@ -29,18 +31,16 @@ import type { Delivery } from '../manager/store/watch.ts'
 import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'
 import type { NetworkChange } from '../proto/gen/dispatcher.ts'
 import type { Health, Network, Task } from '../proto/gen/objects.ts'
-import type { ContainerHostInfo, LocalImages, LocalVolumes } from '../proto/node-stores.ts'
-import { isStandaloneId } from '../proto/standalone-id.ts'
-import { parseAddress } from './address.ts'
+import { isStandaloneId } from '../rules/standalone-id.ts'
 import { ContainerStreams } from './agent/container-streams.ts'
-import type { Config } from './config.ts'
-import { systemClock } from './io/clock.ts'
+import { parseAddress } from './io/address.ts'
 import { isUnified } from './keeper/cgroup.ts'
 import type { ManagerRole } from './manager/manager-role.ts'
 import { formatMetrics } from './metrics.ts'
 import { LOCKED, type Node } from './node.ts'
 import { findApiSocket, machineResources } from './runtime.ts'
-import { readStandaloneLogs } from './standalone/read-logs.ts'
+import type { Config } from './settings/config.ts'
+import { readStandaloneLogs } from './standalone-logs.ts'
 import { VERSION } from './version.ts'
 
 const NOT_IN_SWARM =

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import type { Runtime } from '../agent/runtime/runtime.ts'
+import type { Runtime } from '../engine/runtime/runtime.ts'
 import { type Log, silentLog } from '../lib/log.ts'
 import { emptyTask, type Task } from '../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec } from '../proto/gen/specs.ts'

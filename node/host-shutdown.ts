@@ -4,11 +4,11 @@
  * does, using each container's stop signal and grace period. `deploy/systemd/tsswarm.slice` keeps
  * systemd from stopping the containers before the daemon does.
  */
-import type { Runtime } from '../agent/runtime/runtime.ts'
+import type { Runtime } from '../engine/runtime/runtime.ts'
+import { raceTimeout } from '../lib/io/timeout.ts'
 import type { Log } from '../lib/log.ts'
 import type { Task } from '../proto/gen/objects.ts'
 import type { KeeperClient } from './host/keeper-client.ts'
-import { raceTimeout } from './io/timeout.ts'
 import { hasSystemd } from './keeper/cgroup.ts'
 
 const ANSWER_MS = 2_000

@@ -7,7 +7,7 @@
  * blocks the main thread for 60 to 120 ms, so it runs rarely. It is skipped if the live heap is
  * large, because it would then take longer and save relatively little.
  */
-import { systemClock } from './io/clock.ts'
+import { systemClock } from '../lib/io/clock.ts'
 
 const MIB = 2 ** 20
 const CHECK_INTERVAL_MS = 5_000

@@ -3,8 +3,8 @@
  * keep their SwarmKit names. Values are computed on each scrape.
  */
 
-import { countTasks } from '../manager/api/http/service-status.ts'
-import { toLoad, type UsageHistory } from '../manager/api/usage-history.ts'
+import { countTasks } from '../api/swarm/service-status.ts'
+import { toLoad, type UsageHistory } from '../api/usage-history.ts'
 import { getLifetimeMs, type Validity } from '../manager/ca/certificate-life.ts'
 import { nameOfNode } from '../manager/model/node.ts'
 import { STACK_LABEL } from '../manager/model/stacks.ts'

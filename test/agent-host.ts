@@ -4,7 +4,7 @@
  * containers and saved agent states.
  */
 import { Agent, type AgentInput, type AgentNow, type AgentOutput } from '../agent/agent.ts'
-import type { Container } from '../agent/runtime/runtime.ts'
+import type { Container } from '../engine/runtime/runtime.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { silentLog } from '../lib/log.ts'
 import { newSeededRandom } from '../lib/random.ts'

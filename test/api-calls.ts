@@ -3,13 +3,14 @@
  * code. The requests assume a node that has objects of every kind. Tests send them unchanged
  * (`statuses.test.ts`) or with random mutations (`fuzz/requests.ts`).
  */
+
+import type { PullEvent, PullRequest } from '../engine/runtime/node-image.ts'
 import { SwarmError } from '../lib/errors.ts'
-import { writeTar } from '../lib/tar.ts'
-import { formatUnlockKey } from '../manager/model/unlock-key.ts'
+import { writeTar } from '../lib/io/tar.ts'
+import { formatUnlockKey } from '../manager/model/keys/unlock-key.ts'
 import { emptyRole, emptyToken } from '../proto/gen/access.ts'
 import { emptyContainerSpec, emptyNetworkSpec, emptyTaskSpec } from '../proto/gen/specs.ts'
 import { emptyStandaloneOptions } from '../proto/gen/standalone.ts'
-import type { PullEvent, PullRequest } from '../proto/node-image.ts'
 import { type ApiClient, member } from './api-client.ts'
 import { SMALL_WORLD, TestBackend } from './backend.ts'
 import { cluster, config, network, secret, service, stack, task } from './build.ts'

@@ -5,9 +5,10 @@
  *
  * The file also exports `member`, which reads a field of a reply.
  */
+
+import { type ApiServer, newApi } from '../api/server/server.ts'
 import { assert } from '../lib/assert.ts'
 import { silentLog } from '../lib/log.ts'
-import { type ApiServer, newApi } from '../manager/api/http/server/server.ts'
 import { lazyApiSigner } from '../node/io/lazy-signer.ts'
 import { TestBackend, WALL_MS } from './backend.ts'
 import { EngineDefinition } from './engine-definition.ts'

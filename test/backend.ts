@@ -5,10 +5,6 @@
  * API clients therefore see a working cluster that converges instantly.
  */
 
-import { assert } from '../lib/assert.ts'
-import { isEqual } from '../lib/equal.ts'
-import { SwarmError } from '../lib/errors.ts'
-import { newSeededRandom } from '../lib/random.ts'
 import type {
   Backend,
   ContainerStream,
@@ -17,17 +13,23 @@ import type {
   LocalNode,
   LogEvent,
   LogsRequest,
-} from '../manager/api/backend.ts'
-import type { LocalBuilds } from '../manager/api/local-builds.ts'
-import { UsageHistory } from '../manager/api/usage-history.ts'
+} from '../api/backend.ts'
+import { UsageHistory } from '../api/usage-history.ts'
+import type { LocalBuilds } from '../engine/builds/local-builds.ts'
+import type { ContainerHostInfo } from '../engine/runtime/node-stores.ts'
+import type { NodeStandalone } from '../engine/standalone/standalone-containers.ts'
+import { assert } from '../lib/assert.ts'
+import { isEqual } from '../lib/equal.ts'
+import { SwarmError } from '../lib/errors.ts'
+import { newSeededRandom } from '../lib/random.ts'
 import { parseJoinToken } from '../manager/ca/join-token.ts'
 import { reconcileRoot } from '../manager/ca/root-rotation.ts'
 import { ControlLoops } from '../manager/control-loops.ts'
 import { expectedNetworks } from '../manager/expected-networks.ts'
 import { handleWrite, newLoops } from '../manager/handlers.ts'
-import { trustedRoots } from '../manager/model/root-ca.ts'
+import { trustedRoots } from '../manager/model/keys/root-ca.ts'
+import { getUnlockKey, newUnlockKey } from '../manager/model/keys/unlock-key.ts'
 import { getState, withStatus } from '../manager/model/task.ts'
-import { getUnlockKey, newUnlockKey } from '../manager/model/unlock-key.ts'
 import { forecastTasks } from '../manager/placement-forecast.ts'
 import type { Change } from '../manager/store/change.ts'
 import type { Handled } from '../manager/store/handler.ts'
@@ -35,7 +37,6 @@ import { Store } from '../manager/store/store.ts'
 import type { View } from '../manager/store/view.ts'
 import { digestOf } from '../node/io/certificate.ts'
 import { newSigner } from '../node/io/signer.ts'
-import type { NodeStandalone } from '../node/standalone/standalone-containers.ts'
 import {
   emptyCaller,
   emptyWriteReply,
@@ -52,7 +53,6 @@ import {
   type RootCa,
   type Task,
 } from '../proto/gen/objects.ts'
-import type { ContainerHostInfo } from '../proto/node-stores.ts'
 import { isTerminal } from '../proto/task-state.ts'
 import { applyTo, cluster, node, storeWith, type World } from './build.ts'
 import { TestConfigNetworks } from './config-networks.ts'

@@ -8,7 +8,7 @@
  * objects.
  */
 
-import type { PublishedPort } from '../agent/network/published.ts'
+import type { PublishedPort } from '../engine/network/published.ts'
 import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
 import type { Change } from '../manager/store/change.ts'
 import { newEntry } from '../manager/store/entry.ts'

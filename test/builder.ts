@@ -5,20 +5,20 @@
 import { execFile } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { join } from 'node:path'
-import { newestSteps, STEP_LABEL } from '../agent/runtime/containerd/image/build-images.ts'
-import { KeyedLock } from '../agent/runtime/containerd/keyed-lock.ts'
+import type { HostPrograms } from '../engine/builds/context.ts'
+import { NodeBuilds } from '../engine/builds/node-builds.ts'
+import { newestSteps, STEP_LABEL } from '../engine/images/build-images.ts'
 import type {
   BuildImage,
   BuildStep,
   ImageBuild,
   ImageBuilding,
-} from '../agent/runtime/image-building.ts'
-import type { JsonObject } from '../lib/json.ts'
+} from '../engine/runtime/image-building.ts'
+import type { ImagePlatform } from '../engine/runtime/node-image.ts'
+import type { NodeStandalone } from '../engine/standalone/standalone-containers.ts'
+import { KeyedLock } from '../lib/io/keyed-lock.ts'
+import type { JsonObject } from '../lib/json/json.ts'
 import { silentLog } from '../lib/log.ts'
-import type { HostPrograms } from '../node/builds/context.ts'
-import { NodeBuilds } from '../node/builds/node-builds.ts'
-import type { NodeStandalone } from '../node/standalone/standalone-containers.ts'
-import type { ImagePlatform } from '../proto/node-image.ts'
 import { TestImages } from './images.ts'
 import { newTestStandalone, TestStandaloneRuntime } from './standalone-runtime.ts'
 import { TestVolumes } from './volumes.ts'

@@ -9,9 +9,9 @@ import { once } from 'node:events'
 import { request } from 'node:http'
 import { createServer } from 'node:net'
 import type { Duplex } from 'node:stream'
+import { toConnection } from '../engine/builds/buildkit/server.ts'
+import { SESSION_HEADER } from '../engine/builds/buildkit-api.ts'
 import { SwarmError } from '../lib/errors.ts'
-import { SESSION_HEADER } from '../manager/api/http/buildkit-api.ts'
-import { toConnection } from '../node/builds/buildkit/server.ts'
 import {
   controlService,
   emptySolveRequest,

@@ -9,7 +9,7 @@ import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { type Json, listAt, objectAt, textAt, textsAt } from '../lib/json.ts'
+import { type Json, listAt, objectAt, textAt, textsAt } from '../lib/json/json.ts'
 import { CliSwarm } from './cli-world.ts'
 
 const CLI = join(import.meta.dirname, '../cli')

@@ -9,11 +9,11 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { createServer, type RequestListener, type Server } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { newApi } from '../api/server/server.ts'
 import type { Terminal, World } from '../cli/command.ts'
 import { run } from '../cli/run.ts'
-import { type Json, parseJson } from '../lib/json.ts'
+import { type Json, parseJson } from '../lib/json/json.ts'
 import { silentLog } from '../lib/log.ts'
-import { newApi } from '../manager/api/http/server/server.ts'
 import { TestBackend, WALL_MS } from './backend.ts'
 
 export type CliResult = { readonly code: number; readonly out: string; readonly err: string }

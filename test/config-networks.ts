@@ -1,7 +1,8 @@
 /** Keeps a node's config-only networks in memory, for tests of the HTTP API and its clients. */
+
+import type { LocalNetworks } from '../api/backend.ts'
+import type { ConfigNetwork, ConfigNetworkSpec } from '../engine/network/config-network.ts'
 import { SwarmError } from '../lib/errors.ts'
-import type { LocalNetworks } from '../manager/api/backend.ts'
-import type { ConfigNetwork, ConfigNetworkSpec } from '../proto/config-network.ts'
 
 export class TestConfigNetworks implements LocalNetworks {
   readonly known: Map<string, ConfigNetwork> = new Map()

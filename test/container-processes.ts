@@ -4,13 +4,10 @@
  */
 import { open } from 'node:fs/promises'
 import { posix } from 'node:path'
-import {
-  O_PATH,
-  type OpenedFile,
-  openInRoot,
-} from '../agent/runtime/containerd/files/open-in-root.ts'
-import { pack, packContents } from '../agent/runtime/containerd/files/pack.ts'
-import { unpack } from '../agent/runtime/containerd/files/unpack.ts'
+import type { ContainerStream } from '../api/backend.ts'
+import { O_PATH, type OpenedFile, openInRoot } from '../engine/files/open-in-root.ts'
+import { pack, packContents } from '../engine/files/pack.ts'
+import { unpack } from '../engine/files/unpack.ts'
 import type {
   Attach,
   ContainerInspection,
@@ -23,11 +20,10 @@ import type {
   Session,
   Stop,
   TerminalSize,
-} from '../agent/runtime/runtime.ts'
+} from '../engine/runtime/runtime.ts'
 import { SwarmError } from '../lib/errors.ts'
+import { readTar, writeTar } from '../lib/io/tar.ts'
 import { silentLog } from '../lib/log.ts'
-import { readTar, writeTar } from '../lib/tar.ts'
-import type { ContainerStream } from '../manager/api/backend.ts'
 import { ContainerStreams } from '../node/agent/container-streams.ts'
 import {
   type ContainerUsage,

@@ -10,7 +10,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Name`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'refuses settings it does not have, by name',
       },
     ],
@@ -18,15 +18,15 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`Labels`',
     [
-      { file: 'manager/api/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
-      { file: 'manager/api/swarm.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
+      { file: 'manager/requests/swarm.test.ts', test: 'refuses %s' },
     ],
   ],
   [
     '`Orchestration.TaskHistoryRetentionLimit`',
     [
-      { file: 'manager/api/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
-      { file: 'manager/api/swarm.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
+      { file: 'manager/requests/swarm.test.ts', test: 'refuses %s' },
       { file: 'manager/orchestrator/reaper.test.ts', test: 'a lower limit takes effect at once' },
       {
         file: 'manager/orchestrator/reaper.test.ts',
@@ -41,8 +41,8 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`Raft.SnapshotInterval`',
     [
-      { file: 'manager/api/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
-      { file: 'manager/api/swarm.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
+      { file: 'manager/requests/swarm.test.ts', test: 'refuses %s' },
       {
         file: 'manager/consensus/compaction.test.ts',
         test: 'a snapshot is requested once after the configured number of entries',
@@ -52,8 +52,8 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`Raft.KeepOldSnapshots`',
     [
-      { file: 'manager/api/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
-      { file: 'manager/api/swarm.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
+      { file: 'manager/requests/swarm.test.ts', test: 'refuses %s' },
       {
         file: 'manager/wal/wal.test.ts',
         test: 'compact() keeps the requested number of old snapshots, and at least one',
@@ -63,8 +63,8 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`Raft.LogEntriesForSlowFollowers`',
     [
-      { file: 'manager/api/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
-      { file: 'manager/api/swarm.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
+      { file: 'manager/requests/swarm.test.ts', test: 'refuses %s' },
       {
         file: 'manager/consensus/compaction.test.ts',
         test: 'truncation leaves entries for slow followers',
@@ -75,7 +75,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Raft.ElectionTick`, `HeartbeatTick`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'refuses settings it does not have, by name',
       },
     ],
@@ -83,8 +83,8 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`Dispatcher.HeartbeatPeriod`',
     [
-      { file: 'manager/api/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
-      { file: 'manager/api/swarm.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
+      { file: 'manager/requests/swarm.test.ts', test: 'refuses %s' },
       {
         file: 'manager/dispatcher/node-status.test.ts',
         test: 'a node is down after five missed periods, and remains so until it registers',
@@ -94,8 +94,8 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`CAConfig.NodeCertExpiry`',
     [
-      { file: 'manager/api/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
-      { file: 'manager/api/swarm.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/swarm.test.ts', test: 'stores the spec and leaves the tokens' },
+      { file: 'manager/requests/swarm.test.ts', test: 'refuses %s' },
       { file: 'manager/ca/certificate-life.test.ts', test: 'Offers' },
     ],
   ],
@@ -103,7 +103,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`CAConfig.ForceRotate`, `SigningCACert`, `SigningCAKey`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'rotates its root CA for a new ForceRotate value or a user-supplied root',
       },
       {
@@ -116,7 +116,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`CAConfig.ExternalCAs`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'refuses settings it does not have, by name',
       },
       {
@@ -133,7 +133,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`EncryptionConfig.AutoLockManagers`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'has an unlock key while its managers are locked, and another one after a rotation',
       },
       {
@@ -156,15 +156,15 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`JoinTokens`',
     [
-      { file: 'manager/api/http/routes.test.ts', test: 'is shown with its tokens, and updated' },
-      { file: 'manager/api/swarm.test.ts', test: 'rotates only the requested tokens' },
+      { file: 'api/routes.test.ts', test: 'is shown with its tokens, and updated' },
+      { file: 'manager/requests/swarm.test.ts', test: 'rotates only the requested tokens' },
     ],
   ],
   [
     '`TLSInfo`, `RootRotationInProgress`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'shows the root that is trusted in the same three forms for cluster and node',
       },
     ],
@@ -173,11 +173,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`DefaultAddrPool`, `SubnetSize`, `DataPathPort` (of init)',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'is initialized, joined and left by this node',
       },
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'refuses init and join requests with invalid settings',
       },
     ],
@@ -186,7 +186,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`AutoLockManagers` (of init)',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'is initialized, joined and left by this node',
       },
     ],
@@ -195,11 +195,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ListenAddr`, `AdvertiseAddr`, `DataPathAddr`, `RemoteAddrs`, `JoinToken`, `Availability` (of init and join)',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'is initialized, joined and left by this node',
       },
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'refuses init and join requests with invalid settings',
       },
     ],
@@ -208,7 +208,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ForceNewCluster` (of init)',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'is reinitialized by a manager with ForceNewCluster',
       },
     ],
@@ -216,7 +216,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`Spec.Name`, `Labels`',
     [
-      { file: 'manager/api/nodes.test.ts', test: 'stores the spec' },
+      { file: 'manager/requests/nodes.test.ts', test: 'stores the spec' },
       { file: 'manager/model/constraint.test.ts', test: 'the node matches %j: %s' },
     ],
   ],
@@ -224,10 +224,10 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Spec.Role`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'are listed with their manager status, found, changed and removed',
       },
-      { file: 'manager/api/nodes.test.ts', test: 'demotes the first of %s: %s' },
+      { file: 'manager/requests/nodes.test.ts', test: 'demotes the first of %s: %s' },
     ],
   ],
   [
@@ -246,7 +246,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`Spec.DrainDeadline`',
     [
-      { file: 'manager/api/nodes.test.ts', test: 'a drain %s' },
+      { file: 'manager/requests/nodes.test.ts', test: 'a drain %s' },
       {
         file: 'manager/orchestrator/drain.test.ts',
         test: '%s: remaining tasks stop at the drain deadline',
@@ -257,7 +257,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Description.Hostname`, `Platform`, `Engine`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'are listed with their manager status, found, changed and removed',
       },
       {
@@ -283,7 +283,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Description.TLSInfo`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'shows the root that is trusted in the same three forms for cluster and node',
       },
     ],
@@ -292,7 +292,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Description.CSIInfo`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'are listed with their manager status, found, changed and removed',
       },
     ],
@@ -301,7 +301,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Status.State`, `Message`, `Addr`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'are listed with their manager status, found, changed and removed',
       },
       {
@@ -314,7 +314,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ManagerStatus`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'are listed with their manager status, found, changed and removed',
       },
     ],
@@ -323,24 +323,24 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Name`, `Labels`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'manager/api/services.test.ts', test: 'makes up a name that is free' },
-      { file: 'manager/api/services.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/services.test.ts', test: 'makes up a name that is free' },
+      { file: 'manager/requests/services.test.ts', test: 'refuses %s' },
     ],
   ],
   [
     '`Mode.Replicated`, `Mode.Global`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'fills in Swarm’s defaults for omitted fields',
       },
       {
@@ -356,10 +356,10 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`Mode.ReplicatedJob`',
     [
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'a job with %j is stored as %j',
       },
       {
@@ -391,11 +391,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`PreviousSpec`, `UpdateStatus`',
     [
       {
-        file: 'manager/api/services.test.ts',
+        file: 'manager/requests/services.test.ts',
         test: 'keeps the previous spec, bumps the spec version and clears the update status',
       },
       {
-        file: 'manager/api/services.test.ts',
+        file: 'manager/requests/services.test.ts',
         test: 'a rollback swaps the two specs and sets the status, and a second one swaps them back',
       },
     ],
@@ -404,7 +404,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ServiceStatus`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'are listed with the state of their tasks for clients that know it',
       },
     ],
@@ -417,20 +417,17 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ClosedPorts`',
     [
       {
-        file: 'manager/api/http/closed-ports.test.ts',
+        file: 'api/swarm/closed-ports.test.ts',
         test: 'a port that is not open on a node shows as an error on running tasks and is listed on the service',
       },
     ],
   ],
-  [
-    '`Endpoint`',
-    [{ file: 'manager/api/http/routes.test.ts', test: 'are created, found, changed and removed' }],
-  ],
+  ['`Endpoint`', [{ file: 'api/routes.test.ts', test: 'are created, found, changed and removed' }]],
   [
     '`UpdateConfig.Parallelism`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
@@ -447,7 +444,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`UpdateConfig.Delay`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
@@ -460,7 +457,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`UpdateConfig.FailureAction`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
@@ -481,7 +478,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`UpdateConfig.Monitor`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
@@ -497,8 +494,8 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`UpdateConfig.MaxFailureRatio`',
     [
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/orchestrator/update.test.ts',
         test: 'failures up to the ratio are tolerated, and each task counts once',
@@ -513,7 +510,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`UpdateConfig.Order`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
@@ -530,11 +527,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`RollbackConfig`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/orchestrator/rollback.test.ts',
         test: 'a rollback uses the rollback config',
@@ -548,8 +545,8 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`EndpointSpec.Mode`',
     [
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/allocator/allocator.test.ts',
         test: 'a service has one virtual address on each network, and keeps it',
@@ -560,16 +557,19 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`EndpointSpec.Ports`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'test/e2e/published-ports.test.ts',
         test: 'sctp works in both directions and in both modes',
       },
-      { file: 'manager/api/networks.test.ts', test: 'a port is published once in the swarm: %s' },
+      {
+        file: 'manager/requests/networks.test.ts',
+        test: 'a port is published once in the swarm: %s',
+      },
       {
         file: 'manager/scheduler/scheduler.test.ts',
         test: 'scheduler places one task per node if a port is published in host mode',
@@ -580,11 +580,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`EndpointSpec.Ports.PreserveSource`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'test/e2e/published-ports.test.ts',
         test: 'tasks see the caller’s address: each node forwards to its own serving tasks only',
@@ -595,11 +595,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`EndpointSpec.Ports.Address`, `Interface`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'test/e2e/published-ports.test.ts',
         test: 'a port for an address or interface is open only there, and follows changes',
@@ -608,7 +608,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   ],
   [
     '`Networks` (of the service)',
-    [{ file: 'manager/api/http/shape/service-spec.test.ts', test: 'has networks %s' }],
+    [{ file: 'api/shape/service-spec.test.ts', test: 'has networks %s' }],
   ],
   [
     '`Dependencies`',
@@ -618,7 +618,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
         test: 'starts all tasks of a chain in order, and then never waits again',
       },
       {
-        file: 'manager/api/stacks.test.ts',
+        file: 'manager/requests/stacks.test.ts',
         test: 'restarts services after a change of a dependency that is marked with restart',
       },
     ],
@@ -627,11 +627,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`DisruptionBudget`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/orchestrator/update.test.ts',
         test: 'a budget of two takes two slots down, %s',
@@ -649,9 +649,9 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`TaskTemplate.Runtime`',
     [
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'accepts %s where it changes nothing',
       },
     ],
@@ -660,7 +660,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.ForceUpdate`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
@@ -673,32 +673,32 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Networks`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
       {
-        file: 'manager/api/networks.test.ts',
+        file: 'manager/requests/networks.test.ts',
         test: 'networks are stored by their ids, however they were named',
       },
-      { file: 'manager/api/networks.test.ts', test: 'a service is refused: %s' },
+      { file: 'manager/requests/networks.test.ts', test: 'a service is refused: %s' },
     ],
   ],
   [
     '`TaskTemplate.PluginSpec`, `NetworkAttachmentSpec`',
-    [{ file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' }],
+    [{ file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' }],
   ],
   [
     '`TaskTemplate.LogDriver`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'proto/log-driver.test.ts', test: '%j has log limits %j' },
-      { file: 'proto/log-driver.test.ts', test: '%j is refused' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
+      { file: 'rules/log-driver.test.ts', test: '%j has log limits %j' },
+      { file: 'rules/log-driver.test.ts', test: '%j is refused' },
       { file: 'test/e2e/containerd.test.ts', test: 'a log is limited by the options of its %s' },
     ],
   ],
@@ -706,12 +706,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Resources.Limits`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'agent/runtime/containerd/spec/spec.test.ts', test: 'limits apply to the cgroup' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
+      { file: 'engine/containerd/spec/spec.test.ts', test: 'limits apply to the cgroup' },
       {
         file: 'test/e2e/containerd.test.ts',
         test: 'limits of memory, processes and CPU are enforced, and an OOM kill is reported',
@@ -722,11 +722,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Resources.Reservations`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/scheduler/oracle.test.ts',
         test: 'scheduler gives the same placements and messages as a naive implementation',
@@ -737,14 +737,14 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Resources.Reservations.GenericResources`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
-        file: 'agent/runtime/task-container.test.ts',
+        file: 'engine/runtime/task-container.test.ts',
         test: 'generic resources are set as variables with capital letters, after the service’s own',
       },
       {
@@ -757,13 +757,13 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Resources.SwapBytes`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
-        file: 'agent/runtime/containerd/spec/spec.test.ts',
+        file: 'engine/containerd/spec/spec.test.ts',
         test: 'the swap limit includes the memory limit',
       },
       {
@@ -776,17 +776,17 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Resources.MemorySwappiness`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'accepts %s where it changes nothing',
       },
       {
-        file: 'agent/runtime/containerd/spec/spec.test.ts',
+        file: 'engine/containerd/spec/spec.test.ts',
         test: 'swap settings that the host does not support are left out',
       },
     ],
@@ -795,12 +795,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Resources.CpusetCpus`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'agent/runtime/containerd/cgroup.test.ts', test: 'findCpus with %j' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
+      { file: 'engine/containers/host/cgroup.test.ts', test: 'findCpus with %j' },
       {
         file: 'test/e2e/containerd.test.ts',
         test: 'a container can share the PID and IPC namespaces of its node, and is pinned to its CPUs',
@@ -811,7 +811,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.RestartPolicy.Condition`, `MaxAttempts`, `Window`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
@@ -828,7 +828,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.RestartPolicy.Delay`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
@@ -841,11 +841,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.RestartPolicy.MaxDelay`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/model/restart-delay.test.ts',
         test: 'after %i restarts in a row the delay is %i ms, fully grown: %s',
@@ -860,12 +860,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Disconnect`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/orchestrator/lost-tasks.test.ts',
         test: 'a running task counts as running until it is lost, even across a leader change',
@@ -884,7 +884,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Placement.Constraints`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       { file: 'manager/model/constraint.test.ts', test: 'parseConstraint() reads %j' },
@@ -895,12 +895,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Placement.Preferences`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/scheduler/scheduler.test.ts',
         test: 'scheduler spreads over labels, level by level, then over nodes',
@@ -911,7 +911,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Placement.MaxReplicas`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
@@ -924,7 +924,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Placement.Platforms`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
@@ -941,10 +941,10 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Placement.Strategy`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
       {
         file: 'manager/scheduler/scheduler.test.ts',
         test: 'scheduler with strategy binpack fills the node with the most reservations',
@@ -955,12 +955,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Placement.Affinities`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/scheduler/scheduler.test.ts',
         test: 'only on nodes that run the service named in the affinity',
@@ -975,11 +975,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`TaskTemplate.Placement.Rebalance`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'manager/orchestrator/rebalance.test.ts',
         test: 'tasks move back one at a time, and each starts before the old one ends',
@@ -990,26 +990,26 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Image`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
     ],
   ],
   [
     '`ContainerSpec.Command`, `Args`, `Env`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'proto/task-template.test.ts', test: '%s' },
-      { file: 'agent/runtime/containerd/spec/spec.test.ts', test: 'the arguments of %j' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
+      { file: 'rules/task-template.test.ts', test: '%s' },
+      { file: 'engine/containerd/spec/spec.test.ts', test: 'the arguments of %j' },
       {
-        file: 'agent/runtime/containerd/spec/spec.test.ts',
+        file: 'engine/containerd/spec/spec.test.ts',
         test: 'variables come from Docker’s defaults, the image and the service, and can be removed',
       },
       {
@@ -1022,12 +1022,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Dir`, `Hostname`, `Labels`, `ReadOnly`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'proto/task-template.test.ts', test: 'the host name and mounts have templates too' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
+      { file: 'rules/task-template.test.ts', test: 'the host name and mounts have templates too' },
       {
         file: 'test/e2e/containerd.test.ts',
         test: 'additional groups are found in the image, and a missing working directory is created',
@@ -1046,10 +1046,10 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.User`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'agent/runtime/containerd/spec/user.test.ts', test: 'resolveUser of "%s"' },
+      { file: 'engine/containerd/spec/user.test.ts', test: 'resolveUser of "%s"' },
       { file: 'test/e2e/containerd.test.ts', test: 'user %s' },
     ],
   ],
@@ -1057,12 +1057,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.StopSignal`, `StopGracePeriod`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'proto/signal.test.ts', test: 'findSignal of "%s"' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
+      { file: 'rules/signal.test.ts', test: 'findSignal of "%s"' },
       {
         file: 'test/e2e/containerd.test.ts',
         test: 'stop sends the image’s signal, and SIGKILL after the grace period',
@@ -1077,13 +1077,13 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.CapabilityAdd`, `CapabilityDrop`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
-        file: 'agent/runtime/containerd/spec/capabilities.test.ts',
+        file: 'engine/containerd/spec/capabilities.test.ts',
         test: 'listCapabilities of %j',
       },
       {
@@ -1096,12 +1096,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Mounts`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'agent/runtime/containerd/spec/mounts.test.ts', test: 'newOciMount of %j' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
+      { file: 'engine/containerd/spec/mounts.test.ts', test: 'newOciMount of %j' },
       { file: 'test/e2e/volumes.test.ts', test: 'a task is rejected if its bind has no source' },
       {
         file: 'test/e2e/containerd.test.ts',
@@ -1117,13 +1117,13 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Mounts`: `Propagation`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
-        file: 'agent/runtime/containerd/volume/mount-table.test.ts',
+        file: 'engine/volumes/mount-table.test.ts',
         test: 'findMountOf %s is line %i',
       },
       {
@@ -1136,11 +1136,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Mounts`: `NonRecursive`, `CreateMountpoint`, `ReadOnlyNonRecursive`, `ReadOnlyForceRecursive`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
       {
         file: 'test/e2e/containerd.test.ts',
         test: 'a bind includes submounts, can make them read-only, and can create its source',
@@ -1151,12 +1151,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Mounts`: `Subpath`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'agent/runtime/containerd/volume/open-within.test.ts', test: '%s is refused as %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
+      { file: 'engine/volumes/open-within.test.ts', test: '%s is refused as %s' },
       {
         file: 'test/e2e/containerd.test.ts',
         test: 'a subpath of a volume is mounted alone, and links do not lead out of the volume',
@@ -1167,12 +1167,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Mounts`: `Labels`, `DriverConfig`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
-      { file: 'proto/volume-options.test.ts', test: 'options %j are refused' },
-      { file: 'proto/task-template.test.ts', test: 'the host name and mounts have templates too' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'rules/volume-options.test.ts', test: 'options %j are refused' },
+      { file: 'rules/task-template.test.ts', test: 'the host name and mounts have templates too' },
       {
         file: 'test/e2e/containerd.test.ts',
         test: 'a volume’s device stays mounted until its last container exits',
@@ -1183,27 +1183,27 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Mounts`: `Options` (of tmpfs)',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
     ],
   ],
   [
     '`ContainerSpec.Mounts`: types `npipe`, `cluster`, `image`; `ImageOptions`, `ClusterOptions`',
-    [{ file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' }],
+    [{ file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' }],
   ],
   [
     '`ContainerSpec.Healthcheck`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
-      { file: 'manager/api/validate.test.ts', test: 'accepts %s' },
-      { file: 'manager/api/validate.test.ts', test: 'refuses %s' },
-      { file: 'agent/health.test.ts', test: 'health status when %s' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'manager/requests/validate.test.ts', test: 'accepts %s' },
+      { file: 'manager/requests/validate.test.ts', test: 'refuses %s' },
+      { file: 'engine/runtime/health.test.ts', test: 'health status when %s' },
       {
         file: 'agent/task.test.ts',
         test: 'a task with a health check is starting until its first success',
@@ -1218,15 +1218,15 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Init`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'accepts %s where it changes nothing',
       },
       {
-        file: 'agent/runtime/containerd/init-program.test.ts',
+        file: 'engine/containers/host/init-program.test.ts',
         test: 'finds the first statically linked program',
       },
       {
@@ -1238,9 +1238,9 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`ContainerSpec.Isolation`',
     [
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'accepts %s where it changes nothing',
       },
     ],
@@ -1249,13 +1249,13 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Secrets`, `Configs`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
-      { file: 'manager/api/validate-references.test.ts', test: 'refuses %s' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'manager/requests/validate-references.test.ts', test: 'refuses %s' },
       {
-        file: 'manager/api/validate-references.test.ts',
+        file: 'manager/requests/validate-references.test.ts',
         test: 'a service may refer to existing objects by id and name',
       },
       {
@@ -1268,10 +1268,10 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Hosts`, `DNSConfig`, `Groups`, `OomScoreAdj`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate-container.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate-container.test.ts', test: 'refuses %s' },
       {
         file: 'test/e2e/containerd.test.ts',
         test: 'a container gets the hosts, DNS, groups, sysctls, limits and OOM score of its service',
@@ -1282,10 +1282,10 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Sysctls`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate-container.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate-container.test.ts', test: 'refuses %s' },
       {
         file: 'test/e2e/containerd.test.ts',
         test: 'a container gets the hosts, DNS, groups, sysctls, limits and OOM score of its service',
@@ -1296,12 +1296,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Ulimits`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate-container.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate-container.test.ts', test: 'refuses %s' },
       {
-        file: 'agent/runtime/containerd/spec/rlimits.test.ts',
+        file: 'engine/containerd/spec/rlimits.test.ts',
         test: 'a service gets its limits, or an error that names the host’s maximum',
       },
     ],
@@ -1310,16 +1310,16 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Privileges`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
       {
-        file: 'agent/runtime/containerd/spec/spec.test.ts',
+        file: 'engine/containerd/spec/spec.test.ts',
         test: 'a service’s privileges, limits, sysctls and OOM score are applied',
       },
       {
-        file: 'agent/runtime/containerd/apparmor.test.ts',
+        file: 'engine/containers/host/apparmor.test.ts',
         test: 'loadAppArmor passes the profile to the parser',
       },
       {
@@ -1336,13 +1336,13 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Privileges.Seccomp.Profile`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
-      { file: 'proto/seccomp-profile.test.ts', test: '%j is refused' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'rules/seccomp-profile.test.ts', test: '%j is refused' },
       {
-        file: 'agent/runtime/containerd/spec/seccomp.test.ts',
+        file: 'engine/containerd/spec/seccomp.test.ts',
         test: 'the rule %j in a custom profile applies: %s',
       },
       { file: 'test/e2e/containerd.test.ts', test: 'a service’s own seccomp profile is enforced' },
@@ -1352,12 +1352,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Privileged`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/validate-host-access.test.ts', test: 'refuses %s' },
+      { file: 'manager/requests/validate-host-access.test.ts', test: 'refuses %s' },
       {
-        file: 'agent/runtime/containerd/spec/spec.test.ts',
+        file: 'engine/containerd/spec/spec.test.ts',
         test: 'a privileged container gets all privileges',
       },
       {
@@ -1370,12 +1370,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.Devices`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
-      { file: 'manager/api/validate-host-access.test.ts', test: 'refuses %s' },
-      { file: 'agent/runtime/containerd/cdi.test.ts', test: 'a device that needs %j is refused' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'manager/requests/validate-host-access.test.ts', test: 'refuses %s' },
+      { file: 'engine/containers/host/cdi.test.ts', test: 'a device that needs %j is refused' },
       {
         file: 'test/e2e/containerd.test.ts',
         test: 'devices are added by path and by CDI name with their edits',
@@ -1386,11 +1386,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.ShmSize`, `PidMode`, `IpcMode`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
-      { file: 'manager/api/validate-host-access.test.ts', test: 'refuses %s' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'manager/requests/validate-host-access.test.ts', test: 'refuses %s' },
       {
         file: 'test/e2e/containerd.test.ts',
         test: 'a container can share the PID and IPC namespaces of its node, and is pinned to its CPUs',
@@ -1401,13 +1401,13 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.StorageOpt`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
-      { file: 'manager/api/validate-host-access.test.ts', test: 'refuses %s' },
+      { file: 'api/shape/service-spec.test.ts', test: 'refuses as %s: %j' },
+      { file: 'manager/requests/validate-host-access.test.ts', test: 'refuses %s' },
       {
-        file: 'agent/runtime/containerd/size-limited-roots.test.ts',
+        file: 'engine/containerd/size-limited-roots.test.ts',
         test: 'a host %s refuses a size-limited root filesystem, and cleans up',
       },
       {
@@ -1420,12 +1420,12 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ContainerSpec.TTY`, `OpenStdin`',
     [
       {
-        file: 'manager/api/http/shape/service-spec.test.ts',
+        file: 'api/shape/service-spec.test.ts',
         test: 'reads back what it wrote, through the stored bytes too',
       },
-      { file: 'manager/api/http/streams.test.ts', test: 'of terminals are sent unframed' },
+      { file: 'api/streams.test.ts', test: 'of terminals are sent unframed' },
       {
-        file: 'agent/runtime/containerd/spec/spec.test.ts',
+        file: 'engine/containerd/spec/spec.test.ts',
         test: 'a terminal is created, and TERM is set',
       },
       {
@@ -1438,7 +1438,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`ID`, `Name`, `Labels`, `Spec`, `ServiceID`, `Slot`, `NodeID`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'are listed, and found by ID, ID prefix or full name',
       },
       {
@@ -1451,7 +1451,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Status`: `State`, `Message`, `Err`, `Timestamp`, `ContainerStatus`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'are listed, and found by ID, ID prefix or full name',
       },
       {
@@ -1468,7 +1468,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Status.PortStatus`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'are listed, and found by ID, ID prefix or full name',
       },
       {
@@ -1481,7 +1481,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`DesiredState`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'are listed, and found by ID, ID prefix or full name',
       },
       {
@@ -1512,7 +1512,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`NetworksAttachments`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'has networks of the swarm, which are made, shown, used and removed',
       },
     ],
@@ -1521,7 +1521,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Volumes`',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'are listed, and found by ID, ID prefix or full name',
       },
     ],
@@ -1529,10 +1529,10 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`Name`, `Labels`',
     [
-      { file: 'manager/api/secrets.test.ts', test: 'is not made with the name %j' },
-      { file: 'manager/api/secrets.test.ts', test: 'refuses updates of other fields' },
+      { file: 'manager/requests/secrets.test.ts', test: 'is not made with the name %j' },
+      { file: 'manager/requests/secrets.test.ts', test: 'refuses updates of other fields' },
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: '%s: created, found, relabelled and removed',
       },
     ],
@@ -1541,11 +1541,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Data`',
     [
       {
-        file: 'manager/api/secrets.test.ts',
+        file: 'manager/requests/secrets.test.ts',
         test: 'holds at least a byte and less than its limit',
       },
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: '%s: created, found, relabelled and removed',
       },
     ],
@@ -1554,11 +1554,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Templating`',
     [
       {
-        file: 'manager/api/secrets.test.ts',
+        file: 'manager/requests/secrets.test.ts',
         test: 'may be a template, which is tried when it is made',
       },
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'refuse unsupported options and invalid base64',
       },
     ],
@@ -1567,7 +1567,7 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Driver` (of a secret)',
     [
       {
-        file: 'manager/api/http/routes.test.ts',
+        file: 'api/routes.test.ts',
         test: 'refuse unsupported options and invalid base64',
       },
     ],
@@ -1576,11 +1576,11 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
     '`Name`, `Labels`, `CreatedAt`, `Mountpoint`, `Scope`',
     [
       {
-        file: 'manager/api/http/routes/volumes.test.ts',
+        file: 'api/routes/volumes.test.ts',
         test: 'are made, shown and removed on a worker too',
       },
       {
-        file: 'manager/api/http/routes/volumes.test.ts',
+        file: 'api/routes/volumes.test.ts',
         test: 'get a generated name if none is given',
       },
       {
@@ -1592,10 +1592,10 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   [
     '`Driver`, `DriverOpts`, `Options`',
     [
-      { file: 'manager/api/http/routes/volumes.test.ts', test: 'cannot be created with %j' },
-      { file: 'proto/volume-options.test.ts', test: 'options %j are refused' },
+      { file: 'api/routes/volumes.test.ts', test: 'cannot be created with %j' },
+      { file: 'rules/volume-options.test.ts', test: 'options %j are refused' },
       {
-        file: 'agent/runtime/containerd/volume/device-mount.test.ts',
+        file: 'engine/volumes/device-mount.test.ts',
         test: 'fstab line for "%s" on %j with "%s"',
       },
       {
@@ -1606,13 +1606,13 @@ export const FIELD_TESTS: readonly (readonly [string, readonly FieldTest[]])[] =
   ],
   [
     '`ClusterVolumeSpec`, `ClusterVolume`',
-    [{ file: 'manager/api/http/routes/volumes.test.ts', test: 'cannot be created with %j' }],
+    [{ file: 'api/routes/volumes.test.ts', test: 'cannot be created with %j' }],
   ],
   [
     '`Status`, `UsageData`',
     [
       {
-        file: 'manager/api/http/routes/volumes.test.ts',
+        file: 'api/routes/volumes.test.ts',
         test: 'are made, shown and removed on a worker too',
       },
     ],

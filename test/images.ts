@@ -3,9 +3,7 @@
  * `newNodeImage`. It matches image names with the same functions as the real store.
  */
 import { Readable } from 'node:stream'
-import { SwarmError } from '../lib/errors.ts'
-import { formatReference, parseReference } from '../lib/image-reference.ts'
-import { planRemoval } from '../proto/image-removal.ts'
+import { planRemoval } from '../engine/images/image-removal.ts'
 import {
   type CommitRequest,
   type FoundImage,
@@ -21,8 +19,10 @@ import {
   type RemovedImages,
   type ResolvedImage,
   type SearchRequest,
-} from '../proto/node-image.ts'
-import type { LocalImages } from '../proto/node-stores.ts'
+} from '../engine/runtime/node-image.ts'
+import type { LocalImages } from '../engine/runtime/node-stores.ts'
+import { formatReference, parseReference } from '../lib/docker/image-reference.ts'
+import { SwarmError } from '../lib/errors.ts'
 
 export class TestImages implements LocalImages {
   known: readonly NodeImage[] = []

@@ -1,5 +1,5 @@
 /** Creates test data for a leader's metrics, as if every node had reported its resource usage. */
-import { UsageHistory } from '../manager/api/usage-history.ts'
+import { UsageHistory } from '../api/usage-history.ts'
 import type { View } from '../manager/store/view.ts'
 import type { MetricsSource } from '../node/metrics.ts'
 import { emptyMember } from '../proto/gen/types.ts'

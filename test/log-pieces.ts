@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type LogPiece, readLogPiece } from '../agent/runtime/log-file.ts'
+import { type LogPiece, readLogPiece } from '../engine/logs/log-file.ts'
 
 /**
  * Returns all complete records from the log files in a directory, or an empty list if the directory

@@ -23,7 +23,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import { type Json, numberAt, textsAt } from '../lib/json.ts'
+import { type Json, numberAt, textsAt } from '../lib/json/json.ts'
 import { findVmObstacle, VM_COMMANDS } from './vm/requirements.ts'
 
 const ROOT = join(import.meta.dirname, '..')

@@ -2,7 +2,7 @@
  * A stub of the container runtime's host interface, for tests that need only one or two of its
  * functions. The test provides those functions; all others fail.
  */
-import type { Host } from '../agent/runtime/containerd/host.ts'
+import type { Host } from '../engine/runtime/host.ts'
 import { SwarmError } from '../lib/errors.ts'
 
 const refuse = async (): Promise<never> => {

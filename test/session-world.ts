@@ -11,8 +11,8 @@
  */
 
 import { Agent, type AgentNow, type AgentOutput } from '../agent/agent.ts'
-import type { Container, Exit } from '../agent/runtime/runtime.ts'
 import { type Operation, type OperationResult, wasStarted } from '../agent/task.ts'
+import type { Container, Exit } from '../engine/runtime/runtime.ts'
 import { assert, defined } from '../lib/assert.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { silentLog } from '../lib/log.ts'

@@ -8,16 +8,16 @@ import type {
   ProbeOutcome,
   StandaloneRuntime,
   StandaloneStarted,
-} from '../agent/runtime/runtime.ts'
-import type { SwarmError } from '../lib/errors.ts'
-import { silentLog } from '../lib/log.ts'
-import { Bridges } from '../node/standalone/bridges.ts'
-import type { Codec, RecordFiles } from '../node/standalone/record-files.ts'
+} from '../engine/runtime/runtime.ts'
+import { Bridges } from '../engine/standalone/bridges.ts'
+import type { Codec, RecordFiles } from '../engine/standalone/record-files.ts'
 import {
   NodeStandalone,
   type StandaloneContainersOptions,
-} from '../node/standalone/standalone-containers.ts'
-import { SwarmAttachments } from '../node/standalone/swarm-attachments.ts'
+} from '../engine/standalone/standalone-containers.ts'
+import { SwarmAttachments } from '../engine/standalone/swarm-attachments.ts'
+import type { SwarmError } from '../lib/errors.ts'
+import { silentLog } from '../lib/log.ts'
 import {
   decodeNetwork,
   encodeNetwork,

@@ -3,10 +3,10 @@
  * are empty, malformed, duplicated or in the wrong family. Tests check how a node handles them.
  */
 import fc from 'fast-check'
+import type { NetworkTable } from '../engine/network/swarm/network-table.ts'
 import { type Endpoint, emptyEndpoint, emptyNetworkService } from '../proto/gen/dispatcher.ts'
 import { emptyIpamConfig } from '../proto/gen/specs.ts'
 import { emptyPortConfig } from '../proto/gen/types.ts'
-import type { NetworkTable } from '../proto/network-table.ts'
 import { network } from './build.ts'
 
 const STRANGE = [

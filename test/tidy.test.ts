@@ -8,99 +8,66 @@ import { join, posix } from 'node:path'
 import { describe, expect, test } from 'vitest'
 
 const ROOT = join(import.meta.dirname, '..')
-const TOP = ['lib', 'proto', 'manager', 'agent', 'node', 'cli', 'test', 'bench', 'deploy']
+const TOP = [
+  'lib',
+  'proto',
+  'rules',
+  'manager',
+  'engine',
+  'agent',
+  'api',
+  'node',
+  'cli',
+  'test',
+  'bench',
+  'deploy',
+]
 
 type Source = { readonly path: string; readonly text: string }
 
 /**
  * Maps each folder to the other folders and files that it is allowed to import. In keys and values,
  * `a` covers subfolders too, and `a/` only the files directly in `a`. The longest matching key
- * applies.
+ * applies. The table is in STYLE.md.
  */
-const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
-  lib: [],
-  'lib/compose': ['lib'],
-  proto: ['lib'],
-  'manager/raft': ['lib', 'proto'],
-  'manager/store': ['lib', 'proto'],
-  'manager/model': ['lib', 'proto', 'manager/store'],
-  'manager/wal': ['lib', 'proto', 'manager/raft'],
-  'manager/consensus': ['lib', 'proto', 'manager/raft', 'manager/wal'],
-  'manager/orchestrator': ['lib', 'proto', 'manager/store', 'manager/model'],
-  'manager/scheduler': ['lib', 'proto', 'manager/store', 'manager/model'],
-  'manager/allocator': ['lib', 'proto', 'manager/store', 'manager/model'],
-  'manager/dispatcher': ['lib', 'proto', 'manager/store', 'manager/model'],
-  'manager/ca': ['lib', 'proto', 'manager/store', 'manager/model'],
-  'manager/api': ['lib', 'proto', 'manager/store', 'manager/model', 'manager/ca/ca.ts'],
-  'manager/api/rpc.ts': [
-    'lib',
-    'proto',
-    'manager/store',
-    'manager/model',
-    'manager/api',
-    'manager/dispatcher',
-    'manager/ca',
-  ],
-  'manager/api/http': [
-    'lib',
-    'proto',
-    'manager/api',
-    'manager/model',
-    'manager/store/view.ts',
-    'manager/store/change.ts',
-    'manager/ca/ca.ts',
-  ],
-  'manager/api/http/routes': [
-    'lib',
-    'proto',
-    'manager/api/',
-    'manager/api/http/',
-    'manager/api/http/container',
-    'manager/api/http/shape',
-    'manager/model',
-    'manager/store/view.ts',
-    'manager/ca/ca.ts',
-  ],
-  'manager/': ['lib', 'proto', 'manager'],
-  'agent/runtime': ['lib', 'proto'],
-  'agent/network': ['lib', 'proto'],
-  'agent/': ['lib', 'proto', 'agent'],
-  node: ['lib', 'proto', 'manager', 'agent'],
-  cli: ['lib', 'proto'],
-  test: [...TOP],
-  bench: [...TOP],
-  deploy: ['lib', 'cli/start-cache.ts'],
-}
+const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = Object.fromEntries(
+  [...readFileSync(join(ROOT, 'STYLE.md'), 'utf8').matchAll(/^\| `(.+?)` \| (.*) \|$/gm)].map(
+    ([, folder = '', text = '']) => [
+      folder,
+      text === 'anything' ? TOP : [...text.matchAll(/`(.+?)`/g)].map(([, name = '']) => name),
+    ],
+  ),
+)
 
 /** Maps each restricted library to the files and folders that may import it. */
 const HOMES: Readonly<Record<string, readonly string[]>> = {
   protobufjs: ['proto/generate.ts', 'proto/wire.ts', 'proto/generate.test.ts', 'bench/'],
-  '@grpc/grpc-js': ['proto/grpc.ts', 'node/io/network.ts', 'proto/grpc.test.ts', 'bench/'],
-  fastify: ['manager/api/http/server/server.ts'],
-  ws: ['manager/api/http/server/websocket.ts', 'test/websocket-client.ts'],
+  '@grpc/grpc-js': ['proto/grpc.ts', 'proto/grpc.test.ts', 'bench/'],
+  fastify: ['api/server/server.ts'],
+  ws: ['api/server/websocket.ts', 'test/websocket-client.ts'],
   commander: ['cli/'],
   pino: ['node/io/log.ts'],
   '@peculiar/x509': ['node/io/signer.ts', 'test/', 'proto/grpc.test.ts'],
   'reflect-metadata': ['node/io/signer.ts', 'test/', 'proto/grpc.test.ts'],
   'fast-check': ['*.test.ts', 'test/'],
   vitest: ['*.test.ts', 'test/', 'vitest.config.ts'],
-  'modern-tar': ['lib/tar.ts'],
+  'modern-tar': ['lib/io/tar.ts'],
   'dns-packet': ['*.test.ts', 'test/'],
   ajv: ['test/'],
   'playwright-core': ['test/', 'bench/'],
-  yaml: ['agent/runtime/containerd/cdi.ts', 'lib/compose/parse-yaml.ts', 'cli/stack/', 'test/'],
-  'smol-toml': ['agent/runtime/containerd/image/host-config.ts'],
+  yaml: ['engine/containers/host/cdi.ts', 'lib/compose/parse-yaml.ts', 'cli/stack/', 'test/'],
+  'smol-toml': ['engine/images/registry/host-config.ts'],
 }
 
 const NODE_MODULES_ALLOWED = [
   'node/',
   'cli/',
-  'manager/api/http/',
+  'api/',
+  'engine/',
+  'lib/io/',
   'test/',
   'bench/',
   'deploy/',
-  'agent/runtime/containerd/',
-  'agent/runtime/process.ts',
   'proto/generate.ts',
   'proto/grpc.ts',
   'lib/crypto.ts',
@@ -115,7 +82,7 @@ const NODE_MODULES_ALLOWED = [
 const SPAWN_ALLOWED = [
   'node/keeper/',
   // `unix-datagrams.ts` spawns from a separate thread, so it does not block the event loop.
-  'node/log-shipping/unix-datagrams.ts',
+  'engine/logs/drivers/unix-datagrams.ts',
   'cli/',
   'test/',
   'bench/',
@@ -141,28 +108,18 @@ const BANNED_IN_PURE: readonly (readonly [RegExp, string])[] = [
 
 /** Files with side effects in folders that otherwise contain only pure code. */
 const IMPURE = [
-  'proto/generate.ts',
-  'proto/grpc.ts',
+  'lib/io/',
   'lib/crypto.ts',
   'lib/linear-regexp.ts',
-  // The following file is listed only because it is asynchronous. It reads and writes archives as
-  // streams.
-  'lib/tar.ts',
-  'manager/api/http/',
-  'manager/api/rpc.ts',
-  'manager/api/backend.ts',
-  'manager/api/local-builds.ts',
-  'proto/rpc-stream.ts',
-  // The following files may use `Promise`, because they declare interfaces with asynchronous
-  // functions.
+  'proto/generate.ts',
+  'proto/grpc.ts',
   'proto/rpc.ts',
-  'proto/node-stores.ts',
-  'agent/runtime/',
-  'agent/network/kernel.ts',
+  'proto/rpc-stream.ts',
   'manager/ca/signer.ts',
+  'engine/network/kernel.ts',
 ]
 
-const PURE = ['lib/', 'proto/', 'manager/', 'agent/']
+const PURE = ['lib/', 'proto/', 'rules/', 'manager/', 'agent/', 'engine/network/']
 
 /**
  * Pairs of files: the real implementation of an interface, and the simulator's implementation of
@@ -195,23 +152,8 @@ describe('house rules', () => {
         { path: 'manager/scheduler/x.ts', text: "import { a } from '../allocator/y.ts'" },
       ]),
     ).toHaveLength(1)
-    expect(
-      directionErrors([
-        { path: 'manager/api/http/routes/x.ts', text: "import { a } from '../server/y.ts'" },
-      ]),
-    ).toHaveLength(1)
 
     expect(directionErrors(sources)).toEqual([])
-  })
-
-  test('STYLE.md shows the same table', () => {
-    const rows = readFileSync(join(ROOT, 'STYLE.md'), 'utf8').matchAll(/^\| `(.+?)` \| (.*) \|$/gm)
-    const shown = [...rows].map(([, folder = '', text = '']) => [
-      folder,
-      text === 'anything' ? TOP : [...text.matchAll(/`(.+?)`/g)].map(([, name]) => name),
-    ])
-
-    expect(Object.fromEntries(shown)).toEqual(MAY_IMPORT)
   })
 
   test('nothing refers to papers outside the repository', () => {
@@ -361,15 +303,9 @@ function directionErrors(sources: readonly Source[]): readonly string[] {
     if (source.path.endsWith('.test.ts')) return []
     const own = folder.endsWith('/') ? folder.slice(0, -1) : folder
     const allowed = [own, ...(MAY_IMPORT[folder] ?? [])]
-    const forbidden =
-      source.path.startsWith('manager/') && folder === 'manager/' ? ['manager/api/http'] : []
     return importsOf(source)
       .filter((target) => TOP.some((top) => isUnder(target, top)))
-      .filter(
-        (target) =>
-          !allowed.some((prefix) => isCovered(target, prefix)) ||
-          forbidden.some((prefix) => isUnder(target, prefix)),
-      )
+      .filter((target) => !allowed.some((prefix) => isCovered(target, prefix)))
       .map((target) => `${source.path} may not import ${target}`)
   })
 }

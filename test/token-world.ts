@@ -3,9 +3,9 @@
  * Tokens are created through the API, and the audit log is kept in memory.
  */
 import { Readable } from 'node:stream'
+import type { AuditEntry } from '../api/access/audit-log.ts'
+import { type ApiServer, newApi } from '../api/server/server.ts'
 import { silentLog } from '../lib/log.ts'
-import type { AuditEntry } from '../manager/api/audit-log.ts'
-import { type ApiServer, newApi } from '../manager/api/http/server/server.ts'
 import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
 import { lazyApiSigner } from '../node/io/lazy-signer.ts'
 import { ApiClient, member, type Reply } from './api-client.ts'

@@ -2,9 +2,10 @@
  * An in-memory volume store for tests of the HTTP API and its clients. Tests decide which
  * containers use a volume. New volumes are validated by the production code.
  */
+
+import type { LocalVolumes } from '../engine/runtime/node-stores.ts'
 import { SwarmError } from '../lib/errors.ts'
-import type { LocalVolumes } from '../proto/node-stores.ts'
-import { checkVolume, type Volume, type VolumeRequest } from '../proto/volume-options.ts'
+import { checkVolume, type Volume, type VolumeRequest } from '../rules/volume-options.ts'
 
 export class TestVolumes implements LocalVolumes {
   readonly known: Map<string, Volume> = new Map()

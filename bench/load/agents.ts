@@ -4,14 +4,15 @@
  * (`node/agent/agent-shell.ts`). Only the runtime and the disk are simulated. The program takes its
  * configuration as JSON (`AgentsOrder`) in the first argument, and prints JSON lines.
  */
+
+import { systemClock } from '../../lib/io/clock.ts'
 import { type Log, silentLog } from '../../lib/log.ts'
 import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 import { AgentShell } from '../../node/agent/agent-shell.ts'
 import { readClaims } from '../../node/io/certificate.ts'
-import { systemClock } from '../../node/io/clock.ts'
+import { MainLoop } from '../../node/io/main-loop.ts'
 import { newSigner } from '../../node/io/signer.ts'
 import type { StateFile } from '../../node/io/state-file.ts'
-import { MainLoop } from '../../node/main-loop.ts'
 import { requestCertificate } from '../../node/membership/join.ts'
 import { emptyNodeDescription } from '../../proto/gen/objects.ts'
 import { InstantRuntime } from './instant-runtime.ts'

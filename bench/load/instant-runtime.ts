@@ -2,7 +2,7 @@
  * A container runtime for many simulated agents in one process. It gets the same requests as a real
  * runtime. Every operation succeeds immediately, and no container runs.
  */
-import type { Container, Exit, Runtime, Started } from '../../agent/runtime/runtime.ts'
+import type { Container, Exit, Runtime, Started } from '../../engine/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 

@@ -4,10 +4,10 @@
  * kernel takes to stop routing connections to that task.
  */
 
-import { segmentName } from '../../agent/network/names.ts'
+import { segmentName } from '../../engine/network/names.ts'
+import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import { emptyNetworkService } from '../../proto/gen/dispatcher.ts'
 import { emptyIpamConfig } from '../../proto/gen/specs.ts'
-import type { NetworkTable } from '../../proto/network-table.ts'
 import { network } from '../../test/build.ts'
 import { outputIn } from '../../test/e2e/namespaces.ts'
 import {

@@ -7,7 +7,7 @@ import { createReadStream, existsSync, lstatSync, readFileSync } from 'node:fs'
 import { readdir, readlink } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { type IgnoreRules, parseIgnoreRules } from '../../lib/dockerfile/ignore.ts'
-import { type TarWriter, writeTar } from '../../lib/tar.ts'
+import { type TarWriter, writeTar } from '../../lib/io/tar.ts'
 import { readText } from '../text/read-text.ts'
 
 const CHUNK_BYTES = 65_536

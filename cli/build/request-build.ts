@@ -1,6 +1,6 @@
 /** Sends a build to the daemon with the user's stored credentials, and reads its output. */
 import { SwarmError } from '../../lib/errors.ts'
-import { type Json, numberAt, objectAt, parseJson, textAt } from '../../lib/json.ts'
+import { type Json, numberAt, objectAt, parseJson, textAt } from '../../lib/json/json.ts'
 import type { Invocation, World } from '../command.ts'
 import { readDockerConfig } from '../docker-config.ts'
 import { readLines } from '../frames.ts'

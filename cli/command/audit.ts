@@ -2,7 +2,7 @@
  * `tsswarm audit` prints who changed what in the cluster, and who accessed a container
  * (docs/access.md). Entries are printed as they arrive, so the columns have fixed widths.
  */
-import { type Json, numberAt, parseJson, textAt } from '../../lib/json.ts'
+import { type Json, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
 import type { CommandSpec, Invocation } from '../command.ts'
 import { readLines } from '../frames.ts'
 import { untilInterrupted } from '../interrupt.ts'

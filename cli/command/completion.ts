@@ -5,7 +5,7 @@
  * can serve even without a leader.
  */
 
-import { type Json, listAt, parseJson, textAt, textsAt } from '../../lib/json.ts'
+import { type Json, listAt, parseJson, textAt, textsAt } from '../../lib/json/json.ts'
 import { Client, encodeFilters, findEndpoint } from '../client.ts'
 import type { CommandSpec, Invocation, Loaded, World } from '../command.ts'
 import { complete, type Kind, readHostFlags } from '../completion/complete.ts'

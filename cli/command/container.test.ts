@@ -4,7 +4,7 @@
  */
 import { resolve } from 'node:path'
 import { afterAll, beforeEach, describe, expect, test } from 'vitest'
-import { containerRequest } from '../../manager/api/http/shape/standalone-request.ts'
+import { containerRequest } from '../../api/shape/standalone/standalone-request.ts'
 import { WALL_MS } from '../../test/backend.ts'
 import { type Asked, type CliResult, ScriptedDaemon, type Told } from '../../test/cli-world.ts'
 import { nameOfFlag } from '../command.ts'

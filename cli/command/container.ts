@@ -4,7 +4,7 @@
  * also work for tasks, such as `exec` and `cp`, share code with `tsswarm task`.
  */
 import { SwarmError } from '../../lib/errors.ts'
-import { flagAt, type Json } from '../../lib/json.ts'
+import { flagAt, type Json } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { CommandSpec, Invocation } from '../command.ts'
 import { changeEach, postEach } from '../container/change-state.ts'

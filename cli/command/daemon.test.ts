@@ -6,7 +6,7 @@ import { nameOfFlag } from '../command.ts'
 import { daemonCommand } from './daemon.ts'
 
 test('the help of the daemon has the flags of its configuration', () => {
-  const source = readFileSync(join(import.meta.dirname, '../../node/config.ts'), 'utf8')
+  const source = readFileSync(join(import.meta.dirname, '../../node/settings/config.ts'), 'utf8')
   const [, options = ''] = /const OPTIONS = \{\n([\s\S]*?)\n\} as const/.exec(source) ?? []
   const expected = [...options.matchAll(/^ {2}'?([a-z-]+)'?: \{/gm)].map(([, name]) => name)
 

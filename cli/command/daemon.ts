@@ -1,7 +1,7 @@
 /**
  * The help text for `tsswarm daemon`. This file does not run the daemon. The launcher script
  * (`cli/tsswarm`) starts the daemon directly, so that the CLI and the daemon do not load each
- * other's code. `node/config.ts` parses the daemon's flags.
+ * other's code. `node/settings/config.ts` parses the daemon's flags.
  */
 import type { CommandSpec } from '../command.ts'
 import { usageError } from '../usage-error.ts'

@@ -4,7 +4,7 @@
  * found.
  */
 import { SwarmError } from '../../lib/errors.ts'
-import { at, type Json, listAt, parseJson, textAt } from '../../lib/json.ts'
+import { at, type Json, listAt, parseJson, textAt } from '../../lib/json/json.ts'
 import type { CommandSpec, Invocation, World } from '../command.ts'
 import { readLines } from '../frames.ts'
 import { countProblems, formatExamination } from '../pretty/examination.ts'

@@ -5,7 +5,7 @@
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { describe, expect, test } from 'vitest'
-import type { Json } from '../../lib/json.ts'
+import type { Json } from '../../lib/json/json.ts'
 import { WALL_MS } from '../../test/backend.ts'
 import { CliSwarm, runCli, ScriptedDaemon } from '../../test/cli-world.ts'
 

@@ -8,7 +8,7 @@
  */
 import { defined } from '../../lib/assert.ts'
 import { isCode } from '../../lib/errors.ts'
-import { type Json, labelsAt, listAt, numberAt, parseJson, textAt } from '../../lib/json.ts'
+import { type Json, labelsAt, listAt, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { CommandSpec, Flags, Invocation } from '../command.ts'
 import { type Filters, filterFlag, readFilters } from '../filters.ts'

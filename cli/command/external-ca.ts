@@ -3,7 +3,7 @@
  * configure the swarm's CA.
  */
 
-import { compact, type JsonObject } from '../../lib/json.ts'
+import { compact, type JsonObject } from '../../lib/json/json.ts'
 import type { FlagSpec, Flags } from '../command.ts'
 import { parseFields } from '../service/csv.ts'
 import { readPem } from '../text/read-text.ts'

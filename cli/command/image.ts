@@ -6,7 +6,7 @@
 import { createReadStream, statSync } from 'node:fs'
 import { rename, rm, writeFile } from 'node:fs/promises'
 import { formatDiskSize } from '../../lib/amount.ts'
-import { listAt, numberAt, setAt, textAt, textsAt } from '../../lib/json.ts'
+import { listAt, numberAt, setAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import { type CommandSpec, forEachArgument, type Invocation, type World } from '../command.ts'
 import { confirm, FORCE_FLAG } from '../confirm.ts'

@@ -4,7 +4,7 @@
  */
 
 import { formatBytes, formatDuration } from '../../lib/amount.ts'
-import { at, flagAt, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json.ts'
+import { at, flagAt, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { rewriteDockerCommands } from '../client.ts'
 import type { CommandSpec, World } from '../command.ts'
 import { formatLines, type Line } from '../pretty/lines.ts'

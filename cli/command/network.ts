@@ -4,7 +4,15 @@
  * instead exists only on the node whose daemon the CLI calls.
  */
 
-import { at, compact, type JsonObject, labelsAt, listAt, textAt, timeAt } from '../../lib/json.ts'
+import {
+  at,
+  compact,
+  type JsonObject,
+  labelsAt,
+  listAt,
+  textAt,
+  timeAt,
+} from '../../lib/json/json.ts'
 import { encodeFilters } from '../client.ts'
 import { type CommandSpec, forEachArgument } from '../command.ts'
 import { confirm, FORCE_FLAG } from '../confirm.ts'

@@ -11,7 +11,7 @@ import {
   numberAt,
   objectAt,
   textAt,
-} from '../../lib/json.ts'
+} from '../../lib/json/json.ts'
 import { type Client, encodeFilters, retryOnConflict } from '../client.ts'
 import { type CommandSpec, forEachArgument } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'

@@ -5,7 +5,7 @@
  */
 import { formatBytes } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
+import { type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import type { CommandSpec } from '../command.ts'
 import {
   FORMAT_FLAG,

@@ -2,7 +2,7 @@
  * `tsswarm role` lists roles and manages user-defined ones. A role lists the verbs that are allowed
  * on each kind of object (docs/access.md).
  */
-import { flagAt, listAt, textAt, textsAt } from '../../lib/json.ts'
+import { flagAt, listAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { type CommandSpec, type FlagSpec, forEachArgument, type Invocation } from '../command.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_NAMES_FLAG } from '../text/list.ts'
 import { usageError } from '../usage-error.ts'

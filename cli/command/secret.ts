@@ -3,7 +3,7 @@
  * with different API paths. The value of a secret is never shown.
  */
 
-import { labelsAt, listAt, numberAt, objectAt, textAt, timeAt } from '../../lib/json.ts'
+import { labelsAt, listAt, numberAt, objectAt, textAt, timeAt } from '../../lib/json/json.ts'
 import { encodeFilters, retryOnConflict } from '../client.ts'
 import { type CommandSpec, forEachArgument, type World } from '../command.ts'
 import { confirmIfInteractive, listPresent, YES_FLAG } from '../confirm.ts'

@@ -3,7 +3,7 @@
  * specs, shows progress and prints logs is in separate files, which are loaded on demand.
  */
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { at, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json.ts'
+import { at, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters, retryOnConflict } from '../client.ts'
 import {
   type CommandSpec,

@@ -2,7 +2,7 @@
  * The `tsswarm stack …` commands. A stack is an application described by a Compose file.
  * `lib/compose` reads the files, and `lib/stack` converts them to cluster objects.
  */
-import { type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
+import { type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { encodeFilters } from '../client.ts'
 import { type CommandSpec, type FlagSpec, type Flags, forEachArgument } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'

@@ -4,7 +4,7 @@
  */
 import { sha256 } from '../../lib/crypto.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { flagAt, type Json, listAt, numberAt, objectAt, textAt } from '../../lib/json.ts'
+import { flagAt, type Json, listAt, numberAt, objectAt, textAt } from '../../lib/json/json.ts'
 import { type Client, retryOnConflict } from '../client.ts'
 import type { CommandSpec, Flags, World } from '../command.ts'
 import { formatBar } from '../service/task-progress.ts'

@@ -1,5 +1,5 @@
 /** `tsswarm swarm reconnect` tells a node the new addresses of its swarm's managers. */
-import { listAt, textAt } from '../../lib/json.ts'
+import { listAt, textAt } from '../../lib/json/json.ts'
 import type { CommandSpec } from '../command.ts'
 
 const DEFAULT_PORT = /:2377$/

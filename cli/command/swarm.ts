@@ -15,7 +15,7 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../../lib/json.ts'
+} from '../../lib/json/json.ts'
 import { decodeLeniently } from '../../lib/text-file.ts'
 import { type Client, retryOnConflict } from '../client.ts'
 import { type CommandSpec, type FlagSpec, type Flags, nameOfFlag, type World } from '../command.ts'

@@ -3,7 +3,7 @@
  * (docs/exec.md). The commands and flags match Docker's container commands.
  */
 
-import { at, flagAt, numberAt, textAt } from '../../lib/json.ts'
+import { at, flagAt, numberAt, textAt } from '../../lib/json/json.ts'
 import type { Query } from '../client.ts'
 import type { CommandSpec, FlagSpec, Invocation } from '../command.ts'
 import { postEach } from '../container/change-state.ts'

@@ -12,8 +12,8 @@ import {
   textAt,
   textsAt,
   timeAt,
-} from '../../lib/json.ts'
-import { formatQuota, quotaFromJson } from '../../proto/quota.ts'
+} from '../../lib/json/json.ts'
+import { formatQuota, quotaFromJson } from '../../rules/quota.ts'
 import { type CommandSpec, forEachArgument, type Invocation } from '../command.ts'
 import { confirm, FORCE_FLAG } from '../confirm.ts'
 import { checkContextName, writeContext } from '../docker-context.ts'

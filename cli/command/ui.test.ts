@@ -7,7 +7,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
-import { parseJson, textAt } from '../../lib/json.ts'
+import { parseJson, textAt } from '../../lib/json/json.ts'
 import { newCallBackend } from '../../test/api-calls.ts'
 import { type CliResult, CliSwarm, runCli } from '../../test/cli-world.ts'
 

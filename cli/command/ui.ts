@@ -2,7 +2,7 @@
  * `tsswarm ui` opens the web dashboard (docs/dashboard-login.md). It gets a single-use link from
  * the manager, and relays the browser's connections from a local port until Ctrl-C is pressed.
  */
-import { textAt } from '../../lib/json.ts'
+import { textAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { CommandSpec, Invocation, World } from '../command.ts'
 import { openBrowser } from '../ui/open-browser.ts'

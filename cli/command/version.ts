@@ -3,7 +3,7 @@
  * prints only the CLI version and fails, as Docker does. `tsswarm --version` makes no request.
  */
 
-import { type Json, textAt } from '../../lib/json.ts'
+import { type Json, textAt } from '../../lib/json/json.ts'
 import manifest from '../../package.json' with { type: 'json' }
 import type { CommandSpec } from '../command.ts'
 import { compileTemplate } from '../text/template.ts'

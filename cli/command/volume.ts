@@ -4,7 +4,7 @@
  */
 
 import { formatDiskSize } from '../../lib/amount.ts'
-import { labelsAt, listAt, numberAt, textAt } from '../../lib/json.ts'
+import { labelsAt, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { encodeFilters } from '../client.ts'
 import { type CommandSpec, forEachArgument } from '../command.ts'
 import { confirm, confirmIfInteractive, FORCE_FLAG, listPresent, YES_FLAG } from '../confirm.ts'

@@ -4,9 +4,9 @@
  * gets the output and the exit code even if the container exits immediately.
  */
 import { text } from 'node:stream/consumers'
-import { DetachKeys } from '../../lib/detach-keys.ts'
+import { DetachKeys } from '../../lib/docker/detach-keys.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { numberAt, parseJson, textAt } from '../../lib/json.ts'
+import { numberAt, parseJson, textAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { forwardSignals, newResizer, relayStdio } from '../task/relay-stdio.ts'

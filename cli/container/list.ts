@@ -1,6 +1,14 @@
 /** `tsswarm ps` lists a node's standalone containers and tasks, with Docker's columns. */
 import { formatDiskSize } from '../../lib/amount.ts'
-import { type Json, labelsAt, listAt, numberAt, objectAt, textAt, textsAt } from '../../lib/json.ts'
+import {
+  type Json,
+  labelsAt,
+  listAt,
+  numberAt,
+  objectAt,
+  textAt,
+  textsAt,
+} from '../../lib/json/json.ts'
 import { encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { readFilters } from '../filters.ts'

@@ -1,5 +1,5 @@
 /** `tsswarm logs` prints the output of one container unchanged. stdout and stderr stay separate. */
-import { flagAt } from '../../lib/json.ts'
+import { flagAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { readFrames, readLines, STDOUT } from '../frames.ts'
 import { untilInterrupted } from '../interrupt.ts'

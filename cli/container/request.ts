@@ -4,7 +4,7 @@
  * unchecked, because the daemon validates them.
  */
 import { resolve } from 'node:path'
-import { at, compact, type Json, type JsonObject } from '../../lib/json.ts'
+import { at, compact, type Json, type JsonObject } from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
 import { applyHealthcheck } from '../service/healthcheck.ts'
 import { parseDevice, parseUlimit } from '../service/host-options.ts'

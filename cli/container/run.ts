@@ -5,7 +5,7 @@
  * program does not exist.
  */
 import { SwarmError } from '../../lib/errors.ts'
-import { type Json, textAt, textsAt } from '../../lib/json.ts'
+import { type Json, textAt, textsAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { pullQuery, transfer } from '../image/transfer.ts'
 import { parseChoice } from '../text/units.ts'

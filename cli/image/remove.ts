@@ -4,7 +4,7 @@
  * then removed by ID.
  */
 import { isCode, messageOf } from '../../lib/errors.ts'
-import { type Json, labelsAt, listAt, textAt } from '../../lib/json.ts'
+import { type Json, labelsAt, listAt, textAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { hasTags, type ImageNode } from './swarm-images.ts'
 

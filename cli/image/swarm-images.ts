@@ -3,7 +3,7 @@
  * not in a swarm, only its own images are listed.
  */
 import { isCode, messageOf } from '../../lib/errors.ts'
-import { type Json, listAt, textAt, textsAt } from '../../lib/json.ts'
+import { type Json, listAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters, type Query } from '../client.ts'
 import type { World } from '../command.ts'
 

@@ -1,6 +1,6 @@
 /** Pulls and pushes images with the user's stored credentials, and prints the daemon's progress. */
 import { SwarmError } from '../../lib/errors.ts'
-import { type Json, numberAt, parseJson, textAt } from '../../lib/json.ts'
+import { type Json, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
 import type { Client, Query } from '../client.ts'
 import type { World } from '../command.ts'
 import { readLines } from '../frames.ts'

@@ -3,7 +3,7 @@
  * problem is listed with its fix. Unreachable nodes come first, along with the problems that they
  * cause on other nodes.
  */
-import { type Json, objectAt, textAt } from '../../lib/json.ts'
+import { type Json, objectAt, textAt } from '../../lib/json/json.ts'
 import type { Colour, Paint } from '../text/colour.ts'
 
 export type ExaminedNode = {

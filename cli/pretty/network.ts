@@ -1,5 +1,13 @@
 /** Formats the output of `network inspect --pretty`. */
-import { flagAt, type Json, labelsAt, listAt, objectAt, textAt, textsAt } from '../../lib/json.ts'
+import {
+  flagAt,
+  type Json,
+  labelsAt,
+  listAt,
+  objectAt,
+  textAt,
+  textsAt,
+} from '../../lib/json/json.ts'
 import { alignColumns } from '../text/table.ts'
 import { formatLines, labelLines } from './lines.ts'
 

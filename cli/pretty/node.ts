@@ -1,7 +1,7 @@
 /** Formats the output of `tsswarm node inspect --pretty`, with the fields in Docker's order. */
 
 import { formatBytes } from '../../lib/amount.ts'
-import { flagAt, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json.ts'
+import { flagAt, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { capitalize } from '../task-table.ts'
 import { formatLines, type Line, labelLines } from './lines.ts'
 

@@ -2,7 +2,7 @@
  * Formats the output of `inspect --pretty` for configs and secrets. A config's data is shown, but a
  * secret's never is.
  */
-import { type Json, labelsAt, textAt } from '../../lib/json.ts'
+import { type Json, labelsAt, textAt } from '../../lib/json/json.ts'
 import { formatLines, labelLines } from './lines.ts'
 
 export function formatSecret(object: Json): string {

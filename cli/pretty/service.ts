@@ -13,7 +13,7 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../../lib/json.ts'
+} from '../../lib/json/json.ts'
 import { formatLines, type Line, labelLines } from './lines.ts'
 
 /** Formats the service as text. `networks` maps network IDs to names. */

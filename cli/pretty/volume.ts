@@ -1,5 +1,5 @@
 /** Formats the output of `volume inspect --pretty`. */
-import { type Json, labelsAt, textAt } from '../../lib/json.ts'
+import { type Json, labelsAt, textAt } from '../../lib/json/json.ts'
 import { formatLines, labelLines } from './lines.ts'
 
 export function formatVolume(volume: Json): string {

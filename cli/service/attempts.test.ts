@@ -3,7 +3,7 @@
  * shows. The task lists are scripted.
  */
 import { describe, expect, test } from 'vitest'
-import type { Json } from '../../lib/json.ts'
+import type { Json } from '../../lib/json/json.ts'
 import { ScriptedDaemon } from '../../test/cli-world.ts'
 import { findLastError } from './attempts.ts'
 import { newWatch, type Progress, progressOf } from './progress.ts'

@@ -4,7 +4,7 @@
  * failed task is not replaced, a slot's tasks keep failing, or no node accepts a task.
  * `progress.ts` formats the messages.
  */
-import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
+import { at, type Json, numberAt, textAt } from '../../lib/json/json.ts'
 import type { PollResult } from './progress.ts'
 import { desiredOf, LIVE_STATES, labelOfNode, stateOf } from './task-progress.ts'
 

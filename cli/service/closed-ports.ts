@@ -2,7 +2,7 @@
  * Formats messages about a service's published ports that are not open on some nodes: a note in
  * `service ls`, and warnings while the user waits for the service.
  */
-import { type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
+import { type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 
 const NODES_MAX = 3
 

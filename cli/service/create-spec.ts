@@ -3,8 +3,8 @@
  * specify are omitted, so that the server's defaults apply, as in Docker.
  */
 
-import { chooseCapabilities } from '../../lib/capability-lists.ts'
-import { compact, type Json, type JsonObject } from '../../lib/json.ts'
+import { chooseCapabilities } from '../../lib/docker/capability-lists.ts'
+import { compact, type Json, type JsonObject } from '../../lib/json/json.ts'
 import { unlessEmpty } from '../../lib/stack/mapping.ts'
 import { type Flags, nameOfFlag, type World } from '../command.ts'
 import { parseChoice, parseCount } from '../text/units.ts'

@@ -4,8 +4,8 @@
  * accidental difference would restart all tasks.
  */
 
-import { editCapabilities } from '../../lib/capability-lists.ts'
-import { type Json, listAt, numberAt, setAt, textsAt, at as valueAt } from '../../lib/json.ts'
+import { editCapabilities } from '../../lib/docker/capability-lists.ts'
+import { type Json, listAt, numberAt, setAt, textsAt, at as valueAt } from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
 import { splitWords } from './csv.ts'

@@ -4,7 +4,7 @@
  * disables the image's health check and cannot be combined with the other flags.
  */
 
-import { type Json, objectAt, setAt, textsAt } from '../../lib/json.ts'
+import { type Json, objectAt, setAt, textsAt } from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
 import { parseCount, parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'

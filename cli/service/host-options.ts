@@ -13,7 +13,7 @@ import {
   textAt,
   textsAt,
   at as valueAt,
-} from '../../lib/json.ts'
+} from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 import { parseLabels } from './label.ts'

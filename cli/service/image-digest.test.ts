@@ -1,7 +1,7 @@
 /** Tests that a service's image is pinned to its tag's current digest. */
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
-import { at, listAt, parseJson } from '../../lib/json.ts'
+import { at, listAt, parseJson } from '../../lib/json/json.ts'
 import { CliSwarm, runCli } from '../../test/cli-world.ts'
 
 const CONTAINER = ['Spec', 'TaskTemplate', 'ContainerSpec']

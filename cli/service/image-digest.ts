@@ -8,7 +8,7 @@
  * registry.
  */
 import { SwarmError } from '../../lib/errors.ts'
-import { type Json, listAt, setAt, textAt } from '../../lib/json.ts'
+import { type Json, listAt, setAt, textAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
 

@@ -3,7 +3,7 @@
  * ends.
  */
 import { describe, expect, test } from 'vitest'
-import type { Json } from '../../lib/json.ts'
+import type { Json } from '../../lib/json/json.ts'
 import { newWatch, type Progress, progressOf } from './progress.ts'
 
 const REPLICATED = { ReplicatedJob: { MaxConcurrent: 2, TotalCompletions: 3 } }

@@ -5,7 +5,7 @@
  * The CLI stops waiting when the job is complete. Unlike Docker's CLI, it also stops when the job
  * has failed and will not be retried.
  */
-import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
+import { at, type Json, numberAt, textAt } from '../../lib/json/json.ts'
 import type { PollResult, Progress, WatchState } from './progress.ts'
 import {
   BARS_MAX,

@@ -3,7 +3,7 @@
  * first removes keys and then adds others. Removing and adding the same key therefore changes its
  * value.
  */
-import { type Json, type JsonObject, labelsAt } from '../../lib/json.ts'
+import { type Json, type JsonObject, labelsAt } from '../../lib/json/json.ts'
 import { readText } from '../text/read-text.ts'
 import { usageError } from '../usage-error.ts'
 import type { ListEdit } from './list-edit.ts'

@@ -3,7 +3,7 @@
  * all old options are removed. Otherwise the given options are added to the existing ones.
  */
 
-import { compact, type Json, labelsAt, setAt, textAt } from '../../lib/json.ts'
+import { compact, type Json, labelsAt, setAt, textAt } from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
 import { parseLabels } from './label.ts'
 

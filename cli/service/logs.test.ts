@@ -3,7 +3,7 @@
  * requests.
  */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { listAt, textAt } from '../../lib/json.ts'
+import { listAt, textAt } from '../../lib/json/json.ts'
 import { emptyLogLine } from '../../proto/gen/logs.ts'
 import { CliSwarm, ScriptedDaemon } from '../../test/cli-world.ts'
 import { readFrames } from '../frames.ts'

@@ -3,7 +3,7 @@
  * id>@node1 | `), and stdout and stderr stay separate.
  */
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { flagAt, type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
+import { flagAt, type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { readFrames, readLines, STDERR, SYSTEM_ERROR } from '../frames.ts'

@@ -3,7 +3,7 @@
  * by target path. Mount options that Docker has but services do not support cause an error. The
  * server validates the source and target.
  */
-import { compact, type Json, type JsonObject, textAt } from '../../lib/json.ts'
+import { compact, type Json, type JsonObject, textAt } from '../../lib/json/json.ts'
 import { RECURSIVE_MODES } from '../../lib/stack/map-mounts.ts'
 import { parseBytes, parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'

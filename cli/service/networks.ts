@@ -4,7 +4,7 @@
  * this file looks up the IDs.
  */
 
-import { compact, type Json, type JsonObject, listAt, setAt, textAt } from '../../lib/json.ts'
+import { compact, type Json, type JsonObject, listAt, setAt, textAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { Flags } from '../command.ts'
 import { usageError } from '../usage-error.ts'

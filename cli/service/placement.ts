@@ -16,7 +16,7 @@ import {
   listAt,
   setAt,
   textAt,
-} from '../../lib/json.ts'
+} from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'

@@ -3,7 +3,7 @@
  * wait ends.
  */
 import { describe, expect, test } from 'vitest'
-import type { Json } from '../../lib/json.ts'
+import type { Json } from '../../lib/json/json.ts'
 import { newWatch, type Progress, progressOf, type WatchState } from './progress.ts'
 
 const NODES: readonly Json[] = [

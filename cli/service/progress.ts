@@ -5,7 +5,7 @@
  * paused. The messages are those of `docker service create`. Unlike in Docker, a task that has
  * exited successfully counts as done, unless the restart policy restarts it forever.
  */
-import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
+import { at, type Json, numberAt, textAt } from '../../lib/json/json.ts'
 import { ellipsis } from '../text/table.ts'
 import {
   type Attempts,

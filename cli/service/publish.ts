@@ -3,7 +3,14 @@
  * (`8080:80/tcp`, optionally with ranges), and edits lists of published ports. The server validates
  * modes and protocols.
  */
-import { compact, flagAt, type Json, type JsonObject, numberAt, textAt } from '../../lib/json.ts'
+import {
+  compact,
+  flagAt,
+  type Json,
+  type JsonObject,
+  numberAt,
+  textAt,
+} from '../../lib/json/json.ts'
 import { parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { parseFields } from './csv.ts'

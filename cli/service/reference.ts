@@ -4,7 +4,7 @@
  * file looks up the IDs.
  */
 import { SwarmError } from '../../lib/errors.ts'
-import { type Json, type JsonObject, listAt, setAt, textAt } from '../../lib/json.ts'
+import { type Json, type JsonObject, listAt, setAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Flags } from '../command.ts'
 import { usageError } from '../usage-error.ts'

@@ -4,8 +4,8 @@
  * given.
  */
 import { spawnSync } from 'node:child_process'
-import { parseReference } from '../../lib/image-reference.ts'
-import { at, type Json, type JsonObject, parseJson, textAt } from '../../lib/json.ts'
+import { parseReference } from '../../lib/docker/image-reference.ts'
+import { at, type Json, type JsonObject, parseJson, textAt } from '../../lib/json/json.ts'
 import { readDockerConfig } from '../docker-config.ts'
 import { usageError } from '../usage-error.ts'
 

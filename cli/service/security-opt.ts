@@ -4,7 +4,7 @@
  * `seccomp=default`, `apparmor=default` and `no-new-privileges=false` restore the defaults.
  */
 
-import { type Json, setAt } from '../../lib/json.ts'
+import { type Json, setAt } from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
 import { readJsonText } from '../text/read-text.ts'
 import { usageError } from '../usage-error.ts'

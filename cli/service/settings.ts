@@ -6,7 +6,7 @@
  * at once".
  */
 
-import { at, flagAt, type Json, type JsonObject, objectAt, setAt } from '../../lib/json.ts'
+import { at, flagAt, type Json, type JsonObject, objectAt, setAt } from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
 import {
   parseBytes,

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { at, isObject, type Json, setAt } from '../../lib/json.ts'
+import { at, isObject, type Json, setAt } from '../../lib/json/json.ts'
 import { CliSwarm, ScriptedDaemon } from '../../test/cli-world.ts'
 
 const BARE: Json = {

@@ -1,5 +1,5 @@
 /** Formats a task's progress or error, and chooses a colour for its state. */
-import { type Json, textAt } from '../../lib/json.ts'
+import { type Json, textAt } from '../../lib/json/json.ts'
 import type { Colour } from '../text/colour.ts'
 import { ellipsis, shortId } from '../text/table.ts'
 

@@ -5,7 +5,7 @@
  * decides when the wait ends.
  */
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { type Json, listAt, textAt } from '../../lib/json.ts'
+import { type Json, listAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { World } from '../command.ts'
 import { canRedraw, newPaint } from '../text/colour.ts'

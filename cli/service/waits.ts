@@ -1,6 +1,6 @@
 /** Reads a service's API JSON and returns the dependencies that the service is waiting for. */
-import { type Json, listAt, textAt } from '../../lib/json.ts'
-import { describeAwaited } from '../../proto/dependency-goal.ts'
+import { type Json, listAt, textAt } from '../../lib/json/json.ts'
+import { describeAwaited } from '../../rules/dependency-goal.ts'
 
 export function listAwaitedNames(service: Json): readonly string[] {
   return listAt(service, 'WaitsFor').map((each) => textAt(each, 'Service'))

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import type { BuildRequest } from '../../engine/builds/local-builds.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import type { BuildRequest } from '../../manager/api/local-builds.ts'
 import { type CliResult, CliSwarm } from '../../test/cli-world.ts'
 
 const FILE = `services:

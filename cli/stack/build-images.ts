@@ -9,9 +9,9 @@
 import { createHash } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { resolve } from 'node:path'
+import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
 import { isCode, messageOf } from '../../lib/errors.ts'
-import { formatFamiliar, parseReference } from '../../lib/image-reference.ts'
-import { at, type Json, listAt, parseJson, setAt, textAt } from '../../lib/json.ts'
+import { at, type Json, listAt, parseJson, setAt, textAt } from '../../lib/json/json.ts'
 import { fullNameOf, type ServiceBuild } from '../../lib/stack/map-build.ts'
 import { BUILD_LABEL } from '../../lib/stack/mapping.ts'
 import {

@@ -1,7 +1,7 @@
 /**
  * Sends a stack change to the daemon, prints the result, and waits for all services to converge.
  */
-import { at, type Json, listAt, textAt } from '../../lib/json.ts'
+import { at, type Json, listAt, textAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { parseDuration } from '../text/units.ts'
 import { waitForStack } from './wait-for-stack.ts'

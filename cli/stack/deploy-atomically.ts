@@ -3,7 +3,7 @@
  * newly created stack is removed.
  */
 import { messageOf, SwarmError } from '../../lib/errors.ts'
-import { type Json, numberAt } from '../../lib/json.ts'
+import { type Json, numberAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 import { changeStack } from './change-stack.ts'

@@ -14,7 +14,7 @@ import {
   parseJson,
   setAt,
   textAt,
-} from '../../lib/json.ts'
+} from '../../lib/json/json.ts'
 import { locateError } from '../../lib/stack/locate-error.ts'
 import { fullNameOf, listBuilds } from '../../lib/stack/map-build.ts'
 import { mapProject, type StackObjects } from '../../lib/stack/map-project.ts'

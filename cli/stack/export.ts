@@ -3,7 +3,7 @@
  * the stack. The manager then compares the file with the stack. The command prints a note about
  * settings that the file fails to reproduce.
  */
-import { listAt } from '../../lib/json.ts'
+import { listAt } from '../../lib/json/json.ts'
 import { exportProject, listOmissions } from '../../lib/stack/export-project.ts'
 import { mapText } from '../../lib/stack/map-text.ts'
 import type { Invocation } from '../command.ts'

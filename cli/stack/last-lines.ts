@@ -1,6 +1,6 @@
 /** Reads the last log lines of a service's failed task, to help explain a failed deployment. */
 import { SwarmError } from '../../lib/errors.ts'
-import { flagAt, listAt, textAt } from '../../lib/json.ts'
+import { flagAt, listAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import { readFrames, readLines } from '../frames.ts'
 import { escapeLine } from '../text/control-characters.ts'

@@ -1,6 +1,6 @@
 /** Tests `stack logs`: line order, prefixes and service selection. */
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import type { LogEvent } from '../../manager/api/backend.ts'
+import type { LogEvent } from '../../api/backend.ts'
 import { emptyLogLine } from '../../proto/gen/logs.ts'
 import { CliSwarm } from '../../test/cli-world.ts'
 import { mergeSorted } from './merge-sorted.ts'

@@ -3,7 +3,7 @@
  * time. With `--follow`, lines are printed as they arrive.
  */
 import { messageOf, SwarmError } from '../../lib/errors.ts'
-import { flagAt, type Json, listAt, textAt } from '../../lib/json.ts'
+import { flagAt, type Json, listAt, textAt } from '../../lib/json/json.ts'
 import { STACK_LABEL } from '../../lib/stack/mapping.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'

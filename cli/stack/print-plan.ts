@@ -1,5 +1,5 @@
 /** Prints the changes that a deployment would make. The exit code is 2 if there are any. */
-import { at, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json.ts'
+import { at, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { exitWith } from '../usage-error.ts'
 

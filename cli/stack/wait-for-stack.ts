@@ -4,7 +4,7 @@
  * failed service.
  */
 import { messageOf, SwarmError } from '../../lib/errors.ts'
-import { at, type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
+import { at, type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
 import { newWatch, type WatchState } from '../service/progress.ts'

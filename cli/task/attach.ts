@@ -3,7 +3,7 @@
  * the user detaches.
  */
 
-import { flagAt, numberAt } from '../../lib/json.ts'
+import { flagAt, numberAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { exitWith } from '../usage-error.ts'
 import { findContainer, forwardSignals, newResizer, relayStdio } from './relay-stdio.ts'

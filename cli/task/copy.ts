@@ -21,7 +21,7 @@ import {
 } from 'node:fs/promises'
 import { basename, dirname, join, posix, resolve } from 'node:path'
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { readTar, type TarEntry, type TarWriter, writeTar } from '../../lib/tar.ts'
+import { readTar, type TarEntry, type TarWriter, writeTar } from '../../lib/io/tar.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { usageError } from '../usage-error.ts'

@@ -3,7 +3,7 @@
  * stdout and stderr, and its terminal is resized to match the local one.
  */
 import { isCode } from '../../lib/errors.ts'
-import { listAt, textAt } from '../../lib/json.ts'
+import { listAt, textAt } from '../../lib/json/json.ts'
 import { type Client, type Connection, encodeFilters } from '../client.ts'
 import type { Invocation, World } from '../command.ts'
 import { readFrames, STDERR } from '../frames.ts'

@@ -3,7 +3,7 @@
  */
 
 import { formatBytes } from '../../lib/amount.ts'
-import { type Json, listAt, numberAt, objectAt, textAt } from '../../lib/json.ts'
+import { type Json, listAt, numberAt, objectAt, textAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { canRedraw } from '../text/colour.ts'

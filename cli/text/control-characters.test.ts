@@ -1,6 +1,6 @@
 /** Tests that control characters in names, labels and errors do not reach the terminal. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import type { Json } from '../../lib/json.ts'
+import type { Json } from '../../lib/json/json.ts'
 import { type Asked, ScriptedDaemon, type Told } from '../../test/cli-world.ts'
 import { escapeControls, escapeLine, escapeTexts } from './control-characters.ts'
 

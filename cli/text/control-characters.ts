@@ -3,7 +3,7 @@
  * a string could move the cursor, change colours or set the terminal's title. Control characters
  * are shown in JSON's notation, such as `\u001b`, so JSON output stays valid.
  */
-import { isObject, type Json } from '../../lib/json.ts'
+import { isObject, type Json } from '../../lib/json/json.ts'
 
 /**
  * Matches all control characters except newline and tab. It also matches Unicode's bidirectional

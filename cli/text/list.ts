@@ -6,7 +6,7 @@
  * default table to the width and colours the states.
  */
 
-import { type Json, textAt } from '../../lib/json.ts'
+import { type Json, textAt } from '../../lib/json/json.ts'
 import type { FlagSpec, Flags, World } from '../command.ts'
 import { findFormat } from '../docker-config.ts'
 import { usageError } from '../usage-error.ts'

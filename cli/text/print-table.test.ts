@@ -4,7 +4,7 @@
  */
 import { stripVTControlCharacters } from 'node:util'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import type { Json } from '../../lib/json.ts'
+import type { Json } from '../../lib/json/json.ts'
 import { type Asked, type CliOptions, ScriptedDaemon, type Told } from '../../test/cli-world.ts'
 import { fitRows } from './fit.ts'
 

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { messageOf } from '../../lib/errors.ts'
-import { parseJsonText } from '../../lib/json-text.ts'
+import { parseJsonText } from '../../lib/json/json-text.ts'
 import { decodePem, decodeText, describeReadError } from '../../lib/text-file.ts'
 import { usageError } from '../usage-error.ts'
 

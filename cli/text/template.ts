@@ -4,10 +4,10 @@ import {
   compileTemplate as compile,
   type Template,
   type TemplateOptions,
-} from '../../lib/template.ts'
+} from '../../lib/template/template.ts'
 import { usageError } from '../usage-error.ts'
 
-export type { TemplateObject, TemplateValue } from '../../lib/template.ts'
+export type { TemplateObject, TemplateValue } from '../../lib/template/template.ts'
 
 export function compileTemplate(source: string, options: TemplateOptions): Template {
   const template = orUsageError(() => compile(source, options))

@@ -4,7 +4,7 @@
  * the copy's size against a budget. If the budget runs out, the project is refused.
  */
 import { SwarmError } from '../errors.ts'
-import type { Json } from '../json.ts'
+import type { Json } from '../json/json.ts'
 import type { Node } from './node.ts'
 
 /**

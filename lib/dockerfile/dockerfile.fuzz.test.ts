@@ -1,8 +1,8 @@
 /** Tests the parsers of Dockerfiles and ignore files with generated input (`test/odd-input.ts`). */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { applyChanges } from '../../agent/runtime/containerd/image/config-changes.ts'
-import { planStages, withoutUnusedStages } from '../../node/builds/plan.ts'
+import { planStages, withoutUnusedStages } from '../../engine/builds/plan.ts'
+import { applyChanges } from '../../engine/images/format/config-changes.ts'
 import {
   formatRecipe,
   mutationOf,

@@ -1,7 +1,7 @@
 /** Tests that Dockerfiles and ignore files of odd sizes are parsed or refused quickly. */
 import { expect, test } from 'vitest'
-import { applyChanges } from '../../agent/runtime/containerd/image/config-changes.ts'
-import { planStages, withoutUnusedStages } from '../../node/builds/plan.ts'
+import { planStages, withoutUnusedStages } from '../../engine/builds/plan.ts'
+import { applyChanges } from '../../engine/images/format/config-changes.ts'
 import { refusalOf } from '../../test/odd-input.ts'
 import { isIgnored } from './ignore.ts'
 import { parseDockerfile, parseTriggers } from './parse.ts'

@@ -5,7 +5,7 @@
  * configuration.
  */
 import { refusal } from '../errors.ts'
-import { parseJson } from '../json.ts'
+import { parseJson } from '../json/json.ts'
 import { checkFileSize, checkInstructionCount } from './limits.ts'
 
 export type Instruction = {

@@ -5,7 +5,7 @@
  */
 import { findDuration } from '../amount.ts'
 import { refusal } from '../errors.ts'
-import { type Json, type JsonObject, objectAt, textAt, textsAt } from '../json.ts'
+import { type Json, type JsonObject, objectAt, textAt, textsAt } from '../json/json.ts'
 import { splitVariable } from '../variable.ts'
 import { formatWithHeredocs, type Instruction, parseArray, parseInstruction } from './parse.ts'
 import { type Expansion, expandWord, expandWords, splitWords } from './words.ts'

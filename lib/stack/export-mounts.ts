@@ -8,7 +8,7 @@ import {
   numberAt,
   objectAt,
   textAt,
-} from '../json.ts'
+} from '../json/json.ts'
 import type { Names } from './export-names.ts'
 import { STACK_LABEL, unlessEmpty } from './mapping.ts'
 

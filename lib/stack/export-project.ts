@@ -3,7 +3,7 @@
  * This is the inverse of `map-project.ts`.
  */
 import { formatModel } from '../compose/format-model.ts'
-import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json.ts'
+import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
 import type { VolumeSections } from './export-mounts.ts'
 import { stripStack } from './export-names.ts'
 import { exportService } from './export-service.ts'

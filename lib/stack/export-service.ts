@@ -13,7 +13,7 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../json.ts'
+} from '../json/json.ts'
 import { exportMounts, type VolumeSections } from './export-mounts.ts'
 import { formatDuration, type Names, stripStack } from './export-names.ts'
 import { STACK_LABEL, unlessEmpty } from './mapping.ts'

@@ -5,7 +5,7 @@
  */
 import type { Project } from '../compose/project.ts'
 import { SwarmError } from '../errors.ts'
-import { at, type Json, textAt } from '../json.ts'
+import { at, type Json, textAt } from '../json/json.ts'
 
 export type Origin = {
   readonly project: Project

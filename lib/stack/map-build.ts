@@ -4,10 +4,10 @@
  * `cli/stack/build-images.ts` builds the images.
  */
 import { isAbsolute } from '../compose/host-path.ts'
+import { formatReference, parseReference } from '../docker/image-reference.ts'
 import { isEqual } from '../equal.ts'
 import type { SwarmError } from '../errors.ts'
-import { formatReference, parseReference } from '../image-reference.ts'
-import { at, type Json, listAt, objectAt, textAt, textsAt } from '../json.ts'
+import { at, type Json, listAt, objectAt, textAt, textsAt } from '../json/json.ts'
 import { note, type StackContext, toUlimits } from './mapping.ts'
 
 export type Build = {

@@ -11,7 +11,7 @@ import {
   numberAt,
   objectAt,
   textAt,
-} from '../json.ts'
+} from '../json/json.ts'
 import { listGpus } from './map-gpus.ts'
 import { nanoseconds, refuse, type ServiceContext, type Setting, unlessEmpty } from './mapping.ts'
 

@@ -1,7 +1,7 @@
 /**
  * Converts a Compose service's `x-tsswarm` section, which holds settings that Docker does not have.
  */
-import { at, compact, type Json, textsAt } from '../json.ts'
+import { at, compact, type Json, textsAt } from '../json/json.ts'
 import { nanoseconds, type Rule, type ServiceContext, unlessEmpty } from './mapping.ts'
 
 const PLACEMENT = ['TaskTemplate', 'Placement']

@@ -1,5 +1,5 @@
 /** Converts the secrets and configs of a Compose service to files in its containers. */
-import { compact, type Json, type JsonObject, listAt, textAt } from '../json.ts'
+import { compact, type Json, type JsonObject, listAt, textAt } from '../json/json.ts'
 import { nameOfObject, type Rule, type ServiceContext } from './mapping.ts'
 
 const MODE = 0o444

@@ -5,7 +5,7 @@
  * A new version of the service starts only after all of its hooks have completed. If a hook fails,
  * the old version therefore keeps running.
  */
-import { at, compact, type Json, type JsonObject, listAt, objectAt, setAt } from '../json.ts'
+import { at, compact, type Json, type JsonObject, listAt, objectAt, setAt } from '../json/json.ts'
 import { mapService } from './map-service.ts'
 import type { ServiceContext } from './mapping.ts'
 

@@ -9,7 +9,7 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../json.ts'
+} from '../json/json.ts'
 import {
   nameOfObject,
   note,

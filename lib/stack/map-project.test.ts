@@ -5,7 +5,7 @@
 import { describe, expect, test } from 'vitest'
 import { loadProject } from '../compose/project.ts'
 import { SERVICE_KEYS } from '../compose/schema.ts'
-import { at, type Json, textAt } from '../json.ts'
+import { at, type Json, textAt } from '../json/json.ts'
 import { mapProject, type StackObjects } from './map-project.ts'
 import { SERVICE_RULES } from './map-service.ts'
 import { formatNotes, type Notes } from './mapping.ts'

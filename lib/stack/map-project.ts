@@ -6,7 +6,7 @@
 import { findNode, findText } from '../compose/node.ts'
 import { VALUE_KEY } from '../compose/resolve-environment.ts'
 import { SwarmError } from '../errors.ts'
-import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json.ts'
+import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
 import { imageOf } from './map-build.ts'
 import { listAwaited } from './map-deploy.ts'
 import { mapWithHooks } from './map-hooks.ts'

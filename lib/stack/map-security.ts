@@ -1,8 +1,8 @@
 /** Converts a Compose service's `security_opt`, which takes the same options as `docker run`. */
 
 import { isAbsolute, joinPath } from '../compose/host-path.ts'
-import { type Json, textsAt } from '../json.ts'
-import { parseJsonText } from '../json-text.ts'
+import { type Json, textsAt } from '../json/json.ts'
+import { parseJsonText } from '../json/json-text.ts'
 import { decodeText } from '../text-file.ts'
 import { note, type Rule, refuse, type ServiceContext, type Setting } from './mapping.ts'
 

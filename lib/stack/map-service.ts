@@ -6,7 +6,7 @@
  * - It refuses the key with an error that gives the line number.
  */
 
-import { chooseCapabilities } from '../capability-lists.ts'
+import { chooseCapabilities } from '../docker/capability-lists.ts'
 import {
   at,
   compact,
@@ -17,7 +17,7 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../json.ts'
+} from '../json/json.ts'
 import { isImplicitJob, mapDeploy, modeOf } from './map-deploy.ts'
 import { mapNetworkMode, mapNetworks, mapPorts } from './map-endpoint.ts'
 import { mapExtensionKeys } from './map-extension-keys.ts'

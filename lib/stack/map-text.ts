@@ -5,7 +5,7 @@
  */
 import { Budget } from '../compose/budget.ts'
 import { loadText } from '../compose/project.ts'
-import type { JsonObject } from '../json.ts'
+import type { JsonObject } from '../json/json.ts'
 import { locateError } from './locate-error.ts'
 import { mapProject } from './map-project.ts'
 import { formatNotes, type Notes } from './mapping.ts'

@@ -7,7 +7,7 @@ import { findNanoseconds } from '../compose/amounts.ts'
 import type { Project } from '../compose/project.ts'
 import type { FileReader } from '../compose/read-file.ts'
 import type { SwarmError } from '../errors.ts'
-import { at, type Json, type JsonObject, numberAt, objectAt, setAt } from '../json.ts'
+import { at, type Json, type JsonObject, numberAt, objectAt, setAt } from '../json/json.ts'
 
 /** A field to set in a service's spec: its path and its value. */
 export type Setting = readonly [path: readonly string[], value: Json]

@@ -19,7 +19,7 @@ import type {
   Task,
 } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
-import { findKeysDueMs, rotateKeys } from '../model/network-keys.ts'
+import { findKeysDueMs, rotateKeys } from '../model/keys/network-keys.ts'
 import {
   findAttachable,
   findIngress,

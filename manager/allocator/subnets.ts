@@ -15,9 +15,9 @@ import {
   type Subnet,
 } from '../../lib/cidr.ts'
 import type { Random } from '../../lib/random.ts'
-import { isEncrypted } from '../../proto/encryption.ts'
 import { type Cluster, emptyNode, type Network, type Node } from '../../proto/gen/objects.ts'
 import { emptyIpamConfig, emptyNetworkSpec, type IpamConfig } from '../../proto/gen/specs.ts'
+import { isEncrypted } from '../../rules/encryption.ts'
 import {
   DATA_PATH_PORT,
   DEFAULT_POOLS,

@@ -10,7 +10,7 @@ import {
 import { emptyNextRoot } from '../../proto/gen/objects.ts'
 import { cluster, node, storeWith } from '../../test/build.ts'
 import { CLUSTER_VERSION } from '../model/cluster-version.ts'
-import { REVOKED_KEEP_MS, revoke } from '../model/revocation.ts'
+import { REVOKED_KEEP_MS, revoke } from '../model/keys/revocation.ts'
 import type { View } from '../store/view.ts'
 import {
   defaultClusterSpec,

@@ -8,7 +8,7 @@ import { emptyClusterUpdate } from '../../proto/gen/control.ts'
 import { emptyNextRoot, type NextRoot } from '../../proto/gen/objects.ts'
 import { cluster, node, storeWith } from '../../test/build.ts'
 import { lookAtAll } from '../../test/orchestration.ts'
-import { planRotation, signingRoot, trustedRoots } from '../model/root-ca.ts'
+import { planRotation, signingRoot, trustedRoots } from '../model/keys/root-ca.ts'
 import { newRootCa, reconcileRoot } from './root-rotation.ts'
 
 const random = newSeededRandom('root')

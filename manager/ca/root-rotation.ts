@@ -6,7 +6,7 @@
  */
 import type { Random } from '../../lib/random.ts'
 import { emptyRootCa, type RootCa } from '../../proto/gen/objects.ts'
-import { isCertifiedBy } from '../model/root-ca.ts'
+import { isCertifiedBy } from '../model/keys/root-ca.ts'
 import type { Outcome, Round } from '../store/round.ts'
 import { newJoinToken } from './join-token.ts'
 

@@ -9,7 +9,6 @@
  */
 import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { isEqual } from '../../lib/equal.ts'
-import { isEncrypted } from '../../proto/encryption.ts'
 import type { Endpoint, NetworkService, NodePath } from '../../proto/gen/dispatcher.ts'
 import type {
   Attachment,
@@ -20,6 +19,7 @@ import type {
   Task,
 } from '../../proto/gen/objects.ts'
 import { compareTaskState } from '../../proto/task-state.ts'
+import { isEncrypted } from '../../rules/encryption.ts'
 import { formatTaskName } from '../model/naming.ts'
 import {
   findIngress,

@@ -7,11 +7,11 @@
  * - The names in the description are shown to users and parsed by scripts.
  */
 import { findAddress, findHostAddress, findSubnet, formatSubnet } from '../../lib/cidr.ts'
+import { isFullName } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { isFullName } from '../../lib/image-reference.ts'
-import { isPathKey } from '../../proto/encryption.ts'
 import type { Node, NodeDescription } from '../../proto/gen/objects.ts'
-import { isStandaloneId } from '../../proto/standalone-id.ts'
+import { isPathKey } from '../../rules/encryption.ts'
+import { isStandaloneId } from '../../rules/standalone-id.ts'
 
 const TEXT_LENGTH_MAX = 1_024
 /**

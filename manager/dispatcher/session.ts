@@ -11,7 +11,7 @@ import type {
 } from '../../proto/gen/dispatcher.ts'
 import type { Node, NodeDescription } from '../../proto/gen/objects.ts'
 import { heartbeatPeriodOf } from '../model/heartbeat.ts'
-import { isCertifiedBy, signingRoot, trustedRoots } from '../model/root-ca.ts'
+import { isCertifiedBy, signingRoot, trustedRoots } from '../model/keys/root-ca.ts'
 import type { View } from '../store/view.ts'
 import { AssignmentSet } from './assignments.ts'
 import type { NetworkBook } from './network-book.ts'

@@ -4,9 +4,10 @@
  * to choose a node. A rolling update also checks that a node meets the demands before stopping an
  * old task to make room there.
  */
-import { isEncrypted } from '../../proto/encryption.ts'
+
 import type { Network, Node } from '../../proto/gen/objects.ts'
 import type { Platform } from '../../proto/gen/types.ts'
+import { isEncrypted } from '../../rules/encryption.ts'
 import { type Constraint, matchesConstraints } from './constraint.ts'
 import { isMacvlan } from './networks.ts'
 import { getNetworkMtu, hasNetworkDriver, matchesPlatform } from './node.ts'

@@ -8,8 +8,12 @@
  * A parent always precedes its children, so the nodes cannot deadlock.
  */
 import { crc32c } from '../../lib/crc32c.ts'
-import { formatReference, type ImageReference, parseReference } from '../../lib/image-reference.ts'
-import { parseRegistryAuth } from '../../lib/registry-auth.ts'
+import {
+  formatReference,
+  type ImageReference,
+  parseReference,
+} from '../../lib/docker/image-reference.ts'
+import { parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
 import type { ImagePeer, ImageReader } from '../../proto/gen/images.ts'
 import type { LoadedImage, Node, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isTerminal } from '../../proto/task-state.ts'

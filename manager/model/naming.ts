@@ -5,7 +5,7 @@
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Task } from '../../proto/gen/objects.ts'
-import { isStandaloneId } from '../../proto/standalone-id.ts'
+import { isStandaloneId } from '../../rules/standalone-id.ts'
 
 const SERVICE_NAME_LENGTH_MAX = 63
 const SECRET_NAME_LENGTH_MAX = 64

@@ -1,15 +1,16 @@
 /**
  * Helpers for services' references to secrets and configs. Each reference has an id and a name. Ids
  * are never reused, and a secret or config cannot be removed while a service refers to it (see
- * `manager/api/validate-references.ts`).
+ * `manager/requests/validate-references.ts`).
  *
  * Secrets or configs with the same name are versions of one object. Users see only the newest
  * version, but services can refer to any of them (see docs/secrets.md).
  */
-import { type FileKind, referencesOf } from '../../proto/file-target.ts'
+
 import type { Config, Secret, Task } from '../../proto/gen/objects.ts'
 import type { FileReference, ServiceSpec } from '../../proto/gen/specs.ts'
 import { compareTaskState, isWanted } from '../../proto/task-state.ts'
+import { type FileKind, referencesOf } from '../../rules/file-target.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { getState } from './task.ts'

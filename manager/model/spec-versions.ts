@@ -7,9 +7,9 @@
  * base feature level, cluster version 2. A test fails if a field is listed neither here nor there.
  */
 import { SwarmError } from '../../lib/errors.ts'
-import { isObject } from '../../lib/json.ts'
+import { isObject } from '../../lib/json/json.ts'
 import type { ClusterSpec, LogDriver, NodeSpec, ServiceSpec } from '../../proto/gen/specs.ts'
-import { findNewerFeature } from '../../proto/log-driver.ts'
+import { findNewerFeature } from '../../rules/log-driver.ts'
 import type { View } from '../store/view.ts'
 
 /**

@@ -5,9 +5,9 @@
  * keep running. `manager/orchestrator/start-order.ts` checks the states.
  */
 import { isEqual } from '../../lib/equal.ts'
-import { describeAwaited } from '../../proto/dependency-goal.ts'
 import type { Service, Task, UpdateStatus } from '../../proto/gen/objects.ts'
 import { emptyServiceSpec, type ServiceDependency } from '../../proto/gen/specs.ts'
+import { describeAwaited } from '../../rules/dependency-goal.ts'
 import { isJob } from './mode.ts'
 import { withoutCredentials } from './stacks.ts'
 import { findCurrentStatus } from './update-status.ts'

@@ -1,7 +1,7 @@
 /**
  * Decides whether a change to a service changes what its containers run, or what they can reach.
- * A caller needs the service's grants (`grants.ts`) for such a change, but not for others, such as
- * scaling.
+ * A caller needs the service's grants (`access/grants.ts`) for such a change, but not for others,
+ * such as scaling.
  */
 import { isEqual } from '../../lib/equal.ts'
 import type { Service } from '../../proto/gen/objects.ts'

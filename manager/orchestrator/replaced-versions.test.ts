@@ -9,10 +9,10 @@ import { emptyFileReference, emptySecretSpec } from '../../proto/gen/specs.ts'
 import { isTerminal } from '../../proto/task-state.ts'
 import { node, secret, service, task } from '../../test/build.ts'
 import { Orchestration, WALL_MS } from '../../test/orchestration.ts'
-import { handleSecretUpdate } from '../api/secrets.ts'
-import { handleServiceRemove } from '../api/services.ts'
 import { listVersions } from '../model/references.ts'
 import { getState } from '../model/task.ts'
+import { handleSecretUpdate } from '../requests/secrets.ts'
+import { handleServiceRemove } from '../requests/services.ts'
 
 const REFERENCE = { ...emptyFileReference, id: 'k0', name: 'key', target: 'key' }
 const CONTEXT = {

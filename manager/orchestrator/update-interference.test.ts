@@ -14,7 +14,7 @@ import {
 import { node, service } from '../../test/build.ts'
 import { Orchestration, WALL_MS } from '../../test/orchestration.ts'
 import { UpdateStory } from '../../test/update-story.ts'
-import { handleServiceUpdate } from '../api/services.ts'
+import { handleServiceUpdate } from '../requests/services.ts'
 import type { HandlerContext } from '../store/handler.ts'
 
 const DAY_MS = 86_400_000

@@ -4,13 +4,15 @@
  * and reads log files on request. All decisions are made by the state machine (in `agent/`).
  */
 import { Agent, type AgentInput, type AgentOutput } from '../../agent/agent.ts'
-import type { ProbeResult } from '../../agent/health.ts'
 import type { NetworkUpdate } from '../../agent/networks.ts'
-import { readText } from '../../agent/runtime/containerd/read-text.ts'
-import type { PullProgress, Runtime } from '../../agent/runtime/runtime.ts'
 import type { Operation, OperationResult } from '../../agent/task.ts'
+import type { ProbeResult } from '../../engine/runtime/health.ts'
+import type { PullProgress, Runtime } from '../../engine/runtime/runtime.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
+import { readBootMs } from '../../lib/io/clock.ts'
+import { systemRandom } from '../../lib/io/random.ts'
+import { readText } from '../../lib/io/read-text.ts'
 import type { Log } from '../../lib/log.ts'
 import { isRemovalRefusal } from '../../manager/ca/authorize.ts'
 import {
@@ -24,15 +26,13 @@ import {
 import type { Health, Network, NodeDescription, Task } from '../../proto/gen/objects.ts'
 import { type Channel, newChannel, newClient } from '../../proto/grpc.ts'
 import type { ClientStream } from '../../proto/rpc.ts'
-import { isStandaloneId } from '../../proto/standalone-id.ts'
-import { readBootMs } from '../io/clock.ts'
+import { isStandaloneId } from '../../rules/standalone-id.ts'
 import { isNoSpace } from '../io/disk-space.ts'
+import type { LoopPart, MainLoop, RoundTime } from '../io/main-loop.ts'
 import { credentialsOf, MANAGER_SERVER_NAME, type TlsCredentials } from '../io/node-tls.ts'
 import type { TransportIdentity } from '../io/raft-transport.ts'
-import { systemRandom } from '../io/random.ts'
 import type { StateFile } from '../io/state-file.ts'
 import { LogPublisher } from '../logs/log-publisher.ts'
-import type { LoopPart, MainLoop, RoundTime } from '../main-loop.ts'
 import { ContainerStreams } from './container-streams.ts'
 
 const KEEPALIVE_MS = 5_000

@@ -11,7 +11,7 @@ import type {
   OutputPiece,
   Runtime,
   Session,
-} from '../../agent/runtime/runtime.ts'
+} from '../../engine/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import {
@@ -26,7 +26,7 @@ import type { OpenStream } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { type Channel, newClient } from '../../proto/grpc.ts'
 import type { BidiStream, ClientStream } from '../../proto/rpc.ts'
-import { newStreamPair } from '../stream-pair.ts'
+import { newStreamPair } from '../io/stream-pair.ts'
 import { REPORT_MS, UsageMeter } from '../usage/usage-meter.ts'
 import { connectApi } from './api-connection.ts'
 import { type ExamineOptions, examine } from './examinations.ts'

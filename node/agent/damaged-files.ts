@@ -4,10 +4,10 @@
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { newContainerFiles, newNetworkFiles } from '../../engine/standalone/record-files.ts'
 import { silentLog } from '../../lib/log.ts'
 import { ConfigNetworks } from '../host/config-networks.ts'
 import { damagedPath } from '../io/state-file.ts'
-import { newContainerFiles, newNetworkFiles } from '../standalone/record-files.ts'
 
 export function listDamagedFiles(stateDirectory: string): readonly string[] {
   const records = [newContainerFiles, newNetworkFiles].flatMap((open) => {

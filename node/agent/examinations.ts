@@ -5,9 +5,10 @@
  */
 import { statfs } from 'node:fs/promises'
 import { connect } from 'node:net'
-import { changeTable } from '../../agent/network/network-table.ts'
-import type { Diagnosis, Runtime } from '../../agent/runtime/runtime.ts'
+import { changeTable } from '../../engine/network/swarm/table-changes.ts'
+import type { Diagnosis, Runtime } from '../../engine/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { systemClock } from '../../lib/io/clock.ts'
 import type {
   Connection,
   FromContainer,
@@ -16,8 +17,7 @@ import type {
   ToContainer,
 } from '../../proto/gen/container-streams.ts'
 import type { BidiStream } from '../../proto/rpc.ts'
-import { parseAddress } from '../address.ts'
-import { systemClock } from '../io/clock.ts'
+import { parseAddress } from '../io/address.ts'
 import { listDamagedFiles } from './damaged-files.ts'
 
 export type ExamineOptions = {

@@ -2,7 +2,7 @@
 import { DAY_UNITS, findBytes, findDuration } from '../../lib/amount.ts'
 import { refusal } from '../../lib/errors.ts'
 import type { LogDriver } from '../../proto/gen/specs.ts'
-import { isServerDriver, parseLogDriver } from '../../proto/log-driver.ts'
+import { isServerDriver, parseLogDriver } from '../../rules/log-driver.ts'
 
 export type AuditSettings = {
   readonly sizeMaxBytes: number

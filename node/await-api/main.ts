@@ -10,11 +10,11 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import { get, type IncomingMessage } from 'node:http'
 import { connect } from 'node:net'
 import { text } from 'node:stream/consumers'
-import { parseJson, textsAt } from '../../lib/json.ts'
-import { parseAddress } from '../address.ts'
-import { parseConfig } from '../config.ts'
+import { parseJson, textsAt } from '../../lib/json/json.ts'
+import { parseAddress } from '../io/address.ts'
 import { identityOf, isAlive } from '../keeper/process-identity.ts'
 import { pauseSince } from '../keeper/waiting.ts'
+import { parseConfig } from '../settings/config.ts'
 
 const PROGRESS_MS = 10_000
 

@@ -3,8 +3,8 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import type { ConfigNetworkSpec } from '../../engine/network/config-network.ts'
 import { silentLog } from '../../lib/log.ts'
-import type { ConfigNetworkSpec } from '../../proto/config-network.ts'
 import { ConfigNetworks } from './config-networks.ts'
 
 let stateDirectory = ''

@@ -6,12 +6,12 @@
 import { randomBytes } from 'node:crypto'
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import type { LocalNetworks } from '../../api/backend.ts'
+import type { ConfigNetwork, ConfigNetworkSpec } from '../../engine/network/config-network.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { Fields } from '../../lib/json-fields.ts'
+import { Fields } from '../../lib/json/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
-import type { LocalNetworks } from '../../manager/api/backend.ts'
-import type { ConfigNetwork, ConfigNetworkSpec } from '../../proto/config-network.ts'
 
 const FILE = 'config-networks.json'
 const ID_BYTES = 32

@@ -1,17 +1,18 @@
 /**
  * Examines this host's network for `tsswarm doctor`. The keeper (the daemon's helper process) reads
- * the kernel's state and tests connectivity to other nodes. The code in `agent/network` then
+ * the kernel's state and tests connectivity to other nodes. The code in `engine/network` then
  * compares the results with the desired state, and finds the firewall rules that drop traffic.
  */
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { inNamespace, runSysctls } from '../../agent/network/command.ts'
-import { compareNetwork, type KernelPart, readVirtualIps } from '../../agent/network/comparison.ts'
-import { findBarriers } from '../../agent/network/foreign-firewalls.ts'
-import { linkPrefix, NAMESPACE_TABLE, segmentName, tableName } from '../../agent/network/names.ts'
-import type { TaskLink } from '../../agent/network/plan.ts'
-import type { Segment } from '../../agent/network/segment.ts'
-import type { Diagnosis, ProbeEnd } from '../../agent/runtime/runtime.ts'
+import { inNamespace, runSysctls } from '../../engine/network/command.ts'
+import { compareNetwork, type KernelPart, readVirtualIps } from '../../engine/network/comparison.ts'
+import { findBarriers } from '../../engine/network/diagnosis/foreign-firewalls.ts'
+import { linkPrefix, NAMESPACE_TABLE, segmentName, tableName } from '../../engine/network/names.ts'
+import type { TaskLink } from '../../engine/network/plan.ts'
+import type { Segment } from '../../engine/network/segment.ts'
+import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
+import type { Diagnosis, ProbeEnd } from '../../engine/runtime/runtime.ts'
 import type {
   Barrier,
   HeldNetwork,
@@ -21,7 +22,6 @@ import type {
 import { emptyEndpoint } from '../../proto/gen/dispatcher.ts'
 import { emptyNetwork } from '../../proto/gen/objects.ts'
 import { emptyIpamConfig, emptyNetworkSpec } from '../../proto/gen/specs.ts'
-import type { NetworkTable } from '../../proto/network-table.ts'
 import { runOrThrow } from './command-failure.ts'
 import { getVxlanPort, type HostNetwork } from './host-network.ts'
 import type { KeeperClient } from './keeper-client.ts'

@@ -4,11 +4,11 @@
  * step by step during a key rotation. Private keys are created here, passed to the kernel, and
  * stored nowhere else.
  *
- * `agent/network/encryption.ts` computes which interfaces are needed.
+ * `engine/network/encryption.ts` computes which interfaces are needed.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { inNamespace, type NetworkCommand } from '../../agent/network/command.ts'
+import { inNamespace, type NetworkCommand } from '../../engine/network/command.ts'
 import {
   choosePathPort,
   type FoundPaths,
@@ -24,16 +24,16 @@ import {
   type PathPeer,
   type Paths,
   planPaths,
-} from '../../agent/network/encryption.ts'
-import { pathLinkName, pathsName } from '../../agent/network/names.ts'
-import { sanitizeTable } from '../../agent/network/sanitize-table.ts'
-import type { PathsDescription } from '../../agent/runtime/containerd/host.ts'
-import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
+} from '../../engine/network/encryption.ts'
+import { pathLinkName, pathsName } from '../../engine/network/names.ts'
+import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
+import { sanitizeTable } from '../../engine/network/swarm/sanitize-table.ts'
+import type { PathsDescription } from '../../engine/runtime/host.ts'
 import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
+import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { PathKey } from '../../proto/gen/objects.ts'
-import type { NetworkTable } from '../../proto/network-table.ts'
 import { runOrThrow } from './command-failure.ts'
 import type { HostCommands } from './keeper-client.ts'
 import { applyCommands } from './kernel.ts'

@@ -4,10 +4,11 @@
  * definition is missing, the error says how to create it. Tasks get their IP addresses from the
  * subnet in ascending order.
  */
-import { hasParent, type LanLink, newLanLink } from '../../agent/network/lan.ts'
+
+import type { ConfigNetwork } from '../../engine/network/config-network.ts'
+import { hasParent, type LanLink, newLanLink } from '../../engine/network/lan.ts'
 import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import type { ConfigNetwork } from '../../proto/config-network.ts'
 import type { Network } from '../../proto/gen/objects.ts'
 
 export class HostLans {

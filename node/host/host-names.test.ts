@@ -3,7 +3,7 @@
  * receives name updates.
  */
 import { expect, test } from 'vitest'
-import type { NameTable } from '../../agent/network/name-table.ts'
+import type { NameTable } from '../../engine/network/dns/name-table.ts'
 import { network } from '../../test/build.ts'
 import { HostNames, type HostNamesOptions } from './host-names.ts'
 

@@ -1,11 +1,11 @@
 /**
  * Sends service and task names to the DNS resolver, which runs in the daemon's helper process (the
  * keeper). The resolver is started when the first task needs it, and answers from the latest name
- * table it received. `agent/network/name-table.ts` computes the table.
+ * table it received. `engine/network/dns/name-table.ts` computes the table.
  */
-import { planNames } from '../../agent/network/name-table.ts'
-import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
-import type { BridgeNetworks, DesiredNetworks } from '../../agent/runtime/runtime.ts'
+import { planNames } from '../../engine/network/dns/name-table.ts'
+import type { BridgeNetworks, DesiredNetworks } from '../../engine/runtime/runtime.ts'
+import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { HostNetwork } from './host-network.ts'
 import type { KeeperClient } from './keeper-client.ts'
 

@@ -1,46 +1,49 @@
 /**
  * HostNetwork manages networking for this node's tasks. It configures the kernel from three inputs:
  * the tasks' interfaces, their published ports, and the networks sent by the managers.
- * `agent/network` computes the desired state, and `kernel-cache.ts` applies the changes in batches.
- * `repair()` restores anything that other programs removed.
+ * `engine/network` computes the desired state, and `kernel-cache.ts` applies the changes in
+ * batches. `repair()` restores anything that other programs removed.
  *
  * After a daemon restart, HostNetwork recovers the interfaces from the kernel, and the published
  * ports from the keeper (the daemon's helper process). Tasks might have exited in the meantime.
  * `retain()` removes the interfaces and ports of those tasks.
  */
-import { formatMark } from '../../agent/network/commands.ts'
+import { formatMark } from '../../engine/network/commands.ts'
+import { type ConfigNetwork, parseMacvlanOptions } from '../../engine/network/config-network.ts'
+import { listSiteRoutes } from '../../engine/network/diagnosis/site-routes.ts'
 import {
   type Ingress,
   isIngressPortId,
   planIngress,
   planIngressPorts,
   SANDBOX,
-} from '../../agent/network/ingress.ts'
-import type { FailedChange, Kernel, KernelView } from '../../agent/network/kernel.ts'
-import { isOnLan, listLans, matchesConfig } from '../../agent/network/lan.ts'
-import { MARK_LENGTH_MAX } from '../../agent/network/lan-commands.ts'
-import { namespaceName, segmentName } from '../../agent/network/names.ts'
+} from '../../engine/network/ingress.ts'
+import type { FailedChange, Kernel, KernelView } from '../../engine/network/kernel.ts'
+import { isOnLan, listLans, matchesConfig } from '../../engine/network/lan.ts'
+import { MARK_LENGTH_MAX } from '../../engine/network/lan-commands.ts'
+import { namespaceName, segmentName } from '../../engine/network/names.ts'
 import {
   type NetworkPlan,
   planNetwork,
   type SegmentLink,
   type TaskLink,
-} from '../../agent/network/plan.ts'
-import { findFreeAddress, gatewayOf } from '../../agent/network/pool.ts'
-import { findListenAddresses, type PublishedPort } from '../../agent/network/published.ts'
-import { sanitizeTable } from '../../agent/network/sanitize-table.ts'
-import { planSegments, type Segment } from '../../agent/network/segment.ts'
-import { planVirtualIps, type VirtualIp } from '../../agent/network/segment-table.ts'
-import { listSiteRoutes } from '../../agent/network/site-routes.ts'
-import type { BridgeAddresses, DesiredNetworks } from '../../agent/runtime/runtime.ts'
+} from '../../engine/network/plan.ts'
+import { findFreeAddress, gatewayOf } from '../../engine/network/pool.ts'
+import { findListenAddresses, type PublishedPort } from '../../engine/network/published.ts'
+import { planSegments, type Segment } from '../../engine/network/segment.ts'
+import { planVirtualIps, type VirtualIp } from '../../engine/network/segment-table.ts'
+import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
+import { sanitizeTable } from '../../engine/network/swarm/sanitize-table.ts'
+import {
+  type ContainerInterface,
+  DEFAULT_NETWORK,
+} from '../../engine/runtime/container-interface.ts'
+import type { BridgeAddresses, DesiredNetworks } from '../../engine/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { type ConfigNetwork, parseMacvlanOptions } from '../../proto/config-network.ts'
-import { type ContainerInterface, DEFAULT_NETWORK } from '../../proto/container-interface.ts'
+import { CoalescedRuns } from '../../lib/io/coalesced-runs.ts'
 import type { Network, NetworkAddress } from '../../proto/gen/objects.ts'
-import type { LinkOptions } from '../../proto/link-options.ts'
-import type { NetworkTable } from '../../proto/network-table.ts'
-import { isStandaloneId } from '../../proto/standalone-id.ts'
-import { CoalescedRuns } from '../io/coalesced-runs.ts'
+import type { LinkOptions } from '../../rules/link-options.ts'
+import { isStandaloneId } from '../../rules/standalone-id.ts'
 import { HostLans } from './host-lans.ts'
 import { KernelCache, withNetworks } from './kernel-cache.ts'
 import { createStored, findStored, type StoredNetwork } from './stored-network.ts'

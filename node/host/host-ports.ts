@@ -8,10 +8,10 @@
  * current addresses. `ingress-ports.ts` uses this file to publish the swarm's ingress ports.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { isIngressPortId } from '../../agent/network/ingress.ts'
-import type { PublishedPort } from '../../agent/network/published.ts'
-import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
+import { isIngressPortId } from '../../engine/network/ingress.ts'
+import type { PublishedPort } from '../../engine/network/published.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
+import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { TaskPorts } from '../keeper/protocol.ts'
 import type { HostNetwork } from './host-network.ts'
@@ -198,7 +198,7 @@ export class HostPorts {
 
 /**
  * Converts published ports, as reported by the keeper (the daemon's helper process), to the format
- * used in `agent/network`. All the ports share `backends`, the IP addresses that their traffic is
+ * used in `engine/network`. All the ports share `backends`, the IP addresses that their traffic is
  * forwarded to.
  */
 export function toPublished({ backends, ports }: TaskPorts): readonly PublishedPort[] {

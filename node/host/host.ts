@@ -5,12 +5,12 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { findAssignedAddress } from '../../agent/attachments.ts'
-import { PATH_PORT_FIRST } from '../../agent/network/encryption.ts'
-import { isIngressPortId } from '../../agent/network/ingress.ts'
-import { skipUnreachable } from '../../agent/network/probe-plan.ts'
-import type { PublishedPort } from '../../agent/network/published.ts'
-import { planNamedResolvConf, planResolvConf } from '../../agent/network/resolver.ts'
+import { skipUnreachable } from '../../engine/network/diagnosis/probe-plan.ts'
+import { PATH_PORT_FIRST } from '../../engine/network/encryption.ts'
+import { isIngressPortId } from '../../engine/network/ingress.ts'
+import type { PublishedPort } from '../../engine/network/published.ts'
+import { planNamedResolvConf, planResolvConf } from '../../engine/network/resolver.ts'
+import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import type {
   Host,
   HostFacts,
@@ -21,16 +21,16 @@ import type {
   PortOptions,
   RunOptions,
   RunResult,
-} from '../../agent/runtime/containerd/host.ts'
-import { readText } from '../../agent/runtime/containerd/read-text.ts'
-import type { BridgeNetworks, DesiredNetworks } from '../../agent/runtime/runtime.ts'
+} from '../../engine/runtime/host.ts'
+import type { BridgeNetworks, DesiredNetworks } from '../../engine/runtime/runtime.ts'
+import { findAssignedAddress } from '../../engine/standalone/attachments.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { CoalescedRuns } from '../../lib/io/coalesced-runs.ts'
+import { readText } from '../../lib/io/read-text.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ClosedPort, NetworkAddress } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
-import type { LogLimits } from '../../proto/log-driver.ts'
-import type { NetworkTable } from '../../proto/network-table.ts'
-import { CoalescedRuns } from '../io/coalesced-runs.ts'
+import type { LogLimits } from '../../rules/log-driver.ts'
 import type { HostPaths } from '../keeper/host-paths.ts'
 import { ConfigNetworks } from './config-networks.ts'
 import { HostDiagnosis } from './diagnosis.ts'

@@ -2,17 +2,17 @@
  * Opens the swarm's ingress ports, which are published on every node. The daemon's helper process
  * reserves each port. Traffic normally passes through a network namespace that balances it across
  * all tasks. If tasks must see the client's address, traffic goes directly to local tasks
- * (`agent/network/ingress.ts`).
+ * (`engine/network/ingress.ts`).
  *
  * A port stays closed on this node if another program is using it, or if its bind address is not on
  * this host. The failure is logged once, and every call to `reconcile` retries. The name of the
  * conflicting program is reported to the managers.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { isIngressPortId } from '../../agent/network/ingress.ts'
-import type { PublishedPort } from '../../agent/network/published.ts'
-import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
+import { isIngressPortId } from '../../engine/network/ingress.ts'
+import type { PublishedPort } from '../../engine/network/published.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ClosedPort } from '../../proto/gen/objects.ts'
 import type { HostNetwork } from './host-network.ts'

@@ -4,10 +4,10 @@
  * if the keeper is unreachable (`keeper-connection.ts`).
  */
 
-import type { NameTable } from '../../agent/network/name-table.ts'
-import type { ProcessProbe, ProcessStatus } from '../../agent/runtime/process.ts'
-import type { ProbeOutcome } from '../../agent/runtime/runtime.ts'
-import type { LogLimits } from '../../proto/log-driver.ts'
+import type { NameTable } from '../../engine/network/dns/name-table.ts'
+import type { ProcessProbe, ProcessStatus } from '../../engine/process/process.ts'
+import type { ProbeOutcome } from '../../engine/runtime/runtime.ts'
+import type { LogLimits } from '../../rules/log-driver.ts'
 import type { LogStream } from '../keeper/log-journal.ts'
 import {
   type CommandResult,

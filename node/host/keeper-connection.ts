@@ -9,10 +9,11 @@
  * while they are in flight. They can be retried, because all requests are idempotent.
  */
 import type { Socket } from 'node:net'
-import type { ProcessStatus } from '../../agent/runtime/process.ts'
+import type { ProcessStatus } from '../../engine/process/process.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import type { Fields } from '../../lib/json-fields.ts'
+import type { Fields } from '../../lib/json/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
+import { tryConnect } from '../io/try-connect.ts'
 import type { HostPaths } from '../keeper/host-paths.ts'
 import { findKeeperPid, launchKeeper } from '../keeper/launch.ts'
 import {
@@ -23,7 +24,6 @@ import {
   PROTOCOL_VERSION,
   readProcessStatus,
 } from '../keeper/protocol.ts'
-import { tryConnect } from '../keeper/try-connect.ts'
 import { pauseSince } from '../keeper/waiting.ts'
 
 /**

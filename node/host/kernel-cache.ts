@@ -6,18 +6,18 @@
  * Changes are applied in batches called rounds, one round at a time. `host-network.ts` starts the
  * rounds and holds the desired state.
  */
-import { isTouched, listTouched, mergeKnown } from '../../agent/network/concurrent-changes.ts'
+import { isTouched, listTouched, mergeKnown } from '../../engine/network/concurrent-changes.ts'
 import {
   diffNetwork,
   type KnownNetwork,
   type NetworkChange,
   removeNetwork,
   toKnownNetwork,
-} from '../../agent/network/diff.ts'
-import type { FailedChange, Kernel, KernelView } from '../../agent/network/kernel.ts'
-import { hasParent, isOnLan } from '../../agent/network/lan.ts'
-import { namespaceName } from '../../agent/network/names.ts'
-import type { NetworkPlan, SegmentLink, TaskLink } from '../../agent/network/plan.ts'
+} from '../../engine/network/diff.ts'
+import type { FailedChange, Kernel, KernelView } from '../../engine/network/kernel.ts'
+import { hasParent, isOnLan } from '../../engine/network/lan.ts'
+import { namespaceName } from '../../engine/network/names.ts'
+import type { NetworkPlan, SegmentLink, TaskLink } from '../../engine/network/plan.ts'
 
 /**
  * The number of reads of the kernel's state needed to cover all tasks. Each read fetches the

@@ -3,7 +3,7 @@
  * list or an error, never a partial list. The daemon recreates anything missing from a list, so a
  * partial one would make it tear down working interfaces and namespaces.
  */
-import { Fields } from '../../lib/json-fields.ts'
+import { Fields } from '../../lib/json/json-fields.ts'
 import { newCommandFailure } from './command-failure.ts'
 import type { KeeperClient } from './keeper-client.ts'
 

@@ -3,15 +3,15 @@
  * and overlay networks. It parses the JSON output of `ip`, `bridge` and `nft`, and changes nothing.
  *
  * This file also finds setups that a crash interrupted. It recognizes them by an interface without
- * an alias, because the daemon sets the alias last (`agent/network/commands.ts`,
+ * an alias, because the daemon sets the alias last (`engine/network/commands.ts`,
  * `segment-commands.ts`).
  */
-import { inNamespace } from '../../agent/network/command.ts'
-import { parseMark } from '../../agent/network/commands.ts'
-import type { NetworkChange } from '../../agent/network/diff.ts'
-import type { KernelView } from '../../agent/network/kernel.ts'
-import { isOnLan } from '../../agent/network/lan.ts'
-import { vlanGroup } from '../../agent/network/lan-commands.ts'
+import { inNamespace } from '../../engine/network/command.ts'
+import { parseMark } from '../../engine/network/commands.ts'
+import type { NetworkChange } from '../../engine/network/diff.ts'
+import type { KernelView } from '../../engine/network/kernel.ts'
+import { isOnLan } from '../../engine/network/lan.ts'
+import { vlanGroup } from '../../engine/network/lan-commands.ts'
 import {
   findNetworkOfNamespace,
   findTaskOfNamespace,
@@ -21,22 +21,22 @@ import {
   segmentName,
   tableName,
   taskLinkName,
-} from '../../agent/network/names.ts'
-import { findTableVersion } from '../../agent/network/nft-table.ts'
+} from '../../engine/network/names.ts'
+import { findTableVersion } from '../../engine/network/nft-table.ts'
 import {
   FIREWALLD_TABLE,
   type FirewallView,
   readFirewalls,
-} from '../../agent/network/other-firewalls.ts'
-import type { SegmentLink } from '../../agent/network/plan.ts'
-import type { Segment } from '../../agent/network/segment.ts'
+} from '../../engine/network/other-firewalls.ts'
+import type { SegmentLink } from '../../engine/network/plan.ts'
+import type { Segment } from '../../engine/network/segment.ts'
 import {
   findSegmentMark,
   findTunnelMark,
   NEIGHBOUR_LINKS,
-} from '../../agent/network/segment-commands.ts'
-import { BRIDGE, TUNNEL } from '../../agent/network/segment-setup.ts'
-import type { Fields } from '../../lib/json-fields.ts'
+} from '../../engine/network/segment-commands.ts'
+import { BRIDGE, TUNNEL } from '../../engine/network/segment-setup.ts'
+import type { Fields } from '../../lib/json/json-fields.ts'
 import { runOrThrow } from './command-failure.ts'
 import type { KeeperClient } from './keeper-client.ts'
 import { parseList, readJson } from './kernel-lists.ts'

@@ -1,23 +1,23 @@
 /**
  * Implements `Kernel`, which changes the host's network by running commands through the daemon's
  * helper process (the keeper). Independent changes run in parallel, and the failed ones are
- * returned. `agent/network/commands.ts` builds the commands, and `kernel-view.ts` reads the current
- * state.
+ * returned. `engine/network/commands.ts` builds the commands, and `kernel-view.ts` reads the
+ * current state.
  */
-import type { NetworkCommand } from '../../agent/network/command.ts'
+import type { NetworkCommand } from '../../engine/network/command.ts'
 import {
   formatChange,
   formatHostSides,
   formatMarks,
   formatTaskSide,
-} from '../../agent/network/commands.ts'
-import type { LinkChange, NetworkChange, SegmentLinkChange } from '../../agent/network/diff.ts'
-import type { FailedChange, Kernel } from '../../agent/network/kernel.ts'
+} from '../../engine/network/commands.ts'
+import type { LinkChange, NetworkChange, SegmentLinkChange } from '../../engine/network/diff.ts'
+import type { FailedChange, Kernel } from '../../engine/network/kernel.ts'
 import {
   formatSegmentLinks,
   formatSegmentSide,
   formatSegmentTaskSide,
-} from '../../agent/network/segment-commands.ts'
+} from '../../engine/network/segment-commands.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { newCommandFailure, runOrThrow } from './command-failure.ts'
 import type { HostCommands } from './keeper-client.ts'

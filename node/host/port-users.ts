@@ -3,7 +3,7 @@
  * stop it or pick another port. It runs `ss` from iproute2, which lists the process behind each
  * socket.
  */
-import type { PublishedPort } from '../../agent/network/published.ts'
+import type { PublishedPort } from '../../engine/network/published.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { ClosedPort } from '../../proto/gen/objects.ts'
 import type { KeeperClient } from './keeper-client.ts'

@@ -3,7 +3,7 @@
  * iptables created. Also tests which traffic the rules drop.
  */
 import { expect, test } from 'vitest'
-import { findBarriers } from '../../agent/network/foreign-firewalls.ts'
+import { findBarriers } from '../../engine/network/diagnosis/foreign-firewalls.ts'
 import { readChains } from './ruleset.ts'
 
 const meta = (key: string, right: unknown, op = '=='): object => ({

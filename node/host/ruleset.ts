@@ -1,11 +1,16 @@
 /**
  * Parses the host's firewall rules, including `iptables` rules, from the output of `nft --json list
- * ruleset`. It keeps only what `agent/network/foreign-firewalls.ts` needs to work out which traffic
- * is dropped. If a match condition comes from an iptables module, it is identified by the module's
- * name.
+ * ruleset`. It keeps only what `engine/network/diagnosis/foreign-firewalls.ts` needs to work out
+ * which traffic is dropped. If a match condition comes from an iptables module, it is identified by
+ * the module's name.
  */
-import type { Chain, Match, Rule, Verdict } from '../../agent/network/foreign-firewalls.ts'
-import { at, type Json, listAt, textAt } from '../../lib/json.ts'
+import type {
+  Chain,
+  Match,
+  Rule,
+  Verdict,
+} from '../../engine/network/diagnosis/foreign-firewalls.ts'
+import { at, type Json, listAt, textAt } from '../../lib/json/json.ts'
 
 const UNKNOWN: Match = { key: '', isNegated: false, values: [] }
 const KEYS: ReadonlyMap<string, string> = new Map([

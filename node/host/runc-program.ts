@@ -6,7 +6,7 @@
  */
 import { chmodSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { readText } from '../../agent/runtime/containerd/read-text.ts'
+import { readText } from '../../lib/io/read-text.ts'
 import { isNoSpace } from '../io/disk-space.ts'
 import type { HostPaths } from '../keeper/host-paths.ts'
 import type { KeeperClient } from './keeper-client.ts'

@@ -10,11 +10,11 @@ import {
   type ClosedLinks,
   findClosedLinks,
   NONE_CLOSED,
-} from '../../agent/network/blocked-forwarding.ts'
-import type { Kernel, KernelView } from '../../agent/network/kernel.ts'
-import { choosePool, gatewayOf, isFree, poolOf } from '../../agent/network/pool.ts'
-import { Fields } from '../../lib/json-fields.ts'
-import { replaceFile } from '../io/safe-file.ts'
+} from '../../engine/network/blocked-forwarding.ts'
+import type { Kernel, KernelView } from '../../engine/network/kernel.ts'
+import { choosePool, gatewayOf, isFree, poolOf } from '../../engine/network/pool.ts'
+import { replaceFile } from '../../lib/io/safe-file.ts'
+import { Fields } from '../../lib/json/json-fields.ts'
 
 const STORED_FILE = 'network.json'
 

@@ -6,13 +6,13 @@
  * `node/keeper/probe.ts` runs this program in new network and mount namespaces. The test therefore
  * cannot disturb the host, and the kernel removes all of it when the program exits.
  */
-import { inNamespace } from '../../agent/network/command.ts'
+import { inNamespace } from '../../engine/network/command.ts'
+import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import { messageOf } from '../../lib/errors.ts'
 import { emptyEndpoint, emptyNetworkService } from '../../proto/gen/dispatcher.ts'
 import { emptyNetwork } from '../../proto/gen/objects.ts'
 import { emptyIpamConfig, emptyNetworkSpec } from '../../proto/gen/specs.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
-import type { NetworkTable } from '../../proto/network-table.ts'
 import { CommandRunner } from '../keeper/command-runner.ts'
 import { writeSysctl } from '../keeper/sysctl.ts'
 import { runOrThrow } from './command-failure.ts'

@@ -8,10 +8,10 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
-import { Fields } from '../../lib/json-fields.ts'
+import { removeFileSafely, writeFileSafely } from '../../lib/io/safe-file.ts'
+import { Fields } from '../../lib/json/json-fields.ts'
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
 import { isIssuedBy, isKeyOf, readClaims } from '../io/certificate.ts'
-import { removeFileSafely, writeFileSafely } from '../io/safe-file.ts'
 import { IDENTITY_FOLDER, type KeyVault } from './key-vault.ts'
 
 export type Identity = {

@@ -14,7 +14,7 @@ import { join } from 'node:path'
 import { KEY_BYTES } from '../../lib/crypto.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { removeFileSafely, writeFileSafely } from '../io/safe-file.ts'
+import { removeFileSafely, writeFileSafely } from '../../lib/io/safe-file.ts'
 import { newStateSeal } from '../io/state-seal.ts'
 
 export type SecretName = 'node.pem' | 'raft.key' | 'agent.key'

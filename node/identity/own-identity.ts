@@ -9,7 +9,7 @@ import type { Log } from '../../lib/log.ts'
 import type { CertificateClaims, Signer } from '../../manager/ca/signer.ts'
 import { isIssuedBy, readClaims } from '../io/certificate.ts'
 import { isNoSpace } from '../io/disk-space.ts'
-import type { MainLoop } from '../main-loop.ts'
+import type { MainLoop } from '../io/main-loop.ts'
 import { renewCertificate } from '../membership/join.ts'
 import {
   type Identity,

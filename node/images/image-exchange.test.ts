@@ -5,7 +5,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { afterEach, expect, test } from 'vitest'
-import type { ImagePartEvent, ImagePartRequest } from '../../agent/runtime/image-sharing.ts'
+import type { ImagePartEvent, ImagePartRequest } from '../../engine/runtime/image-sharing.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
 import type { KeyAndCertificate } from '../../manager/ca/signer.ts'

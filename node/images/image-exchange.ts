@@ -3,7 +3,7 @@
  * long as the node is in the swarm. A manager serves images on its cluster management port. A
  * worker opens a separate port for images (`image-port.ts`).
  */
-import type { ImageSharing } from '../../agent/runtime/image-sharing.ts'
+import type { ImageSharing } from '../../engine/runtime/image-sharing.ts'
 import type { Log } from '../../lib/log.ts'
 import { imagePeersService } from '../../proto/gen/images.ts'
 import { newClient } from '../../proto/grpc.ts'

@@ -8,8 +8,9 @@ import type {
   ImagePartStream,
   ImagePeer,
   ImagePeers,
-} from '../../agent/runtime/image-sharing.ts'
+} from '../../engine/runtime/image-sharing.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
+import { withTimeout } from '../../lib/io/timeout.ts'
 import type { Log } from '../../lib/log.ts'
 import {
   type ImagePeer as FoundPeer,
@@ -20,7 +21,6 @@ import {
 import { newChannel, newClient } from '../../proto/grpc.ts'
 import { credentialsOf } from '../io/node-tls.ts'
 import type { TransportIdentity } from '../io/raft-transport.ts'
-import { withTimeout } from '../io/timeout.ts'
 import { askManagers } from '../membership/join.ts'
 
 export type ImageReaderOptions = {

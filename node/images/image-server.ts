@@ -3,7 +3,7 @@
  * from this swarm. A manager must also confirm that one of that node's tasks uses the image.
  * Concurrent transfers are limited, because each needs memory.
  */
-import type { ImagePartEvent, ImageSharing } from '../../agent/runtime/image-sharing.ts'
+import type { ImagePartEvent, ImageSharing } from '../../engine/runtime/image-sharing.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { CertificateClaims } from '../../manager/ca/signer.ts'

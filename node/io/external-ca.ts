@@ -5,7 +5,7 @@
  */
 import { request } from 'node:https'
 import { SwarmError } from '../../lib/errors.ts'
-import { parseJson } from '../../lib/json.ts'
+import { parseJson } from '../../lib/json/json.ts'
 import type { CertificateClaims, ExternalSigner } from '../../manager/ca/signer.ts'
 import { isIssuedBy, namesOf, readClaims, unitOf } from './certificate.ts'
 import type { TransportIdentity } from './raft-transport.ts'

@@ -4,7 +4,7 @@
  */
 import { connect, type TLSSocket } from 'node:tls'
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
-import { parseAddress } from '../address.ts'
+import { parseAddress } from './address.ts'
 import { readClaims } from './certificate.ts'
 import { MANAGER_SERVER_NAME, tlsOptionsOf } from './node-tls.ts'
 import type { TransportIdentity } from './raft-transport.ts'

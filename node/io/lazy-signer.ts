@@ -3,7 +3,7 @@
  * joins a cluster, renews its certificate, or signs certificates as a manager. Loading it at
  * startup would cost memory even on idle nodes.
  */
-import type { ApiSigner } from '../../manager/api/http/api-signer.ts'
+import type { ApiSigner } from '../../api/access/api-signer.ts'
 import type { Signer } from '../../manager/ca/signer.ts'
 
 export const lazySigner: Signer = {

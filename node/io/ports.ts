@@ -6,7 +6,7 @@ import { readdir, readFile, readlink } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { SwarmError } from '../../lib/errors.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
-import { type Address, formatAddress } from '../address.ts'
+import { type Address, formatAddress } from './address.ts'
 
 const TCP_LISTEN = '0A'
 const TABLES = ['/proc/net/tcp', '/proc/net/tcp6']

@@ -9,13 +9,13 @@
  * thread would cost 10 MB and double the time per message (docs/raft.md).
  */
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
-import { Fields } from '../../lib/json-fields.ts'
+import { Fields } from '../../lib/json/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
 import type { Message } from '../../manager/raft/message.ts'
 import { decodeMessage, encodeMessage } from '../../proto/gen/raft.ts'
 import type { Member } from '../../proto/gen/types.ts'
-import { formatAddress, parseAddress } from '../address.ts'
+import { formatAddress, parseAddress } from './address.ts'
 import { MANAGER_SERVER_NAME, tlsOptionsOf } from './node-tls.ts'
 import { TlsGate } from './tls-gate.ts'
 

@@ -7,8 +7,8 @@
  */
 import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs'
 import { dirname } from 'node:path'
+import { writeFileSafely } from '../../lib/io/safe-file.ts'
 import type { Log } from '../../lib/log.ts'
-import { writeFileSafely } from './safe-file.ts'
 import type { StateSeal } from './state-seal.ts'
 
 export type StateFile = {

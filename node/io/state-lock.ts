@@ -8,7 +8,7 @@ import { rmSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
-import { tryConnect } from '../keeper/try-connect.ts'
+import { tryConnect } from './try-connect.ts'
 
 /** Locks the state directory for this process. Throws if another daemon is using it. */
 export async function lockStateDirectory(directory: string): Promise<void> {

@@ -8,7 +8,7 @@
 import { createServer, type Server as NetServer, type Socket } from 'node:net'
 import type { TLSSocket, Server as TlsServer } from 'node:tls'
 import type { Log } from '../../lib/log.ts'
-import type { Address } from '../address.ts'
+import type { Address } from './address.ts'
 import { type Arrival, HandshakeQueue } from './handshake-queue.ts'
 import { explainListenError } from './ports.ts'
 

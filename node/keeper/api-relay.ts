@@ -17,7 +17,7 @@ import {
 import { createServer, type Server, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Log } from '../../lib/log.ts'
-import { tryConnect } from './try-connect.ts'
+import { tryConnect } from '../io/try-connect.ts'
 
 const CONNECTIONS_MAX = 256
 const MODE = 0o600

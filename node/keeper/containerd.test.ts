@@ -5,12 +5,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
+import { tryConnect } from '../io/try-connect.ts'
 import { Containerd } from './containerd.ts'
 import { type HostPaths, openHostPaths } from './host-paths.ts'
-import { tryConnect } from './try-connect.ts'
 
 vi.mock('./cgroup.ts')
-vi.mock('./try-connect.ts', { spy: true })
+vi.mock('../io/try-connect.ts', { spy: true })
 
 let folder: string
 let paths: HostPaths

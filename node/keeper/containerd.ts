@@ -19,10 +19,11 @@ import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../lib/errors.ts'
+import { findJsonFile } from '../../lib/io/json-file.ts'
 import type { Log } from '../../lib/log.ts'
+import { tryConnect } from '../io/try-connect.ts'
 import { enterCgroup } from './cgroup.ts'
 import type { HostPaths } from './host-paths.ts'
-import { findJsonFile } from './json-file.ts'
 import { OOM_SCORE_ADJ } from './oom-score.ts'
 import {
   identityOf,
@@ -31,7 +32,6 @@ import {
   readProcessIdentity,
 } from './process-identity.ts'
 import { resume, rotateLog } from './rotate-log.ts'
-import { tryConnect } from './try-connect.ts'
 import { pauseSince } from './waiting.ts'
 
 const ATTEMPT_MS = 50

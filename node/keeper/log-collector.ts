@@ -1,7 +1,7 @@
 /**
  * Copies the output of containers from named pipes (FIFOs) to their log files. Each task has its
  * pipes in a subfolder of `pipes/`. Output is not split into lines: each log record holds the data
- * of one read (`agent/runtime/log-file.ts`).
+ * of one read (`engine/logs/log-file.ts`).
  *
  * If the keeper is killed, the containers keep the pipes open, and the next keeper takes them over.
  * The new keeper also recovers the most recently read output from a journal (`log-journal.ts`).
@@ -35,13 +35,13 @@ import {
   LOG_TAIL_BYTES,
   logFileName,
   parseLogFileName,
-} from '../../agent/runtime/log-file.ts'
+} from '../../engine/logs/log-file.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { Fields } from '../../lib/json-fields.ts'
+import { CoalescedRuns } from '../../lib/io/coalesced-runs.ts'
+import { Fields } from '../../lib/json/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
-import { LOG_LIMITS, type LogLimits } from '../../proto/log-driver.ts'
-import { CoalescedRuns } from '../io/coalesced-runs.ts'
+import { LOG_LIMITS, type LogLimits } from '../../rules/log-driver.ts'
 import type { CommandRunner } from './command-runner.ts'
 import {
   type LogDestination,

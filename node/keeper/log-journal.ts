@@ -17,7 +17,7 @@ import {
   LOG_HEAD_BYTES,
   LOG_TAIL_BYTES,
   type LogPiece,
-} from '../../agent/runtime/log-file.ts'
+} from '../../engine/logs/log-file.ts'
 
 /**
  * The offset of the container output in the journal's buffer. `record()` writes a log record's

@@ -8,7 +8,8 @@
 import { rmdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { newFineWallClock } from '../io/clock.ts'
+import { newFineWallClock } from '../../lib/io/clock.ts'
+import { tryConnect } from '../io/try-connect.ts'
 import { ApiRelay } from './api-relay.ts'
 import { enterCgroup, leaveCgroup, removeCgroup } from './cgroup.ts'
 import { CommandRunner } from './command-runner.ts'
@@ -26,7 +27,6 @@ import { ProcessTable } from './process-table.ts'
 import { type KeeperRequest, PROTOCOL_VERSION } from './protocol.ts'
 import { KeeperServer } from './server.ts'
 import { writeSysctl } from './sysctl.ts'
-import { tryConnect } from './try-connect.ts'
 
 /**
  * The exit status that means another keeper process has locked the state directory. After this

@@ -5,10 +5,10 @@
  */
 import { mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { findJsonFile } from '../../lib/io/json-file.ts'
+import { replaceFile } from '../../lib/io/safe-file.ts'
 import type { Log } from '../../lib/log.ts'
-import { replaceFile } from '../io/safe-file.ts'
 import { HeldPort } from './held-port.ts'
-import { findJsonFile } from './json-file.ts'
 import { type HostPort, readTaskPorts, type TaskPorts } from './protocol.ts'
 
 const REOPEN_MS = 1_000

@@ -4,7 +4,7 @@
  * /proc, only the PID is compared.
  */
 import { existsSync, readFileSync } from 'node:fs'
-import type { Fields } from '../../lib/json-fields.ts'
+import type { Fields } from '../../lib/json/json-fields.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 
 export type ProcessIdentity = {

@@ -5,9 +5,9 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { constants } from 'node:os'
-import { LimitedOutput } from '../../agent/runtime/limited-output.ts'
-import type { ProcessProbe } from '../../agent/runtime/process.ts'
-import type { ProbeOutcome } from '../../agent/runtime/runtime.ts'
+import type { ProcessProbe } from '../../engine/process/process.ts'
+import { LimitedOutput } from '../../engine/runtime/limited-output.ts'
+import type { ProbeOutcome } from '../../engine/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import { withoutOomProtection } from './oom-score.ts'

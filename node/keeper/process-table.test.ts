@@ -7,8 +7,8 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import type { ProcessStatus } from '../../agent/runtime/process.ts'
-import { LOG_LIMITS } from '../../proto/log-driver.ts'
+import type { ProcessStatus } from '../../engine/process/process.ts'
+import { LOG_LIMITS } from '../../rules/log-driver.ts'
 import { ProcessTable } from './process-table.ts'
 import type {} from './protocol.ts'
 

@@ -24,11 +24,11 @@ import {
 } from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import type { ProcessStatus } from '../../agent/runtime/process.ts'
+import type { ProcessStatus } from '../../engine/process/process.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { findJsonFile } from '../../lib/io/json-file.ts'
+import { replaceFile } from '../../lib/io/safe-file.ts'
 import { splitVariable } from '../../lib/variable.ts'
-import { replaceFile } from '../io/safe-file.ts'
-import { findJsonFile } from './json-file.ts'
 import {
   identityOf,
   isAlive,

@@ -2,7 +2,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
-import { Fields } from '../../lib/json-fields.ts'
+import { Fields } from '../../lib/json/json-fields.ts'
 import {
   decodeError,
   decodeRequest,

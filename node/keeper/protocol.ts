@@ -7,12 +7,12 @@
  * Requests are idempotent per task id, so the daemon can retry them after a broken connection. If
  * the keeper has a different PROTOCOL_VERSION, the daemon stops it and starts a new one.
  */
-import type { PublishedPort } from '../../agent/network/published.ts'
-import type { ProcessCommand, ProcessProbe, ProcessStatus } from '../../agent/runtime/process.ts'
-import type { ProbeOutcome } from '../../agent/runtime/runtime.ts'
+import type { PublishedPort } from '../../engine/network/published.ts'
+import type { ProcessCommand, ProcessProbe, ProcessStatus } from '../../engine/process/process.ts'
+import type { ProbeOutcome } from '../../engine/runtime/runtime.ts'
 import { CODES, type Code, messageOf, SwarmError } from '../../lib/errors.ts'
-import { Fields } from '../../lib/json-fields.ts'
-import type { LogLimits } from '../../proto/log-driver.ts'
+import { Fields } from '../../lib/json/json-fields.ts'
+import type { LogLimits } from '../../rules/log-driver.ts'
 
 /**
  * The version of the protocol between the daemon and the keeper, its helper process. A new daemon

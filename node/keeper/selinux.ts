@@ -2,7 +2,7 @@
  * Warns on hosts that enforce SELinux, because containers run without SELinux labels. Docker
  * behaves the same way without its `selinux-enabled` option.
  */
-import { readText } from '../../agent/runtime/containerd/read-text.ts'
+import { readText } from '../../lib/io/read-text.ts'
 
 /** This file exists if SELinux is active. It contains 1 if SELinux is enforced. */
 const ENFORCE_PATH = '/sys/fs/selinux/enforce'

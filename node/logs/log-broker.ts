@@ -4,8 +4,10 @@
  * bounded, so a slow client applies backpressure to the agents. The `Logs` state machine
  * (`manager/dispatcher/logs.ts`) decides which agents to ask and when the logs are complete.
  */
+
+import type { LogEvent, LogsRequest } from '../../api/backend.ts'
 import { newId } from '../../lib/id.ts'
-import type { LogEvent, LogsRequest } from '../../manager/api/backend.ts'
+import { systemRandom } from '../../lib/io/random.ts'
 import {
   Logs,
   type LogsInput,
@@ -16,8 +18,7 @@ import type { Change } from '../../manager/store/change.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { AgentCommand } from '../../proto/gen/dispatcher.ts'
 import type { LogMessage } from '../../proto/gen/logs.ts'
-import { systemRandom } from '../io/random.ts'
-import type { LoopPart, MainLoop, RoundTime } from '../main-loop.ts'
+import type { LoopPart, MainLoop, RoundTime } from '../io/main-loop.ts'
 import { LogReader } from './log-reader.ts'
 
 export type LogBrokerOptions = {

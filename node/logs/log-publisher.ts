@@ -6,14 +6,14 @@
  * A slow manager slows down the reading of log files, but never blocks a container. If a task's log
  * cannot be read, the error is sent after that task's lines.
  */
-import type { LogPiece } from '../../agent/runtime/log-file.ts'
-import type { Runtime } from '../../agent/runtime/runtime.ts'
+import type { LogPiece } from '../../engine/logs/log-file.ts'
+import type { Runtime } from '../../engine/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { raceTimeout } from '../../lib/io/timeout.ts'
 import type { Log } from '../../lib/log.ts'
 import type { LogSubscription } from '../../proto/gen/dispatcher.ts'
 import { type LogMessage, logsService } from '../../proto/gen/logs.ts'
 import { type Channel, newClient } from '../../proto/grpc.ts'
-import { raceTimeout } from '../io/timeout.ts'
 import { mergeByTime, type Timed } from './log-merge.ts'
 import { SharedChannels } from './shared-channels.ts'
 

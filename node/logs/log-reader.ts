@@ -3,7 +3,7 @@
  * for the streams of all agents and sorts the lines by time. With `follow`, it passes the lines on
  * as they arrive. The queues are bounded, and an agent waits while its queue is full.
  */
-import type { LogEvent } from '../../manager/api/backend.ts'
+import type { LogEvent } from '../../api/backend.ts'
 import { mergeByTime, type Timed } from './log-merge.ts'
 import { LogPositions } from './log-positions.ts'
 

@@ -6,13 +6,13 @@
  */
 import type { Worker } from 'node:worker_threads'
 import { CODES, SwarmError } from '../../lib/errors.ts'
+import { startThread } from '../../lib/io/thread.ts'
 import type { Log } from '../../lib/log.ts'
 import { AppliedNotifier } from '../../manager/consensus/applied-notifier.ts'
 import type { ConsensusInput, MainEvent } from '../../manager/consensus/consensus-interface.ts'
 import type { DataKeys } from '../../manager/wal/seal.ts'
+import type { RoundTime } from '../io/main-loop.ts'
 import type { TransportIdentity } from '../io/raft-transport.ts'
-import { startThread } from '../io/thread.ts'
-import type { RoundTime } from '../main-loop.ts'
 import { findDamage } from './log-damage.ts'
 
 export type ConsensusStart = {

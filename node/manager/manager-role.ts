@@ -4,13 +4,8 @@
  * collect logs, collect resource usage, and connect users to containers.
  */
 import { setTimeout as delay } from 'node:timers/promises'
+import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
-import {
-  addBootstrapService,
-  addMemberServices,
-  type RpcHost,
-  renewCertificateOf,
-} from '../../manager/api/rpc.ts'
 import { barredUntilMs, findRole } from '../../manager/ca/authorize.ts'
 import type { Signer } from '../../manager/ca/signer.ts'
 import type { MemberState } from '../../manager/consensus/consensus-interface.ts'
@@ -21,13 +16,18 @@ import type { CertificateReply } from '../../proto/gen/ca.ts'
 import type { ImageServer } from '../images/image-server.ts'
 import { readClaims } from '../io/certificate.ts'
 import { newExternalSigner } from '../io/external-ca.ts'
+import type { MainLoop } from '../io/main-loop.ts'
 import type { TransportIdentity } from '../io/raft-transport.ts'
-import { systemRandom } from '../io/random.ts'
 import { LogBroker } from '../logs/log-broker.ts'
-import type { MainLoop } from '../main-loop.ts'
 import { UsageCollector } from '../usage/usage-collector.ts'
 import { ConsensusPort } from './consensus-port.ts'
 import { Listener } from './listener.ts'
+import {
+  addBootstrapService,
+  addMemberServices,
+  type RpcHost,
+  renewCertificateOf,
+} from './manager-services.ts'
 import { ManagerShell } from './manager-shell.ts'
 import { StreamBroker } from './stream-broker.ts'
 import { serveForwards } from './write-forwarding.ts'

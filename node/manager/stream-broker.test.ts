@@ -7,7 +7,7 @@ import { expect, test } from 'vitest'
 import type { FromContainer, ToContainer } from '../../proto/gen/container-streams.ts'
 import type { AgentCommand } from '../../proto/gen/dispatcher.ts'
 import type { ClientStream } from '../../proto/rpc.ts'
-import { newStreamPair } from '../stream-pair.ts'
+import { newStreamPair } from '../io/stream-pair.ts'
 import { StreamBroker } from './stream-broker.ts'
 
 type Told = { readonly nodeId: string; readonly id: string; readonly addr: string }

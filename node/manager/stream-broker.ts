@@ -5,13 +5,13 @@
  * manager, without passing through any other manager.
  */
 import { setTimeout as delay } from 'node:timers/promises'
+import type { ContainerStream } from '../../api/backend.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
-import type { ContainerStream } from '../../manager/api/backend.ts'
+import { systemRandom } from '../../lib/io/random.ts'
 import type { FromContainer, ToContainer } from '../../proto/gen/container-streams.ts'
 import type { AgentCommand } from '../../proto/gen/dispatcher.ts'
 import type { BidiStream } from '../../proto/rpc.ts'
-import { systemRandom } from '../io/random.ts'
 import { FOLLOWED_NODES_MAX } from '../usage/usage-collector.ts'
 
 /**

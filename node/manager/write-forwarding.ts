@@ -16,7 +16,7 @@ import type {
   WriteRequest,
 } from '../../proto/gen/control.ts'
 import type { BidiStream, ClientStream } from '../../proto/rpc.ts'
-import { StreamSender } from '../stream-sender.ts'
+import { StreamSender } from '../io/stream-sender.ts'
 
 /** If a request is not answered within this time, its outcome counts as unknown. */
 const DEADLINE_MS = 10_000

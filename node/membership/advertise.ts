@@ -6,7 +6,7 @@
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { SwarmError } from '../../lib/errors.ts'
-import { type Address, formatAddress, isUnspecified, parseAddress } from '../address.ts'
+import { type Address, formatAddress, isUnspecified, parseAddress } from '../io/address.ts'
 
 type Interfaces = ReturnType<typeof networkInterfaces>
 

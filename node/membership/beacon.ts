@@ -18,7 +18,7 @@ import {
   type Subnet,
 } from '../../lib/cidr.ts'
 import type { Log } from '../../lib/log.ts'
-import { parseAddress, parseManagerAddress } from '../address.ts'
+import { parseAddress, parseManagerAddress } from '../io/address.ts'
 
 /** Nodes reach managers on the same port number over TCP, so firewall administrators know it. */
 const BEACON_PORT = 2_377

@@ -2,15 +2,16 @@
  * Builds the initial objects of a new cluster: the root certificate, the cluster object, and the
  * first manager's node object. `node.ts` saves them and starts the manager.
  */
+
+import type { InitRequest } from '../../api/backend.ts'
 import { newId } from '../../lib/id.ts'
-import type { InitRequest } from '../../manager/api/backend.ts'
+import { systemRandom } from '../../lib/io/random.ts'
 import { newCluster, newNode } from '../../manager/ca/ca.ts'
 import { certificateLife } from '../../manager/ca/certificate-life.ts'
 import type { Signer } from '../../manager/ca/signer.ts'
 import type { Cluster, Node } from '../../proto/gen/objects.ts'
 import type { Identity } from '../identity/identity.ts'
 import { digestOf } from '../io/certificate.ts'
-import { systemRandom } from '../io/random.ts'
 
 export type CreatedCluster = {
   readonly cluster: Cluster

@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, truncateSync } from 'node:
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { systemRandom } from '../../lib/io/random.ts'
 import { silentLog } from '../../lib/log.ts'
 import { newSeededRandom } from '../../lib/random.ts'
 import { defaultClusterSpec, newCluster } from '../../manager/ca/ca.ts'
@@ -12,7 +13,6 @@ import { encodeEntry } from '../../manager/store/entry.ts'
 import { openWal } from '../../manager/wal/wal.ts'
 import { decodeSnapshotPayload } from '../../proto/gen/consensus.ts'
 import { NodeDisk } from '../io/disk.ts'
-import { systemRandom } from '../io/random.ts'
 import { findForcedGroup, forceNewGroup, type OldMember } from './forced-group.ts'
 
 const MEMBER = { nodeId: 'n1', raftAddr: '10.0.0.1:7946', addr: '10.0.0.1:2377' }

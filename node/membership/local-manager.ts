@@ -5,25 +5,25 @@
  * node is a manager. `manager/manager-role.ts` implements the running manager.
  */
 import { SwarmError } from '../../lib/errors.ts'
+import { withTimeout } from '../../lib/io/timeout.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Signer } from '../../manager/ca/signer.ts'
 import type { MemberState } from '../../manager/consensus/consensus-interface.ts'
 import { localCaller } from '../../manager/manager.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Delivery } from '../../manager/store/watch.ts'
-import { parseAddress } from '../address.ts'
-import type { Config } from '../config.ts'
 import { loadDataKeys } from '../identity/data-keys.ts'
 import { type Identity, transportOf } from '../identity/identity.ts'
 import type { KeyVault } from '../identity/key-vault.ts'
-import { LockFollower } from '../identity/lock-follower.ts'
 import type { OwnIdentity } from '../identity/own-identity.ts'
 import type { ImageExchange } from '../images/image-exchange.ts'
+import { parseAddress } from '../io/address.ts'
+import type { MainLoop } from '../io/main-loop.ts'
 import { requirePorts } from '../io/ports.ts'
-import { withTimeout } from '../io/timeout.ts'
-import type { MainLoop } from '../main-loop.ts'
 import { ManagerRole } from '../manager/manager-role.ts'
+import type { Config } from '../settings/config.ts'
 import type { GroupMember } from './group-member.ts'
+import { LockFollower } from './lock-follower.ts'
 
 /**
  * The maximum number of state changes that can be queued for watchers during one iteration of the

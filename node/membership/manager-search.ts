@@ -11,9 +11,9 @@
 import type { Socket } from 'node:dgram'
 import type { Log } from '../../lib/log.ts'
 import type { ManagerAddress } from '../../proto/gen/dispatcher.ts'
-import { parseAddress } from '../address.ts'
 import type { AgentShell } from '../agent/agent-shell.ts'
 import { type Identity, transportOf } from '../identity/identity.ts'
+import { parseAddress } from '../io/address.ts'
 import { identify } from '../io/identify.ts'
 import type { ManagerRole } from '../manager/manager-role.ts'
 import {

@@ -11,9 +11,9 @@
 import { existsSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { syncFolder } from '../../lib/io/safe-file.ts'
 import type { Log } from '../../lib/log.ts'
 import { type Identity, SET_ASIDE_PREFIX } from '../identity/identity.ts'
-import { syncFolder } from '../io/safe-file.ts'
 
 const LOG_FOLDER = 'raft'
 

@@ -12,8 +12,8 @@
  */
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
-import { formatAddress, parseAddress } from '../address.ts'
 import type { NodeRecord } from '../identity/identity.ts'
+import { formatAddress, parseAddress } from '../io/address.ts'
 import { resolveAdvertise } from './advertise.ts'
 
 type Interfaces = ReturnType<typeof networkInterfaces>

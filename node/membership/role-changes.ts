@@ -7,14 +7,14 @@
  * run one at a time, and `role-follower.ts` chooses the next one.
  */
 import { SwarmError } from '../../lib/errors.ts'
+import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
 import type { NodeChange } from '../../proto/gen/dispatcher.ts'
-import type { Config } from '../config.ts'
 import type { Identity } from '../identity/identity.ts'
 import type { OwnIdentity } from '../identity/own-identity.ts'
-import { systemRandom } from '../io/random.ts'
-import type { MainLoop } from '../main-loop.ts'
+import type { MainLoop } from '../io/main-loop.ts'
+import type { Config } from '../settings/config.ts'
 import { AddressAnnouncer } from './address-announcer.ts'
 import type { GroupMember } from './group-member.ts'
 import type { LocalManager } from './local-manager.ts'

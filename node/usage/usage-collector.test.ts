@@ -11,7 +11,7 @@ import {
 import type { Node } from '../../proto/gen/objects.ts'
 import type { ClientStream } from '../../proto/rpc.ts'
 import { node, storeWith } from '../../test/build.ts'
-import { newStreamPair } from '../stream-pair.ts'
+import { newStreamPair } from '../io/stream-pair.ts'
 import { OPENING_MAX, UsageCollector } from './usage-collector.ts'
 
 const ready = (id: string): Node => node({ id, description: { version: 3 } })

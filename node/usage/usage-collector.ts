@@ -1,13 +1,14 @@
 /**
  * Runs on a manager and collects the resource usage of all nodes. It keeps one stream open to each
  * ready node, which sends a report every 10 s (`usage-meter.ts`). The reports bypass the leader and
- * the Raft log. `manager/api/usage-history.ts` stores them.
+ * the Raft log. `api/usage-history.ts` stores them.
  */
+
+import type { ContainerStream } from '../../api/backend.ts'
+import { REPORT_LIFE_MS, UsageHistory } from '../../api/usage-history.ts'
 import { backoffMs } from '../../lib/backoff.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Random } from '../../lib/random.ts'
-import type { ContainerStream } from '../../manager/api/backend.ts'
-import { REPORT_LIFE_MS, UsageHistory } from '../../manager/api/usage-history.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 

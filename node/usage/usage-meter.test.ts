@@ -2,7 +2,7 @@
  * Tests how the resource usage of a host and its services is computed from the kernel's counters.
  */
 import { expect, test } from 'vitest'
-import { parseHostTimes } from '../../agent/runtime/containerd/usage.ts'
+import { parseHostTimes } from '../../engine/containers/host/usage.ts'
 import { task } from '../../test/build.ts'
 import { compareReadings, UsageMeter } from './usage-meter.ts'
 

@@ -6,11 +6,11 @@
 import { readFile, statfs } from 'node:fs/promises'
 import { freemem, totalmem } from 'node:os'
 import { setTimeout as delay, setImmediate as nextRound } from 'node:timers/promises'
-import { parseHostTimes } from '../../agent/runtime/containerd/usage.ts'
-import type { ContainerInspection } from '../../agent/runtime/runtime.ts'
+import { parseHostTimes } from '../../engine/containers/host/usage.ts'
+import type { ContainerInspection } from '../../engine/runtime/runtime.ts'
+import { systemClock } from '../../lib/io/clock.ts'
 import type { NodeUsage, ServiceUsage } from '../../proto/gen/container-streams.ts'
 import type { Task } from '../../proto/gen/objects.ts'
-import { systemClock } from '../io/clock.ts'
 
 /** How often a node reports its resource usage to each manager. */
 export const REPORT_MS = 10_000

@@ -8,7 +8,6 @@ import { execFile } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { namespaceName, segmentName } from '../../agent/network/names.ts'
 import { callApi } from '../../deploy/quickstart/api.ts'
 import {
   cutPower,
@@ -24,6 +23,7 @@ import {
 } from '../../deploy/quickstart/cluster.ts'
 import { setLink } from '../../deploy/quickstart/hosts.ts'
 import { kill } from '../../deploy/quickstart/processes.ts'
+import { namespaceName, segmentName } from '../../engine/network/names.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 
 export const IMAGE = 'hello:1'

@@ -18,15 +18,6 @@ import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { inNamespace, newContainerdClient } from '../../agent/runtime/containerd/client.ts'
-import {
-  type ContainerdRuntime,
-  openContainerd,
-} from '../../agent/runtime/containerd/containerd.ts'
-import { TASK_ID_LABEL } from '../../agent/runtime/containerd/labels.ts'
-import { copyInto } from '../../agent/runtime/containerd/volume/copy-into.ts'
-import type { LogPiece } from '../../agent/runtime/log-file.ts'
-import type { Container, Exit } from '../../agent/runtime/runtime.ts'
 import {
   buildImage,
   busyboxLayer,
@@ -36,6 +27,12 @@ import {
   imageFolder,
   imageLink,
 } from '../../deploy/quickstart/image.ts'
+import { inNamespace, newContainerdClient } from '../../engine/containerd/client.ts'
+import { TASK_ID_LABEL } from '../../engine/containerd/labels.ts'
+import { type ContainerdRuntime, openContainerd } from '../../engine/containers/containerd.ts'
+import type { LogPiece } from '../../engine/logs/log-file.ts'
+import type { Container, Exit } from '../../engine/runtime/runtime.ts'
+import { copyInto } from '../../engine/volumes/copy-into.ts'
 import { silentLog } from '../../lib/log.ts'
 import { emptyContainer } from '../../proto/gen/containerd/containers.ts'
 import { emptyAny } from '../../proto/gen/google/protobuf/any.ts'

@@ -1,17 +1,14 @@
 /**
  * Tests health checks on real hosts: how a check runs and ends in its container, and how a cluster
- * reacts to the results. Unit tests: `agent/health.test.ts`.
+ * reacts to the results. Unit tests: `engine/runtime/health.test.ts`.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import {
-  type ContainerdRuntime,
-  openContainerd,
-} from '../../agent/runtime/containerd/containerd.ts'
-import type { ProbeOutcome } from '../../agent/runtime/runtime.ts'
 import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { buildImage, busyboxLayer, formatOciArchive } from '../../deploy/quickstart/image.ts'
+import { type ContainerdRuntime, openContainerd } from '../../engine/containers/containerd.ts'
+import type { ProbeOutcome } from '../../engine/runtime/runtime.ts'
 import { silentLog } from '../../lib/log.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
 import {

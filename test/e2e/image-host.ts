@@ -15,16 +15,16 @@ import {
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
-  type ContainerdOptions,
-  type ContainerdRuntime,
-  openContainerd,
-} from '../../agent/runtime/containerd/containerd.ts'
-import {
   type BuiltImage,
   buildImage,
   busyboxLayer,
   imageFile,
 } from '../../deploy/quickstart/image.ts'
+import {
+  type ContainerdOptions,
+  type ContainerdRuntime,
+  openContainerd,
+} from '../../engine/containers/containerd.ts'
 import { silentLog } from '../../lib/log.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
 import { type ContainerSpec, emptyContainerSpec, emptyTaskSpec } from '../../proto/gen/specs.ts'

@@ -4,7 +4,6 @@
  */
 import { hash, randomBytes } from 'node:crypto'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { PullProgress } from '../../agent/runtime/runtime.ts'
 import {
   type BuiltImage,
   buildImage,
@@ -12,6 +11,7 @@ import {
   imageFile,
   pushImage,
 } from '../../deploy/quickstart/image.ts'
+import type { PullProgress } from '../../engine/runtime/runtime.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { type ImageHost, type ImageRegistry, newImage, openImageHost } from './image-host.ts'
 

@@ -11,7 +11,7 @@ import { kill, killAll, removeCgroups } from '../../deploy/quickstart/processes.
 import { silentLog } from '../../lib/log.ts'
 import { KeeperClient } from '../../node/host/keeper-client.ts'
 import { type HostPaths, openHostPaths } from '../../node/keeper/host-paths.ts'
-import { LOG_LIMITS } from '../../proto/log-driver.ts'
+import { LOG_LIMITS } from '../../rules/log-driver.ts'
 import { isGone } from './cluster.ts'
 import { pause } from './keeper-kill.ts'
 

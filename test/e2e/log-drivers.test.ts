@@ -10,14 +10,11 @@ import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import {
-  type ContainerdRuntime,
-  openContainerd,
-} from '../../agent/runtime/containerd/containerd.ts'
-import type { LogPiece } from '../../agent/runtime/log-file.ts'
 import { buildImage, busyboxLayer, formatOciArchive } from '../../deploy/quickstart/image.ts'
+import { type ContainerdRuntime, openContainerd } from '../../engine/containers/containerd.ts'
+import { NodeLogShipping } from '../../engine/logs/drivers/log-shipping.ts'
+import type { LogPiece } from '../../engine/logs/log-file.ts'
 import { silentLog } from '../../lib/log.ts'
-import { NodeLogShipping } from '../../node/log-shipping/log-shipping.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
 import { emptyAnnotations, emptyContainerSpec, emptyTaskSpec } from '../../proto/gen/specs.ts'
 import { textOf } from '../log-pieces.ts'

@@ -13,7 +13,19 @@ import { join } from 'node:path'
 import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 
 const ROOT = join(import.meta.dirname, '..', '..')
-const PARTS = ['lib', 'proto', 'manager', 'agent', 'node', 'cli', 'ui', 'package.json']
+const PARTS = [
+  'lib',
+  'proto',
+  'rules',
+  'manager',
+  'engine',
+  'agent',
+  'api',
+  'node',
+  'cli',
+  'ui',
+  'package.json',
+]
 
 type Edit = { readonly path: string; readonly from: string; readonly to: string }
 
@@ -36,7 +48,7 @@ const EDITS: readonly Edit[] = [
     to: "    version: CLUSTER_VERSION,\n    motd: 'newer',\n",
   },
   {
-    path: 'manager/api/http/shape/objects.ts',
+    path: 'api/shape/objects.ts',
     from: '      Hostname: description?.hostname,\n',
     to: '      Hostname: description?.hostname,\n      Motd: description?.motd,\n',
   },
@@ -48,7 +60,7 @@ const EDITS: readonly Edit[] = [
     to: 'message Config {\n  string note = 90;\n',
   },
   {
-    path: 'manager/api/secrets.ts',
+    path: 'manager/requests/secrets.ts',
     from: 'const object: Config = { ...emptyConfig, id: newId(random), spec }\n',
     to:
       'const [cluster] = view.clusters.list()\n' +
@@ -56,7 +68,7 @@ const EDITS: readonly Edit[] = [
       '  const object: Config = { ...emptyConfig, id: newId(random), spec, note }\n',
   },
   {
-    path: 'manager/api/http/shape/objects.ts',
+    path: 'api/shape/objects.ts',
     from: 'return { ...headOf(config), Spec:',
     to: 'return { ...headOf(config), Note: config.note, Spec:',
   },

@@ -5,8 +5,8 @@
  */
 import { connect } from 'node:net'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { tableName } from '../../agent/network/names.ts'
 import { type Host, sleep } from '../../deploy/quickstart/cluster.ts'
+import { tableName } from '../../engine/network/names.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { type Cluster, openCluster } from './cluster.ts'
 import { outputIn } from './namespaces.ts'

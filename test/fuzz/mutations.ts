@@ -1,5 +1,5 @@
 /** Changes JSON bodies at random places: to odd values, to plausible values, or by new members. */
-import { isObject } from '../../lib/json.ts'
+import { isObject } from '../../lib/json/json.ts'
 import type { Random } from '../../lib/random.ts'
 import { member } from '../api-client.ts'
 import { EngineDefinition } from '../engine-definition.ts'

@@ -2,9 +2,10 @@
  * Derives requests from the route table, so that a new route is covered without a change here. A
  * route's sample in `api-calls.ts` and Docker's API definition add detail where they exist.
  */
-import { isObject, objectsAt, textAt } from '../../lib/json.ts'
+
+import { ROUTES, TAKEOVERS } from '../../api/routes/all-routes.ts'
+import { isObject, objectsAt, textAt } from '../../lib/json/json.ts'
 import type { Random } from '../../lib/random.ts'
-import { ROUTES, TAKEOVERS } from '../../manager/api/http/routes/all-routes.ts'
 import { CALLS, type Call, type Ids } from '../api-calls.ts'
 import { member, WEBSOCKET_HEADERS } from '../api-client.ts'
 import { EngineDefinition } from '../engine-definition.ts'

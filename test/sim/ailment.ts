@@ -3,7 +3,7 @@
  * start or break later. This module also records the check results that the daemon received, so
  * that the checkers can tell whether an agent was right to stop a container.
  */
-import type { ProbeResult } from '../../agent/health.ts'
+import type { ProbeResult } from '../../engine/runtime/health.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { SeededRandom } from '../../lib/random.ts'
 import type { Task } from '../../proto/gen/objects.ts'

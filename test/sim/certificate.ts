@@ -4,7 +4,7 @@
  * unless it trusts one of these roots.
  */
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
-import { signingRoot, trustedRoots } from '../../manager/model/root-ca.ts'
+import { signingRoot, trustedRoots } from '../../manager/model/keys/root-ca.ts'
 import { emptyRootCa, type RootCa } from '../../proto/gen/objects.ts'
 
 export type SimCertificate = CertificateClaims & {

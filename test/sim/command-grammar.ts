@@ -4,7 +4,7 @@
  * (`ruleset-grammar.ts`). It recognizes only the command forms that tsswarm uses, so new forms must
  * be added here.
  */
-import type { NetworkCommand } from '../../agent/network/command.ts'
+import type { NetworkCommand } from '../../engine/network/command.ts'
 import { findAddress, findSubnet } from '../../lib/cidr.ts'
 import { findRulesetFault } from './ruleset-grammar.ts'
 

@@ -11,7 +11,7 @@
  * nothing else is checked for them.
  */
 
-import { isCertifiedBy, trustedRoots } from '../../manager/model/root-ca.ts'
+import { isCertifiedBy, trustedRoots } from '../../manager/model/keys/root-ca.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { findLeft } from './checkers/dependencies.ts'

@@ -4,28 +4,28 @@
  * rulesets that the real tools could not parse. Tests can make the next change of a given kind fail
  * (`failNext`), or remove state as other programs on the host might (`flush`, `dropLink`).
  */
-import type { NetworkCommand } from '../../agent/network/command.ts'
+import type { NetworkCommand } from '../../engine/network/command.ts'
 import {
   formatChange,
   formatHostSides,
   formatMarks,
   formatTaskSide,
-} from '../../agent/network/commands.ts'
+} from '../../engine/network/commands.ts'
 import type {
   LanLinkChange,
   LinkChange,
   NetworkChange,
   SegmentLinkChange,
-} from '../../agent/network/diff.ts'
-import type { FailedChange, Kernel, KernelView } from '../../agent/network/kernel.ts'
-import { findVlan } from '../../agent/network/lan.ts'
-import { NO_FIREWALLS } from '../../agent/network/other-firewalls.ts'
-import type { Tunnel } from '../../agent/network/segment.ts'
+} from '../../engine/network/diff.ts'
+import type { FailedChange, Kernel, KernelView } from '../../engine/network/kernel.ts'
+import { findVlan } from '../../engine/network/lan.ts'
+import { NO_FIREWALLS } from '../../engine/network/other-firewalls.ts'
+import type { Tunnel } from '../../engine/network/segment.ts'
 import {
   formatSegmentLinks,
   formatSegmentSide,
   formatSegmentTaskSide,
-} from '../../agent/network/segment-commands.ts'
+} from '../../engine/network/segment-commands.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { findCommandFault } from './command-grammar.ts'
 

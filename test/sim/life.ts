@@ -1,8 +1,9 @@
 /**
  * Manages a simulated node's certificate, role and Raft membership, and serves the related manager
  * requests. It mirrors `node/node.ts`, `node/membership/join.ts` and the CA calls in
- * `manager/api/rpc.ts`, and uses their production code for all decisions. A `Life` object lives as
- * long as the node's process. `SimNode` holds the on-disk data (certificate, Raft id and log).
+ * `node/manager/manager-services.ts`, and uses their production code for all decisions. A `Life`
+ * object lives as long as the node's process. `SimNode` holds the on-disk data (certificate, Raft
+ * id and log).
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { SeededRandom } from '../../lib/random.ts'

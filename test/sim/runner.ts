@@ -6,7 +6,7 @@
  */
 import { availableParallelism } from 'node:os'
 import type { Worker } from 'node:worker_threads'
-import { startThread } from '../../node/io/thread.ts'
+import { startThread } from '../../lib/io/thread.ts'
 import type { RunReport } from './runner-worker.ts'
 import type { RunOutcome } from './simulator.ts'
 

@@ -6,16 +6,17 @@
  *
  * The simulation fails if an agent starts a task twice.
  */
-import type { ProbeResult } from '../../agent/health.ts'
-import { listFiles } from '../../agent/runtime/container-files.ts'
-import type { Container, Contents, Exit, Probe } from '../../agent/runtime/runtime.ts'
-import { containerOf } from '../../agent/runtime/task-container.ts'
+
 import type { Operation, OperationKind, OperationResult } from '../../agent/task.ts'
+import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
+import { listFiles } from '../../engine/runtime/container-files.ts'
+import type { ProbeResult } from '../../engine/runtime/health.ts'
+import type { Container, Contents, Exit, Probe } from '../../engine/runtime/runtime.ts'
+import { containerOf } from '../../engine/runtime/task-container.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { SeededRandom } from '../../lib/random.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
-import type { NetworkTable } from '../../proto/network-table.ts'
 import { type AilmentRates, Ailments, isBroken, NO_AILMENTS } from './ailment.ts'
 import type { Schedule } from './schedule.ts'
 

@@ -5,7 +5,7 @@
 import { connect, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'
 import { setTimeout as delay } from 'node:timers/promises'
-import { at, flagAt, type Json, type JsonObject, numberAt, textAt } from '../../lib/json.ts'
+import { at, flagAt, type Json, type JsonObject, numberAt, textAt } from '../../lib/json/json.ts'
 import type { CommandResult } from '../../node/keeper/protocol.ts'
 
 const PING_MS = 1_000

@@ -4,9 +4,9 @@
  */
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { inNamespace } from '../../agent/network/command.ts'
-import type { NetworkChange } from '../../agent/network/diff.ts'
-import type { Kernel } from '../../agent/network/kernel.ts'
+import { inNamespace } from '../../engine/network/command.ts'
+import type { NetworkChange } from '../../engine/network/diff.ts'
+import type { Kernel } from '../../engine/network/kernel.ts'
 import { silentLog } from '../../lib/log.ts'
 import { runOrThrow } from '../../node/host/command-failure.ts'
 import { Encryption } from '../../node/host/encryption.ts'

@@ -8,7 +8,6 @@ import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, afterEach, beforeAll } from 'vitest'
-import { inNamespace } from '../../agent/network/command.ts'
 import {
   addressOf,
   makeHosts,
@@ -17,6 +16,7 @@ import {
   removeHosts,
 } from '../../deploy/quickstart/hosts.ts'
 import { makeRelease } from '../../deploy/release.ts'
+import { inNamespace } from '../../engine/network/command.ts'
 import { bootMachine, type Machine } from './machine.ts'
 import { writeNginxImages } from './nginx-image.ts'
 import type { System } from './systems.ts'

@@ -7,7 +7,7 @@ import { isActive } from './activity.js'
 import { keepFollowing, readJsonLines, send } from './api.js'
 import { findings } from './doctor.js'
 
-/** @import { OverviewLine } from '../../proto/overview.ts' */
+/** @import { OverviewLine } from '../../api/dashboard/overview.ts' */
 /** @import { ClusterState } from '../model/cluster-state.js' */
 
 /**

@@ -3,7 +3,7 @@
  * /tsswarm/v1/overview`).
  */
 
-/** @import * as Rows from '../../proto/overview.ts' */
+/** @import * as Rows from '../../api/dashboard/overview.ts' */
 /**
  * @typedef {Rows.NodeRow & { ID: string }} Node
  * @typedef {Rows.ServiceRow & { ID: string }} Service

@@ -11,7 +11,9 @@ import { editEnv, formatSetting } from './settings.js'
 import { statusOfService } from './status.js'
 import { listSegments, listSlots } from './timeline.js'
 
-/** @import { NodeRow, OverviewLine, ServiceRow, TaskDetails } from '../../proto/overview.ts' */
+/**
+ * @import { NodeRow, OverviewLine, ServiceRow, TaskDetails } from '../../api/dashboard/overview.ts'
+ */
 /** @import { Task } from './cluster-state.js' */
 
 /** @type {OverviewLine} */

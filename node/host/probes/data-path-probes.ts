@@ -1,16 +1,16 @@
 /**
  * Finds out which other nodes this node cannot reach on the data paths of its networks
- * (docs/overlay.md). `agent/network/probe-plan.ts` selects the nodes, and each data path has its
- * own kind of probe.
+ * (docs/overlay.md). `engine/network/diagnosis/probe-plan.ts` selects the nodes, and each data path
+ * has its own kind of probe.
  */
 import {
   NO_PROBES,
   type ProbePlan,
   planProbes,
   type Unreachable,
-} from '../../../agent/network/probe-plan.ts'
-import type { Segment } from '../../../agent/network/segment.ts'
-import type { DesiredNetworks } from '../../../agent/runtime/runtime.ts'
+} from '../../../engine/network/diagnosis/probe-plan.ts'
+import type { Segment } from '../../../engine/network/segment.ts'
+import type { DesiredNetworks } from '../../../engine/runtime/runtime.ts'
 import type { Log } from '../../../lib/log.ts'
 import { ClosedPortProbe } from './closed-port-probe.ts'
 import { VxlanProbe, type VxlanProbeOptions } from './vxlan-probe.ts'

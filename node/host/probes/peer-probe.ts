@@ -1,10 +1,10 @@
 /**
  * Runs the timer for the probes on one data path, and reports which nodes do not answer.
- * `agent/network/reachability.ts` decides when to probe, and the owner of a `PeerProbe` sends the
- * packets.
+ * `engine/network/diagnosis/reachability.ts` decides when to probe, and the owner of a `PeerProbe`
+ * sends the packets.
  */
-import { Reachability } from '../../../agent/network/reachability.ts'
-import { systemRandom } from '../../io/random.ts'
+import { Reachability } from '../../../engine/network/diagnosis/reachability.ts'
+import { systemRandom } from '../../../lib/io/random.ts'
 
 /**
  * Probes that are due within this many milliseconds are sent as one batch, so that the process does

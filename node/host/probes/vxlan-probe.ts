@@ -1,14 +1,18 @@
 /**
  * Probes other nodes through the unencrypted overlay networks. One UDP socket sends all probes and
- * receives their answers. `agent/network/probe-packet.ts` describes the packets.
+ * receives their answers. `engine/network/probe-packet.ts` describes the packets.
  */
 import { randomUUID } from 'node:crypto'
 import { createSocket, type Socket } from 'node:dgram'
 import { once } from 'node:events'
 import { isIPv6 } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
-import { decodeAnswer, encodeProbe } from '../../../agent/network/probe-packet.ts'
-import { NO_PROBES, type ProbePlan, type VxlanOrigin } from '../../../agent/network/probe-plan.ts'
+import {
+  NO_PROBES,
+  type ProbePlan,
+  type VxlanOrigin,
+} from '../../../engine/network/diagnosis/probe-plan.ts'
+import { decodeAnswer, encodeProbe } from '../../../engine/network/probe-packet.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { HostNetwork } from '../host-network.ts'
 import { PeerProbe } from './peer-probe.ts'

@@ -1,13 +1,13 @@
 /**
  * The DNS resolver for this node's tasks. It serves UDP and TCP on one address and port, and
  * identifies a task by the query's source address. Names in the task's networks are answered from a
- * table (`agent/network/name-answer.ts`). Other names are forwarded to external name servers if the
- * task is allowed external access. Queries from unknown addresses are dropped.
+ * table (`engine/network/dns/name-answer.ts`). Other names are forwarded to external name servers
+ * if the task is allowed external access. Queries from unknown addresses are dropped.
  */
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
 import { createServer, type Server, type Socket } from 'node:net'
-import { answerName, type Names } from '../../../agent/network/name-answer.ts'
-import type { DnsClient } from '../../../agent/network/name-table.ts'
+import { answerName, type Names } from '../../../engine/network/dns/name-answer.ts'
+import type { DnsClient } from '../../../engine/network/dns/name-table.ts'
 import type { Random } from '../../../lib/random.ts'
 import type { Transport } from './exchange.ts'
 import type { Forwarder } from './forwarder.ts'

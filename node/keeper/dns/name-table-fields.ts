@@ -9,8 +9,8 @@ import type {
   NetworkNames,
   ServiceNames,
   TaskNames,
-} from '../../../agent/network/name-table.ts'
-import type { Fields } from '../../../lib/json-fields.ts'
+} from '../../../engine/network/dns/name-table.ts'
+import type { Fields } from '../../../lib/json/json-fields.ts'
 
 /**
  * Parses the table from which the DNS resolver answers queries about services and tasks. Throws

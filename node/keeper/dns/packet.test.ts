@@ -4,7 +4,7 @@
 import { type Answer, decode, encode, RECURSION_DESIRED } from 'dns-packet'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import type { NameRecord } from '../../../agent/network/name-answer.ts'
+import type { NameRecord } from '../../../engine/network/dns/name-answer.ts'
 import {
   encodeAnswer,
   isAnswerTo,

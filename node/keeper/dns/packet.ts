@@ -8,7 +8,7 @@
  * slow. Encoding an answer for a name with 2,000 records takes 56 ms with the library and 1 ms with
  * this code. The tests compare the two implementations.
  */
-import type { NameRecord, Question } from '../../../agent/network/name-answer.ts'
+import type { NameRecord, Question } from '../../../engine/network/dns/name-answer.ts'
 import { defined } from '../../../lib/assert.ts'
 import { findAddress } from '../../../lib/cidr.ts'
 

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { decode, encode } from 'dns-packet'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { type NameTable, planNames } from '../../../agent/network/name-table.ts'
+import { type NameTable, planNames } from '../../../engine/network/dns/name-table.ts'
 import { silentLog } from '../../../lib/log.ts'
 import { Resolver } from './resolver.ts'
 

@@ -9,12 +9,12 @@
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Worker } from 'node:worker_threads'
-import { readText } from '../../../agent/runtime/containerd/read-text.ts'
 import { SwarmError } from '../../../lib/errors.ts'
+import { findJsonFile } from '../../../lib/io/json-file.ts'
+import { readText } from '../../../lib/io/read-text.ts'
+import { replaceFile } from '../../../lib/io/safe-file.ts'
+import { startThread } from '../../../lib/io/thread.ts'
 import type { Log } from '../../../lib/log.ts'
-import { replaceFile } from '../../io/safe-file.ts'
-import { startThread } from '../../io/thread.ts'
-import { findJsonFile } from '../json-file.ts'
 
 const RESTART_MS = 1_000
 const NO_NAMES = '{"networks":[],"askers":[]}'

@@ -7,7 +7,7 @@
  * The daemon can also start a keeper itself. All keepers take the same lock, so only one runs at a
  * time.
  */
-import { readConfigOrExit } from '../../config.ts'
+import { readConfigOrExit } from '../../settings/config.ts'
 import { openHostPaths } from '../host-paths.ts'
 import { KEEPER_ENVIRONMENT, keeperCommand, LOCKED_STATUS } from '../launch.ts'
 

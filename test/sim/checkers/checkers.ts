@@ -6,6 +6,7 @@
  */
 
 import { type Operation, wasStarted } from '../../../agent/task.ts'
+import type { NetworkTable } from '../../../engine/network/swarm/network-table.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import type {
   CommittedEntry,
@@ -31,7 +32,6 @@ import type { AgentMessage, SessionMessage } from '../../../proto/gen/dispatcher
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { decodeStoreEntry, emptyStoreEntry, type StoreEntry } from '../../../proto/gen/store.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
-import type { NetworkTable } from '../../../proto/network-table.ts'
 import type { Surviving } from '../force.ts'
 import type { SimNode } from '../sim-node.ts'
 import { findLabel } from '../workload/client.ts'

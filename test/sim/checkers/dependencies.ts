@@ -8,14 +8,14 @@
  * - K4: replacing the data of a secret or config creates a new version. The old version is removed
  *   when no service or task needs it, and no earlier.
  */
-import type { Contents } from '../../../agent/runtime/runtime.ts'
+import type { Contents } from '../../../engine/runtime/runtime.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { listMissingReferences, listVersions } from '../../../manager/model/references.ts'
 import { getState } from '../../../manager/model/task.ts'
 import type { View } from '../../../manager/store/view.ts'
-import { referencesOf } from '../../../proto/file-target.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import { compareTaskState } from '../../../proto/task-state.ts'
+import { referencesOf } from '../../../rules/file-target.ts'
 import type { Step, StepChecker } from './step.ts'
 import { isWanted } from './task-facts.ts'
 

@@ -5,13 +5,14 @@
  * - E2: all managers report events in the same order. A client that resumes its stream on another
  *   manager sees the same order too, unless that manager reports a gap.
  */
-import { isEqual } from '../../../lib/equal.ts'
+
 import {
   compareEventIds,
   type EventId,
   EventLog,
   type LoggedEvent,
-} from '../../../manager/api/event-log.ts'
+} from '../../../api/events/event-log.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import type { Manager } from '../../../manager/manager.ts'
 
 /**

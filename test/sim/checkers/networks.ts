@@ -7,10 +7,10 @@
  *   state.
  */
 
+import type { NetworkTable } from '../../../engine/network/swarm/network-table.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { Network, NetworkAddress, Task } from '../../../proto/gen/objects.ts'
 import { type PortConfig, TaskStateNumber } from '../../../proto/gen/types.ts'
-import type { NetworkTable } from '../../../proto/network-table.ts'
 import type { Step, StepChecker } from './step.ts'
 import { hasEnded, stateOf } from './task-facts.ts'
 

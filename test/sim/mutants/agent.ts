@@ -83,7 +83,7 @@ export const agentMutants: readonly Mutant[] = [
   },
   {
     name: 'unhealthy-goes-on',
-    file: 'agent/health.ts',
+    file: 'engine/runtime/health.ts',
     search: "streak >= check.retries ? 'unhealthy' : state",
     replacement: "streak > 1e6 ? 'unhealthy' : state",
     caughtBy: 'H2, L2',
@@ -91,7 +91,7 @@ export const agentMutants: readonly Mutant[] = [
   },
   {
     name: 'failures-never-forgiven',
-    file: 'agent/health.ts',
+    file: 'engine/runtime/health.ts',
     search: 'const judged = exitCode === 0 ? HEALTHY :',
     replacement:
       'const judged = exitCode === 0 ? { ...HEALTHY, failingStreak: health.failingStreak } :',

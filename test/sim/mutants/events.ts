@@ -1,7 +1,7 @@
 /** Mutants (deliberately planted bugs) that drop or corrupt the events that users receive. */
 import type { Mutant } from './mutant.ts'
 
-const LOG = 'manager/api/event-log.ts'
+const LOG = 'api/events/event-log.ts'
 
 export const eventMutants: readonly Mutant[] = [
   {
@@ -22,7 +22,7 @@ export const eventMutants: readonly Mutant[] = [
   },
   {
     name: 'events-by-what-was-heard',
-    file: 'manager/api/event-translator.ts',
+    file: 'api/events/event-translator.ts',
     search:
       "      if (isNewest(view, 'secret', secret)) this.#newest.set(keyOf('secret', secret), secret.id)\n",
     replacement: "      if (secret.id === '') this.#newest.clear()\n",

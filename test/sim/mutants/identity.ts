@@ -23,7 +23,7 @@ export const identityMutants: readonly Mutant[] = [
   },
   {
     name: 'next-root-alone',
-    file: 'manager/model/root-ca.ts',
+    file: 'manager/model/keys/root-ca.ts',
     search: 'return next === undefined\n    ? certificatePem',
     replacement: 'return true\n    ? (next ?? { certificatePem }).certificatePem',
     caughtBy: 'L6',

@@ -42,7 +42,7 @@ export const updateMutants: readonly Mutant[] = [
   },
   {
     name: 'mounts-lost-with-new-data',
-    file: 'manager/api/services.ts',
+    file: 'manager/requests/services.ts',
     search: '{ ...container, secrets: renew(secrets), configs: renew(configs) }',
     replacement: '{ ...container, mounts: [], secrets: renew(secrets), configs: renew(configs) }',
     caughtBy: 'G1',

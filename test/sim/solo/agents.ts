@@ -7,8 +7,8 @@
  * and heartbeats to the leader, and acknowledges committed reports.
  */
 import { Agent, type AgentOutput } from '../../../agent/agent.ts'
-import type { Container } from '../../../agent/runtime/runtime.ts'
 import type { Operation, OperationResult } from '../../../agent/task.ts'
+import type { Container } from '../../../engine/runtime/runtime.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { silentLog } from '../../../lib/log.ts'
 import type { SeededRandom } from '../../../lib/random.ts'

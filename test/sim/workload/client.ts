@@ -3,8 +3,9 @@
  * history, and tells the checkers which writes were acknowledged. The workload decides which
  * requests to send.
  */
+
+import { serviceStatusToJson } from '../../../api/swarm/service-status.ts'
 import { SwarmError } from '../../../lib/errors.ts'
-import { serviceStatusToJson } from '../../../manager/api/http/service-status.ts'
 import { localCaller } from '../../../manager/manager.ts'
 import { listVersions } from '../../../manager/model/references.ts'
 import type { View } from '../../../manager/store/view.ts'

@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../../lib/random.ts'
-import { checkServiceSpec } from '../../../manager/api/validate.ts'
+import { checkServiceSpec } from '../../../manager/requests/validate.ts'
 import { withOptions } from './containers.ts'
 import { drawServiceSpec } from './specs.ts'
 

@@ -1,0 +1,130 @@
+/**
+ * Wraps the backend for a caller with limited rights, so that HTTP routes need no checks of their
+ * own. The wrapper enforces the rights in three ways:
+ * - It filters reads down to what the caller is allowed to see.
+ * - It has the leader check each write to the cluster state
+ *   (`../../manager/requests/restricted-write.ts`).
+ * - It checks operations on this node's own containers, networks, volumes and images.
+ */
+
+import {
+  type ApiCaller,
+  checkMay,
+  checkUnscoped,
+  isScoped,
+  may,
+} from '../../manager/model/access/access.ts'
+import { checkGrants, listVolumeGrants } from '../../manager/model/access/grants.ts'
+import { mayRead, scopeDelivery, scopeView } from '../../manager/requests/scoped-view.ts'
+import { emptyCaller } from '../../proto/gen/control.ts'
+import type { Backend } from '../backend.ts'
+
+/**
+ * `countStream` is called for each new connection to a node, and throws if the caller has too many.
+ * It returns the function to call when the connection ends.
+ */
+export function scopeBackend(
+  backend: Backend,
+  caller: ApiCaller,
+  countStream: () => () => void,
+): Backend {
+  const identity = { tokenId: caller.tokenId, narrowedTo: caller.narrowedTo }
+  return override(backend, {
+    read: async (consistency) => scopeView(await backend.read(consistency), caller),
+    write: (body) =>
+      backend.write({
+        kind: 'restricted',
+        restricted: { identity, request: { caller: emptyCaller, body } },
+      }),
+    watch: (onDeliveries) =>
+      backend.watch((deliveries, view) =>
+        onDeliveries(
+          deliveries.map((delivery) => scopeDelivery(delivery, caller)),
+          scopeView(view, caller),
+        ),
+      ),
+    listContainers: () => backend.listContainers().filter((task) => mayRead(caller, 'tasks', task)),
+    listNetworks: () => backend.listNetworks().filter((each) => mayRead(caller, 'networks', each)),
+    openContainer: async (nodeId) => {
+      const release = countStream()
+      const stream = await backend.openContainer(nodeId).catch((error: unknown) => {
+        release()
+        throw error
+      })
+      if (stream.signal.aborted) release()
+      stream.signal.addEventListener('abort', release, { once: true })
+      const close = (): void => {
+        release()
+        stream.close()
+      }
+      return override(stream, { close })
+    },
+    metrics: () => {
+      // The metrics contain the names of all services, so a caller that is limited to some stacks
+      // is not allowed to read the metrics.
+      checkUnscoped(caller, 'read metrics')
+      return backend.metrics()
+    },
+    ...scopeHost(backend, caller),
+  })
+}
+
+/**
+ * Adds permission checks to the backend's operations on this node's own containers, networks,
+ * volumes and images.
+ */
+function scopeHost(backend: Backend, caller: ApiCaller): Partial<Backend> {
+  const { standalone, networks, volumes, images } = backend
+  const listIf = <T>(permission: 'container:read' | 'network:read', list: () => readonly T[]) =>
+    !isScoped(caller) && may(caller, permission) ? list : () => []
+  const checkHostNetwork = (): void =>
+    checkGrants(caller, ['host-network'], 'create a network on a single node')
+  return {
+    standalone: override(standalone, {
+      list: listIf('container:read', () => standalone.list()),
+      listNetworks: listIf('network:read', () => standalone.listNetworks()),
+      createNetwork: (spec) => {
+        checkHostNetwork()
+        return standalone.createNetwork(spec)
+      },
+    }),
+    networks: override(networks, {
+      list: listIf('network:read', () => networks.list()),
+      create: (wanted) => {
+        checkHostNetwork()
+        return networks.create(wanted)
+      },
+    }),
+    volumes: override(volumes, {
+      list: async () => (may(caller, 'volume:read') ? volumes.list() : []),
+      create: async (wanted) => {
+        checkGrants(caller, listVolumeGrants(wanted.options), `create volume ${wanted.name}`)
+        return volumes.create(wanted)
+      },
+    }),
+    // Check the permissions for importing and saving images here. The routes for these two
+    // operations also serve other operations that need fewer permissions, so the routes' own checks
+    // are not enough.
+    images: override(images, {
+      import: async (...call) => {
+        checkMay(caller, 'image:update')
+        return images.import(...call)
+      },
+      save: async (...call) => {
+        checkMay(caller, 'image:create')
+        return images.save(...call)
+      },
+    }),
+  }
+}
+
+function override<T extends object>(target: T, replacements: Partial<T>): T {
+  return new Proxy(target, {
+    get: (_target, name) => {
+      if (Object.hasOwn(replacements, name)) return Reflect.get(replacements, name)
+      const member: unknown = Reflect.get(target, name)
+      // Bind methods to the original object, so that they can still access its private fields.
+      return typeof member === 'function' ? member.bind(target) : member
+    },
+  })
+}

@@ -1,0 +1,411 @@
+/**
+ * Backend is the interface between the HTTP API and the daemon. `node/backend.ts` implements it for
+ * every kind of node.
+ *
+ * Only managers serve the cluster state. Other nodes reject such requests with Docker's error
+ * messages. Writes are forwarded to the leader. Reads are linearizable by default: a manager first
+ * catches up with all acknowledged writes.
+ */
+
+import type { LocalBuilds } from '../engine/builds/local-builds.ts'
+import type { ConfigNetwork, ConfigNetworkSpec } from '../engine/network/config-network.ts'
+import type { ContainerHostInfo, LocalImages, LocalVolumes } from '../engine/runtime/node-stores.ts'
+import type { View } from '../manager/store/view.ts'
+import type { Delivery } from '../manager/store/watch.ts'
+import type { FromContainer, ToContainer } from '../proto/gen/container-streams.ts'
+import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'
+import type { NetworkChange } from '../proto/gen/dispatcher.ts'
+import type { LogLine } from '../proto/gen/logs.ts'
+import type { Health, Network, NextRoot, RootCa, Task } from '../proto/gen/objects.ts'
+import type {
+  ClusterSpec,
+  NetworkSpec,
+  ResourceRequirements,
+  TaskSpec,
+} from '../proto/gen/specs.ts'
+import type { StandaloneContainer, StandaloneOptions } from '../proto/gen/standalone.ts'
+import type { Availability, PortConfig } from '../proto/gen/types.ts'
+import type { UsageHistory } from './usage-history.ts'
+
+export interface Backend {
+  /**
+   * This node's own volumes. This field and the four below work even if the node is not in a swarm.
+   */
+  readonly volumes: LocalVolumes
+  readonly networks: LocalNetworks
+  readonly images: LocalImages
+  readonly standalone: StandaloneContainers
+  readonly builds: LocalBuilds
+  /**
+   * Returns this node's current state. It uses only local data, so it works even if the cluster has
+   * no leader.
+   */
+  local(): LocalNode
+  /**
+   * Returns a read-only view of the cluster state. A `linearizable` read includes all acknowledged
+   * writes. A `stale` read returns whatever this manager has received so far. Throws `unavailable`
+   * on a worker, outside a swarm, or for a `linearizable` read without a leader.
+   */
+  read(consistency: 'linearizable' | 'stale'): Promise<View>
+  /**
+   * Writes to the cluster state. Throws if the request fails the validation in
+   * `manager/requests/*.ts`.
+   */
+  write(body: NonNullable<WriteRequest['body']>): Promise<WriteReply>
+  /** Creates a cluster with this node as its only manager. Returns the node's ID. */
+  init(request: InitRequest): Promise<string>
+  join(request: JoinRequest): Promise<void>
+  /**
+   * Makes this node look for its cluster's managers at these addresses. Returns the managers that
+   * answered. The node uses their addresses from now on.
+   */
+  reconnect(addrs: readonly string[]): Promise<readonly Pick<KnownManager, 'nodeId' | 'addr'>[]>
+  /**
+   * Returns the new root certificate for a root CA rotation. Uses the user's certificate and key
+   * (`given`) if there are any, and generates a certificate otherwise.
+   */
+  newNextRoot(
+    root: RootCa,
+    given: Pick<RootCa, 'certificatePem' | 'keyPem'> | undefined,
+  ): Promise<NextRoot>
+  /**
+   * Unlocks this manager with the unlock key. After a restart, a locked manager cannot read its
+   * data until it gets this key.
+   */
+  unlock(key: Uint8Array): Promise<void>
+  /**
+   * Makes this node leave the cluster. The node stops its tasks and deletes its copy of the
+   * cluster's state.
+   */
+  leave(options: { readonly force: boolean }): Promise<void>
+  /**
+   * Returns log lines of tasks on any node, sorted by time. With `follow`, new lines are also
+   * returned until the caller cancels the request.
+   */
+  logs(request: LogsRequest): AsyncIterable<LogEvent>
+  /**
+   * Subscribes to the cluster state, and returns a function that unsubscribes. After each change,
+   * `onDeliveries` receives the new Raft log entries and the new state. If this manager catches up
+   * from a snapshot, the entries are not available, so the callback gets a `reset` delivery
+   * instead.
+   */
+  watch(onDeliveries: (deliveries: readonly Delivery[], view: View) => void): () => void
+  /**
+   * Returns the health of a container on this node, with the results of its latest health checks.
+   * Returns undefined if the container is not on this node.
+   */
+  findHealth(taskId: string): Health | undefined
+  /**
+   * Returns the tasks whose containers are on this node, including stopped containers. This also
+   * works without a leader.
+   */
+  listContainers(): readonly Task[]
+  /**
+   * Returns the network details of a container on this node:
+   * - its IP address on the link that connects it to the host
+   * - the host paths of its /etc/hosts, /etc/hostname and /etc/resolv.conf
+   *
+   * Returns undefined if tasks run as plain processes.
+   */
+  findPlace(containerId: string): ContainerHostInfo | undefined
+  /** Returns the swarm networks used by tasks on this node. Works even without a leader. */
+  listNetworks(): readonly Network[]
+  /**
+   * Opens a bidirectional stream to a node. The caller's first message must name the container
+   * operation. Outside a swarm, pass an empty `nodeId` to reach this node. Throws SwarmError
+   * 'unavailable' if the node is unreachable.
+   */
+  openContainer(nodeId: string): Promise<ContainerStream>
+  /**
+   * Returns a function that computes the network tables that a node should have. A network table
+   * lists the addresses of the tasks and services on one network. `tsswarm doctor` compares the
+   * result with the node's actual tables.
+   */
+  expectedNetworks(view: View): (nodeId: string) => readonly NetworkChange[]
+  /**
+   * Simulates scheduling the given services with the specs that they have in `view`. Returns the
+   * resulting cluster state without storing it.
+   */
+  forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
+  /**
+   * Returns the CPU and memory usage history of nodes and services, as collected by this manager.
+   * `nowMs` is the current time, from the same clock as the samples' timestamps. Throws
+   * `unavailable` if this node is not a manager.
+   */
+  usage(): { readonly history: UsageHistory; readonly nowMs: number }
+  /** Returns this node's metrics in the Prometheus text format. */
+  metrics(): string
+}
+
+/**
+ * StandaloneContainers manages this node's containers that are not part of a service, such as those
+ * created by `docker run`. Error messages match Docker's. All methods require full container IDs.
+ */
+export interface StandaloneContainers {
+  /**
+   * The subnet of this node's default network `bridge`, and the node's own address in this subnet.
+   */
+  readonly bridge: { readonly subnet: string; readonly gateway: string }
+  list(): readonly StandaloneContainer[]
+  /**
+   * Creates a container. Its image must already be on the node. If the request contains no name,
+   * the container gets a random one.
+   */
+  create(wanted: WantedStandalone): Promise<StandaloneContainer>
+  /** Starts a container. Returns false if the container is already running. */
+  start(id: string): Promise<boolean>
+  /** Stops a container. Returns false if the container is not running. */
+  stop(id: string, stop: StandaloneStop): Promise<boolean>
+  restart(id: string, stop: StandaloneStop): Promise<void>
+  /**
+   * Sends a signal to a container's main process. For SIGKILL, also waits for the container to
+   * exit.
+   */
+  signal(id: string, number: number): Promise<void>
+  pause(id: string): Promise<void>
+  resume(id: string): Promise<void>
+  rename(id: string, name: string): Promise<void>
+  update(id: string, change: StandaloneUpdate): Promise<void>
+  /** Returns a warning for each of a container's resource settings that has no effect here. */
+  listWarnings(id: string): readonly string[]
+  remove(
+    id: string,
+    options: { readonly isForced: boolean; readonly hasVolumes: boolean },
+  ): Promise<void>
+  wait(id: string, condition: StandaloneWait, signal: AbortSignal): Promise<StandaloneExit>
+  /**
+   * Waits until the container has started more than `runs` times. A client that attaches uses this
+   * to wait for the next start.
+   *
+   * Returns a handle. A `--rm` container is not removed until the handle's `end` is called, so that
+   * the client can read the output.
+   */
+  waitForStart(id: string, runs: number, signal: AbortSignal): Promise<StandaloneRun>
+  /** Returns the networks that users have created on this node for standalone containers. */
+  listNetworks(): readonly Network[]
+  createNetwork(spec: NetworkSpec): Network
+  /** Removes a network of this node. Throws an error if a container still uses it. */
+  removeNetwork(id: string): Promise<void>
+  connect(id: string, endpoint: WantedEndpoint): Promise<void>
+  disconnect(id: string, networkId: string): Promise<void>
+  /**
+   * Subscribes to the Docker-compatible events of standalone containers. Returns a function that
+   * unsubscribes.
+   */
+  watch(onEvent: (event: StandaloneEvent) => void): () => void
+}
+
+export type WantedStandalone = Pick<
+  StandaloneContainer,
+  'name' | 'imageId' | 'config' | 'hostConfig'
+> & {
+  /** The container's settings. Its anonymous volumes are created together with the container. */
+  readonly spec: TaskSpec
+  readonly ports: readonly PortConfig[]
+  readonly options: StandaloneOptions
+  readonly endpoints: readonly WantedEndpoint[]
+}
+
+export type WantedEndpoint = {
+  /** The ID of the network. The default network has the ID `bridge`. */
+  readonly networkId: string
+  readonly aliases: readonly string[]
+  /** The requested IP address for the container. If empty, any free address is assigned. */
+  readonly address: string
+  /** The requested IPv6 address for the container. If empty, any free address is assigned. */
+  readonly address6: string
+  /**
+   * Docker links, each in the form `container:alias`. They let this container reach other
+   * containers by an alias.
+   */
+  readonly links: readonly string[]
+  /**
+   * True for a swarm-scoped network, false for a local one. If true, `networkId` can be a name,
+   * because a worker cannot always resolve the name to an ID.
+   */
+  readonly ofSwarm: boolean
+}
+
+export type StandaloneUpdate = Pick<WantedStandalone, 'hostConfig' | 'options'> & {
+  readonly resources: ResourceRequirements
+}
+
+export type StandaloneStop = {
+  /**
+   * The signal that stops the container. If undefined, the stop signal in the container's settings
+   * is used.
+   */
+  readonly signal: number | undefined
+  /**
+   * The grace period before the container is killed, in milliseconds. Defaults to the container's
+   * own stop timeout.
+   */
+  readonly graceMs: number | undefined
+}
+
+export type StandaloneWait = 'not-running' | 'next-exit' | 'removed'
+
+export type StandaloneExit = {
+  readonly exitCode: number
+  /** Explains why the exit code is unknown. Empty if it is known. */
+  readonly error: string
+}
+
+export type StandaloneRun = {
+  /** The time at which the container started, in wall-clock milliseconds. */
+  readonly startedMs: number
+  readonly end: () => void
+}
+
+export type StandaloneEvent = {
+  readonly action: string
+  readonly container: StandaloneContainer
+  readonly attributes: Readonly<Record<string, string>>
+  readonly wallMs: number
+}
+
+/**
+ * LocalNetworks manages this node's config-only networks. As in Docker, such a network is just a
+ * set of settings that other networks can use.
+ */
+export interface LocalNetworks {
+  list(): readonly ConfigNetwork[]
+  create(wanted: ConfigNetworkSpec): ConfigNetwork
+  /**
+   * Removes a config-only network. Throws if a local task is on a network that uses its settings.
+   */
+  remove(id: string): void
+}
+
+/**
+ * A bidirectional stream of messages to and from a container. The incoming messages can be iterated
+ * only once.
+ */
+export interface ContainerStream extends AsyncIterable<FromContainer> {
+  /** Sends a message. The promise resolves when the next message can be sent. */
+  send(message: ToContainer): Promise<void>
+  /** This signal is aborted when either side has closed the stream. */
+  readonly signal: AbortSignal
+  /**
+   * Closes the stream. Unless the client has detached, this also ends the operation that uses the
+   * stream, such as an exec.
+   */
+  close(): void
+}
+
+export type LocalNode = {
+  /** The ID of this node in the swarm. Empty if the node is not in a swarm. */
+  readonly nodeId: string
+  readonly clusterId: string
+  /** The node's state in the swarm. The values match Docker's LocalNodeState type. */
+  readonly state: 'inactive' | 'pending' | 'active' | 'error' | 'locked'
+  readonly error: string
+  /** Whether this node is a manager that is ready to answer requests. */
+  readonly isManager: boolean
+  /** The IP address that other nodes use to reach this node. */
+  readonly addr: string
+  readonly hostname: string
+  readonly version: string
+  readonly platform: { readonly architecture: string; readonly os: string }
+  readonly kernelVersion: string
+  readonly cgroupVersion: '1' | '2'
+  readonly operatingSystem: string
+  readonly nanoCpus: number
+  readonly memoryBytes: number
+  readonly engineLabels: ReadonlyMap<string, string>
+  /**
+   * The kind of container runtime: `containerd` for real containers, or `process` if tasks run as
+   * plain processes of the host.
+   */
+  readonly runtime: string
+  readonly stateDirectory: string
+  readonly warnings: readonly string[]
+  /**
+   * The managers known to this node. Their leader and reachability status is available only if this
+   * node is a manager itself.
+   */
+  readonly managers: readonly KnownManager[]
+}
+
+export type KnownManager = {
+  readonly nodeId: string
+  /** The address (host:port) where this manager accepts connections from nodes. */
+  readonly addr: string
+  readonly isLeader: boolean
+  readonly isReachable: boolean
+}
+
+export type InitRequest = {
+  /**
+   * The listen address (host:port) for connections from other nodes. If empty, the daemon's default
+   * is used.
+   */
+  readonly listenAddr: string
+  readonly advertiseAddr: string
+  /**
+   * The IP address or network interface for overlay traffic. Defaults to the node's advertised
+   * address.
+   */
+  readonly dataPathAddr: string
+  readonly availability: Availability
+  /**
+   * The settings of the new cluster. They must be complete, including default values
+   * (`defaultClusterSpec` in `manager/ca/ca.ts`).
+   */
+  readonly spec: ClusterSpec
+  /**
+   * The address pools from which subnets are allocated. An empty list selects the default pools.
+   * Likewise, 0 selects the default for `subnetSize` and `dataPathPort` below.
+   */
+  readonly addressPools: readonly string[]
+  readonly subnetSize: number
+  readonly dataPathPort: number
+  /**
+   * Whether to recover an existing cluster with this node as its only manager, for example after
+   * losing the other managers. The cluster keeps its state and settings, so all other fields of
+   * this request are ignored, except `advertiseAddr`.
+   */
+  readonly forceNewCluster: boolean
+}
+
+export type JoinRequest = {
+  readonly listenAddr: string
+  readonly advertiseAddr: string
+  readonly dataPathAddr: string
+  readonly remoteAddrs: readonly string[]
+  readonly joinToken: string
+  readonly availability: Availability
+}
+
+export type LogsRequest = {
+  readonly taskIds: readonly string[]
+  /**
+   * The service whose logs are read, including the logs of tasks that start after the request. If
+   * empty, only the logs of the tasks in `taskIds` are read.
+   */
+  readonly serviceId: string
+  readonly follow: boolean
+  readonly stdout: boolean
+  readonly stderr: boolean
+  /** The number of lines to return from the end of each task's log. -1 means all lines. */
+  readonly tail: number
+  /** The start of the time range to read, in wall-clock milliseconds. */
+  readonly sinceMs: number
+  /**
+   * The exclusive end of the time range to read, in wall-clock milliseconds. 0 means no limit.
+   * Cannot be combined with `follow`.
+   */
+  readonly untilMs: number
+  readonly signal: AbortSignal
+}
+
+export type LogEvent =
+  | {
+      readonly kind: 'line'
+      readonly nodeId: string
+      readonly taskId: string
+      /** One or more log lines that a task wrote at the same time. */
+      readonly line: LogLine
+    }
+  /** Tells the user that some log lines could not be read. */
+  | { readonly kind: 'gap'; readonly message: string }

@@ -1,0 +1,52 @@
+/**
+ * Parses request bodies, which are either JSON or empty. Error messages match Docker's. As in
+ * Docker, the last value wins if a JSON object has duplicate keys.
+ */
+import { refusal, SwarmError } from '../lib/errors.ts'
+
+/**
+ * The maximum size of a request body, in bytes. Swarm objects are under 1 MiB. The limit is higher
+ * because base64 encoding makes secret and config data a third larger.
+ */
+export const BODY_BYTES_MAX = 4_194_304
+
+/**
+ * Returns the parsed JSON. Returns undefined if the body is empty, even if its content type is not
+ * JSON.
+ */
+export function parseBody(body: Buffer, contentType: string): unknown {
+  if (body.length === 0) return undefined
+  const mediaType = (contentType.split(';')[0] ?? '').trim().toLowerCase()
+  if (mediaType !== 'application/json')
+    throw refusal(`unsupported Content-Type header (${contentType}): must be 'application/json'`)
+  const text = body.toString('utf8')
+  if (text.trim() === '') return undefined
+  try {
+    return JSON.parse(text)
+  } catch (error) {
+    const reason = error instanceof Error ? error.message : ''
+    throw new SwarmError(
+      'invalid-argument',
+      reason.includes('after JSON')
+        ? 'unexpected content after JSON'
+        : `invalid JSON: ${withoutContent(reason)}`,
+      { cause: error },
+    )
+  }
+}
+
+/**
+ * Returns whether the request body is a byte stream, such as an uploaded archive, rather than JSON.
+ */
+export function isBytes(body: unknown): body is AsyncIterable<Uint8Array> {
+  return typeof body === 'object' && body !== null && Symbol.asyncIterator in body
+}
+
+/**
+ * Removes the excerpt of the input from a JSON parser's error message, because the input may
+ * contain a secret.
+ */
+function withoutContent(reason: string): string {
+  const quoted = reason.endsWith('is not valid JSON') ? reason.indexOf(', ') : -1
+  return (quoted < 0 ? reason : reason.slice(0, quoted)).replace(/\s+/g, ' ')
+}

@@ -1,0 +1,47 @@
+/**
+ * Exchanges messages with the node on which a container runs. If the node refuses a request, its
+ * reply is converted to an error.
+ */
+import { CODES, SwarmError } from '../../lib/errors.ts'
+import type {
+  ContainerRefusal,
+  FromContainer,
+  ToContainer,
+} from '../../proto/gen/container-streams.ts'
+import type { Api } from '../route.ts'
+
+/**
+ * Sends a request to a container's node and returns the reply. Use this only for requests with a
+ * single reply.
+ */
+export async function requestOnce(
+  api: Api,
+  nodeId: string,
+  order: ToContainer['body'],
+): Promise<FromContainer['body']> {
+  const stream = await api.backend.openContainer(nodeId)
+  try {
+    await stream.send({ body: order })
+    return await nextMessage(stream[Symbol.asyncIterator]())
+  } finally {
+    stream.close()
+  }
+}
+
+/**
+ * Returns the next message from the container's node. Throws if the node refused the request or the
+ * connection was lost.
+ */
+export async function nextMessage(
+  messages: AsyncIterator<FromContainer>,
+): Promise<FromContainer['body']> {
+  const { value, done: isOver } = await messages.next()
+  if (isOver === true) throw new SwarmError('unavailable', 'the connection to the node was lost')
+  const { body } = value
+  if (body?.kind === 'refusal') throw newRefusal(body.refusal)
+  return body
+}
+
+export function newRefusal({ code, message }: ContainerRefusal): SwarmError {
+  return new SwarmError(CODES.find((known) => known === code) ?? 'unknown', message)
+}

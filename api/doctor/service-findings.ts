@@ -1,0 +1,82 @@
+/**
+ * Checks the swarm's services for `tsswarm doctor`. Reports services with missing tasks, tasks with
+ * no suitable node, and paused updates.
+ *
+ * If tasks are missing only because a node is down, the service gets just a warning. This avoids
+ * reporting the same problem for both the node and the service.
+ */
+
+import { isJob } from '../../manager/model/mode.ts'
+import { nameOfNode } from '../../manager/model/node.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { Node, Service, Task } from '../../proto/gen/objects.ts'
+import { isWanted } from '../../proto/task-state.ts'
+import { PendingTasks } from '../swarm/pending.ts'
+import type { Finding } from './findings.ts'
+
+export function checkServices(view: View): readonly Finding[] {
+  const pending = new PendingTasks(view)
+  const down = [...view.nodes.list()].filter(({ status }) => status?.state === 'down')
+  const findings = [...view.services.list()].flatMap((service) => {
+    const name = service.spec?.annotations?.name ?? service.id
+    const tasks = [...view.tasks.by('service', service.id)].map((task) => pending.explain(task))
+    return [...checkUpdate(service, name), ...checkTasks(service, { name, tasks, down })]
+  })
+  if (findings.length > 0) return findings
+  return [{ check: 'services', result: 'ok', message: 'all services have their tasks', advice: '' }]
+}
+
+function checkUpdate({ updateStatus }: Service, name: string): readonly Finding[] {
+  const state = updateStatus?.state
+  if (state !== 'paused' && state !== 'rollback-paused') return []
+  return [
+    {
+      ...{ check: 'services', result: 'problem' },
+      message: `the ${state === 'paused' ? 'update' : 'rollback'} of "${name}" is paused: ${updateStatus?.message ?? ''}`,
+      advice: `update it again after you fix the cause, or roll back: tsswarm service rollback ${name}`,
+    },
+  ]
+}
+
+function checkTasks(
+  service: Service,
+  found: { readonly name: string; readonly tasks: readonly Task[]; readonly down: readonly Node[] },
+): readonly Finding[] {
+  if (isJob(service)) return []
+  const { name, tasks, down } = found
+  const mode = service.spec?.mode
+  // Exclude tasks on lost nodes, because they may or may not still be running.
+  const wanted = tasks.filter(
+    ({ desiredState, lostClusterMs }) => isWanted(desiredState) && lostClusterMs === 0,
+  )
+  const running = wanted.filter(({ status }) => status?.state === 'running').length
+  const nodeIds = new Set(wanted.map(({ nodeId }) => nodeId))
+  const count = mode?.kind === 'replicated' ? mode.replicated.replicas : nodeIds.size
+  if (running >= count) return []
+  const error = findError(tasks)
+  const message = `"${name}" has ${running} of ${count} tasks running${error === '' ? '' : `: ${error}`}`
+  // The service has too few running tasks. If no task reports an error, the other tasks might still
+  // be starting, so report only a warning.
+  if (error === '') return [{ check: 'services', result: 'warning', message, advice: '' }]
+  const cause = down.find((node) => error.includes(`${nameOfNode(node)} is down`))
+  if (cause !== undefined)
+    return [{ check: 'services', result: 'warning', message, advice: '', causeId: cause.id }]
+  const advice = `see tsswarm service ps --no-trunc ${name}, and its output: tsswarm service logs ${name}`
+  return [{ check: 'services', result: 'problem', message, advice }]
+}
+
+/**
+ * Returns the error that best explains a service's missing tasks. Prefers the error of a task that
+ * cannot start, and falls back to the most recently failed task.
+ */
+function findError(tasks: readonly Task[]): string {
+  const told = tasks.filter(({ status }) => status !== undefined && status.error !== '')
+  const waiting = told.find(
+    ({ status, desiredState }) =>
+      desiredState === 'running' && ['pending', 'preparing'].includes(status?.state ?? ''),
+  )
+  const failed = told
+    .filter(({ status }) => status?.state === 'failed' || status?.state === 'rejected')
+    .toSorted((a, b) => (a.status?.timestampMs ?? 0) - (b.status?.timestampMs ?? 0))
+  return (waiting ?? failed.at(-1))?.status?.error ?? ''
+}

@@ -1,0 +1,82 @@
+/**
+ * Converts errors to HTTP statuses and Docker's `{"message"}` format. This is the only file that
+ * maps errors to statuses. For an unexpected error, the client gets a generic message and the
+ * details are logged.
+ */
+import { type Code, isCode, SwarmError } from '../lib/errors.ts'
+import type { Log } from '../lib/log.ts'
+
+const STATUS: Readonly<Record<Code, number>> = {
+  ok: 500,
+  cancelled: 500,
+  unknown: 500,
+  'invalid-argument': 400,
+  'deadline-exceeded': 503,
+  'not-found': 404,
+  'already-exists': 409,
+  'permission-denied': 403,
+  'resource-exhausted': 503,
+  'failed-precondition': 400,
+  // `aborted` means a version conflict: the object changed after the client read it. The status is
+  // 500 to match Docker Swarm. Docker clients recognize the error by its message.
+  aborted: 500,
+  'out-of-range': 400,
+  unimplemented: 501,
+  internal: 500,
+  unavailable: 503,
+  'data-loss': 500,
+  unauthenticated: 401,
+}
+
+export const NO_CACHE: Readonly<Record<string, string>> = {
+  'Cache-Control': 'no-cache, no-store, must-revalidate',
+  Pragma: 'no-cache',
+}
+
+export type HttpError = { readonly status: number; readonly message: string }
+
+/**
+ * Returns the HTTP status and message for an error. Logs the details if the error is unexpected.
+ */
+export function toHttpError(error: unknown, log: Log): HttpError {
+  if (error instanceof SwarmError) return { status: STATUS[error.code], message: error.message }
+  if (isHttpError(error)) return translate(error)
+  const detail = error instanceof Error ? error.stack : String(error)
+  log.error({ detail }, 'request tripped an assertion')
+  return {
+    status: 500,
+    message: "the request failed because of a bug in tsswarm, see the node's log",
+  }
+}
+
+/**
+ * Converts an error from the HTTP library. An unsupported content type gets status 400 instead of
+ * 415, to match Docker. Other statuses are unchanged.
+ */
+function translate({ statusCode, message }: FrameworkError): HttpError {
+  return statusCode === 415
+    ? { status: 400, message: "malformed Content-Type header: must be 'application/json'" }
+    : { status: statusCode, message }
+}
+
+/** A `catch` handler that ignores SwarmError `not-found`, and rethrows all other errors. */
+export function ignoreNotFound(error: unknown): undefined {
+  if (!isCode(error, 'not-found')) throw error
+}
+
+export function errorBody(message: string): string {
+  return `${JSON.stringify({ message })}\n`
+}
+
+/** An error raised by the HTTP library itself, for example for a malformed or oversized request. */
+type FrameworkError = { readonly statusCode: number; readonly message: string }
+
+function isHttpError(error: unknown): error is FrameworkError {
+  return (
+    error instanceof Error &&
+    'statusCode' in error &&
+    typeof error.statusCode === 'number' &&
+    error.statusCode >= 400 &&
+    error.statusCode < 500
+  )
+}

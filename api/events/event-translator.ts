@@ -1,0 +1,165 @@
+/**
+ * EventTranslator converts cluster state changes into user-facing events: Docker Swarm's events, plus
+ * task events. An event depends only on the object's old and new versions, so all managers report
+ * the same events. Changes that do not matter to users produce no event. A task event also records
+ * what happened to the task's container, so that clients can be sent Docker's container events.
+ */
+import { isEqual } from '../../lib/equal.ts'
+import { isNewest } from '../../manager/model/references.ts'
+import { nameKey } from '../../manager/store/schema.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { StoreEvent } from '../../manager/store/watch.ts'
+import type { Config, Network, Node, Secret, Service } from '../../proto/gen/objects.ts'
+import type { Annotations } from '../../proto/gen/specs.ts'
+import { type Attributes, listChanged, NO_FACTS, NO_LABELS, type SwarmEvent } from './event.ts'
+import { type CompactTaskEvent, TaskEventBuilder } from './task-events.ts'
+
+/** An object before and after a change, and the kind of change: create, update or remove. */
+type Step<T> = Pick<SwarmEvent, 'action' | 'id'> & {
+  readonly was: T | undefined
+  readonly is: T | undefined
+}
+
+type HasSpec = {
+  readonly id: string
+  readonly spec: { readonly annotations: Annotations | undefined } | undefined
+}
+
+type EventDescriptor<T> = {
+  readonly type: SwarmEvent['type']
+  readonly name: (object: T) => string
+  /**
+   * Returns the object's tracked attributes. When one changes, the event reports its old and new
+   * values. An empty string means that the attribute is not set.
+   */
+  readonly facts: (object: T) => Attributes
+}
+
+const SERVICES: EventDescriptor<Service> = {
+  type: 'service',
+  name: specName,
+  facts: ({ spec, updateStatus }) => ({
+    image: spec?.task?.container?.image ?? '',
+    replicas: spec?.mode?.kind === 'replicated' ? String(spec.mode.replicated.replicas) : '',
+    updatestate: updateStatus?.state.replaceAll('-', '_') ?? '',
+  }),
+}
+
+const NODES: EventDescriptor<Node> = {
+  type: 'node',
+  name: (node) => specName(node) || (node.description?.hostname ?? ''),
+  facts: ({ spec, status }) => ({
+    role: spec?.role ?? 'worker',
+    availability: spec?.availability ?? 'active',
+    state: status?.state ?? 'unknown',
+  }),
+}
+
+const SECRETS: EventDescriptor<Secret> = { type: 'secret', name: specName, facts: () => ({}) }
+const CONFIGS: EventDescriptor<Config> = { ...SECRETS, type: 'config' }
+const NETWORKS: EventDescriptor<Network> = { type: 'network', name: specName, facts: () => ({}) }
+
+export class EventTranslator {
+  readonly #tasks = new TaskEventBuilder()
+  /**
+   * The ID of the newest version of each secret and config, keyed by type and name. Each version is
+   * a separate object with its own ID, but all versions share one name.
+   */
+  #newest = new Map<string, string>()
+
+  /** Sets the baseline state for detecting later changes. Emits no events. */
+  reset(view: View): void {
+    this.#newest = new Map()
+    for (const secret of view.secrets.list())
+      if (isNewest(view, 'secret', secret)) this.#newest.set(keyOf('secret', secret), secret.id)
+    for (const config of view.configs.list())
+      if (isNewest(view, 'config', config)) this.#newest.set(keyOf('config', config), config.id)
+  }
+
+  /**
+   * Returns the event for a change, or undefined if the change does not matter to users. Task
+   * events are returned in a compact form, and are expanded only when a client reads them.
+   */
+  toEvent(event: StoreEvent): SwarmEvent | CompactTaskEvent | undefined {
+    switch (event.table) {
+      case 'services':
+        return toEvent(SERVICES, stepOf(event))
+      case 'nodes':
+        return toEvent(NODES, stepOf(event))
+      case 'secrets':
+        return this.#toVersionEvent(SECRETS, stepOf(event))
+      case 'configs':
+        return this.#toVersionEvent(CONFIGS, stepOf(event))
+      case 'networks':
+        return toEvent(NETWORKS, stepOf(event))
+      case 'tasks':
+        return this.#tasks.note(event.kind, event.before, event.after)
+      case 'clusters':
+      case 'tokens':
+      case 'roles':
+      case 'apiCas':
+      // A change to a stack emits no event. The changes to its services emit their own events.
+      case 'stacks':
+        return undefined
+      default:
+        return event satisfies never
+    }
+  }
+
+  /**
+   * Returns the event for a change to a secret or config. Creating a new version is reported as an
+   * update. Removing an old version emits no event.
+   */
+  #toVersionEvent<T extends Secret | Config>(
+    telling: EventDescriptor<T>,
+    step: Step<T>,
+  ): SwarmEvent | undefined {
+    const key = keyOf(telling.type, step.is ?? step.was)
+    const before = keyOf(telling.type, step.was)
+    // `#newest` maps each name to an ID. If this ID now has a different name, drop the old name's
+    // entry.
+    if (before !== key && this.#newest.get(before) === step.id) this.#newest.delete(before)
+    const newest = this.#newest.get(key)
+    if (step.is !== undefined) this.#newest.set(key, step.id)
+    else if (newest === step.id) this.#newest.delete(key)
+    else return undefined
+    const event = toEvent(telling, step)
+    if (step.action !== 'create' || newest === undefined) return event
+    const attributes = { ...event?.attributes, 'id.old': newest, 'id.new': step.id }
+    return event && { ...event, action: 'update', attributes }
+  }
+}
+
+function stepOf<T>(event: {
+  readonly kind: SwarmEvent['action']
+  readonly id: string
+  readonly before: T | undefined
+  readonly after: T | undefined
+}): Step<T> {
+  return { action: event.kind, id: event.id, was: event.before, is: event.after }
+}
+
+function toEvent<T extends HasSpec>(
+  { type, name, facts }: EventDescriptor<T>,
+  { action, id, was, is }: Step<T>,
+): SwarmEvent | undefined {
+  const object = is ?? was
+  const changed = was && is ? listChanged(facts(was), facts(is)) : NO_FACTS
+  if (was && is && changed === NO_FACTS && isEqual(was.spec, is.spec)) return undefined
+  return {
+    type,
+    action,
+    id,
+    attributes: { name: object === undefined ? '' : name(object), ...changed },
+    labels: object?.spec?.annotations?.labels ?? NO_LABELS,
+    container: undefined,
+  }
+}
+
+function keyOf(type: SwarmEvent['type'], object: HasSpec | undefined): string {
+  return `${type}/${nameKey(object === undefined ? '' : specName(object))}`
+}
+
+function specName({ spec }: HasSpec): string {
+  return spec?.annotations?.name ?? ''
+}

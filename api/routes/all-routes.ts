@@ -1,0 +1,89 @@
+/**
+ * Lists all routes of the HTTP API. The server accepts each path with and without an API version.
+ */
+import type { Route, TakeoverRoute } from '../route.ts'
+import { auditRoute } from './access/audit.ts'
+import { browserLoginRoutes, browserLoginTakeovers } from './access/browser-login.ts'
+import { tokenRoutes } from './access/tokens.ts'
+import { whoamiRoute } from './access/whoami.ts'
+import { archiveRoutes } from './containers/archives.ts'
+import { attachRoutes, attachTakeovers } from './containers/attach.ts'
+import { commitRoutes } from './containers/commits.ts'
+import { containerRoutes } from './containers/containers.ts'
+import { execRoutes, execTakeovers } from './containers/execs.ts'
+import { signalRoutes } from './containers/signals.ts'
+import { standaloneRoutes } from './containers/standalone.ts'
+import { usageRoutes } from './containers/usage.ts'
+import { dashboardRoutes } from './dashboard.ts'
+import { diskUsageRoutes } from './disk-usage.ts'
+import { eventRoutes } from './events.ts'
+import { examineRoutes } from './examine.ts'
+import { buildRoutes, buildTakeovers } from './images/builds.ts'
+import { imageTransferRoutes } from './images/image-transfers.ts'
+import { imageRoutes } from './images/images.ts'
+import { registryRoutes } from './images/registries.ts'
+import { logRoutes } from './logs.ts'
+import { networkRoutes } from './networks.ts'
+import { newOpenApiRoute } from './openapi.ts'
+import { overviewRoutes } from './overview.ts'
+import { clusterUsageRoutes } from './swarm/cluster-usage.ts'
+import { nodeRoutes } from './swarm/nodes.ts'
+import { reservationRoutes } from './swarm/reservations.ts'
+import { secretRoutes } from './swarm/secrets.ts'
+import { servicePauseRoutes } from './swarm/service-pauses.ts'
+import { servicePlanRoutes } from './swarm/service-plans.ts'
+import { serviceRoutes } from './swarm/services.ts'
+import { stackRoutes } from './swarm/stacks.ts'
+import { swarmRoutes } from './swarm/swarm.ts'
+import { taskRoutes } from './swarm/tasks.ts'
+import { systemRoutes } from './system.ts'
+import { volumeRoutes } from './volumes.ts'
+
+const DESCRIBED_ROUTES: readonly Route[] = [
+  ...systemRoutes,
+  whoamiRoute,
+  ...tokenRoutes,
+  auditRoute,
+  ...swarmRoutes,
+  ...nodeRoutes,
+  ...serviceRoutes,
+  ...taskRoutes,
+  ...logRoutes,
+  ...secretRoutes,
+  ...networkRoutes,
+  ...volumeRoutes,
+  ...imageTransferRoutes,
+  ...imageRoutes,
+  ...buildRoutes,
+  ...commitRoutes,
+  ...registryRoutes,
+  ...diskUsageRoutes,
+  ...eventRoutes,
+  ...containerRoutes,
+  ...standaloneRoutes,
+  ...execRoutes,
+  ...archiveRoutes,
+  ...usageRoutes,
+  ...clusterUsageRoutes,
+  ...browserLoginRoutes,
+  ...attachRoutes,
+  ...signalRoutes,
+  ...examineRoutes,
+  ...reservationRoutes,
+  ...stackRoutes,
+  ...servicePlanRoutes,
+  ...servicePauseRoutes,
+  ...dashboardRoutes,
+  ...overviewRoutes,
+]
+
+export const ROUTES: readonly Route[] = [...DESCRIBED_ROUTES, newOpenApiRoute(DESCRIBED_ROUTES)]
+/**
+ * All routes that upgrade the HTTP connection to a two-way stream, such as those for `docker exec`.
+ */
+export const TAKEOVERS: readonly TakeoverRoute[] = [
+  ...execTakeovers,
+  ...attachTakeovers,
+  ...browserLoginTakeovers,
+  ...buildTakeovers,
+]

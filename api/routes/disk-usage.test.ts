@@ -1,0 +1,50 @@
+/** Tests disk usage requests (`/system/df`), both for all object types and for individual types. */
+import { beforeEach, expect, test } from 'vitest'
+import { ApiClient, member } from '../../test/api-client.ts'
+import { EngineDefinition } from '../../test/engine-definition.ts'
+import { newNodeImage } from '../../test/images.ts'
+
+const definition = EngineDefinition.find()
+let client: ApiClient
+
+beforeEach(async () => {
+  client = new ApiClient()
+  const service = { Name: 'web', TaskTemplate: { ContainerSpec: { Image: 'web:1' } } }
+  await client.ask('POST /services/create', service)
+  const [task] = client.backend.listContainers()
+  const own = { chainId: 'sha256:own', sizeBytes: 500 }
+  client.backend.images.known = [
+    newNodeImage('a', ['docker.io/library/web:1'], {
+      layers: [{ chainId: 'sha256:base', sizeBytes: 1_000 }, own],
+      users: [{ taskId: task?.id ?? '', isRunning: true }],
+    }),
+    newNodeImage('b', ['docker.io/library/db:1']),
+  ]
+  await client.ask('POST /volumes/create', { Name: 'data' })
+})
+
+test('reports the sizes of images, containers and volumes', async () => {
+  const reply = await client.ask('GET /system/df')
+
+  expect(definition?.checkReply('GET /system/df', reply) ?? []).toEqual([])
+  expect(reply.body).toMatchObject({
+    LayersSize: 1_500,
+    Images: [
+      { Size: 1_500, SharedSize: 1_000, Containers: 1 },
+      { Size: 1_000, SharedSize: 1_000, Containers: 0 },
+    ],
+    Containers: [{ SizeRw: 64, SizeRootFs: 1_564, ImageID: `sha256:${'a0'.repeat(32)}` }],
+    Volumes: [{ Name: 'data', UsageData: { Size: 4_096, RefCount: 0 } }],
+    BuildCache: [],
+  })
+})
+
+test('reports only the requested types', async () => {
+  const { body } = await client.ask('GET /system/df?type=volume&type=image')
+
+  expect(Object.keys(Object(body)).sort()).toEqual(['Images', 'LayersSize', 'Volumes'])
+  const refused = await client.ask('GET /system/df?type=network')
+  expect([refused.status, member(refused.body, 'message')]).toEqual([
+    ...[400, 'unknown object type: network'],
+  ])
+})

@@ -1,0 +1,427 @@
+/**
+ * `POST /tsswarm/v1/examine` checks all swarm nodes and the network between them for `tsswarm
+ * doctor` (docs/doctor.md). The reply is a stream of JSON lines: first the node list, then the
+ * check results as the nodes respond. A worker checks only itself. If the swarm has no leader, a
+ * manager checks which other managers it can reach. `api/doctor/findings.ts` decides what counts
+ * as a problem.
+ */
+
+import { SwarmError } from '../../lib/errors.ts'
+import { checkUnscoped } from '../../manager/model/access/access.ts'
+import { DATA_PATH_PORT } from '../../manager/model/networks.ts'
+import { getDataPathAddr, hasNetworkDriver, nameOfNode } from '../../manager/model/node.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { HostReport, ProbedPeer, ProbeMember } from '../../proto/gen/container-streams.ts'
+import type { Node } from '../../proto/gen/objects.ts'
+import { nextMessage } from '../containers/container-messages.ts'
+import { type Timeouts, withNodeStream } from '../containers/node-stream.ts'
+import {
+  type Check,
+  checkClock,
+  checkConnections,
+  checkHost,
+  checkPeers,
+  checkTables,
+  type Finding,
+  type ManagerTarget,
+  newDownFinding,
+  newFailureFinding,
+  newLockedFinding,
+  newQuorumFinding,
+} from '../doctor/findings.ts'
+import { readHeldNetworks } from '../doctor/held-networks.ts'
+import { checkPorts } from '../doctor/port-findings.ts'
+import { checkQuotas } from '../doctor/quota-findings.ts'
+import { checkServices } from '../doctor/service-findings.ts'
+import { checkSubnets } from '../doctor/subnet-findings.ts'
+import type { Answer, Api, Route } from '../route.ts'
+import { encodeJsonLine } from '../route.ts'
+import type { JsonObject } from '../shape/objects.ts'
+
+const HOST_TIMEOUT_MS = 8_000
+/**
+ * The timeout for connecting to a node, in milliseconds. Even a busy node connects within this
+ * time.
+ */
+const CONNECT_TIMEOUT_MS = 3_000
+const TABLES_TIMEOUT_MS = 5_000
+const PROBE_TIMEOUT_MS = 30_000
+/**
+ * The VXLAN ID (VNI) of the temporary test network. It is the highest possible ID, which avoids
+ * collisions because both tsswarm and Docker allocate low IDs first.
+ */
+const PROBE_VNI = 2 ** 24 - 1
+/**
+ * The subnet of the temporary test network, from the range reserved for network testing (RFC 2544).
+ * The test network is isolated from all other networks on each node, so its addresses cannot
+ * conflict.
+ */
+const PROBE_SUBNET = '198.18.0.0/15'
+const MTU_DEFAULT = 1_450
+
+const text = { type: 'string' }
+/**
+ * The schema of each JSON line in the reply to `POST /tsswarm/v1/examine`. The first line lists the
+ * nodes. The other lines contain the results of the health checks.
+ */
+const LINE_SCHEMA: JsonObject = {
+  oneOf: [
+    {
+      type: 'object',
+      required: ['Nodes'],
+      properties: {
+        Nodes: {
+          type: 'array',
+          items: {
+            type: 'object',
+            required: ['ID', 'Name', 'Role'],
+            properties: { ID: text, Name: text, Role: { enum: ['manager', 'worker', 'none'] } },
+          },
+        },
+      },
+    },
+    {
+      type: 'object',
+      required: ['ID', 'Findings'],
+      properties: {
+        ID: { ...text, description: 'of the node' },
+        Findings: {
+          type: 'array',
+          items: {
+            type: 'object',
+            required: ['Check', 'Result', 'Message', 'Advice'],
+            properties: {
+              Check: { ...text, description: 'the subject of the check' },
+              Result: { enum: ['ok', 'warning', 'problem', 'unknown'] },
+              Message: text,
+              Advice: { ...text, description: 'what to do; empty if all is well' },
+              CauseID: {
+                ...text,
+                description: 'the node whose failure, if there is one, explains the finding',
+              },
+            },
+          },
+        },
+      },
+    },
+  ],
+}
+
+export const examineRoutes: readonly Route[] = [
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/examine',
+    permission: 'node:read',
+    operation: {
+      id: 'examine',
+      summary: 'Examines all nodes of the swarm, or only this one if it is not a manager',
+      success: {
+        ...{ status: 200, contentType: 'application/json', schema: LINE_SCHEMA },
+        description: 'one JSON object per line, as the nodes answer',
+      },
+    },
+    answer: async (api, { caller }): Promise<Answer> => {
+      // Reject callers that are restricted to certain stacks or labels, because the findings reveal
+      // the networks and addresses of all stacks.
+      checkUnscoped(caller, 'examine the cluster')
+      return {
+        kind: 'stream',
+        contentType: 'application/json',
+        open: (signal) => examine(api, signal),
+      }
+    },
+  },
+]
+
+/**
+ * A node that `tsswarm doctor` checks. The keys of `ways` are the manager addresses that the node
+ * must be able to reach. The values describe each address for the report.
+ */
+type Examined = {
+  readonly id: string
+  readonly name: string
+  readonly role: string
+  readonly ways: ReadonlyMap<string, ManagerTarget>
+}
+
+type Findings = { readonly id: string; readonly findings: readonly Finding[] }
+
+async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  const local = api.backend.local()
+  if (!local.isManager) {
+    const name = 'the control port of a manager'
+    const ways = local.managers.map(({ addr, nodeId }) => [addr, { name, nodeId }] as const)
+    const role = local.state === 'inactive' ? 'none' : 'worker'
+    const self = { id: local.nodeId, name: local.hostname, role, ways: new Map(ways) }
+    yield formatNodes([self])
+    if (local.state === 'locked')
+      yield formatFindings({ id: self.id, findings: [newLockedFinding()] })
+    yield formatFindings({ id: self.id, findings: await examineHost(api, self, signal) })
+    return
+  }
+  const view = await api.backend.read('stale')
+  const nodes = [...view.nodes.list()].toSorted((a, b) => (nameOfNode(a) < nameOfNode(b) ? -1 : 1))
+  const silent = new Set(
+    local.managers.filter(({ isReachable }) => !isReachable).map(({ nodeId }) => nodeId),
+  )
+  const toAsked = (node: Node): Examined => toExamined(view, node, silent)
+  yield formatNodes(nodes.map(toAsked))
+  if (!local.managers.some(({ isLeader }) => isLeader)) {
+    yield formatFindings({ id: local.nodeId, findings: await examineQuorum(api, view, signal) })
+    return
+  }
+  const present = nodes.filter(({ status }) => status?.state !== 'down')
+  for (const { id, status } of nodes)
+    if (status?.state === 'down')
+      yield formatFindings({ id, findings: [newDownFinding(status.message)] })
+  const answering = new Set(present)
+  const examined = present.map(async (node) => {
+    const findings = await examineHost(api, toAsked(node), signal)
+    const isSilent = findings.some(({ check, result }) => check === 'node' && result === 'problem')
+    // Exclude an unresponsive node from further checks, so that users see only one problem for it.
+    if (isSilent) answering.delete(node)
+    return {
+      id: node.id,
+      findings: isSilent ? findings : [...findings, ...(await examineTables(api, node.id, signal))],
+    }
+  })
+  for await (const findings of asCompleted(examined)) yield formatFindings(findings)
+  const probed = probeNetwork(api, view, { nodes: [...answering], signal })
+  for await (const findings of asCompleted(probed)) yield formatFindings(findings)
+  yield formatFindings({
+    id: local.nodeId,
+    findings: [...checkSubnets(view), ...checkServices(view), ...checkQuotas(view, api.wallMs())],
+  })
+}
+
+/**
+ * Checks whether a majority of the managers is reachable. Connects to each other manager, because
+ * the recorded reachability might be stale.
+ */
+async function examineQuorum(
+  api: Api,
+  view: View,
+  signal: AbortSignal,
+): Promise<readonly Finding[]> {
+  const { nodeId } = api.backend.local()
+  const managers = [...view.nodes.by('manager', 'manager')]
+  const others = new Map(
+    managers.flatMap((node) =>
+      node.id === nodeId || node.member === undefined
+        ? []
+        : [[node.member.raftAddr, nameOfNode(node)]],
+    ),
+  )
+  return orFailure('quorum', async () => {
+    const time = { withinMs: HOST_TIMEOUT_MS, signal }
+    const { report } = await askHost(api, nodeId, { addrs: [...others.keys()], ...time })
+    const missing = report.connections.flatMap(({ addr, error }) =>
+      error === '' ? [] : [others.get(addr) ?? addr],
+    )
+    return [newQuorumFinding({ total: managers.length, missing }), ...checkHost(report)]
+  })
+}
+
+/**
+ * Lists the manager addresses that one node must be able to reach. Omits managers that are down,
+ * and those in `silent`, the set of managers known to be unreachable. Otherwise every node would
+ * report the same failed manager.
+ */
+function toExamined(view: View, node: Node, silent: ReadonlySet<string>): Examined {
+  const ways = [...view.nodes.by('manager', 'manager')].flatMap((manager) => {
+    if (manager.member === undefined || manager.id === node.id) return []
+    if (silent.has(manager.id) || manager.status?.state === 'down') return []
+    const { addr, raftAddr } = manager.member
+    const wayTo = (port: string): ManagerTarget => ({
+      name: `the ${port} port of ${nameOfNode(manager)}`,
+      nodeId: manager.id,
+    })
+    return [
+      [addr, wayTo('control')] as const,
+      // Only managers have to reach another manager's Raft port. Workers never connect to that
+      // port.
+      ...(node.member === undefined ? [] : [[raftAddr, wayTo('Raft')] as const]),
+    ]
+  })
+  const role = node.spec?.role ?? 'worker'
+  return { id: node.id, name: nameOfNode(node), role, ways: new Map(ways) }
+}
+
+function examineHost(
+  api: Api,
+  { id, ways }: Examined,
+  signal: AbortSignal,
+): Promise<readonly Finding[]> {
+  const time = { withinMs: HOST_TIMEOUT_MS, openMs: CONNECT_TIMEOUT_MS, signal }
+  return orFailure('node', async () => {
+    const { aheadMs, errorMs, report } = await askHost(api, id, {
+      addrs: [...ways.keys()],
+      ...time,
+    })
+    const { hostname, nodeId } = api.backend.local()
+    return [
+      ...checkHost(report),
+      ...checkPorts(report.closedPorts),
+      ...(id === nodeId ? [] : [checkClock(aheadMs, errorMs, hostname)]),
+      ...(ways.size === 0 ? [] : checkConnections(report.connections, ways)),
+    ]
+  })
+}
+
+function askHost(
+  api: Api,
+  nodeId: string,
+  { addrs, ...time }: Timeouts & { readonly addrs: readonly string[] },
+): Promise<{ readonly aheadMs: number; readonly errorMs: number; readonly report: HostReport }> {
+  return withNodeStream(api, nodeId, time, async (stream, messages) => {
+    const askedMs = api.wallMs()
+    await stream.send({ body: { kind: 'examineHost', examineHost: { addrs } } })
+    const first = await nextMessage(messages)
+    const errorMs = (api.wallMs() - askedMs) / 2
+    const second = await nextMessage(messages)
+    if (first?.kind !== 'clock' || second?.kind !== 'hostReport')
+      throw new SwarmError('internal', 'the node did not return a report')
+    const aheadMs = first.clock.wallMs - askedMs - errorMs
+    return { aheadMs, errorMs, report: second.hostReport }
+  })
+}
+
+function examineTables(api: Api, nodeId: string, signal: AbortSignal): Promise<readonly Finding[]> {
+  const wanted = { networkId: '', withinMs: TABLES_TIMEOUT_MS, signal }
+  return orFailure('tables', async () => checkTables(await readHeldNetworks(api, nodeId, wanted)))
+}
+
+async function orFailure(
+  check: Check,
+  look: () => Promise<readonly Finding[]>,
+): Promise<readonly Finding[]> {
+  try {
+    return await look()
+  } catch (error) {
+    if (!(error instanceof SwarmError)) throw error
+    return [newFailureFinding(check, error)]
+  }
+}
+
+/**
+ * A node that takes part in the connectivity test of `tsswarm doctor`. `isOpen` resolves once the
+ * node has joined the test's temporary overlay network. `hasAsked` resolves once it has probed the
+ * other nodes. Both promises also resolve if the node is unreachable.
+ */
+type Participant = {
+  readonly node: Node
+  readonly member: ProbeMember
+  readonly isOpen: PromiseWithResolvers<boolean>
+  readonly hasAsked: PromiseWithResolvers<void>
+}
+
+/**
+ * Connects all nodes that support overlay networks to a temporary test network, and checks whether
+ * they can reach each other.
+ */
+function probeNetwork(
+  api: Api,
+  view: View,
+  { nodes, signal }: { readonly nodes: readonly Node[]; readonly signal: AbortSignal },
+): readonly Promise<Findings>[] {
+  const ends: readonly Participant[] = nodes
+    .filter((node) => hasNetworkDriver(node, 'overlay'))
+    .map((node, at) => ({
+      node,
+      member: { nodeId: node.id, nodeAddr: getDataPathAddr(node), address: addressOf(at + 1) },
+      isOpen: Promise.withResolvers(),
+      hasAsked: Promise.withResolvers(),
+    }))
+  const others = new Map(
+    ends.map(({ node, member }) => [node.id, { name: nameOfNode(node), addr: member.nodeAddr }]),
+  )
+  const networks = [...view.networks.list()]
+  const mtu = Math.max(...networks.map((network) => network.mtu)) || MTU_DEFAULT
+  const port = networks.find(({ dataPathPort }) => dataPathPort > 0)?.dataPathPort
+  const way = { mtu, port: port ?? DATA_PATH_PORT }
+  return ends.map(async (end) => {
+    const own = { name: nameOfNode(end.node), addr: end.member.nodeAddr }
+    const findings = await orFailure('network', async () =>
+      checkPeers(await probeFrom(api, end, { ends, signal, ...way }), { ...way, own, others }),
+    )
+    return { id: end.node.id, findings }
+  })
+}
+
+async function probeFrom(
+  api: Api,
+  end: Participant,
+  {
+    ends,
+    signal,
+    mtu,
+    port,
+  }: {
+    readonly ends: readonly Participant[]
+    readonly signal: AbortSignal
+    readonly mtu: number
+    readonly port: number
+  },
+): Promise<readonly ProbedPeer[]> {
+  const members = ends.map(({ member }) => member)
+  const network = { vni: PROBE_VNI, subnet: PROBE_SUBNET, mtu, port, members }
+  const ownId = end.node.id
+  try {
+    return await withNodeStream(
+      api,
+      ownId,
+      { withinMs: PROBE_TIMEOUT_MS, signal },
+      async (stream, messages) => {
+        await stream.send({ body: { kind: 'openProbe', openProbe: { ...network, ownId } } })
+        await nextMessage(messages)
+        end.isOpen.resolve(true)
+        const open = await Promise.all(ends.map(({ isOpen }) => isOpen.promise))
+        const nodeIds = ends
+          .filter((each, at) => each !== end && open[at])
+          .map(({ node }) => node.id)
+        await stream.send({ body: { kind: 'probePeers', probePeers: { nodeIds } } })
+        const body = await nextMessage(messages)
+        end.hasAsked.resolve()
+        // Keep this node on the temporary overlay network until it has answered all other nodes'
+        // probes.
+        await Promise.all(ends.map(({ hasAsked }) => hasAsked.promise))
+        if (body?.kind === 'probeReport') return body.probeReport.peers
+        throw new SwarmError('internal', 'the node did not return the result of the network test')
+      },
+    )
+  } finally {
+    end.isOpen.resolve(false)
+    end.hasAsked.resolve()
+  }
+}
+
+function addressOf(index: number): string {
+  return `198.${18 + (index >> 16)}.${(index >> 8) & 255}.${index & 255}`
+}
+
+async function* asCompleted<T>(promises: readonly Promise<T>[]): AsyncGenerator<T> {
+  const waiting = new Map(
+    promises.map((promise, at) => [at, promise.then((value) => ({ at, value }))]),
+  )
+  while (waiting.size > 0) {
+    const { at, value } = await Promise.race(waiting.values())
+    waiting.delete(at)
+    yield value
+  }
+}
+
+function formatNodes(nodes: readonly Examined[]): Uint8Array {
+  return encodeJsonLine({
+    Nodes: nodes.map(({ id, name, role }) => ({ ID: id, Name: name, Role: role })),
+  })
+}
+
+function formatFindings({ id, findings }: Findings): Uint8Array {
+  return encodeJsonLine({
+    ID: id,
+    Findings: findings.map(({ check, result, message, advice, causeId = '' }) => ({
+      ...{ Check: check, Result: result, Message: message, Advice: advice },
+      ...(causeId === '' ? {} : { CauseID: causeId }),
+    })),
+  })
+}

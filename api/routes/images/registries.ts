@@ -1,0 +1,226 @@
+/**
+ * Handles the two API requests that query a registry:
+ * - Resolving an image's digest. `docker service create` does this so that all nodes run exactly
+ *   the same image.
+ * - Verifying a username and password for `docker login`.
+ *
+ * For both, this node contacts the registry the same way as for a pull.
+ */
+
+import type { PullRequest, ResolvedImage } from '../../../engine/runtime/node-image.ts'
+import { formatFamiliar, parseReference } from '../../../lib/docker/image-reference.ts'
+import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
+import { findLoadedImage } from '../../../manager/model/image-peers.ts'
+import type { View } from '../../../manager/store/view.ts'
+import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import type { Backend } from '../../backend.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route } from '../../route.ts'
+import { fieldsOf, object, type Shape, text } from '../../shape/shape.ts'
+import { untilState } from '../../swarm/await-state.ts'
+import { goArchitecture } from '../system.ts'
+
+type Login = {
+  readonly username: string
+  readonly password: string
+  readonly email: string
+  readonly serverAddress: string
+  readonly identityToken: string
+  readonly registryToken: string
+  readonly auth: string
+}
+
+const of = fieldsOf<Login>()
+const login: Shape<Login> = object<Login>(
+  {
+    ...{ username: '', password: '', email: '', serverAddress: '', auth: '' },
+    ...{ identityToken: '', registryToken: '' },
+  },
+  {
+    username: of.some('username', text),
+    password: of.some('password', text),
+    auth: of.some('auth', text),
+    // Docker's clients still send an email address, but registries no longer use it, so it is
+    // ignored.
+    email: of.some('email', text),
+    serveraddress: of.some('serverAddress', text),
+    identitytoken: of.some('identityToken', text),
+    registrytoken: of.some('registryToken', text),
+  },
+)
+
+const HUB = 'docker.io'
+/** Legacy Docker Hub addresses. Docker clients store Docker Hub credentials under them. */
+const HUB_ADDRESSES = ['', 'index.docker.io', 'registry-1.docker.io', HUB]
+
+/**
+ * The first API version (1.30) whose clients resolve an image's digest themselves before creating a
+ * service.
+ */
+const PINNING_VERSION = 130
+/**
+ * How long an image lookup waits for an image that was just loaded on this node to appear in the
+ * cluster state, in milliseconds.
+ */
+const ADVERTISE_WAIT_MS = 3_000
+/** The first version in which a node can find a loaded image by its digest, here or on a peer. */
+const EXCHANGE_SINCE = 3
+
+export const registryRoutes: readonly Route[] = [
+  // This request has no timeout, because the node might first have to copy the whole image from a
+  // Docker Engine on the same host.
+  { method: 'GET', path: '/distribution/*', answer: resolveImage, isPatient: true },
+  { method: 'POST', path: '/auth', answer: checkLogin },
+]
+
+/**
+ * Pins a service's image to its current digest, so that all nodes run the same image. Only old
+ * clients need this, because newer ones pin the image themselves. Returns a warning if the registry
+ * does not provide the digest.
+ */
+export async function pinImage(
+  api: Api,
+  { version }: ApiRequest,
+  spec: ServiceSpec,
+): Promise<Pinned> {
+  return version >= PINNING_VERSION ? { spec, warnings: [] } : withDigest(api, spec)
+}
+
+type Pinned = { readonly spec: ServiceSpec; readonly warnings: readonly string[] }
+
+/**
+ * Pins a service's image to its current digest. Returns a warning if the registry does not provide
+ * the digest.
+ */
+export async function withDigest({ backend }: Api, spec: ServiceSpec): Promise<Pinned> {
+  const { task } = spec
+  if (task?.container === undefined) return { spec, warnings: [] }
+  const { image, registryAuth } = task.container
+  try {
+    const reference = parseReference(image)
+    if (reference.digest !== undefined) return { spec, warnings: [] }
+    const { digest } = await resolveName(backend, { image, registryAuth })
+    const container = { ...task.container, image: `${formatFamiliar(reference)}@${digest}` }
+    return { spec: { ...spec, task: { ...task, container } }, warnings: [] }
+  } catch (error) {
+    if (!(error instanceof SwarmError)) throw error
+    // This error code means that the image came from `docker load` and this node cannot share it.
+    // Do not add a digest, because other nodes could not fetch that exact image.
+    if (error.code === 'already-exists') return { spec, warnings: [] }
+    const warning = `image ${image} could not be accessed on a registry to record its digest`
+    const outcome = `each node will access ${image} independently, possibly leading to different nodes running different versions of the image`
+    return { spec, warnings: [`${warning}: ${outcome}`] }
+  }
+}
+
+async function resolveImage({ backend }: Api, ask: ApiRequest): Promise<Answer> {
+  const image = (ask.params['*'] ?? '').replace(/\/json$/, '')
+  const registryAuth = String(ask.headers['x-registry-auth'] ?? '')
+  const { mediaType, digest, sizeBytes, platforms } = await resolveName(backend, {
+    image,
+    registryAuth,
+  }).catch((error: unknown) => {
+    if (isCode(error, 'permission-denied'))
+      throw new SwarmError('unauthenticated', error.message, { cause: error })
+    throw error
+  })
+  return json({
+    Descriptor: { mediaType, digest, size: sizeBytes },
+    Platforms: platforms.map(({ os, architecture, variant }) => ({
+      ...{ architecture, os },
+      ...(variant === '' ? {} : { variant }),
+    })),
+  })
+}
+
+/**
+ * Resolves an image name. Looks first at images loaded directly onto this node, then at the
+ * registry, and finally at images loaded onto other nodes.
+ */
+async function resolveName(backend: Backend, request: PullRequest): Promise<ResolvedImage> {
+  try {
+    const image = await backend.images.resolve(request)
+    if (image.isLoaded === true) await untilAdvertised(backend, request.image, image.digest)
+    return image
+  } catch (error) {
+    // This error code means that this node has the image but cannot share it. Rethrow, so that the
+    // caller does not pin a service to a digest that other nodes cannot fetch.
+    if (isCode(error, 'already-exists')) throw error
+    // Look for the image among those loaded onto other nodes. A worker skips this step, because it
+    // cannot read the cluster state.
+    const view = await backend.read('stale').catch(() => undefined)
+    const found = view && findLoadedImage(view, request.image)
+    if (view === undefined || found === undefined) throw error
+    checkExchange(view, request.image)
+    if (found === 'ambiguous')
+      throw new SwarmError(
+        'failed-precondition',
+        `different images were loaded into the nodes as ${request.image}: give one of them another tag`,
+        { cause: error },
+      )
+    const { os = '', architecture = '' } = found.node.description?.platform ?? {}
+    const platform = { os, architecture: goArchitecture(architecture), variant: '' }
+    return { ...found.image, platforms: [platform] }
+  }
+}
+
+/**
+ * Waits until the cluster state shows that this node has the image, so that other nodes can fetch
+ * the image from here. Throws SwarmError `already-exists` if the image exists only here and this
+ * node cannot serve it, for example while a manager runs an older version.
+ */
+async function untilAdvertised(backend: Backend, name: string, digest: string): Promise<void> {
+  const view = await backend.read('stale').catch(() => undefined)
+  if (view === undefined) return
+  checkExchange(view, name)
+  const { nodeId } = backend.local()
+  if ((view.nodes.get(nodeId)?.description?.imagePort ?? 0) === 0)
+    throw new SwarmError(
+      'already-exists',
+      `image ${name} was loaded on this node, so it is not looked up in a registry`,
+    )
+  const isOffered = ({ nodes }: View): boolean =>
+    nodes.get(nodeId)?.description?.loadedImages.some((image) => image.digest === digest) === true
+  await untilState(backend, isOffered, ADVERTISE_WAIT_MS)
+}
+
+/**
+ * Throws SwarmError `already-exists` during an upgrade, so that a loaded image is not pinned. An
+ * older node would look for the digest in a registry, even if it has the image.
+ */
+function checkExchange({ nodes }: View, name: string): void {
+  for (const { status, description } of nodes.list())
+    if (status?.state !== 'down' && (description?.version ?? EXCHANGE_SINCE) < EXCHANGE_SINCE)
+      throw new SwarmError(
+        'already-exists',
+        `image ${name} was loaded on a node, and it is not shared until all nodes are upgraded`,
+      )
+}
+
+async function checkLogin({ backend }: Api, ask: ApiRequest): Promise<Answer> {
+  const { serverAddress, username, password, auth, identityToken, registryToken } = login.read(
+    ask.body ?? {},
+    '',
+  )
+  const registry = getRegistry(serverAddress)
+  const credentials = {
+    ...{ username, password, auth },
+    ...{ identitytoken: identityToken, registrytoken: registryToken },
+  }
+  const registryAuth = Buffer.from(JSON.stringify(credentials)).toString('base64url')
+  if (Object.values(credentials).every((value) => value === ''))
+    throw refusal('username and password must be given')
+  await backend.images.login(registry, registryAuth)
+  return json({ Status: 'Login Succeeded', IdentityToken: '' })
+}
+
+/**
+ * Normalises a registry address to the form used in image names. Throws if the address is invalid.
+ */
+function getRegistry(serverAddress: string): string {
+  const host = serverAddress.replace(/^https?:\/\//, '').split('/', 1)[0] ?? ''
+  if (HUB_ADDRESSES.includes(host)) return HUB
+  if (parseReference(`${host}/image`).registry === host) return host
+  throw refusal(
+    `serveraddress: "${host}" is not a valid registry address: use HOST.DOMAIN or HOST:PORT`,
+  )
+}

@@ -1,0 +1,77 @@
+/**
+ * Handles dry runs of creating or updating a service. A dry run reports what would change and where
+ * the tasks would run. Dry runs have their own route, so that a daemon without this feature rejects
+ * the request instead of making the change.
+ */
+import { refusal } from '../../../lib/errors.ts'
+import { handleServiceCreate, handleServiceUpdate } from '../../../manager/requests/services.ts'
+import { planServices } from '../../../manager/requests/stacks.ts'
+import { emptyServiceUpdate } from '../../../proto/gen/control.ts'
+import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route } from '../../route.ts'
+import type { JsonObject } from '../../shape/objects.ts'
+import { serviceSpec } from '../../shape/service-spec.ts'
+import { fieldsOf, maybe, object, type Shape, text } from '../../shape/shape.ts'
+import { newPlanContext } from '../../stacks/plan-context.ts'
+import { describePlan } from '../../stacks/stack-plan.ts'
+import { findService } from './services.ts'
+
+type Wanted = { readonly spec: ServiceSpec | undefined; readonly id: string }
+
+const of = fieldsOf<Wanted>()
+const wanted: Shape<Wanted> = object<Wanted>(
+  { spec: undefined, id: '' },
+  { Spec: of.always('spec', maybe(serviceSpec)), ID: of.some('id', text) },
+  { required: ['Spec'] },
+)
+
+const SCHEMA: JsonObject = {
+  type: 'object',
+  required: ['Name', 'Changes'],
+  properties: {
+    Name: { type: 'string' },
+    Changes: { type: 'array', items: { type: 'object' }, description: 'as in the plan of a stack' },
+  },
+}
+
+export const servicePlanRoutes: readonly Route[] = [
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/services/plan',
+    permission: 'service:update',
+    answer: planService,
+    operation: {
+      id: 'planService',
+      summary: 'What the creation or update of a service would change',
+      success: {
+        ...{ status: 200, description: 'the changes', contentType: 'application/json' },
+        schema: SCHEMA,
+      },
+      refusals: { 400: 'the spec is invalid', 404: 'there is no such service' },
+    },
+  },
+]
+
+async function planService(api: Api, ask: ApiRequest): Promise<Answer> {
+  const { spec, id } = wanted.read(ask.body ?? {}, '')
+  if (spec === undefined) throw refusal('Spec: must be given')
+  const view = await api.backend.read('linearizable')
+  const context = newPlanContext(view, api.wallMs())
+  const service = id === '' ? undefined : findService(view, id)
+  const { changes } =
+    service === undefined
+      ? handleServiceCreate(view, { spec }, context)
+      : handleServiceUpdate(
+          view,
+          {
+            ...emptyServiceUpdate,
+            ...{ id: service.id, version: service.meta?.version ?? 0, spec },
+          },
+          context,
+        )
+  const plan = planServices(view, changes)
+  return json({
+    Name: spec.annotations?.name ?? '',
+    Changes: describePlan(view, plan, (after, ids) => api.backend.forecastTasks(after, ids)),
+  })
+}

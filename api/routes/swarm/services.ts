@@ -1,0 +1,290 @@
+/**
+ * Lists, creates, updates and removes services (`/services`). This file looks up services by name,
+ * applies filters, and converts specs to and from Docker's JSON. `manager/requests/services.ts`
+ * validates the requests and changes the services. Clients send registry credentials in a header.
+ * The credentials are stored with the service but never included in a reply.
+ */
+
+import { parseRegistryAuth } from '../../../lib/docker/registry-auth.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
+import { isLabelKey } from '../../../manager/model/constraint.ts'
+import { findNamedService } from '../../../manager/model/named-service.ts'
+import { listAttachments } from '../../../manager/model/networks.ts'
+import { findSiteOverlaps, formatSiteOverlaps } from '../../../manager/model/site-overlaps.ts'
+import { mergeSpecs } from '../../../manager/requests/merge-spec.ts'
+import type { View } from '../../../manager/store/view.ts'
+import type { WriteReply } from '../../../proto/gen/control.ts'
+import type { Service } from '../../../proto/gen/objects.ts'
+import { emptyServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
+import { renewCredentials } from '../../images/renew-credentials.ts'
+import {
+  findObject,
+  getFilters,
+  getKnownVersion,
+  getVersion,
+  isSet,
+  passes,
+  passesLabels,
+} from '../../query.ts'
+import {
+  type Answer,
+  type Api,
+  type ApiRequest,
+  done,
+  json,
+  jsonText,
+  type Route,
+  readView,
+} from '../../route.ts'
+import { serviceToJson, serviceToJsonWithDefaults } from '../../shape/objects.ts'
+import { serviceSpec } from '../../shape/service-spec.ts'
+import { listLabelWarnings } from '../../shape/standalone/standalone-security.ts'
+import { newClosedPortsWriter } from '../../swarm/closed-ports.ts'
+import { JsonCache } from '../../swarm/json-cache.ts'
+import { serviceStatusToJson } from '../../swarm/service-status.ts'
+import { pinImage } from '../images/registries.ts'
+
+const MODE_NAMES: Readonly<Record<NonNullable<ServiceSpec['mode']>['kind'], string>> = {
+  replicated: 'replicated',
+  global: 'global',
+  replicatedJob: 'replicated-job',
+  globalJob: 'global-job',
+}
+
+const FILTERS = ['id', 'name', 'label', 'mode', 'runtime']
+/** The first API version (1.41) whose service lists include the number of running tasks. */
+const STATUS_VERSION = 141
+const REGISTRY_AUTH_FROM: ReadonlyMap<string, number> = new Map([
+  ['', 0],
+  ['spec', 0],
+  ['previous-spec', 1],
+])
+
+/**
+ * The minimum cluster version for storing spec values exactly as the client wrote them, such as
+ * sub-millisecond durations. Older managers cannot store these values.
+ */
+const AS_GIVEN_VERSION = 3
+const OUT_OF_SEQUENCE = 'update out of sequence'
+/**
+ * The maximum number of attempts to save an update. If another client changes the service
+ * concurrently, the update is merged with that change and retried.
+ */
+const MERGES_MAX = 20
+const AS_STORED = {
+  exactDurations: emptyServiceSpec.exactDurations,
+  networksBesideTask: emptyServiceSpec.networksBesideTask,
+}
+
+const cache = new JsonCache(serviceToJson)
+const cacheWithDefaults = new JsonCache(serviceToJsonWithDefaults)
+
+export const serviceRoutes: readonly Route[] = [
+  { method: 'GET', path: '/services', answer: listServices },
+  { method: 'POST', path: '/services/create', answer: createService },
+  { method: 'GET', path: '/services/:id', answer: inspectService },
+  { method: 'POST', path: '/services/:id/update', answer: updateService },
+  { method: 'DELETE', path: '/services/:id', answer: removeService },
+]
+
+/** Finds a service by name, ID or ID prefix. */
+export function findService(view: View, reference: string): Service {
+  return findObject(
+    {
+      kind: 'service',
+      get: (id) => view.services.get(id) ?? findNamedService(view, id),
+      list: () => view.services.list(),
+      hasName: ({ spec }, name) => spec?.annotations?.name === name,
+    },
+    reference,
+  )
+}
+
+async function listServices(api: Api, ask: ApiRequest): Promise<Answer> {
+  const filters = getFilters(ask.query, FILTERS)
+  const view = await readView(api, ask)
+  const services = [...view.services.list()].filter(({ id, spec }) => {
+    const name = (spec?.annotations?.name ?? '').toLowerCase()
+    return (
+      passes(filters, 'id', (value) => id.startsWith(value)) &&
+      passes(filters, 'name', (value) => name.startsWith(value.toLowerCase())) &&
+      passes(filters, 'mode', (value) => MODE_NAMES[spec?.mode?.kind ?? 'replicated'] === value) &&
+      passes(filters, 'runtime', (value) => value === 'container') &&
+      passesLabels(filters, 'label', spec?.annotations?.labels)
+    )
+  })
+  const hasStatus = isSet(ask.query, 'status') && ask.version >= STATUS_VERSION
+  const writeClosedPorts = newClosedPortsWriter(view)
+  return jsonText(
+    cache.list(services, (service) => ({
+      ...(hasStatus ? { ServiceStatus: serviceStatusToJson(view, service) } : {}),
+      ...writeClosedPorts(service),
+    })),
+  )
+}
+
+async function inspectService(api: Api, ask: ApiRequest): Promise<Answer> {
+  const view = await readView(api, ask)
+  const service = findService(view, ask.params['id'] ?? '')
+  const texts = isSet(ask.query, 'insertDefaults') ? cacheWithDefaults : cache
+  return jsonText(texts.text(service, newClosedPortsWriter(view)(service)))
+}
+
+async function createService(api: Api, ask: ApiRequest): Promise<Answer> {
+  const { spec, warnings } = await pinImage(api, ask, await readSpec(api, ask))
+  const written = await api.backend.write({ kind: 'serviceCreate', serviceCreate: { spec } })
+  const own = [
+    ...warnings,
+    ...listSpecWarnings(spec),
+    ...listOverlaps(await api.backend.read('stale'), spec),
+    ...(await renewCredentials(api, spec)),
+  ]
+  return json({ ID: written.id, Warnings: warningsToJson(own, written) }, 201)
+}
+
+async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
+  const version = getVersion(ask.query)
+  const registryAuthFrom = REGISTRY_AUTH_FROM.get(ask.query.get('registryAuthFrom') ?? '')
+  if (registryAuthFrom === undefined)
+    throw refusal('registryAuthFrom: use one of spec and previous-spec')
+  const rollback = readRollback(ask)
+  const service = findService(await readView(api, ask), ask.params['id'] ?? '')
+  const { id } = service
+  if (rollback) {
+    // A rollback ignores the spec in the request and uses the previous spec stored by the managers.
+    const request = { id, version, spec: undefined, registryAuthFrom, rollback }
+    const written = await api.backend.write({ kind: 'serviceUpdate', serviceUpdate: request })
+    return json({ Warnings: warningsToJson([], written) })
+  }
+  const read = api.specs.find(service, version)
+  const known = read === undefined ? ask : { ...ask, body: withUnknown(ask, read) }
+  const { spec: asked, warnings } = await pinImage(api, ask, await readSpec(api, known))
+  const written = await writeMerged(api, { id, version, read, asked, registryAuthFrom })
+  const own = [...warnings, ...listSpecWarnings(asked), ...(await renewCredentials(api, asked))]
+  return json({ Warnings: warningsToJson(own, written) })
+}
+
+/**
+ * Returns the spec in an update request. An old client omits the fields that its API version lacks.
+ * These fields are copied from the stored spec, given in the parameter `read`.
+ */
+function withUnknown(ask: ApiRequest, read: ServiceSpec): unknown {
+  const body = ask.body ?? {}
+  return serviceSpec.keep?.(body, serviceSpec.write(read), getKnownVersion(ask)) ?? body
+}
+
+/**
+ * Saves the client's changes to a service, merging them with concurrent changes by other clients.
+ * The base of the merge is `read`, the spec that the client started from. If the manager no longer
+ * has that spec, any concurrent change makes the update fail.
+ */
+async function writeMerged(
+  api: Api,
+  update: {
+    readonly id: string
+    readonly version: number
+    readonly read: ServiceSpec | undefined
+    readonly asked: ServiceSpec
+    readonly registryAuthFrom: number
+  },
+): Promise<WriteReply> {
+  const { id, read, asked, registryAuthFrom } = update
+  const write = (version: number, spec: ServiceSpec): Promise<WriteReply> =>
+    api.backend.write({
+      kind: 'serviceUpdate',
+      serviceUpdate: { id, version, spec, registryAuthFrom, rollback: false },
+    })
+  if (read === undefined) return write(update.version, asked)
+  let { version } = update
+  let spec = asked
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await write(version, spec)
+    } catch (error) {
+      const isLate = error instanceof SwarmError && error.message === OUT_OF_SEQUENCE
+      if (!isLate || attempt === MERGES_MAX) throw error
+    }
+    const present = findService(await api.backend.read('linearizable'), id)
+    version = present.meta?.version ?? 0
+    spec = mergeSpecs({ read, asked, present: present.spec ?? emptyServiceSpec })
+  }
+}
+
+/**
+ * Returns warnings for service settings that have no effect. They are not rejected, because Docker
+ * accepts them.
+ */
+function listSpecWarnings({ task }: ServiceSpec): readonly string[] {
+  const preferences = (task?.placement?.preferences ?? [])
+    .filter(({ label }) => !isLabelKey(label))
+    .map(
+      ({ label }) =>
+        `TaskTemplate.Placement.Preferences: "${label}" is not a label of nodes and has no effect: write node.labels.NAME or engine.labels.NAME`,
+    )
+  return [...preferences, ...listLabelWarnings(task?.container)]
+}
+
+/**
+ * Returns a warning for each of the service's networks whose subnet overlaps an entry in a node's
+ * IP routing table. Only user-specified subnets are checked. The Docker CLI prints no warnings when
+ * it creates a network, so the user gets these warnings when deploying a service.
+ */
+function listOverlaps(view: View, { task }: ServiceSpec): readonly string[] {
+  const targets = new Set(listAttachments(task).map(({ target }) => target))
+  const networks = [...view.networks.list()].filter(
+    ({ id, spec }) =>
+      (targets.has(id) || targets.has(spec?.annotations?.name ?? '')) && spec?.ipam.length !== 0,
+  )
+  // The search reads every node, which would slow down each deployment in a large cluster.
+  if (networks.length === 0) return []
+  return findSiteOverlaps(networks, view.nodes.list()).map((each) => formatSiteOverlaps([each]))
+}
+
+function warningsToJson(
+  own: readonly string[],
+  { warnings }: { readonly warnings: readonly string[] },
+): readonly string[] | null {
+  return own.length + warnings.length === 0 ? null : [...own, ...warnings]
+}
+
+async function removeService(api: Api, ask: ApiRequest): Promise<Answer> {
+  const { id } = findService(await readView(api, ask), ask.params['id'] ?? '')
+  await api.backend.write({ kind: 'serviceRemove', serviceRemove: { id } })
+  return done()
+}
+
+/**
+ * Parses the spec in the request. Some spec fields exist solely to echo the client's exact input,
+ * such as a duration before rounding. These fields are dropped if any manager runs a version that
+ * cannot store them.
+ */
+async function readSpec(api: Api, ask: ApiRequest): Promise<ServiceSpec> {
+  const given = serviceSpec.read(ask.body ?? {}, '')
+  const [cluster] = (await api.backend.read('stale')).clusters.list()
+  const isKept = cluster === undefined || cluster.clusterVersion >= AS_GIVEN_VERSION
+  const spec = isKept ? given : { ...given, ...AS_STORED }
+  const registryAuth = readRegistryAuth(ask.headers['x-registry-auth'])
+  if (registryAuth === '' || spec.task?.container === undefined) return spec
+  return { ...spec, task: { ...spec.task, container: { ...spec.task.container, registryAuth } } }
+}
+
+/**
+ * Returns the raw registry credentials from the request header, or an empty string if there are
+ * none.
+ */
+function readRegistryAuth(header: string | readonly string[] | undefined): string {
+  if (header === undefined) return ''
+  if (typeof header !== 'string') throw refusal('X-Registry-Auth: given more than once')
+  try {
+    return parseRegistryAuth(header) === undefined ? '' : header
+  } catch {
+    throw refusal('X-Registry-Auth: must be base64url of a JSON object')
+  }
+}
+
+function readRollback(ask: ApiRequest): boolean {
+  const rollback = ask.query.get('rollback') ?? ''
+  if (rollback === 'previous') return true
+  if (rollback === '' || rollback === 'none') return false
+  throw refusal(`rollback: invalid value "${rollback}", use one of previous and none`)
+}

@@ -1,0 +1,200 @@
+/**
+ * Shows, plans and deploys stacks in Compose file format. This is for clients that have no Compose
+ * library, such as browsers. The server converts the Compose file to the deploy request that
+ * `stacks.ts` uses. A Compose file cannot refer to the server's files or environment variables.
+ *
+ * The Compose library is loaded lazily to save memory in an idle daemon.
+ */
+import { Budget } from '../../../lib/compose/budget.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
+import { type Json, listAt } from '../../../lib/json/json.ts'
+import { listRevisions, listStackServices } from '../../../manager/model/stacks.ts'
+import type { StackDeploy } from '../../../proto/gen/control.ts'
+import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { type Answer, type Api, type ApiRequest, json, type Route, readView } from '../../route.ts'
+import type { JsonObject } from '../../shape/objects.ts'
+import { fieldsOf, flag, integer, maybe, object, type Shape, text } from '../../shape/shape.ts'
+import {
+  applyDeployment,
+  CHANGES_SCHEMA,
+  describeDeployment,
+  describeStack,
+  readDeployment,
+} from '../../stacks/stack-deployment.ts'
+import { withDigest } from '../images/registries.ts'
+
+/** Parsing a Compose file blocks the main thread. These two size limits keep that time short. */
+const FILE_BYTES_MAX = 256 * 1024
+const BUDGET_CHARACTERS = 800_000
+
+type Edit = {
+  readonly file: string
+  readonly expect: number | undefined
+  readonly prune: boolean
+}
+
+const of = fieldsOf<Edit>()
+const edit: Shape<Edit> = object<Edit>(
+  { file: '', expect: undefined, prune: false },
+  {
+    File: of.always('file', text),
+    Expect: of.some('expect', maybe(integer)),
+    Prune: of.some('prune', flag),
+  },
+  { required: ['File'] },
+)
+
+const NOTICES_SCHEMA = { type: 'array', items: { type: 'string' } }
+const FILE_SCHEMA: JsonObject = {
+  type: 'object',
+  required: ['File', 'Revision', 'Notices'],
+  properties: {
+    File: { type: 'string', description: 'Compose file in YAML' },
+    Revision: { type: 'integer', description: 'number of the last deployment, or 0' },
+    Notices: { ...NOTICES_SCHEMA, description: 'settings that the file does not contain' },
+  },
+}
+const RESULT_SCHEMA: JsonObject = {
+  ...CHANGES_SCHEMA,
+  required: [...CHANGES_SCHEMA.required, 'Notices'],
+  properties: {
+    ...CHANGES_SCHEMA.properties,
+    Notices: { ...NOTICES_SCHEMA, description: 'keys without effect, and other warnings' },
+  },
+}
+
+const params = { name: 'of the stack' }
+const success = { status: 200, contentType: 'application/json', schema: RESULT_SCHEMA }
+const refusals = { 400: 'the file is invalid or too large, and nothing was changed' }
+
+export const stackFileRoutes: readonly Route[] = [
+  {
+    method: 'GET',
+    path: '/tsswarm/v1/stacks/:name/file',
+    permission: 'stack:read',
+    answer: showFile,
+    operation: {
+      id: 'showStackFile',
+      summary: 'A Compose file for a running stack, without the data of secrets',
+      params,
+      success: { ...success, description: 'the file', schema: FILE_SCHEMA },
+      refusals: { 404: 'there is no such stack' },
+    },
+  },
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/stacks/:name/file/plan',
+    permission: 'stack:update',
+    answer: planFile,
+    operation: {
+      id: 'planStackFile',
+      summary: 'What the deployment of a Compose file would change',
+      params,
+      success: { ...success, description: 'what would be changed' },
+      refusals,
+    },
+  },
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/stacks/:name/file/deploy',
+    permission: 'stack:update',
+    answer: deployFile,
+    operation: {
+      id: 'deployStackFile',
+      summary: 'Creates or changes a stack from a Compose file',
+      params,
+      success: { ...success, description: 'what was changed' },
+      refusals,
+    },
+  },
+]
+
+async function showFile(api: Api, ask: ApiRequest): Promise<Answer> {
+  const name = ask.params['name'] ?? ''
+  const { exportProject, listOmissions } = await import('../../../lib/stack/export-project.ts')
+  const view = await readView(api, ask)
+  const file = exportProject(name, toJson(describeStack(view, name)))
+  const notices = await withFile(name, { file, expect: undefined, prune: false }, async (request) =>
+    listOmissions(listAt(toJson(describeDeployment(api, view, request)), 'Changes')),
+  ).catch((error: unknown) => {
+    if (!(error instanceof SwarmError)) throw error
+    return [`the file cannot be deployed as it is: ${error.message}`]
+  })
+  const revision = listRevisions(view, name)[0]?.revision ?? 0
+  return json({ File: file, Revision: revision, Notices: notices })
+}
+
+function planFile(api: Api, ask: ApiRequest): Promise<Answer> {
+  return answerEdit(api, ask, async (request) =>
+    describeDeployment(api, await api.backend.read('linearizable'), request),
+  )
+}
+
+function deployFile(api: Api, ask: ApiRequest): Promise<Answer> {
+  return answerEdit(api, ask, (request) => applyDeployment(api, request))
+}
+
+async function answerEdit(
+  api: Api,
+  ask: ApiRequest,
+  act: (request: StackDeploy) => Promise<JsonObject>,
+): Promise<Answer> {
+  return withFile(
+    ask.params['name'] ?? '',
+    edit.read(ask.body ?? {}, ''),
+    async (given, notices) => {
+      const { request, warnings } = await pinNewImages(api, given)
+      return json({ ...(await act(request)), Notices: [...notices, ...warnings] })
+    },
+  )
+}
+
+/**
+ * Converts a Compose file to a deploy request and passes it to the `use` callback. Errors about a
+ * service are annotated with its line number in the file.
+ */
+async function withFile<T>(
+  name: string,
+  { file, expect, prune }: Edit,
+  use: (request: StackDeploy, notices: readonly string[]) => Promise<T>,
+): Promise<T> {
+  if (Buffer.byteLength(file) > FILE_BYTES_MAX)
+    throw refusal(
+      `the file is larger than ${FILE_BYTES_MAX / 1024} KiB: deploy it with "tsswarm stack deploy"`,
+    )
+  const { mapText } = await import('../../../lib/stack/map-text.ts')
+  const { objects, notices, locate } = mapText(name, file, new Budget(BUDGET_CHARACTERS))
+  try {
+    return await use({ ...readDeployment(name, objects), prune, expectedRevision: expect }, notices)
+  } catch (error) {
+    throw locate(error)
+  }
+}
+
+/**
+ * Looks up digests only for the images that the user changed in the Compose file. Other images keep
+ * their digests, so that editing one service does not restart the others.
+ */
+async function pinNewImages(
+  api: Api,
+  request: StackDeploy,
+): Promise<{ readonly request: StackDeploy; readonly warnings: ReadonlySet<string> }> {
+  const view = await api.backend.read('linearizable')
+  const imageOf = (spec: ServiceSpec | undefined): string =>
+    `${spec?.annotations?.name} ${spec?.annotations?.labels.get('com.docker.stack.image')}`
+  const deployed = new Set(listStackServices(view, request.name).map(({ spec }) => imageOf(spec)))
+  const pinned = await Promise.all(
+    request.services.map((spec) =>
+      deployed.has(imageOf(spec)) ? { spec, warnings: [] } : withDigest(api, spec),
+    ),
+  )
+  return {
+    request: { ...request, services: pinned.map(({ spec }) => spec) },
+    warnings: new Set(pinned.flatMap(({ warnings }) => warnings)),
+  }
+}
+
+/** Converts a reply of the API to plain JSON, as a client would receive it. */
+function toJson(reply: JsonObject): Json {
+  return JSON.parse(JSON.stringify(reply))
+}

@@ -1,0 +1,183 @@
+/**
+ * Handles the `/swarm` routes. Creating, joining and leaving a swarm change this node, so the local
+ * daemon performs them. The other requests apply to the whole cluster.
+ */
+import { refusal, SwarmError } from '../../../lib/errors.ts'
+import { getCluster } from '../../../manager/ca/ca.ts'
+import { listSigners, signingRoot } from '../../../manager/model/keys/root-ca.ts'
+import { formatUnlockKey, parseUnlockKey } from '../../../manager/model/keys/unlock-key.ts'
+import { checkPools } from '../../../manager/requests/validate-pools.ts'
+import type { NextRoot } from '../../../proto/gen/objects.ts'
+import type { ClusterSpec } from '../../../proto/gen/specs.ts'
+import type { LocalNode } from '../../backend.ts'
+import { getVersion, isSet } from '../../query.ts'
+import {
+  type Answer,
+  type Api,
+  type ApiRequest,
+  done,
+  json,
+  type Route,
+  readView,
+} from '../../route.ts'
+import { swarmToJson } from '../../shape/objects.ts'
+import {
+  clusterSpec,
+  joinRequest,
+  readInitRequest,
+  readSigningRoot,
+  reconnectRequest,
+  unlockRequest,
+} from '../../shape/specs.ts'
+
+const RECONNECT_ADDRS_MAX = 64
+const FOUND_MANAGER = {
+  type: 'object',
+  properties: { NodeID: { type: 'string' }, Addr: { type: 'string' } },
+}
+
+export const swarmRoutes: readonly Route[] = [
+  { method: 'GET', path: '/swarm', answer: inspectSwarm },
+  { method: 'POST', path: '/swarm/init', answer: initSwarm, isPatient: true },
+  { method: 'POST', path: '/swarm/join', answer: joinSwarm, isPatient: true },
+  { method: 'POST', path: '/swarm/leave', answer: leaveSwarm, isPatient: true },
+  { method: 'POST', path: '/swarm/update', answer: updateSwarm },
+  { method: 'GET', path: '/swarm/unlockkey', answer: showUnlockKey },
+  { method: 'POST', path: '/swarm/unlock', answer: unlockSwarm, isPatient: true },
+  {
+    ...{ method: 'POST', path: '/tsswarm/v1/reconnect', permission: 'admin', answer: reconnect },
+    operation: {
+      id: 'reconnect',
+      summary: 'Makes this node look for its managers at the new addresses in RemoteAddrs',
+      success: {
+        ...{ status: 200, description: 'the managers that answered' },
+        ...{ contentType: 'application/json', schema: { type: 'array', items: FOUND_MANAGER } },
+      },
+      refusals: {
+        400: 'RemoteAddrs is empty or invalid',
+        404: 'no manager of this swarm answered',
+        503: 'this node is locked or not part of a swarm',
+      },
+    },
+  },
+]
+
+async function inspectSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
+  const swarm = swarmToJson(getCluster(await readView(api, ask)))
+  // A join token would outlive the dashboard session that read it.
+  if (ask.caller.isSession !== true) return json(swarm)
+  return json({ ...swarm, JoinTokens: { Worker: '', Manager: '' } })
+}
+
+async function initSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
+  const request = readInitRequest(ask.body ?? {})
+  checkPools(request)
+  return json(await api.backend.init(request))
+}
+
+async function joinSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
+  const request = joinRequest.read(ask.body ?? {}, '')
+  if (request.remoteAddrs.length === 0) throw refusal('at least 1 RemoteAddr is required to join')
+  if (request.joinToken === '') throw refusal('join token is necessary to join a cluster')
+  await api.backend.join(request)
+  return done()
+}
+
+async function reconnect(api: Api, ask: ApiRequest): Promise<Answer> {
+  const { remoteAddrs } = reconnectRequest.read(ask.body ?? {}, '')
+  if (remoteAddrs.length === 0 || remoteAddrs.length > RECONNECT_ADDRS_MAX)
+    throw refusal(`RemoteAddrs must list between 1 and ${RECONNECT_ADDRS_MAX} managers`)
+  const { state } = api.backend.local()
+  if (state === 'inactive') throw new SwarmError('unavailable', 'This node is not part of a swarm')
+  if (state === 'locked')
+    throw new SwarmError('unavailable', 'this manager is locked: run "tsswarm swarm unlock" first')
+  const found = await api.backend.reconnect(remoteAddrs)
+  if (found.length === 0)
+    throw refusal(
+      `no manager of this swarm answers at ${remoteAddrs.join(', ')}: check that the daemon runs there and that its port is open`,
+      'not-found',
+    )
+  return json(found.map(({ nodeId, addr }) => ({ NodeID: nodeId, Addr: addr })))
+}
+
+async function leaveSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
+  const force = isSet(ask.query, 'force')
+  if (!force) refuseLeavingManager(api.backend.local())
+  await api.backend.leave({ force })
+  return done()
+}
+
+async function updateSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
+  const spec = clusterSpec.read(ask.body ?? {}, '')
+  await api.backend.write({
+    kind: 'clusterUpdate',
+    clusterUpdate: {
+      version: getVersion(ask.query),
+      spec,
+      nextRoot: await findNextRoot(api, spec, readSigningRoot(ask.body)),
+      rotateWorkerToken: isSet(ask.query, 'rotateWorkerToken'),
+      rotateManagerToken: isSet(ask.query, 'rotateManagerToken'),
+      rotateUnlockKey: isSet(ask.query, 'rotateManagerUnlockKey'),
+    },
+  })
+  return done()
+}
+
+/**
+ * Returns the replacement root certificate, either supplied by the client or generated at its
+ * request. Returns undefined if the root certificate stays the same.
+ */
+async function findNextRoot(
+  api: Api,
+  wanted: ClusterSpec,
+  given: ReturnType<typeof readSigningRoot>,
+): Promise<NextRoot | undefined> {
+  const { certificatePem, keyPem } = given
+  if (certificatePem === '' && keyPem !== '')
+    throw refusal('if a signing CA key is provided, the signing CA cert must also be provided')
+  const { rootCa, spec } = getCluster(await api.backend.read('linearizable'))
+  if (rootCa === undefined) return undefined
+  if (certificatePem === '')
+    return wanted.forceRotate === spec?.forceRotate
+      ? undefined
+      : api.backend.newNextRoot(rootCa, undefined)
+  const present = signingRoot(rootCa)
+  const isSame = certificatePem.trim() === present.certificatePem.trim()
+  // Resending the current root certificate changes nothing, unless the request adds a private key
+  // that the managers lack. That starts a root rotation.
+  if (isSame && (present.keyPem !== '' || keyPem === '')) return undefined
+  if (keyPem !== '' || listSigners(wanted, given).length > 0)
+    return api.backend.newNextRoot(rootCa, given)
+  throw refusal(
+    'CAConfig.SigningCAKey: the key of the new root is needed, or an external authority that signs with it',
+  )
+}
+
+/** Returns the key for unlocking managers after a restart. It is empty if autolock is off. */
+async function showUnlockKey(api: Api, ask: ApiRequest): Promise<Answer> {
+  const { unlockKey } = getCluster(await readView(api, ask))
+  return json({ UnlockKey: formatUnlockKey(unlockKey) })
+}
+
+async function unlockSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
+  const { state } = api.backend.local()
+  if (state === 'inactive') throw new SwarmError('unavailable', 'This node is not part of a swarm')
+  if (state !== 'locked') throw new SwarmError('already-exists', 'swarm is not locked')
+  await api.backend.unlock(parseUnlockKey(unlockRequest.read(ask.body ?? {}, '').unlockKey))
+  return done()
+}
+
+function refuseLeavingManager({ isManager, managers }: LocalNode): void {
+  if (!isManager) return
+  const reachable = managers.filter(({ isReachable }) => isReachable).length
+  const leaving =
+    'You are attempting to leave the swarm on a node that is participating as a manager. '
+  const remaining = managers.length - 1
+  const why =
+    managers.length <= 1
+      ? 'Removing the last manager erases all current state of the swarm. Use `--force` to ignore this message. '
+      : reachable - 1 <= remaining / 2
+        ? `Removing this node leaves ${remaining} managers of which ${Math.max(0, reachable - 1)} are reachable. Without a majority the swarm cannot be changed any more. Use \`--force\` to suppress this message. `
+        : 'Demote it first with `node demote`, or use `--force` to suppress this message. '
+  throw new SwarmError('unavailable', leaving + why)
+}

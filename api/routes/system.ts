@@ -1,0 +1,192 @@
+/**
+ * Serves general information about this node: `/_ping`, `/version` and `/info`. These routes work
+ * on every node, even without a leader. The cluster figures in `/info` come from this manager's
+ * local copy of the state.
+ */
+
+import { isCode } from '../../lib/errors.ts'
+import type { View } from '../../manager/store/view.ts'
+import { LOG_DRIVERS } from '../../rules/log-driver.ts'
+import { API_VERSION_MAX, formatApiVersion } from '../api-version.ts'
+import type { LocalNode } from '../backend.ts'
+import { findStandalone } from '../containers/standalone-task.ts'
+import { NO_CACHE } from '../errors.ts'
+import { type Answer, type Api, json, type Route } from '../route.ts'
+import { containerState } from '../shape/container.ts'
+import { clusterToJson, type JsonObject } from '../shape/objects.ts'
+import { listOwn } from './containers/containers.ts'
+
+export const systemRoutes: readonly Route[] = [
+  { method: 'GET', path: '/_ping', answer: ping },
+  { method: 'HEAD', path: '/_ping', answer: ping },
+  { method: 'GET', path: '/version', answer: showVersion },
+  { method: 'GET', path: '/info', answer: showInfo },
+  {
+    method: 'GET',
+    path: '/tsswarm/v1/metrics',
+    permission: 'cluster:read',
+    answer: showMetrics,
+    operation: {
+      id: 'showMetrics',
+      summary: 'Prometheus metrics for this node',
+      success: {
+        ...{ status: 200, description: 'Prometheus text', contentType: 'text/plain' },
+        schema: { type: 'string' },
+      },
+    },
+  },
+]
+
+async function ping({ backend }: Api): Promise<Answer> {
+  const { state, isManager } = backend.local()
+  const swarm = state === 'active' ? `active/${isManager ? 'manager' : 'worker'}` : state
+  return {
+    kind: 'text',
+    status: 200,
+    contentType: 'text/plain; charset=utf-8',
+    text: 'OK',
+    headers: {
+      // Advertise the classic builder (version 1). If the server advertised BuildKit (version 2),
+      // old Docker CLIs would use an early BuildKit protocol that tsswarm does not support.
+      'Builder-Version': '1',
+      Swarm: swarm,
+      ...NO_CACHE,
+    },
+  }
+}
+
+async function showVersion({ backend, versionMin }: Api): Promise<Answer> {
+  const local = backend.local()
+  const details = {
+    ApiVersion: formatApiVersion(API_VERSION_MAX),
+    MinAPIVersion: formatApiVersion(versionMin),
+    Os: local.platform.os,
+    Arch: goArchitecture(local.platform.architecture),
+    KernelVersion: local.kernelVersion,
+  }
+  return json({
+    Platform: { Name: 'tsswarm' },
+    Version: local.version,
+    ...details,
+    Components: [
+      { Name: 'Engine', Version: local.version, Details: { ...details, Runtime: local.runtime } },
+    ],
+  })
+}
+
+async function showInfo(api: Api): Promise<Answer> {
+  const local = api.backend.local()
+  const view = local.isManager ? await findView(api) : undefined
+  const states = listOwn(api).map(
+    (task) => findStandalone(api, task)?.status?.state ?? containerState(task),
+  )
+  const count = (state: string): number => states.filter((each) => each === state).length
+  const running = count('running')
+  const paused = count('paused')
+  return json({
+    ID: local.nodeId,
+    Name: local.hostname,
+    ServerVersion: local.version,
+    SystemTime: new Date(api.wallMs()).toISOString(),
+    OperatingSystem: local.operatingSystem,
+    OSType: local.platform.os,
+    Architecture: local.platform.architecture,
+    KernelVersion: local.kernelVersion,
+    NCPU: Math.floor(local.nanoCpus / 1e9),
+    MemTotal: local.memoryBytes,
+    Containers: states.length,
+    ContainersRunning: running,
+    ContainersPaused: paused,
+    ContainersStopped: states.length - running - paused,
+    Images: await api.backend.images.count(),
+    Driver: local.runtime,
+    DriverStatus: [],
+    DockerRootDir: local.stateDirectory,
+    Plugins: {
+      Volume: ['local'],
+      Network: ['host', 'macvlan', 'overlay'],
+      Authorization: null,
+      Log: LOG_DRIVERS,
+    },
+    LoggingDriver: 'json-file',
+    // Docker clients use this address to look up credentials for images whose name does not include
+    // a registry.
+    IndexServerAddress: 'https://index.docker.io/v1/',
+    Labels: [...local.engineLabels].map(([key, value]) => `${key}=${value}`),
+    CgroupVersion: local.cgroupVersion,
+    // These kernel feature flags are always reported as true, because older clients print their own
+    // warning for each false flag. Real host problems appear in the warnings of the `/info` reply
+    // instead.
+    MemoryLimit: true,
+    SwapLimit: true,
+    CpuCfsPeriod: true,
+    CpuCfsQuota: true,
+    CPUShares: true,
+    CPUSet: true,
+    PidsLimit: true,
+    IPv4Forwarding: true,
+    BridgeNfIptables: true,
+    BridgeNfIp6tables: true,
+    OomKillDisable: false,
+    Debug: false,
+    ExperimentalBuild: false,
+    LiveRestoreEnabled: true,
+    Swarm: swarmToJson(local, view),
+    Warnings: local.warnings,
+  })
+}
+
+function swarmToJson(local: LocalNode, view: View | undefined): JsonObject {
+  const [cluster] = view?.clusters.list() ?? []
+  const inactive = local.state === 'inactive'
+  return {
+    NodeID: local.nodeId,
+    NodeAddr: inactive ? '' : local.addr,
+    LocalNodeState: local.state,
+    ControlAvailable: local.isManager,
+    Error: local.error,
+    RemoteManagers: inactive
+      ? null
+      : local.managers.map(({ nodeId, addr }) => ({ NodeID: nodeId, Addr: addr })),
+    Nodes: view?.nodes.size,
+    Managers: view && countManagers(view),
+    Cluster: cluster && clusterToJson(cluster),
+  }
+}
+
+/**
+ * Returns the cluster's state as this manager currently knows it. Returns undefined if this node is
+ * not a manager or has not received the state yet.
+ */
+async function findView({ backend }: Api): Promise<View | undefined> {
+  try {
+    return await backend.read('stale')
+  } catch (error) {
+    if (isCode(error, 'unavailable')) return undefined
+    throw error
+  }
+}
+
+async function showMetrics({ backend }: Api): Promise<Answer> {
+  return {
+    kind: 'text',
+    status: 200,
+    contentType: 'text/plain; version=0.0.4; charset=utf-8',
+    text: backend.metrics(),
+  }
+}
+
+/** Returns the number of managers, excluding those being demoted. */
+function countManagers(view: View): number {
+  const managers = [...view.nodes.by('manager', 'manager')]
+  return managers.filter(({ spec }) => spec?.role === 'manager').length
+}
+
+/** Converts a Linux CPU architecture name to Docker's name for it, such as `x86_64` to `amd64`. */
+export function goArchitecture(architecture: string): string {
+  const names = new Map([
+    ['x86_64', 'amd64'],
+    ['aarch64', 'arm64'],
+  ])
+  return names.get(architecture) ?? architecture
+}

@@ -1,0 +1,134 @@
+/**
+ * Lists, creates and removes volumes (`/volumes`). As in Docker, these are the volumes on the node
+ * that receives the request, whether manager or worker. This file implements Docker's filters and
+ * formats. The `LocalVolumes` interface provides access to the volumes and decides which ones can
+ * be removed.
+ */
+
+import { randomBytes } from 'node:crypto'
+import { isCode, SwarmError } from '../../lib/errors.ts'
+import { ANONYMOUS_LABEL, type VolumeRequest } from '../../rules/volume-options.ts'
+import { emitObjectEvent } from '../containers/emit-event.ts'
+import {
+  findFlag,
+  getFilters,
+  isSet,
+  passes,
+  passesLabels,
+  passesPattern,
+  passesPruneLabels,
+} from '../query.ts'
+import { type Answer, type Api, type ApiRequest, done, json, type Route } from '../route.ts'
+import { fieldsOf, labels, object, type Shape, text, unsupported } from '../shape/shape.ts'
+import { volumeToJson } from '../shape/volume.ts'
+import { volumeDriver } from '../shape/volume-driver.ts'
+
+const NAME_BYTES = 32
+/**
+ * The first API version (1.42) where pruning removes only anonymous volumes. Older clients expect
+ * it to remove all unused volumes.
+ */
+const API_VERSION_ANONYMOUS = 142
+
+const ofVolume = fieldsOf<VolumeRequest>()
+const wantedVolume: Shape<VolumeRequest> = object<VolumeRequest>(
+  { name: '', labels: new Map(), options: new Map() },
+  {
+    Name: ofVolume.some('name', text),
+    // Creating a volume with any driver other than `local` fails with 404. Docker gives the same
+    // status for an unknown driver.
+    Driver: volumeDriver('not-found'),
+    DriverOpts: ofVolume.some('options', labels),
+    Labels: ofVolume.some('labels', labels),
+    ClusterVolumeSpec: unsupported(),
+  },
+)
+
+export const volumeRoutes: readonly Route[] = [
+  { method: 'GET', path: '/volumes', answer: listVolumes },
+  { method: 'POST', path: '/volumes/create', answer: createVolume },
+  { method: 'GET', path: '/volumes/:name', answer: inspectVolume },
+  // Removing a volume has no timeout, because its files are deleted one by one.
+  { method: 'DELETE', path: '/volumes/:name', answer: removeVolume, isPatient: true },
+  { method: 'POST', path: '/volumes/prune', answer: pruneVolumes, isPatient: true },
+]
+
+async function listVolumes({ backend }: Api, ask: ApiRequest): Promise<Answer> {
+  const filters = getFilters(ask.query, ['dangling', 'driver', 'label', 'name'])
+  const isDangling = findFlag(filters, 'dangling')
+  const volumes = (await backend.volumes.list()).filter(
+    ({ name, taskIds, labels: own }) =>
+      (isDangling === undefined || isDangling === (taskIds.length === 0)) &&
+      passes(filters, 'driver', (value) => value === 'local') &&
+      passesPattern(filters, 'name', name) &&
+      passesLabels(filters, 'label', own),
+  )
+  return json({ Volumes: volumes.map(volumeToJson), Warnings: null })
+}
+
+async function inspectVolume({ backend }: Api, ask: ApiRequest): Promise<Answer> {
+  return json(volumeToJson(await backend.volumes.get(ask.params['name'] ?? '')))
+}
+
+async function createVolume(api: Api, ask: ApiRequest): Promise<Answer> {
+  const wanted = wantedVolume.read(ask.body ?? {}, '')
+  const named = wanted.name === '' ? withoutName(wanted) : wanted
+  const isNew = !(await api.backend.volumes.list()).some(({ name }) => name === named.name)
+  const volume = await api.backend.volumes.create(named)
+  if (isNew) emitVolumeEvent(api, 'create', volume.name)
+  return json(volumeToJson(volume), 201)
+}
+
+async function removeVolume(api: Api, ask: ApiRequest): Promise<Answer> {
+  try {
+    await api.backend.volumes.remove(ask.params['name'] ?? '')
+    emitVolumeEvent(api, 'destroy', ask.params['name'] ?? '')
+  } catch (error) {
+    const isGone = isCode(error, 'not-found')
+    if (!(isGone && isSet(ask.query, 'force'))) throw error
+  }
+  return done(204)
+}
+
+/**
+ * Removes unused volumes. As in Docker, volumes with driver options are kept. Such a volume might
+ * store its data elsewhere, so its removal might free no space here.
+ */
+async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
+  const { backend } = api
+  const filters = getFilters(ask.query, ['all', 'label', 'label!'])
+  const isAll = ask.version < API_VERSION_ANONYMOUS || findFlag(filters, 'all') === true
+  const unused = (await backend.volumes.list()).filter(
+    ({ taskIds, options, labels: own }) =>
+      taskIds.length === 0 &&
+      options.size === 0 &&
+      (isAll || own.has(ANONYMOUS_LABEL)) &&
+      passesPruneLabels(filters, own),
+  )
+  const deleted: string[] = []
+  let reclaimed = 0
+  for (const { name } of unused) {
+    const bytes = await backend.volumes.measure(name).catch(ignoreRefusal)
+    // Skip volumes that cannot be removed. A container may have started using one since they were
+    // listed.
+    const isRemoved = await backend.volumes.remove(name).then(() => true, ignoreRefusal)
+    if (isRemoved === undefined) continue
+    emitVolumeEvent(api, 'destroy', name)
+    deleted.push(name)
+    reclaimed += bytes ?? 0
+  }
+  return json({ VolumesDeleted: deleted, SpaceReclaimed: reclaimed })
+}
+
+function emitVolumeEvent(api: Api, action: string, id: string): void {
+  emitObjectEvent(api, 'volume', { action, id, attributes: { driver: 'local' } })
+}
+
+function ignoreRefusal(error: unknown): undefined {
+  if (!(error instanceof SwarmError)) throw error
+}
+
+function withoutName(wanted: VolumeRequest): VolumeRequest {
+  const name = randomBytes(NAME_BYTES).toString('hex')
+  return { ...wanted, name, labels: new Map([...wanted.labels, [ANONYMOUS_LABEL, '']]) }
+}

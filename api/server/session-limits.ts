@@ -1,0 +1,36 @@
+/**
+ * Keeps a dashboard session from getting a credential that outlives the session
+ * (docs/dashboard-login.md). `guard.ts` checks every request, including those that it forwards.
+ */
+import type { IncomingMessage } from 'node:http'
+import { unescape as decodePath } from 'node:querystring'
+import { SwarmError } from '../../lib/errors.ts'
+import type { Guarded } from '../access/permissions.ts'
+
+const REFUSED = [
+  { method: 'POST', path: '/tsswarm/v1/ui/links', hint: 'create links: run "tsswarm ui"' },
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/tokens',
+    hint: 'create tokens: run "tsswarm token create"',
+  },
+  {
+    method: 'GET',
+    path: '/swarm/unlockkey',
+    hint: 'read the unlock key: run "tsswarm swarm unlock-key"',
+  },
+]
+
+/**
+ * Throws SwarmError `permission-denied` if a session may not send this request. A forwarded request
+ * has no route here. Its path is checked anyway, because a target node with an older version does
+ * not know that the caller is a session.
+ */
+export function checkSessionRequest(request: IncomingMessage, route: Guarded | undefined): void {
+  const asked = route?.path ?? decodePath(request.url?.split('?', 1)[0] ?? '')
+  const refused = REFUSED.find(
+    ({ method, path }) => request.method === method && asked.includes(path),
+  )
+  if (refused !== undefined)
+    throw new SwarmError('permission-denied', `a session cannot ${refused.hint}`)
+}

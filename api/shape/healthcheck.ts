@@ -1,0 +1,86 @@
+/**
+ * Converts health checks to and from Docker's JSON: their settings in a service spec, and their
+ * results in a container's details. Durations that are too short are rejected with Docker Swarm's
+ * error messages. `manager/requests/validate-health.ts` validates the health check command.
+ */
+import { SwarmError } from '../../lib/errors.ts'
+import type { Health } from '../../proto/gen/objects.ts'
+import { emptyHealthcheck, type Healthcheck } from '../../proto/gen/specs.ts'
+import type { JsonObject } from './objects.ts'
+import { durationMs, fieldsOf, integer, list, object, type Shape, since, text } from './shape.ts'
+
+const NANOSECONDS_MIN = 1e6
+const RETRIES_MAX = 2 ** 32 - 1
+
+const of = fieldsOf<Healthcheck>()
+export const healthcheck: Shape<Healthcheck> = object(emptyHealthcheck, {
+  Test: of.some('test', list(text)),
+  Interval: of.some('intervalMs', atLeastMillisecond('Interval')),
+  Timeout: of.some('timeoutMs', atLeastMillisecond('Timeout')),
+  StartPeriod: of.some('startPeriodMs', atLeastMillisecond('StartPeriod')),
+  StartInterval: since(144, of.some('startIntervalMs', atLeastMillisecond('StartInterval'))),
+  Retries: of.some('retries', {
+    ...integer,
+    read: (json, path) => {
+      const retries = integer.read(json, path)
+      if (retries < 0) throw refusal('Retries in HealthConfig cannot be negative')
+      if (retries > RETRIES_MAX) throw refusal(`Retries in HealthConfig: ${retries} is too large`)
+      return retries
+    },
+  }),
+})
+
+/**
+ * Returns the JSON codec for a health check duration, which must be 0 or at least one millisecond.
+ * 0 selects the value from the image's own health check.
+ */
+function atLeastMillisecond(name: string): Shape<number> {
+  return {
+    ...durationMs,
+    read: (json, path) => {
+      const nanoseconds = integer.read(json, path)
+      if (nanoseconds !== 0 && nanoseconds < NANOSECONDS_MIN)
+        throw refusal(`${name} in HealthConfig cannot be less than 1ms`)
+      return durationMs.read(json, path)
+    },
+  }
+}
+
+export const HEALTH_SCHEMA: JsonObject = {
+  type: 'object',
+  required: ['Status', 'FailingStreak', 'Log'],
+  properties: {
+    Status: { enum: ['starting', 'healthy', 'unhealthy'] },
+    FailingStreak: { type: 'integer', description: 'checks that failed since the last good one' },
+    Log: {
+      ...{ type: 'array', description: 'the last checks, oldest first' },
+      items: {
+        type: 'object',
+        required: ['Start', 'End', 'ExitCode', 'Output'],
+        properties: {
+          Start: { type: 'string', format: 'date-time' },
+          End: { type: 'string', format: 'date-time' },
+          ExitCode: { type: 'integer' },
+          Output: { type: 'string' },
+        },
+      },
+    },
+  },
+}
+
+export function healthToJson({ state, failingStreak, results }: Health): JsonObject {
+  return {
+    Status: state,
+    FailingStreak: failingStreak,
+    Log: results.map((result) => ({
+      Start: new Date(result.startMs).toISOString(),
+      End: new Date(result.endMs).toISOString(),
+      ExitCode: result.exitCode,
+      Output: result.output,
+    })),
+  }
+}
+
+function refusal(message: string): SwarmError {
+  return new SwarmError('invalid-argument', `ContainerSpec: ${message}`)
+}

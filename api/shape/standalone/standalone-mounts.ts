@@ -1,0 +1,151 @@
+/**
+ * Parses the short-form mount options of `docker run`: `-v`, `--tmpfs` and `--volumes-from`. Error
+ * messages match Docker's.
+ */
+import { findBytes } from '../../../lib/amount.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
+import { trimEndOf } from '../../../lib/trim-end.ts'
+import { emptyMount, type Mount, type MountPropagation } from '../../../proto/gen/specs.ts'
+import type { TmpfsOwner } from '../../../proto/gen/standalone.ts'
+
+const PROPAGATIONS: readonly MountPropagation[] = [
+  ...(['rprivate', 'private', 'rshared', 'shared', 'rslave', 'slave'] as const),
+]
+/** Mount options that set SELinux labels. They have no effect on hosts without SELinux. */
+const LABEL_MODES = ['z', 'Z']
+/** The highest user or group ID that Linux allows. */
+const ID_MAX: number = 2 ** 32 - 2
+
+/**
+ * Parses a mount such as `/host:/data:ro`, `name:/data` or `/data`. For a bind mount (the first
+ * form), the node later creates the host folder if it does not exist.
+ */
+export function parseBind(text: string): Mount {
+  const parts = text.split(':')
+  const [first = '', second, modes = '', ...rest] = parts
+  if (rest.length > 0 || text === '' || (second === '' && parts.length > 1))
+    throw refusal(`invalid volume specification: '${text}'`)
+  if (second === undefined) return { ...emptyMount, type: 'volume', target: first }
+  if (!second.startsWith('/'))
+    throw refusal(
+      `invalid volume specification: '${text}': invalid mount config for type "bind": invalid mount path: '${second}' mount path must be absolute`,
+    )
+  const isBind = first.startsWith('/')
+  const mount: Mount = {
+    ...{ ...emptyMount, source: first, target: second },
+    ...(isBind ? { type: 'bind', bindCreateSource: true } : { type: 'volume' }),
+  }
+  return modes
+    .split(',')
+    .filter(Boolean)
+    .reduce((each, mode) => withMode(each, mode, text), mount)
+}
+
+function withMode(mount: Mount, mode: string, text: string): Mount {
+  const propagation = PROPAGATIONS.find((each) => each === mode)
+  if (mode === 'ro') return { ...mount, readOnly: true }
+  if (mode === 'rw' || LABEL_MODES.includes(mode)) return mount
+  if (mode === 'nocopy' && mount.type === 'volume') return { ...mount, volumeNoCopy: true }
+  if (propagation !== undefined && mount.type === 'bind') return { ...mount, propagation }
+  throw refusal(`invalid volume specification: '${text}': invalid mode: ${mode}`)
+}
+
+/**
+ * Reads a tmpfs mount, such as `/run:size=64m,mode=1777`. `target` is the path in the container,
+ * and `options` is the part after the colon.
+ */
+export function parseTmpfs(target: string, options: string): Mount {
+  const mount: Mount = { ...emptyMount, type: 'tmpfs', target }
+  const read = options
+    .split(',')
+    .filter(Boolean)
+    .map((option) => parseTmpfsOption(target, option))
+  return Object.assign(mount, ...read)
+}
+
+/**
+ * Reads the options `uid` and `gid` of a tmpfs mount. Returns undefined if the mount belongs to
+ * root.
+ */
+export function findTmpfsOwner(target: string, options: string): TmpfsOwner | undefined {
+  const owner = { target, uid: 0, gid: 0 }
+  for (const option of options.split(',')) {
+    const [, name, value = ''] = /^(uid|gid)(?:=(.*))?$/s.exec(option) ?? []
+    if (name !== 'uid' && name !== 'gid') continue
+    if (!/^\d+$/.test(value) || Number(value) > ID_MAX) throw invalidTmpfs(target, option)
+    owner[name] = Number(value)
+  }
+  return owner.uid === 0 && owner.gid === 0 ? undefined : owner
+}
+
+function parseTmpfsOption(target: string, option: string): Partial<Mount> {
+  const [name = '', value = ''] = option.split('=')
+  switch (name) {
+    case 'ro':
+      return { readOnly: true }
+    case 'exec':
+      return { tmpfsExec: true }
+    // `rw`, `noexec`, `nosuid` and `nodev` are the tmpfs defaults, so they are ignored.
+    case 'rw':
+    case 'noexec':
+    case 'nosuid':
+    case 'nodev':
+      return {}
+    // The tmpfs options `uid` and `gid` are parsed separately, by `findTmpfsOwner`.
+    case 'uid':
+    case 'gid':
+      return {}
+    case 'mode':
+      if (!/^[0-7]{1,5}$/.test(value)) throw invalidTmpfs(target, option)
+      return { tmpfsMode: Number.parseInt(value, 8) }
+    case 'size': {
+      const tmpfsSizeBytes = findBytes(value)
+      if (tmpfsSizeBytes === undefined) throw invalidTmpfs(target, option)
+      return { tmpfsSizeBytes }
+    }
+    default:
+      throw new SwarmError(
+        'unimplemented',
+        `HostConfig.Tmpfs: option "${option}" of ${target} is not supported yet`,
+      )
+  }
+}
+
+/**
+ * Merges a container's explicit mounts with those inherited from its image or other containers. As
+ * in Docker, an explicit mount overrides an inherited one with the same target path. Two explicit
+ * mounts with the same target are an error.
+ */
+export function joinMounts(own: readonly Mount[], inherited: readonly Mount[]): readonly Mount[] {
+  const targets = new Set<string>()
+  for (const { target } of own) {
+    const key = trimEndOf(target, '/')
+    if (targets.has(key)) throw refusal(`Duplicate mount point: ${target}`)
+    targets.add(key)
+  }
+  const others = inherited.filter(({ target }) => {
+    const key = trimEndOf(target, '/')
+    if (targets.has(key)) return false
+    targets.add(key)
+    return true
+  })
+  return [...own, ...others]
+}
+
+/**
+ * Reads the value of `--volumes-from`, which is the name of a container, optionally followed by
+ * `:ro` or `:rw`.
+ */
+export function parseVolumesFrom(text: string): {
+  readonly container: string
+  readonly isReadOnly: boolean
+} {
+  const [container = '', mode = 'rw', ...rest] = text.split(':')
+  if (container === '' || rest.length > 0 || !['ro', 'rw', ...LABEL_MODES].includes(mode))
+    throw refusal(`invalid VolumesFrom specification: '${text}'`)
+  return { container, isReadOnly: mode === 'ro' }
+}
+
+function invalidTmpfs(target: string, option: string): SwarmError {
+  return refusal(`HostConfig.Tmpfs: invalid tmpfs option "${option}" of ${target}`)
+}

@@ -1,0 +1,100 @@
+/**
+ * Parses a standalone container's published ports (`docker run -p` and `-P`). Docker's JSON groups
+ * host ports by container port, as in `{"80/tcp": [{"HostIp": "", "HostPort": "8080"}]}`.
+ */
+import { refusal } from '../../../lib/errors.ts'
+import { emptyPortConfig, type PortConfig } from '../../../proto/gen/types.ts'
+import { fieldsOf, list, object, type Shape, text } from '../shape.ts'
+
+export type Binding = { readonly address: string; readonly port: string }
+
+/**
+ * A published port. If `last` is not 0, the user gave a range of host ports, from
+ * `port.publishedPort` to `last`. The node takes the first free port in that range.
+ */
+export type WantedPort = { readonly port: PortConfig; readonly last: number }
+
+const PORT_MAX = 65_535
+const PORT = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp))?$/
+const HOST_PORT = /^(\d{1,5})(?:-(\d{1,5}))?$/
+/** The wildcard addresses, which publish a port on all of the node's addresses. */
+const ANY_ADDRESS = ['', '0.0.0.0', '::']
+
+const ofBinding = fieldsOf<Binding>()
+export const bindings: Shape<readonly Binding[]> = list(
+  object<Binding>(
+    { address: '', port: '' },
+    { HostIp: ofBinding.some('address', text), HostPort: ofBinding.some('port', text) },
+  ),
+)
+
+/** Reads a port or a range of ports, such as `80`, `53/udp` or `8000-8010/tcp`. */
+export function parsePorts(given: string): readonly Pick<PortConfig, 'targetPort' | 'protocol'>[] {
+  const [, first = '', last = first, protocol = 'tcp'] = PORT.exec(given) ?? []
+  const [from, to] = [Number(first), Number(last)]
+  if (first === '' || from < 1 || to > PORT_MAX || from > to)
+    throw refusal(`invalid port specification: "${given}"`)
+  const known = (['tcp', 'udp', 'sctp'] as const).find((each) => each === protocol) ?? 'tcp'
+  return Array.from({ length: to - from + 1 }, (_, at) => ({
+    targetPort: from + at,
+    protocol: known,
+  }))
+}
+
+/**
+ * Returns the container's published ports. If `isAll` is true, every port in `exposed` is also
+ * published on a free host port.
+ */
+export function newPorts(
+  bound: ReadonlyMap<string, readonly Binding[]>,
+  exposed: readonly string[],
+  isAll: boolean,
+): readonly WantedPort[] {
+  const ports = [...bound].flatMap(([given, wanted]) =>
+    parsePorts(given).flatMap((target) =>
+      wanted.map((binding) => newPort(target, binding)).filter(isFirst),
+    ),
+  )
+  if (!isAll) return ports
+  const others = exposed.flatMap(parsePorts).filter((target) => {
+    return !ports.some(({ port }) => isSameTarget(port, target))
+  })
+  return [...ports, ...others.map((target) => newPort(target, { address: '', port: '' }))]
+}
+
+function newPort(
+  target: Pick<PortConfig, 'targetPort' | 'protocol'>,
+  { address, port }: Binding,
+): WantedPort {
+  const [, first, last = first] = HOST_PORT.exec(port || '0') ?? []
+  const [from, to] = [Number(first), Number(last)]
+  if (first === undefined || to > PORT_MAX || from > to || (from === 0 && to > 0))
+    throw refusal(`invalid port specification: "${port}"`)
+  return {
+    port: {
+      ...{ ...emptyPortConfig, ...target, publishMode: 'host', publishedPort: from },
+      address: ANY_ADDRESS.includes(address) ? '' : address,
+    },
+    last: to > from ? to : 0,
+  }
+}
+
+/**
+ * Returns false if the same port occurs earlier in the list, so that duplicates can be filtered
+ * out. Duplicates occur when a client copies an existing container's settings, which list each port
+ * once for IPv4 and once for IPv6.
+ */
+function isFirst({ port, last }: WantedPort, at: number, all: readonly WantedPort[]): boolean {
+  const isSame = (other: WantedPort): boolean =>
+    other.port.address === port.address &&
+    other.port.publishedPort === port.publishedPort &&
+    other.last === last
+  return port.publishedPort === 0 || all.findIndex(isSame) === at
+}
+
+function isSameTarget(
+  left: Pick<PortConfig, 'targetPort' | 'protocol'>,
+  right: Pick<PortConfig, 'targetPort' | 'protocol'>,
+): boolean {
+  return left.targetPort === right.targetPort && left.protocol === right.protocol
+}

@@ -1,0 +1,226 @@
+/**
+ * Converts a stack deployment to and from JSON, and either applies it or plans it as a dry run.
+ * These functions are shared by `api/routes/swarm/stacks.ts` and `api/routes/swarm/stack-files.ts`.
+ */
+import { refusal, SwarmError } from '../../lib/errors.ts'
+import { listVersions } from '../../manager/model/references.ts'
+import {
+  listChangedSince,
+  listRevisions,
+  listStackServices,
+  STACK_LABEL,
+} from '../../manager/model/stacks.ts'
+import { planDeployment } from '../../manager/requests/stacks.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { ObjectChange, StackDeploy, WriteReply } from '../../proto/gen/control.ts'
+import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
+import type { Api } from '../route.ts'
+import { wantedNetwork } from '../shape/network.ts'
+import type { JsonObject } from '../shape/objects.ts'
+import { serviceSpec } from '../shape/service-spec.ts'
+import { fieldsOf, flag, integer, list, maybe, object, type Shape, text } from '../shape/shape.ts'
+import { configSpec, secretSpec } from '../shape/specs.ts'
+import { newPlanContext } from './plan-context.ts'
+import { describePlan } from './stack-plan.ts'
+
+type Deployed = { readonly spec: ServiceSpec | undefined; readonly registryAuth: string }
+
+const ofService = fieldsOf<Deployed>()
+const deployedService: Shape<Deployed> = object<Deployed>(
+  { spec: undefined, registryAuth: '' },
+  {
+    Spec: ofService.always('spec', maybe(serviceSpec)),
+    RegistryAuth: ofService.some('registryAuth', text),
+  },
+  { required: ['Spec'] },
+)
+
+type Deployment = {
+  readonly networks: readonly ReturnType<typeof wantedNetwork.read>[]
+  readonly secrets: readonly ReturnType<typeof secretSpec.read>[]
+  readonly configs: readonly ReturnType<typeof configSpec.read>[]
+  readonly services: readonly Deployed[]
+  readonly prune: boolean
+  readonly expectedRevision: number | undefined
+}
+
+const of = fieldsOf<Deployment>()
+const deployment: Shape<Deployment> = object<Deployment>(
+  {
+    ...{ networks: [], secrets: [], configs: [], services: [] },
+    ...{ prune: false, expectedRevision: undefined },
+  },
+  {
+    Networks: of.some('networks', list(wantedNetwork)),
+    Secrets: of.some('secrets', list(secretSpec)),
+    Configs: of.some('configs', list(configSpec)),
+    Services: of.some('services', list(deployedService)),
+    Prune: of.some('prune', flag),
+    ExpectedRevision: of.some('expectedRevision', maybe(integer)),
+  },
+)
+
+const textSchema = { type: 'string' }
+export const CHANGES_SCHEMA: JsonObject & {
+  readonly required: readonly string[]
+  readonly properties: JsonObject
+} = {
+  type: 'object',
+  required: ['Name', 'Revision', 'Changes'],
+  properties: {
+    Name: textSchema,
+    Revision: { type: 'integer', description: 'current revision; 0 if the stack was removed' },
+    FormerRevision: {
+      type: 'integer',
+      description:
+        'for a deployment: the revision that holds the previous state; 0 for a new stack',
+    },
+    ChangedSince: {
+      type: 'array',
+      items: textSchema,
+      description: 'for a plan: services that were changed in other ways since that revision',
+    },
+    Changes: {
+      type: 'array',
+      items: {
+        type: 'object',
+        required: ['Kind', 'Name', 'ID', 'Action'],
+        properties: {
+          Kind: { ...textSchema, enum: ['network', 'secret', 'config', 'service'] },
+          Name: textSchema,
+          ID: textSchema,
+          Action: { ...textSchema, enum: ['none', 'create', 'update', 'remove'] },
+          Fields: {
+            type: 'array',
+            description: 'for a plan: changed values of the spec',
+            items: {
+              type: 'object',
+              required: ['Path'],
+              properties: { Path: textSchema, Before: {}, After: {} },
+            },
+          },
+          Restarts: {
+            type: 'integer',
+            description: 'for a plan: tasks that would restart or stop',
+          },
+          Placement: {
+            type: 'array',
+            description: 'for a plan: nodes on which new tasks would run',
+            items: {
+              type: 'object',
+              required: ['Node', 'Tasks'],
+              properties: { Node: textSchema, Tasks: { type: 'integer' } },
+            },
+          },
+          Waiting: {
+            type: 'array',
+            description: 'for a plan: reasons why new tasks could not be scheduled',
+            items: {
+              type: 'object',
+              required: ['Reason', 'Tasks'],
+              properties: { Reason: textSchema, Tasks: { type: 'integer' } },
+            },
+          },
+        },
+      },
+    },
+  },
+}
+
+/** Returns a stack's objects in the format of a deploy request, without secret data. */
+export function describeStack(view: View, name: string): JsonObject {
+  const services = listStackServices(view, name)
+  if (services.length === 0) throw new SwarmError('not-found', `nothing found in stack: ${name}`)
+  const isOwn = (spec: Labelled | undefined): boolean =>
+    spec?.annotations?.labels.get(STACK_LABEL) === name
+  const newest = (kind: 'secret' | 'config', id: string, spec: Labelled): boolean =>
+    isOwn(spec) && listVersions(view, kind, spec.annotations?.name ?? '').at(-1)?.id === id
+  return {
+    Name: name,
+    Revision: listRevisions(view, name)[0]?.revision ?? 0,
+    Networks: [...view.networks.list()].flatMap(({ spec }) =>
+      spec !== undefined && isOwn(spec)
+        ? [wantedNetwork.write({ ...spec, isConfigOnly: false, scope: 'swarm' })]
+        : [],
+    ),
+    Secrets: [...view.secrets.list()].flatMap(({ id, spec }) =>
+      spec !== undefined && newest('secret', id, spec) ? [secretSpec.write(spec)] : [],
+    ),
+    Configs: [...view.configs.list()].flatMap(({ id, spec }) =>
+      spec !== undefined && newest('config', id, spec) ? [configSpec.write(spec)] : [],
+    ),
+    Services: services.flatMap(({ spec }) =>
+      spec === undefined ? [] : [{ Spec: serviceSpec.write(withNetworkNames(view, spec)) }],
+    ),
+  }
+}
+
+type Labelled = { readonly annotations: Annotations | undefined }
+
+/**
+ * Replaces the network IDs in a service spec with names, because deploy requests use network names.
+ */
+function withNetworkNames(view: View, spec: ServiceSpec): ServiceSpec {
+  const { task } = spec
+  if (task === undefined) return spec
+  const networks = task.networks.map((network) => ({
+    ...network,
+    target: view.networks.get(network.target)?.spec?.annotations?.name ?? network.target,
+  }))
+  return { ...spec, networksBesideTask: false, task: { ...task, networks } }
+}
+
+/** Validates a deployment's JSON and converts it to a request for the leader. */
+export function readDeployment(name: string, body: unknown): StackDeploy {
+  const { services, networks, ...rest } = deployment.read(body, '')
+  return {
+    ...rest,
+    name,
+    networks: networks.map(({ isConfigOnly: _isConfigOnly, scope: _scope, ...spec }) => spec),
+    services: services.map(withCredentials),
+  }
+}
+
+/** Deploys a stack, and returns what was changed. It does not wait for the tasks. */
+export async function applyDeployment(api: Api, stackDeploy: StackDeploy): Promise<JsonObject> {
+  const reply = await api.backend.write({ kind: 'stackDeploy', stackDeploy })
+  return describeReply(api, stackDeploy.name, reply)
+}
+
+/** Returns the changes that a deployment would make, without storing them. */
+export function describeDeployment(api: Api, view: View, request: StackDeploy): JsonObject {
+  const plan = planDeployment(view, request, newPlanContext(view, api.wallMs()))
+  return {
+    Name: request.name,
+    Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
+    ChangedSince: listChangedSince(view, request.name),
+    Changes: describePlan(view, plan, (after, ids) => api.backend.forecastTasks(after, ids)),
+  }
+}
+
+function withCredentials({ spec, registryAuth }: Deployed): ServiceSpec {
+  const { task } = spec ?? {}
+  if (spec === undefined || task?.container === undefined)
+    throw refusal('Services: Spec has no TaskTemplate.ContainerSpec')
+  if (registryAuth === '') return spec
+  return { ...spec, task: { ...task, container: { ...task.container, registryAuth } } }
+}
+
+/** Builds the HTTP reply after the leader has stored a stack change. */
+export async function describeReply(
+  api: Api,
+  name: string,
+  reply: WriteReply,
+): Promise<JsonObject> {
+  const view = await api.backend.read('linearizable')
+  return {
+    Name: name,
+    Revision: listRevisions(view, name)[0]?.revision ?? 0,
+    FormerRevision: reply.formerRevision,
+    Changes: reply.objectChanges.map(changeToJson),
+  }
+}
+
+export function changeToJson({ kind, name, id, action }: ObjectChange): JsonObject {
+  return { Kind: kind, Name: name, ID: id, Action: action }
+}

@@ -1,0 +1,29 @@
+/**
+ * Waits until the cluster's state meets a condition. This is for routes that must not answer before
+ * a request has taken full effect.
+ */
+import type { View } from '../../manager/store/view.ts'
+import type { Backend } from '../backend.ts'
+
+const TIMER_MAX_MS = 2 ** 31 - 1
+
+/** Waits up to `maxMs` milliseconds for the cluster state to meet the condition. */
+export async function untilState(
+  backend: Pick<Backend, 'read' | 'watch'>,
+  holds: (view: View) => boolean,
+  maxMs: number,
+): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>()
+  const look = (view: View): void => {
+    if (holds(view)) resolve()
+  }
+  const stopWatching = backend.watch((_deliveries, view) => look(view))
+  const timer = setTimeout(resolve, Math.min(maxMs, TIMER_MAX_MS))
+  try {
+    look(await backend.read('stale'))
+    await promise
+  } finally {
+    clearTimeout(timer)
+    stopWatching()
+  }
+}

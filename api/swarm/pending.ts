@@ -1,0 +1,231 @@
+/**
+ * Explains to users why a pending task cannot be scheduled. The scheduler stores only a general
+ * reason, such as insufficient memory. This file adds the details:
+ * - the requested and free resources
+ * - the service with the largest reservation
+ * - the constraints that no node meets
+ * - the service that occupies a port
+ *
+ * These details change often, so they are computed only when a client reads the task.
+ */
+import { formatBytes } from '../../lib/amount.ts'
+import { matchesConstraints, parseConstraint } from '../../manager/model/constraint.ts'
+import { isNodeReady, matchesPlatform, nameOfNode } from '../../manager/model/node.ts'
+import {
+  hostPortsOf,
+  listReservations,
+  type Reservation,
+} from '../../manager/model/reservations.ts'
+import { countGeneric, getReservations } from '../../manager/model/resources.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { Node, Task } from '../../proto/gen/objects.ts'
+import type { Resources } from '../../proto/gen/types.ts'
+
+const NAMES_MAX = 3
+
+/**
+ * Explains why tasks cannot be scheduled, for one view of the cluster state. Each node's
+ * reservations are summed once and cached.
+ */
+export class PendingTasks {
+  readonly #view: View
+  readonly #reservations = new Map<string, readonly Reservation[]>()
+  /**
+   * Caches the texts that explain why tasks are pending. Tasks from the same version of a service
+   * share an entry, because their reasons are the same.
+   */
+  readonly #known = new Map<string, string>()
+
+  constructor(view: View) {
+    this.#view = view
+  }
+
+  /**
+   * If the task is waiting for a node, adds a detailed explanation to its error message. Otherwise
+   * returns the task unchanged.
+   */
+  explain(task: Task): Task {
+    const { status } = task
+    if (status?.state !== 'pending' || !status.error.startsWith('no suitable node')) return task
+    const key = `${task.serviceId} ${task.specVersion} ${task.nodeId} ${status.error}`
+    const known = this.#known.get(key) ?? this.#describe(task, status.error)
+    this.#known.set(key, known)
+    return { ...task, status: { ...status, error: known } }
+  }
+
+  #describe(task: Task, error: string): string {
+    const all = [...this.#view.nodes.list()].filter(
+      ({ id }) => task.nodeId === '' || task.nodeId === id,
+    )
+    const nodes = all.filter(isNodeReady)
+    const asks: readonly (readonly [string, () => string])[] = [
+      ['insufficient resources', () => this.#describeResources(task, nodes)],
+      [
+        'no space left',
+        () => listNames(nodes.filter((node) => node.description?.diskFull === true)),
+      ],
+      ['constraints not satisfied', () => describeConstraints(task, nodes)],
+      ['unsupported platform', () => describePlatforms(task, nodes)],
+      ['port already in use', () => this.#describePorts(task, nodes)],
+      ['max replicas', () => describeMaxReplicas(task, nodes)],
+      ['service affinity', () => describeAffinities(task, false)],
+      ['service anti-affinity', () => describeAffinities(task, true)],
+      ['not available', () => describeUnavailable(all.filter((node) => !isNodeReady(node)))],
+    ]
+    const details = asks.flatMap(([reason, describe]) =>
+      error.includes(reason) ? [describe()] : [],
+    )
+    return [error, details.filter((text) => text !== '').join('; ')].filter(Boolean).join(': ')
+  }
+
+  #reservationsOn(nodeId: string): readonly Reservation[] {
+    const known = this.#reservations.get(nodeId) ?? listReservations(this.#view, nodeId)
+    this.#reservations.set(nodeId, known)
+    return known
+  }
+
+  /**
+   * Finds the node that comes closest to having enough resources for the task, and describes what
+   * that node lacks. Nodes that violate the task's constraints are considered only if no node
+   * satisfies them.
+   */
+  #describeResources(task: Task, nodes: readonly Node[]): string {
+    const allowed = nodes.filter((node) => meetsConstraints(task, node))
+    const wanted = listAmounts(getReservations(task))
+    const lacks = (allowed.length > 0 ? allowed : nodes).flatMap((node) => {
+      const reserved = this.#reservationsOn(node.id)
+      const total = node.description?.resources
+      const short = wanted.flatMap((amount) => {
+        const has = total === undefined ? 0 : amount.of(total)
+        const free = reserved.reduce((left, { resources }) => left - amount.of(resources), has)
+        return free >= amount.count ? [] : [{ amount, has, free: Math.max(0, free) }]
+      })
+      const share = short.reduce((sum, { amount, free }) => sum + 1 - free / amount.count, 0)
+      return short.length === 0 ? [] : [{ node, reserved, short, share }]
+    })
+    const [best] = lacks.toSorted((a, b) => a.share - b.share)
+    if (best === undefined) return ''
+    return best.short
+      .map(({ amount, has, free }) => {
+        const name = nameOfNode(best.node)
+        const asked = `${amount.format(amount.count)} requested, and ${name} has the most free: ${amount.format(free)} of ${amount.format(has)}`
+        const [most] = best.reserved.toSorted(
+          (a, b) => amount.of(b.resources) - amount.of(a.resources),
+        )
+        const taken = most === undefined ? 0 : amount.of(most.resources)
+        if (most === undefined || taken === 0) return `${asked}, with nothing reserved`
+        return `${asked}; "${most.serviceName}" has the largest reservation there, ${amount.format(taken)}`
+      })
+      .join('; ')
+  }
+
+  #describePorts(task: Task, nodes: readonly Node[]): string {
+    return hostPortsOf(task)
+      .flatMap((port) => {
+        const holders = new Map<string, Node[]>()
+        for (const node of nodes)
+          for (const { serviceName, ports } of this.#reservationsOn(node.id))
+            if (ports.includes(port))
+              holders.set(serviceName, [...(holders.get(serviceName) ?? []), node])
+        return [...holders].map(
+          ([service, on]) =>
+            `"${service}" has port ${port.slice(port.indexOf('/') + 1)} on ${listNames(on)}`,
+        )
+      })
+      .join('; ')
+  }
+}
+
+type Amount = {
+  readonly count: number
+  readonly of: (resources: Resources) => number
+  readonly format: (count: number) => string
+}
+
+/**
+ * Lists the resources that a task requests, such as CPUs and memory. Each item has the requested
+ * amount, and a function that returns how much of that resource a node has.
+ */
+function listAmounts(wanted: Resources): readonly Amount[] {
+  const kinds = new Set(wanted.generic.map(({ kind }) => kind))
+  const amounts: readonly Amount[] = [
+    {
+      count: wanted.nanoCpus,
+      of: ({ nanoCpus }) => nanoCpus,
+      format: (count) => `${Number((count / 1e9).toFixed(2))} CPUs`,
+    },
+    {
+      count: wanted.memoryBytes,
+      of: ({ memoryBytes }) => memoryBytes,
+      format: (count) => `${formatBytes(count)} of memory`,
+    },
+    ...[...kinds].map((kind) => ({
+      count: countGeneric(wanted.generic, kind),
+      of: ({ generic }: Resources) => countGeneric(generic, kind),
+      format: (count: number) => `${count} ${kind}`,
+    })),
+  ]
+  return amounts.filter(({ count }) => count > 0)
+}
+
+function meetsConstraints(task: Task, node: Node): boolean {
+  const constraints = task.spec?.placement?.constraints ?? []
+  return matchesConstraints(constraints.map(parseConstraint), node)
+}
+
+function describeConstraints(task: Task, nodes: readonly Node[]): string {
+  const texts = task.spec?.placement?.constraints ?? []
+  const counts = texts.map((text) => {
+    const met = nodes.filter((node) => matchesConstraints([parseConstraint(text)], node)).length
+    return { text, met }
+  })
+  return counts
+    .filter(({ met }) => met < nodes.length)
+    .map(({ text, met }) => `"${text}" matches ${met} of ${nodes.length} nodes`)
+    .join('; ')
+}
+
+function describePlatforms(task: Task, nodes: readonly Node[]): string {
+  const platforms = task.spec?.placement?.platforms ?? []
+  const unfit = nodes.filter((node) => !platforms.some((each) => matchesPlatform(node, each)))
+  const wanted = platforms.map(({ os, architecture }) => `${os}/${architecture}`).join(', ')
+  const found = new Set(
+    unfit.map(({ description }) => {
+      const { os = '', architecture = '' } = description?.platform ?? {}
+      return `${os}/${architecture}`
+    }),
+  )
+  return `the image is for ${wanted}, and these nodes are ${[...found].join(', ')}`
+}
+
+function describeMaxReplicas(task: Task, nodes: readonly Node[]): string {
+  const most = task.spec?.placement?.maxReplicas ?? 0
+  const count = nodes.filter((node) => meetsConstraints(task, node)).length
+  return `at most ${most} per node, and ${count} ${count === 1 ? 'node takes' : 'nodes take'} tasks of this service`
+}
+
+function describeAffinities(task: Task, isAnti: boolean): string {
+  const services = (task.spec?.placement?.affinities ?? [])
+    .filter((each) => each.isAnti === isAnti)
+    .map(({ service }) => `"${service}"`)
+  if (services.length === 0) return ''
+  return `it must ${isAnti ? 'not ' : ''}run beside ${services.join(', ')}`
+}
+
+function describeUnavailable(nodes: readonly Node[]): string {
+  return [...Map.groupBy(nodes, describeState)]
+    .map(([state, these]) => `${listNames(these)} ${these.length === 1 ? 'is' : 'are'} ${state}`)
+    .join('; ')
+}
+
+function describeState({ spec, status }: Node): string {
+  if (status?.state !== 'ready') return 'down'
+  if (spec?.availability === 'drain') return 'drained'
+  return spec?.availability === 'pause' ? 'paused' : 'not ready'
+}
+
+function listNames(nodes: readonly Node[]): string {
+  const names = nodes.slice(0, NAMES_MAX).map(nameOfNode)
+  const more = nodes.length - names.length
+  return [...names, ...(more > 0 ? [`${more} more`] : [])].join(', ')
+}

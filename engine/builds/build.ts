@@ -1,0 +1,499 @@
+/**
+ * Build executes the instructions in a Dockerfile. Each instruction creates an image from the
+ * previous one, unless the result is in the build cache. Commands run in standalone containers, and
+ * files are copied directly, without a container.
+ */
+import { hash } from 'node:crypto'
+import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
+import { checkInstructionCount, HISTORY_LENGTH_MAX } from '../../lib/dockerfile/limits.ts'
+import {
+  formatWithHeredocs,
+  type Instruction,
+  parseArray,
+  parseTriggers,
+} from '../../lib/dockerfile/parse.ts'
+import { applySetting, isSetting, parseCommand, shellOf } from '../../lib/dockerfile/settings.ts'
+import { type Expansion, expandWord, newExpansion, splitWords } from '../../lib/dockerfile/words.ts'
+import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
+import type { KeyedLock } from '../../lib/io/keyed-lock.ts'
+import { systemRandom } from '../../lib/io/random.ts'
+import { textAt, textsAt } from '../../lib/json/json.ts'
+import { parseSignal } from '../../rules/signal.ts'
+import type { BuildImage, ImageBuild, ImageBuilding, StepFiles } from '../runtime/image-building.ts'
+import type { LocalImages, LocalVolumes } from '../runtime/node-stores.ts'
+import { newHexId } from '../standalone/new-container.ts'
+import { BuildArgs } from './build-args.ts'
+import type { Files } from './client-files.ts'
+import type { Context, HostPrograms } from './context.ts'
+import { makeFolder, ROOT } from './copy.ts'
+import { findOwner, type Origin, planCopy } from './copy-step.ts'
+import { type BuildEvent, BuildFailure, type BuildRequest } from './local-builds.ts'
+import {
+  countSteps,
+  listUsedStages,
+  type Plan,
+  type PlannedStage,
+  withoutUnusedStages,
+} from './plan.ts'
+import { planMount, type RunMount, withMounts } from './run-mounts.ts'
+import { formatScript, type RunTools, runStep } from './run-step.ts'
+import { envOf, expansionOf, newStage, type Stage } from './stage.ts'
+
+export type BuildTools = RunTools & {
+  readonly building: ImageBuilding
+  readonly images: LocalImages
+  readonly host: HostPrograms
+  /**
+   * Locks that give one command at a time access to an exclusive cache mount, even across builds.
+   */
+  readonly locks: KeyedLock
+  /** An in-memory folder for the files of `RUN --mount=type=secret`. */
+  readonly secretDirectory: string
+  readonly volumes: LocalVolumes
+}
+
+type Report = (event: BuildEvent) => Promise<void>
+
+const SHORT_ID_LENGTH = 12
+
+export type BuildParts = {
+  readonly request: BuildRequest
+  readonly report: Report
+  readonly signal: AbortSignal
+  readonly context: Context
+  /** The files of the build context. */
+  readonly files: Files
+  /** The additional build contexts (`--build-context`) that are folders, keyed by name. */
+  readonly folders: ReadonlyMap<string, Files>
+  readonly images: ImageBuild
+  readonly plan: Plan
+}
+
+/**
+ * Describes the image that a Dockerfile instruction produces. The image has not been stored yet.
+ */
+type Outcome = {
+  /** The instruction's description in the image history. It is also part of the build cache key. */
+  readonly createdBy: string
+  /** Additional inputs to the step's cache key, such as file digests. */
+  readonly sources?: readonly string[]
+  /** Creates the new image's files. Not called on a build cache hit. */
+  readonly files: () => Promise<StepFiles>
+  /** Called after the instruction's result has been stored. */
+  readonly finish?: () => Promise<void>
+}
+
+export class Build {
+  readonly #options: BuildTools
+  readonly #parts: BuildParts
+  readonly #args: BuildArgs
+  /** The finished build stages, keyed by their position in the Dockerfile. */
+  readonly #stages = new Map<number, Stage>()
+  readonly #containers: string[] = []
+  #steps: ReadonlyMap<string, BuildImage> = new Map()
+  #number = 0
+  #count = 0
+  #triggerCount = 0
+  #historyLength = 0
+
+  constructor(options: BuildTools, parts: BuildParts) {
+    this.#options = options
+    this.#parts = parts
+    this.#args = new BuildArgs(parts.request.args, options.building.platform)
+  }
+
+  async run(): Promise<string> {
+    const { images, request, report } = this.#parts
+    this.#checkPlatform(request.platform)
+    if (request.usesCache) this.#steps = await this.#listSteps()
+    const find = (key: string): string | undefined => this.#args.findGlobal(key)
+    const expansion = newExpansion(find, this.#parts.plan.escapeChar)
+    for (const instruction of this.#parts.plan.globals)
+      for (const [name, value] of this.#listArgs(instruction, expansion))
+        this.#args.declareGlobal(name, value)
+    const plan =
+      request.buildx === undefined ? this.#parts.plan : withoutUnusedStages(this.#parts.plan, find)
+    this.#count = plan.count
+    for (const instruction of plan.globals) await this.#begin(instruction)
+    let stage: Stage | undefined
+    try {
+      for (const planned of plan.stages) {
+        stage = await this.#runStage(planned)
+        if (stage.image !== undefined) await report({ kind: 'image', id: stage.image.id })
+      }
+    } catch (error) {
+      // A failed step's container is normally kept for debugging. If the client has disconnected,
+      // nobody will debug it, so remove it.
+      const isUnwanted = this.#parts.signal.aborted && request.removal !== 'never'
+      if (request.removal === 'always' || isUnwanted) await this.#discardContainers()
+      throw error
+    }
+    const unused = this.#args.listUnused()
+    if (unused.length > 0)
+      await this.#print(
+        `[Warning] One or more build-args [${unused.join(' ')}] were not consumed\n`,
+      )
+    const image = stage?.image
+    if (image === undefined)
+      throw new SwarmError('invalid-argument', 'No image was generated. Is your Dockerfile empty?')
+    for (const name of request.names) await images.tag(image, name)
+    return image.id
+  }
+
+  /**
+   * Returns the build cache that this build may use: the images of earlier build steps, by cache
+   * key.
+   */
+  async #listSteps(): Promise<ReadonlyMap<string, BuildImage>> {
+    const { images, request } = this.#parts
+    const steps = await images.listSteps()
+    if (request.cacheSources.length === 0) return steps
+    const all = await this.#options.images.list()
+    const parents = new Map(all.map(({ id, parentId }) => [id, parentId]))
+    const allowed = new Set<string>()
+    for (const source of request.cacheSources) {
+      let id = (await this.#findImageId(source)) ?? ''
+      for (; id !== '' && !allowed.has(id); id = parents.get(id) ?? '') allowed.add(id)
+    }
+    return new Map([...steps].filter(([, { id }]) => allowed.has(id)))
+  }
+
+  async #runStage(planned: PlannedStage): Promise<Stage> {
+    const { from, base, name, instructions, position } = planned
+    const { escapeChar } = this.#parts.plan
+    await this.#begin(from)
+    const find = (key: string): string | undefined => this.#args.findGlobal(key)
+    const expansion = newExpansion(find, escapeChar)
+    for (const flag of from.flags) {
+      if (flag.name !== 'platform') throw refusal(`unknown flag: ${flag.name}`)
+      this.#checkPlatform(expandWord(flag.value ?? '', expansion))
+    }
+    const reference = expandWord(base, expansion)
+    if (reference === '') throw refusal(`base name (${base}) should not be blank`)
+    const image = reference === 'scratch' ? undefined : await this.#findBase(reference)
+    const document = image === undefined ? {} : await this.#parts.images.read(image)
+    const stage = newStage(name, image, document)
+    const triggers = parseTriggers(textsAt(document, 'config', 'OnBuild'), escapeChar)
+    this.#triggerCount += triggers.length
+    checkInstructionCount(this.#count + this.#triggerCount)
+    // With buildx, unused build stages are skipped. But the base image's ONBUILD triggers can refer
+    // to a skipped stage. The triggers are known now, so run any such stage.
+    const used = listUsedStages(this.#parts.plan, { ...planned, instructions: triggers }, find)
+    for (const other of used) {
+      if (this.#stages.has(other.position)) continue
+      this.#count += countSteps([], [other])
+      await this.#runStage(other)
+    }
+    await this.#runTriggers(stage, triggers)
+    await this.#showImage(stage)
+    for (const instruction of instructions) {
+      await this.#begin(instruction)
+      await this.#run(stage, instruction)
+      await this.#showImage(stage)
+    }
+    this.#args.endStage()
+    this.#stages.set(position, stage)
+    return stage
+  }
+
+  /** Runs the instructions that the base image defines with ONBUILD. */
+  async #runTriggers(stage: Stage, triggers: readonly Instruction[]): Promise<void> {
+    if (triggers.length === 0) return
+    const noun = triggers.length === 1 ? 'trigger' : 'triggers'
+    await this.#print(`# Executing ${triggers.length} build ${noun}`)
+    await this.#print('\n')
+    for (const trigger of triggers) await this.#run(stage, trigger)
+  }
+
+  /** Executes one instruction and makes its result the stage's current image. */
+  async #run(stage: Stage, instruction: Instruction): Promise<void> {
+    this.#parts.signal.throwIfAborted()
+    const outcome = await this.#execute(stage, instruction)
+    const { images } = this.#parts
+    const { image: parent, config, author } = stage
+    const { createdBy } = outcome
+    // The history holds every expanded value, so this limit also bounds the sum of all variables.
+    this.#historyLength += createdBy.length
+    if (this.#historyLength > HISTORY_LENGTH_MAX)
+      throw refusal(
+        `the instructions expand to more than ${HISTORY_LENGTH_MAX} characters in total: keep large data in files`,
+      )
+    const parts = [parent?.id ?? '', createdBy, author, config, outcome.sources]
+    const key = hash('sha256', JSON.stringify(parts))
+    const stored = this.#steps.get(key)
+    if (stored !== undefined && (await images.keep(stored))) {
+      await this.#parts.report({ kind: 'cached' })
+      stage.image = stored
+      return
+    }
+    const files = await outcome.files()
+    stage.image = await images.add({ parent, key, config, author, createdBy, files })
+    await outcome.finish?.()
+  }
+
+  async #execute(stage: Stage, instruction: Instruction): Promise<Outcome> {
+    const { name } = instruction
+    if (name === 'RUN') return this.#runCommand(stage, instruction)
+    const { escapeChar } = this.#parts.plan
+    const expansion = expansionOf(stage, this.#args, escapeChar)
+    const note = (text: string, space = '  '): string =>
+      `${shellOf(stage.config).join(' ')} #(nop)${space}${text}`
+    if (name === 'COPY' || name === 'ADD') {
+      const copy = await planCopy({
+        ...{ ...this.#parts, host: this.#options.host, instruction, expansion },
+        directory: textAt(stage.config, 'WorkingDir'),
+        findOrigin: (from) => this.#findOrigin(from),
+      })
+      return { createdBy: note(copy.note, ' '), files: async () => copy.files }
+    }
+    if (name === 'ARG') {
+      const args = this.#listArgs(instruction, expansion)
+      for (const [key, value] of args) this.#args.declare(key, value)
+      const shown = args.map(([key, value]) => (value === undefined ? key : `${key}=${value}`))
+      return this.#newMetadataOutcome(note(`ARG ${shown.join(' ')}`))
+    }
+    if (name === 'MAINTAINER') {
+      stage.author = instruction.text
+      return this.#newMetadataOutcome(note(`MAINTAINER ${instruction.text}`))
+    }
+    if (!isSetting(name)) throw refusal(`${name} is not allowed here`)
+    const applied = applySetting(stage.config, instruction, expansion)
+    stage.config = applied.config
+    if (name === 'STOPSIGNAL') parseSignal(textAt(stage.config, 'StopSignal'))
+    if (name === 'CMD') stage.hasCommand = true
+    // A new ENTRYPOINT removes the inherited CMD, because that CMD was written for the base image's
+    // ENTRYPOINT.
+    if (name === 'ENTRYPOINT' && !stage.hasCommand) stage.config = { ...stage.config, Cmd: null }
+    if (name !== 'WORKDIR') return this.#newMetadataOutcome(note(applied.note))
+    const path = textAt(stage.config, 'WorkingDir')
+    // Choose the owner of a folder that WORKDIR creates. With BuildKit it is the current USER, and
+    // with the classic builder it is root.
+    const user = this.#parts.request.buildx === undefined ? '' : textAt(stage.config, 'User')
+    const outcome = this.#newMetadataOutcome(note(applied.note, ' '), {
+      kind: 'change',
+      change: async (root) => {
+        await makeFolder(root, path, { owner: user === '' ? ROOT : await findOwner(root, user) })
+      },
+    })
+    return user === '' ? outcome : { ...outcome, sources: [user] }
+  }
+
+  /**
+   * Returns the result of a Dockerfile instruction that runs no command, such as ENV. To match
+   * Docker's build output, it prints a made-up container id.
+   */
+  #newMetadataOutcome(createdBy: string, files: StepFiles = { kind: 'none' }): Outcome {
+    const id = newHexId(systemRandom).slice(0, SHORT_ID_LENGTH)
+    return {
+      createdBy,
+      files: async () => {
+        await this.#print(` ---> Running in ${id}\n`)
+        return files
+      },
+      finish: async () => {
+        if (this.#parts.request.removal !== 'never')
+          await this.#print(`Removing intermediate container ${id}\n`)
+      },
+    }
+  }
+
+  async #runCommand(stage: Stage, { text, flags, documents }: Instruction): Promise<Outcome> {
+    const { image, config } = stage
+    if (image === undefined)
+      throw refusal('Please provide a source image with `from` prior to commit')
+    const expansion = expansionOf(stage, this.#args, this.#parts.plan.escapeChar)
+    const mounts: RunMount[] = []
+    const options: string[] = []
+    let network = ''
+    for (const { name, value = '' } of flags) {
+      const option = expandWord(value, expansion)
+      options.push(`${name}=${option}`)
+      if (name === 'network' && ['default', 'host', 'none'].includes(option)) network = option
+      else if (name === 'mount')
+        mounts.push(
+          await planMount(option, {
+            ...{ ...this.#options, ...this.#parts, directory: textAt(config, 'WorkingDir') },
+            findOrigin: (from) => this.#findOrigin(from),
+            findSecret: this.#parts.request.buildx?.findSecret,
+          }),
+        )
+      else throw refusal(`RUN --${name}=${option} is not supported`)
+    }
+    const [document] = documents
+    const isScript = document !== undefined && /^<<-?["']?[\w.-]+["']?$/.test(text)
+    const line = isScript ? formatScript(document.content) : formatWithHeredocs({ text, documents })
+    const command = parseArray(text) ?? parseCommand(config, line)
+    const { all, keyed } = this.#args.listFor(envOf(stage))
+    // Use JSON for the command in the cache key. The image history's format joins arguments with
+    // spaces, so two different commands could get the same key.
+    const exact = JSON.stringify([keyed, command])
+    const sources = [exact, ...options, ...mounts.map((mount) => mount.key)]
+    const prefix = keyed.length === 0 ? [] : [`|${keyed.length}`, ...keyed]
+    const env = [...textsAt(config, 'Env'), ...all, ...mounts.flatMap((mount) => mount.env ?? [])]
+    const { request, report, signal } = this.#parts
+    return {
+      createdBy: [...prefix, ...command].join(' '),
+      sources,
+      files: async () => {
+        const hostConfig = {
+          ...request.hostConfig,
+          ...(network === '' ? {} : { NetworkMode: network }),
+        }
+        const document = { ...(await this.#parts.images.read(image)), config }
+        const runReport = {
+          begun: async (id: string): Promise<void> => {
+            this.#containers.push(id)
+            await this.#print(` ---> Running in ${id.slice(0, SHORT_ID_LENGTH)}\n`)
+          },
+          output: (output: string, isError: boolean): Promise<void> =>
+            report({ kind: 'output', text: output, isError }),
+        }
+        const { containerId, exitCode, error } = await withMounts(
+          mounts,
+          this.#options.locks,
+          (Mounts) => {
+            const settings = Mounts.length === 0 ? hostConfig : { ...hostConfig, Mounts }
+            const wish = { image, document, command, env, hostConfig: settings }
+            return runStep(this.#options, wish, runReport, signal)
+          },
+        )
+        if (exitCode === 0) {
+          const isKept = request.removal === 'never'
+          return { kind: 'container', id: containerId, isKept }
+        }
+        const reason = error === '' ? '' : `: ${error}`
+        const message = `The command '${command.join(' ')}' returned a non-zero code: ${exitCode}`
+        throw new BuildFailure(`${message}${reason}`, exitCode)
+      },
+      finish: async () => {
+        if (request.removal !== 'never') await this.#removeContainers()
+      },
+    }
+  }
+
+  /**
+   * Resolves the base image of a FROM instruction, which is either an earlier build stage or an
+   * image. Pulls the image if this node does not have it.
+   */
+  async #findBase(given: string): Promise<BuildImage> {
+    const { images } = this.#options
+    const { request, signal, report } = this.#parts
+    const named = request.buildx?.contexts.get(given.replace(/:latest$/, ''))
+    if (named?.kind === 'folder') throw refusal(`the context ${given} is a folder, not an image`)
+    const stage = named === undefined ? this.#findStage(given) : undefined
+    if (stage?.image !== undefined) return stage.image
+    const reference = named?.reference ?? given
+    const pulls = request.pulls && !isImageId(reference)
+    const known = pulls ? undefined : await this.#findStored(reference)
+    if (known !== undefined && (await this.#parts.images.keep(known))) return known
+    if (pulls || (await this.#findImageId(reference)) === undefined) {
+      const pull = { image: reference, registryAuth: await request.findAuth(reference) }
+      for await (const event of images.pull(pull, signal))
+        await report({ kind: 'pull', image: reference, event })
+    }
+    const { image } = await images.get(reference)
+    const [first] = image.names
+    const found = first && (await this.#parts.images.find(first.name))
+    if (found === undefined || !(await this.#parts.images.keep(found)))
+      throw new SwarmError('not-found', `No such image: ${reference}`)
+    return found
+  }
+
+  /** Looks up a local image by name only, which is faster than also matching IDs. */
+  async #findStored(reference: string): Promise<BuildImage | undefined> {
+    if (isImageId(reference)) return undefined
+    return this.#parts.images.find(formatReference(parseReference(reference)))
+  }
+
+  async #findImageId(reference: string): Promise<string | undefined> {
+    try {
+      return (await this.#options.images.get(reference)).image.id
+    } catch (error) {
+      if (isCode(error, 'not-found')) return undefined
+      throw error
+    }
+  }
+
+  #findStage(reference: string): Stage | undefined {
+    return [...this.#stages.values()].find(
+      ({ name }) => name !== '' && name === reference.toLowerCase(),
+    )
+  }
+
+  /**
+   * Resolves `--from` to a build stage, image or folder. Without the flag, returns the build
+   * context.
+   */
+  async #findOrigin(reference: string | undefined): Promise<Origin> {
+    if (reference === undefined) return { kind: 'files', files: this.#parts.files }
+    const files = this.#parts.folders.get(reference)
+    if (files !== undefined) return { kind: 'files', files }
+    const numbered = /^\d+$/.test(reference) ? this.#stages.get(Number(reference)) : undefined
+    try {
+      return { kind: 'image', image: numbered?.image ?? (await this.#findBase(reference)) }
+    } catch (error) {
+      if (!(error instanceof SwarmError)) throw error
+      throw new SwarmError(error.code, `invalid from flag value ${reference}: ${error.message}`, {
+        cause: error,
+      })
+    }
+  }
+
+  #checkPlatform(platform: string): void {
+    const { os, architecture, variant } = this.#options.building.platform
+    const own = [`${os}/${architecture}`, `${os}/${architecture}/${variant}`, architecture, os, '']
+    if (own.includes(platform)) return
+    throw new SwarmError(
+      'unimplemented',
+      `platform ${platform} is not supported: this node builds images for ${os}/${architecture}`,
+    )
+  }
+
+  #listArgs(
+    { text }: Instruction,
+    expansion: Expansion,
+  ): readonly (readonly [string, string | undefined])[] {
+    return splitWords(text, expansion.escapeChar).map((word) => {
+      const at = word.indexOf('=')
+      if (at === 0) throw refusal('ARG names can not be blank')
+      if (at < 0) return [word, undefined]
+      return [word.slice(0, at), expandWord(word.slice(at + 1), expansion)]
+    })
+  }
+
+  async #removeContainers(): Promise<void> {
+    for (const id of this.#containers.splice(0)) await this.#removeContainer(id)
+  }
+
+  /**
+   * Removes the containers of a failed build. Errors are ignored, so that they do not hide the
+   * build's own error.
+   */
+  async #discardContainers(): Promise<void> {
+    for (const id of this.#containers.splice(0))
+      await this.#removeContainer(id).catch(() => undefined)
+  }
+
+  async #removeContainer(id: string): Promise<void> {
+    await this.#options.standalone.remove(id, { isForced: true, hasVolumes: true })
+    await this.#print(`Removing intermediate container ${id.slice(0, SHORT_ID_LENGTH)}\n`)
+  }
+
+  async #begin({ source }: Instruction): Promise<void> {
+    this.#number += 1
+    await this.#parts.report({ kind: 'step', number: this.#number, count: this.#count, source })
+  }
+
+  async #showImage({ image }: Stage): Promise<void> {
+    const id = image?.id.replace('sha256:', '').slice(0, SHORT_ID_LENGTH) ?? ''
+    await this.#print(` ---> ${id}\n`)
+  }
+
+  #print(text: string): Promise<void> {
+    return this.#parts.report({ kind: 'text', text })
+  }
+}
+
+function isImageId(reference: string): boolean {
+  return /^(?:sha256:)?[0-9a-f]{64}$/.test(reference)
+}

@@ -1,0 +1,93 @@
+/**
+ * Builds images on this node (`docker build`), matching the rules, output and build cache of
+ * Docker's classic builder. This file prepares a build, and `build.ts` runs it. The code in
+ * `buildkit` lets Docker's buildx plugin use the same builder.
+ */
+import { parseDockerfile } from '../../lib/dockerfile/parse.ts'
+import type { Log } from '../../lib/log.ts'
+import { Build, type BuildParts, type BuildTools } from './build.ts'
+import type { BuildKitApi } from './buildkit-api.ts'
+import { ClientFiles, type Files } from './client-files.ts'
+import { Context, checkDockerfile } from './context.ts'
+import type { BuildEvent, BuildRequest, ClientFolder, LocalBuilds } from './local-builds.ts'
+import { planStages } from './plan.ts'
+
+export type NodeBuildsOptions = BuildTools & {
+  /** The folder for the temporary files of builds in progress. */
+  readonly directory: string
+  readonly log: Log
+}
+
+export class NodeBuilds implements LocalBuilds {
+  readonly #options: NodeBuildsOptions
+  #buildKit: Promise<BuildKitApi> | undefined
+
+  constructor(options: NodeBuildsOptions) {
+    this.#options = options
+  }
+
+  async build(
+    request: BuildRequest,
+    report: (event: BuildEvent) => Promise<void>,
+    signal: AbortSignal,
+  ): Promise<string> {
+    const { host, directory, building } = this.#options
+    const source = typeof request.context === 'function' ? undefined : request.context
+    const context = await Context.open(source, { host, directory, signal })
+    try {
+      const { text, ...inputs } = await readInputs(request, context)
+      const plan = planStages(parseDockerfile(text), request)
+      const images = building.open(signal)
+      try {
+        const build = new Build(this.#options, {
+          ...inputs,
+          request,
+          report,
+          signal,
+          context,
+          images,
+          plan,
+        })
+        return await build.run()
+      } finally {
+        await images.close()
+      }
+    } finally {
+      await context.close()
+    }
+  }
+
+  /** Loads the buildx support code on first use, so that the daemon starts faster. */
+  openBuildKit(): Promise<BuildKitApi> {
+    const { images, building, standalone, log } = this.#options
+    this.#buildKit ??= import('./buildkit/server.ts').then(
+      ({ BuildKitServer }) =>
+        new BuildKitServer({
+          ...{ images, log, platform: building.platform, gateway: standalone.bridge.gateway },
+          build: (...call) => this.build(...call),
+        }),
+    )
+    return this.#buildKit
+  }
+}
+
+async function readInputs(
+  { context: source, dockerfile, buildx }: BuildRequest,
+  context: Context,
+): Promise<Pick<BuildParts, 'files' | 'folders'> & { readonly text: string }> {
+  const open = (folder: ClientFolder, ignored?: string): ClientFiles =>
+    new ClientFiles(folder, () => context.newFolder(), ignored)
+  const folders = new Map<string, Files>()
+  for (const [name, named] of buildx?.contexts ?? [])
+    if (named.kind === 'folder') folders.set(name, open(named.folder))
+  const unpacked = { fetch: async () => context.root }
+  if (buildx?.dockerfileFolder === undefined) {
+    const text = await context.readDockerfile(dockerfile)
+    await context.removeIgnored(dockerfile)
+    return { text, files: unpacked, folders }
+  }
+  const names = [dockerfile, `${dockerfile}.dockerignore`]
+  const [text, ignored] = await open(buildx.dockerfileFolder).findTexts(names)
+  const files = typeof source === 'function' ? open(source, ignored) : unpacked
+  return { text: checkDockerfile(dockerfile, text), files, folders }
+}

@@ -1,0 +1,472 @@
+/**
+ * The container runtime that runs tasks with containerd. The keeper, a helper process, supervises
+ * containerd itself. This file wires the parts of the runtime together and converts file system
+ * errors into SwarmErrors. See docs/containers.md.
+ */
+
+import { mkdir, rm } from 'node:fs/promises'
+import { hostname } from 'node:os'
+import { dirname, join } from 'node:path'
+import { isCode, SwarmError } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
+import type { DamagedRecord } from '../../proto/gen/container-streams.ts'
+import type { Task } from '../../proto/gen/objects.ts'
+import { LOG_DRIVERS } from '../../rules/log-driver.ts'
+import { cleanRecords } from '../containerd/clean-records.ts'
+import {
+  type ContainerdClient,
+  inNamespace,
+  NAMESPACE,
+  newContainerdClient,
+} from '../containerd/client.ts'
+import { listRecords } from '../containerd/container-records.ts'
+import { DockerEngine } from '../containerd/docker-engine.ts'
+import { CONTAINER_FILTERS, EXIT_LABEL } from '../containerd/labels.ts'
+import { findRecordDamage } from '../containerd/record-damage.ts'
+import { Rootfs } from '../containerd/rootfs.ts'
+import { LimitedRoots } from '../containerd/size-limited-roots.ts'
+import type { MountHost } from '../containerd/spec/mounts.ts'
+import { AirgapFolder } from '../images/airgap.ts'
+import { BuildImages } from '../images/build-images.ts'
+import { EngineImages } from '../images/engine-images.ts'
+import { ContainerdImageStore } from '../images/image-store.ts'
+import { Images } from '../images/images.ts'
+import { Pruner, type Retention } from '../images/pruner.ts'
+import type { ImageLimits } from '../images/pull/limits.ts'
+import { Unpacker } from '../images/pull/unpack.ts'
+import { Registry } from '../images/registry/registry.ts'
+import { SharedImages } from '../images/shared-images.ts'
+import type { LogPiece } from '../logs/log-file.ts'
+import type { LogShipping } from '../logs/log-shipping.ts'
+import { readLogs } from '../logs/logs.ts'
+import type { Host } from '../runtime/host.ts'
+import type { ImageBuilding } from '../runtime/image-building.ts'
+import type { ImageSharing } from '../runtime/image-sharing.ts'
+import type { ContainerHostInfo, LocalImages } from '../runtime/node-stores.ts'
+import type {
+  Container,
+  ContainerInspection,
+  Contents,
+  Diagnosis,
+  Exec,
+  Exit,
+  LogOptions,
+  Networks,
+  Probe,
+  ProbeOutcome,
+  PullProgress,
+  Runtime,
+  RuntimeDescription,
+  Session,
+  StandaloneRuntime,
+  Started,
+} from '../runtime/runtime.ts'
+import { readMountHost } from '../volumes/mount-host.ts'
+import { Subpaths } from '../volumes/subpaths.ts'
+import { VolumeStore } from '../volumes/volume-store.ts'
+import { listVolumeUsers } from '../volumes/volume-users.ts'
+import { ContainerVolumes } from '../volumes/volumes.ts'
+import { ContainerdInspection } from './container-inspection.ts'
+import { ContainerRoot } from './container-root.ts'
+import { ExecProcesses } from './exec-processes.ts'
+import { Execs } from './execs.ts'
+import { type AppArmor, loadAppArmor } from './host/apparmor.ts'
+import { Cgroups } from './host/cgroup.ts'
+import { type Machine, readMachine } from './host/machine.ts'
+import { Lifecycle } from './lifecycle.ts'
+import { Preparation } from './preparation.ts'
+import { Probes } from './probes.ts'
+import { Processes } from './processes.ts'
+import { SecretFiles } from './secret-files.ts'
+import { SharedMemory } from './shared-memory.ts'
+import { ContainerdStandalone } from './standalone.ts'
+import { listTaskFiles } from './task-files.ts'
+
+export type ContainerdOptions = {
+  readonly host: Host
+  /** The node's state directory. It contains the volumes and the tasks' files. */
+  readonly stateDirectory: string
+  readonly log: Log
+  /**
+   * Registry mirrors, keyed by the registry name used in image references (`docker.io`). Each value
+   * lists the mirror addresses in the order to try them.
+   */
+  readonly mirrors?: ReadonlyMap<string, readonly string[]>
+  /** Registries that may use an invalid certificate or plain HTTP. */
+  readonly insecureRegistries?: readonly string[]
+  /**
+   * Folders with per-registry certificates and mirror settings. They replace the default folders in
+   * `/etc`.
+   */
+  readonly registryFolders?: readonly string[]
+  /**
+   * The airgap folder, for hosts without access to a registry. Image archives in this folder, in
+   * OCI or Docker format, are imported automatically.
+   */
+  readonly imagesDirectory?: string
+  /**
+   * The path to a socket that serves this daemon's API. If a container mounts the Docker socket, it
+   * gets this socket instead.
+   */
+  readonly apiSocket?: string
+  /** The socket of a Docker Engine on this host, whose images and volumes the node may use. */
+  readonly engineSocket?: string | undefined
+  readonly imageLimits?: Partial<ImageLimits>
+  readonly imageRetention?: Partial<Retention>
+  /** Sends logs to log servers. If absent, logs are only written to files. */
+  readonly logShipping?: LogShipping
+}
+
+const IMAGE_LIMITS: ImageLimits = {
+  freeBytesMin: 512 * 1024 ** 2,
+  unpackedBytesMax: 64 * 1024 ** 3,
+  unpackedFilesMax: 4_000_000,
+}
+const RETENTION: Retention = {
+  lookMs: 10 * 60_000,
+  unusedMsMax: 7 * 24 * 3_600_000,
+  settledMs: 3_600_000,
+  freeRatioMin: 0.15,
+  freeRatioWanted: 0.2,
+}
+const READY_TIMEOUT_MS = 30_000
+const TASK_ID = /^[A-Za-z0-9]{1,64}$/
+
+export class ContainerdRuntime implements Runtime {
+  readonly findPlace: (taskId: string) => ContainerHostInfo
+  readonly name = 'containerd'
+  readonly volumes: VolumeStore
+  readonly images: LocalImages
+  readonly sharing: ImageSharing
+  readonly building: ImageBuilding
+  readonly networks: Networks
+  readonly diagnosis: Diagnosis
+  readonly standalone: StandaloneRuntime
+  readonly #options: ContainerdOptions
+  readonly #client: ContainerdClient
+  readonly #machine: Machine
+  readonly #apparmor: AppArmor
+  readonly #preparation: Preparation
+  readonly #processes: Processes
+  readonly #lifecycle: Lifecycle
+  readonly #probes: Probes
+  readonly #execs: Execs
+  readonly inspection: ContainerInspection
+  readonly #airgap: AirgapFolder | undefined
+  readonly #pruner: Pruner
+
+  /**
+   * Do not call this constructor directly. Use `openContainerd`, which first creates the necessary
+   * folders and the containerd namespace.
+   */
+  constructor(
+    options: ContainerdOptions,
+    client: ContainerdClient,
+    { apparmor, mountHost }: { readonly apparmor: AppArmor; readonly mountHost: MountHost },
+  ) {
+    const { host, stateDirectory, log, logShipping } = options
+    const { snapshotter, cgroupDriver: driver, cgroupParent: parent } = host.facts
+    const cgroups = new Cgroups({ root: '/sys/fs/cgroup', driver, parent })
+    const machine = readMachine(cgroups, apparmor.profile)
+    const limits = { ...IMAGE_LIMITS, ...options.imageLimits }
+    const unpacker = new Unpacker(client, { snapshotter, limits })
+    const registry = new Registry({
+      mirrors: options.mirrors ?? new Map(),
+      insecureRegistries: options.insecureRegistries ?? [],
+      registryFolders: options.registryFolders,
+    })
+    const platform = machine.imagePlatform
+    const retention = { ...RETENTION, ...options.imageRetention }
+    const pruner = new Pruner(client, { retention, stateDirectory, log })
+    this.#pruner = pruner
+    const images = new Images(client, registry, {
+      ...{ snapshotter, platform, unpacker, pruner, limits, log },
+      directory: stateDirectory,
+      takeFromEngine: async (name, signal) =>
+        (await engineImages?.importIfNeeded(name, signal)) === true,
+    })
+    const imageStore = new ContainerdImageStore(client, images, {
+      ...{ pruner, registry, snapshotter, limits, host },
+      directory: join(stateDirectory, 'loading'),
+    })
+    this.images = imageStore
+    const { engineSocket } = options
+    const engine = engineSocket === undefined ? undefined : new DockerEngine(engineSocket)
+    const engineImages: EngineImages | undefined =
+      engine && new EngineImages({ client, engine, store: imageStore, log })
+    // The folder in which tsswarm's own containerd instance stores image data (its content store).
+    // The folder does not exist if the node uses an external containerd.
+    const content = join(stateDirectory, 'containerd', 'io.containerd.content.v1.content')
+    this.sharing = new SharedImages(client, images, content)
+    const views = join(stateDirectory, 'views')
+    const rootfs = new Rootfs(client, host, { snapshotter, directory: views })
+    const taskDirectory = join(stateDirectory, 'tasks')
+    this.findPlace = (taskId) => ({
+      address: host.findLinkAddress(taskId) ?? '',
+      files: listTaskFiles(join(taskDirectory, taskId)),
+    })
+    const runDirectory = dirname(host.facts.runtimeRoot)
+    const store = new VolumeStore(host, {
+      directory: join(stateDirectory, 'volumes'),
+      listUsers: () => listVolumeUsers(client),
+      engine,
+    })
+    const subpaths = new Subpaths(host, join(runDirectory, 'subpaths'))
+    const volumes = new ContainerVolumes({
+      ...{ host, rootfs, store, subpaths, mountHost },
+      room: join(runDirectory, 'copying'),
+    })
+    const contents = new SecretFiles(host, join(runDirectory, 'contents'))
+    const memory = new SharedMemory(host, join(runDirectory, 'shm'))
+    const roots = new LimitedRoots(host, join(stateDirectory, 'roots'))
+    const lifecycle = new Lifecycle({
+      ...{ client, host, cgroups, log, contents, memory, roots, volumes, logShipping },
+    })
+    this.building = new BuildImages({
+      ...{ client, images, rootfs, host, lifecycle, snapshotter, limits },
+      directory: join(stateDirectory, 'loading'),
+    })
+    this.volumes = store
+    this.networks = {
+      set: (told) => host.setNetworks(told),
+      watch: (onChange) => host.watchNetworks(onChange),
+    }
+    this.diagnosis = host.diagnosis
+    this.#options = options
+    this.#apparmor = apparmor
+    this.#client = client
+    this.#machine = machine
+    this.#lifecycle = lifecycle
+    const { apiSocket } = options
+    const templateHost = { hostname: hostname(), platform: machine.platform, apiSocket }
+    this.#preparation = new Preparation({
+      ...{ client, host, images, rootfs, volumes, cgroups, taskDirectory, contents, roots },
+      specHost: machine.specHost,
+      ...{ templateHost, log },
+    })
+    this.#processes = new Processes({
+      ...{ client, host, cgroups, lifecycle, volumes, taskDirectory, contents, roots },
+      ...{ templateHost, logShipping },
+      preparation: this.#preparation,
+      findImageId: async (reference) => {
+        try {
+          return (await this.images.get(reference)).image.id
+        } catch {
+          return ''
+        }
+      },
+    })
+    this.standalone = new ContainerdStandalone({
+      ...{ client, host, lifecycle, memory, taskDirectory, specHost: machine.specHost },
+      preparation: this.#preparation,
+      // Start containers through `this.start`, which first reloads the AppArmor profile if it has
+      // been unloaded.
+      processes: { start: (...args) => this.start(...args) },
+    })
+    const processes = new ExecProcesses(client, cgroups)
+    this.#probes = new Probes({ processes, host, lifecycle, taskDirectory })
+    const { capabilitiesHeld: capabilities } = machine.specHost
+    this.#execs = new Execs({
+      ...{ client, processes, lifecycle, host, taskDirectory, capabilities },
+    })
+    this.inspection = new ContainerdInspection({
+      ...{ client, processes, lifecycle, cgroups, host, rootfs, roots, taskDirectory, store },
+      stopper: this.#processes,
+      root: new ContainerRoot({ client, host, lifecycle, rootfs, roots }),
+    })
+    const folder = options.imagesDirectory
+    this.#airgap =
+      folder === undefined
+        ? undefined
+        : new AirgapFolder(client, images, { folder, stateDirectory, host, log })
+  }
+
+  async describe(): Promise<RuntimeDescription> {
+    const { version } = await this.#client.version.version({}, inNamespace())
+    const { platform, resources, warnings } = this.#machine
+    const { host } = this.#options
+    const paths = host.describePaths()
+    return {
+      platform,
+      resources,
+      engineVersion: version,
+      plugins: [
+        ...LOG_DRIVERS.map((name) => ({ type: 'Log', name })),
+        { type: 'Network', name: 'host' },
+        { type: 'Network', name: 'macvlan' },
+        { type: 'Network', name: 'overlay' },
+        ...(host.facts.hasWireGuard ? [{ type: 'Network', name: 'wireguard' }] : []),
+        { type: 'Volume', name: 'local' },
+      ],
+      dataPathMtu: host.facts.mtu,
+      routes: await host.readSiteRoutes(),
+      pathKeys: paths.keys,
+      closedPorts: host.listClosedPorts(),
+      warnings: [
+        ...host.facts.warnings,
+        ...paths.warnings,
+        ...(this.#options.logShipping?.warnings ?? []),
+        ...this.#apparmor.warnings,
+        ...warnings,
+      ],
+    }
+  }
+
+  list(): Promise<readonly Container[]> {
+    return withRetriableErrors('list containers', () => this.#lifecycle.list())
+  }
+
+  async listDamaged(): Promise<readonly DamagedRecord[]> {
+    const records = await listRecords(this.#client, CONTAINER_FILTERS)
+    const containers = records.flatMap((record) => findRecordDamage(record) ?? [])
+    return [...containers, ...(await this.volumes.listDamaged())]
+  }
+
+  prepare(
+    task: Task,
+    signal: AbortSignal,
+    onPull?: (progress: PullProgress) => void,
+  ): Promise<void> {
+    return withRetriableErrors(`prepare task ${task.id}`, async () => {
+      requireTaskId(task.id)
+      // Wait until the image archives in the airgap folder are imported, because the task may need
+      // one of these images. The airgap folder supplies images to nodes that cannot reach a
+      // registry.
+      await this.#airgap?.imported(signal)
+      await this.#preparation.prepare(task, signal, { onPull })
+    })
+  }
+
+  async start(task: Task, contents?: Contents, lastPorts?: readonly number[]): Promise<Started> {
+    const { privileged = false, apparmorDisabled = false } = task.spec?.container ?? {}
+    if (!privileged && !apparmorDisabled) await this.#apparmor.ensure()
+    return await this.#processes.start(task, contents, lastPorts)
+  }
+
+  probe(task: Task, probe: Probe, signal: AbortSignal): Promise<ProbeOutcome> {
+    return withRetriableErrors(`check the health of task ${task.id}`, () => {
+      requireTaskId(task.id)
+      return this.#probes.run(task.id, probe, signal)
+    })
+  }
+
+  exec(taskId: string, exec: Exec): Promise<Session> {
+    return withRetriableErrors(`run a command in task ${taskId}`, () => {
+      requireTaskId(taskId)
+      return this.#execs.start(taskId, exec)
+    })
+  }
+
+  /** Kills `docker exec` processes that a previous run of the daemon left behind. */
+  async endLeftovers(): Promise<void> {
+    try {
+      await this.#execs.endLeftovers()
+    } catch (error) {
+      // Only log a warning if leftover `docker exec` processes cannot be killed. They will end when
+      // their containers do.
+      this.#options.log.warn({ error }, 'could not kill exec commands left by an earlier daemon')
+    }
+  }
+
+  stop(task: Task): Promise<void> {
+    const graceMs = task.spec?.container?.stopGraceMs
+    const stop = { signal: undefined, graceMs }
+    return withRetriableErrors(`stop task ${task.id}`, () => this.#processes.stop(task.id, stop))
+  }
+
+  remove(taskId: string): Promise<void> {
+    return withRetriableErrors(`remove task ${taskId}`, async () => {
+      requireTaskId(taskId)
+      await this.#processes.remove(taskId)
+    })
+  }
+
+  watch(onExit: (exit: Exit) => void): void {
+    this.#lifecycle.watch(onExit)
+  }
+
+  logs(taskId: string, options: LogOptions): AsyncIterable<LogPiece> {
+    const folder = join(this.#options.host.facts.logDirectory, taskId)
+    return readLogs({ folder, isOver: () => this.#isLogComplete(taskId) }, options)
+  }
+
+  async close(): Promise<void> {
+    this.#airgap?.close()
+    this.#pruner.close()
+    this.#lifecycle.close()
+    this.#client.close()
+  }
+
+  /**
+   * Whether the container's log is complete, meaning that the container has exited or does not
+   * exist.
+   */
+  async #isLogComplete(taskId: string): Promise<boolean> {
+    if (this.#lifecycle.isLive(taskId)) return false
+    try {
+      const { container } = await this.#client.containers.get({ id: taskId }, inNamespace())
+      return container === undefined || container.labels.has(EXIT_LABEL)
+    } catch (error) {
+      return isCode(error, 'not-found')
+    }
+  }
+}
+
+/**
+ * Connects to the host's containerd and returns the container runtime. Throws SwarmError
+ * `unavailable` if containerd does not answer.
+ */
+export async function openContainerd(options: ContainerdOptions): Promise<ContainerdRuntime> {
+  const { stateDirectory } = options
+  // Remove image archives that a previous daemon was still loading when it exited.
+  await rm(join(stateDirectory, 'loading'), { recursive: true, force: true })
+  await mkdir(join(stateDirectory, 'loading'), { recursive: true, mode: 0o700 })
+  for (const name of ['tasks', 'views', 'volumes']) {
+    // Mode 0711 lets any user traverse these folders, but not list them. A container's processes
+    // can run as any user, and must be able to reach their own files below these folders.
+    await mkdir(join(stateDirectory, name), { recursive: true, mode: 0o711 })
+  }
+  const client = newContainerdClient(options.host.facts.containerdAddress)
+  try {
+    const namespace = { name: NAMESPACE, labels: new Map() }
+    await client.namespaces.create({ namespace }, inNamespace({ deadlineMs: READY_TIMEOUT_MS }))
+  } catch (error) {
+    if (!isCode(error, 'already-exists')) {
+      client.close()
+      throw error
+    }
+  }
+  await cleanRecords(client, options.log)
+  const apparmor = await loadAppArmor(options.host, stateDirectory)
+  const mountHost = await readMountHost(options.host)
+  const runtime = new ContainerdRuntime(options, client, { apparmor, mountHost })
+  await runtime.volumes.clean()
+  await runtime.endLeftovers()
+  return runtime
+}
+
+/**
+ * Validates a task ID. The ID becomes part of file paths, so an invalid one could point to
+ * unrelated files.
+ */
+function requireTaskId(taskId: string): void {
+  if (TASK_ID.test(taskId)) return
+  throw new SwarmError('invalid-argument', `invalid task id "${taskId}"`)
+}
+
+/**
+ * Runs `work` and converts two kinds of errors into retriable SwarmErrors: operating system errors
+ * and lost connections to containerd. Starting a container does not use this wrapper, because a
+ * start must never be retried.
+ */
+async function withRetriableErrors<T>(what: string, work: () => Promise<T>): Promise<T> {
+  try {
+    return await work()
+  } catch (cause) {
+    const isSystem = cause instanceof Error && 'syscall' in cause
+    const isAway = isCode(cause, 'unavailable') || isCode(cause, 'deadline-exceeded')
+    if (!(isSystem || isAway) || (cause instanceof SwarmError && cause.retriable)) throw cause
+    const message = `cannot ${what}: ${cause.message}`
+    throw new SwarmError('unavailable', message, { cause, retriable: true })
+  }
+}

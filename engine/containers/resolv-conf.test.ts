@@ -1,0 +1,28 @@
+/** Tests how a service's DNS settings affect its containers' resolv.conf. */
+import { expect, test } from 'vitest'
+import { type DnsConfig, emptyDnsConfig } from '../../proto/gen/specs.ts'
+import { withDns } from './resolv-conf.ts'
+
+const HOST = 'nameserver 10.0.0.2\nsearch lan\noptions ndots:1\n'
+
+test.each<[Partial<DnsConfig> | undefined, string]>([
+  [undefined, HOST],
+  [{}, HOST],
+  [{ nameservers: ['1.1.1.1'] }, 'nameserver 1.1.1.1\nsearch lan\noptions ndots:1\n'],
+  [
+    { search: ['a', 'b'], options: ['ndots:3', 'rotate'] },
+    'search a b\noptions ndots:3 rotate\nnameserver 10.0.0.2\n',
+  ],
+])('%j', (dns, text) => {
+  expect(withDns(HOST, dns && { ...emptyDnsConfig, ...dns })).toBe(text)
+})
+
+const OVERLAY = 'nameserver 127.0.0.11\nsearch lan\noptions ndots:0\n'
+
+test.each<[Partial<DnsConfig>, string]>([
+  [{ nameservers: ['1.1.1.1'] }, OVERLAY],
+  [{ options: ['rotate'] }, 'options rotate ndots:0\nnameserver 127.0.0.11\nsearch lan\n'],
+  [{ options: ['ndots:2'] }, 'options ndots:2\nnameserver 127.0.0.11\nsearch lan\n'],
+])('the overlay network’s resolver is kept with %j', (dns, text) => {
+  expect(withDns(OVERLAY, { ...emptyDnsConfig, ...dns })).toBe(text)
+})

@@ -1,0 +1,245 @@
+/**
+ * Parses image documents in OCI and Docker formats: the index (a list of per-platform manifests),
+ * the manifest (a list of blobs) and the config. It also selects the manifest for a platform, and
+ * computes the chain IDs that containerd uses to name unpacked layers (image-spec, "Layer
+ * ChainID").
+ */
+import { hash } from 'node:crypto'
+import { SwarmError } from '../../../lib/errors.ts'
+import {
+  integerAt,
+  type JsonObject,
+  labelsAt,
+  objectAt,
+  objectsAt,
+  parseJsonObject,
+  textAt,
+  textsAt,
+} from '../../../lib/json/json.ts'
+import type { Healthcheck } from '../../../proto/gen/specs.ts'
+import type { ImageConfig, ImagePlatform } from '../../runtime/node-image.ts'
+
+export const MEDIA_TYPES = {
+  ociIndex: 'application/vnd.oci.image.index.v1+json',
+  ociManifest: 'application/vnd.oci.image.manifest.v1+json',
+  ociConfig: 'application/vnd.oci.image.config.v1+json',
+  ociLayer: 'application/vnd.oci.image.layer.v1.tar',
+  ociLayerGzip: 'application/vnd.oci.image.layer.v1.tar+gzip',
+  dockerLayer: 'application/vnd.docker.image.rootfs.diff.tar',
+  dockerList: 'application/vnd.docker.distribution.manifest.list.v2+json',
+  dockerManifest: 'application/vnd.docker.distribution.manifest.v2+json',
+} as const
+
+/** The manifest media types that the client accepts from a registry, in order of preference. */
+export const MANIFEST_TYPES: readonly string[] = [
+  MEDIA_TYPES.ociIndex,
+  MEDIA_TYPES.dockerList,
+  MEDIA_TYPES.ociManifest,
+  MEDIA_TYPES.dockerManifest,
+]
+
+export type Descriptor = {
+  readonly mediaType: string
+  readonly digest: string
+  readonly sizeBytes: number
+}
+
+export type IndexEntry = Descriptor & {
+  readonly platform: ImagePlatform | undefined
+  readonly annotations: ReadonlyMap<string, string>
+}
+
+export type Manifest = { readonly config: Descriptor; readonly layers: readonly Descriptor[] }
+
+/** The upper limit for a health check's `Retries`: the largest unsigned 32-bit integer. */
+const RETRIES_MAX = 2 ** 32 - 1
+/** The maximum number of layers that overlayfs supports. */
+const LAYERS_MAX = 500
+const DIGEST = /^sha256:[0-9a-f]{64}$|^sha512:[0-9a-f]{128}$/
+
+export function isIndexType(mediaType: string): boolean {
+  return mediaType === MEDIA_TYPES.ociIndex || mediaType === MEDIA_TYPES.dockerList
+}
+
+/** Returns the SHA-256 digest of an in-memory buffer, in the form `sha256:…`. */
+export function digestOf(bytes: Uint8Array): string {
+  return `sha256:${hash('sha256', bytes)}`
+}
+
+/** Whether the data has this digest, which can be SHA-256 or SHA-512. */
+export function matchesDigest(bytes: Uint8Array, digest: string): boolean {
+  const [algorithm = '', expected = ''] = digest.split(':')
+  return (algorithm === 'sha256' || algorithm === 'sha512') && hash(algorithm, bytes) === expected
+}
+
+export function parseIndex(bytes: Uint8Array, what: string): readonly IndexEntry[] {
+  return objectsAt(parseJsonObject(bytes, what), 'manifests').map((entry) => {
+    const platform = objectAt(entry, 'platform')
+    return {
+      ...parseDescriptor(entry, what),
+      annotations: labelsAt(entry, 'annotations'),
+      platform: Object.keys(platform).length === 0 ? undefined : parsePlatform(platform),
+    }
+  })
+}
+
+export function parseManifest(bytes: Uint8Array, what: string): Manifest {
+  const document = parseJsonObject(bytes, what)
+  const layers = objectsAt(document, 'layers')
+  if (layers.length > LAYERS_MAX) {
+    throw new SwarmError('resource-exhausted', `${what} has more than ${LAYERS_MAX} layers`)
+  }
+  return {
+    config: parseDescriptor(objectAt(document, 'config'), what),
+    layers: layers.map((layer) => parseDescriptor(layer, what)),
+  }
+}
+
+/** Returns a new OCI manifest, along with its media type, digest and size. */
+export function newManifest({
+  config,
+  layers,
+}: Manifest): Descriptor & { readonly bytes: Uint8Array } {
+  const format = ({ mediaType, digest, sizeBytes: size }: Descriptor): unknown => ({
+    ...{ mediaType, digest, size },
+  })
+  const mediaType = MEDIA_TYPES.ociManifest
+  const document = {
+    ...{ schemaVersion: 2, mediaType, config: format(config), layers: layers.map(format) },
+  }
+  const bytes = new TextEncoder().encode(JSON.stringify(document))
+  return { mediaType, digest: digestOf(bytes), sizeBytes: bytes.length, bytes }
+}
+
+/**
+ * Returns the media type that a manifest or index declares. If it declares none, the type is
+ * inferred from its fields.
+ */
+export function mediaTypeOf(bytes: Uint8Array, what: string): string {
+  const document = parseJsonObject(bytes, what)
+  const stated = textAt(document, 'mediaType')
+  if (stated !== '') return stated
+  return 'manifests' in document ? MEDIA_TYPES.ociIndex : MEDIA_TYPES.ociManifest
+}
+
+export function parseImageConfig(bytes: Uint8Array, what: string): ImageConfig {
+  const document = parseJsonObject(bytes, what)
+  const config = objectAt(document, 'config')
+  const diffIds = textsAt(objectAt(document, 'rootfs'), 'diff_ids')
+  if (!diffIds.every((digest) => DIGEST.test(digest))) {
+    throw new SwarmError('data-loss', `${what} has a layer without a valid digest`)
+  }
+  return {
+    platform: parsePlatform(document),
+    env: textsAt(config, 'Env'),
+    entrypoint: textsAt(config, 'Entrypoint'),
+    command: textsAt(config, 'Cmd'),
+    directory: textAt(config, 'WorkingDir'),
+    user: textAt(config, 'User'),
+    volumes: Object.keys(objectAt(config, 'Volumes')).sort(),
+    stopSignal: textAt(config, 'StopSignal'),
+    shell: textsAt(config, 'Shell'),
+    healthcheck: parseHealthcheck(objectAt(config, 'Healthcheck')),
+    diffIds,
+  }
+}
+
+/**
+ * Parses an image's health check, a Docker extension to the OCI config. Durations are in
+ * nanoseconds. Invalid fields are treated as missing.
+ */
+function parseHealthcheck(json: JsonObject): Healthcheck | undefined {
+  const test = textsAt(json, 'Test')
+  if (Object.keys(json).length === 0) return undefined
+  const msAt = (key: string): number => Math.max(0, Math.ceil(integerAt(json, key) / 1e6))
+  return {
+    test,
+    intervalMs: msAt('Interval'),
+    timeoutMs: msAt('Timeout'),
+    retries: Math.min(Math.max(0, integerAt(json, 'Retries')), RETRIES_MAX),
+    startPeriodMs: msAt('StartPeriod'),
+    startIntervalMs: msAt('StartInterval'),
+  }
+}
+
+/**
+ * Returns each layer's chain ID, which identifies the layer together with all layers below it. The
+ * last chain ID therefore identifies the image's whole file system.
+ */
+export function listChainIds(diffIds: readonly string[]): readonly string[] {
+  const chain: string[] = []
+  for (const diffId of diffIds) {
+    const below = chain.at(-1)
+    chain.push(
+      below === undefined ? diffId : digestOf(new TextEncoder().encode(`${below} ${diffId}`)),
+    )
+  }
+  return chain
+}
+
+/**
+ * Returns the index's manifest for this host's platform, or undefined if there is none. If several
+ * match, the best CPU variant wins.
+ */
+export function findManifest(
+  entries: readonly IndexEntry[],
+  host: ImagePlatform,
+): IndexEntry | undefined {
+  for (const wanted of platformsRunBy(host)) {
+    const found = entries.find(({ platform }) => platform !== undefined && equals(platform, wanted))
+    if (found !== undefined) return found
+  }
+  // An image index with a single entry often declares no platform. Accept that entry here. The
+  // platform is checked later, when the image's config is available.
+  return entries.length === 1 && entries[0]?.platform === undefined ? entries[0] : undefined
+}
+
+/**
+ * Whether a host with this platform can run the image. Images that do not declare a platform are
+ * accepted.
+ */
+export function runsOn(image: ImagePlatform, host: ImagePlatform): boolean {
+  if (image.architecture === '') return true
+  return platformsRunBy(host).some((each) => equals(each, image))
+}
+
+function platformsRunBy(host: ImagePlatform): readonly ImagePlatform[] {
+  const arm = ['v8', 'v7', 'v6', 'v5', ''].map((variant) => ({
+    ...host,
+    architecture: 'arm',
+    variant,
+  }))
+  if (host.architecture === 'arm64') {
+    return [{ ...host, variant: 'v8' }, { ...host, variant: '' }, ...arm]
+  }
+  if (host.architecture === 'arm') return arm.slice(1)
+  return [
+    { ...host, variant: '' },
+    { ...host, variant: 'v1' },
+  ]
+}
+
+function equals(left: ImagePlatform, right: ImagePlatform): boolean {
+  return (
+    left.os === right.os &&
+    left.architecture === right.architecture &&
+    left.variant === right.variant
+  )
+}
+
+function parsePlatform(object: JsonObject): ImagePlatform {
+  return {
+    os: textAt(object, 'os'),
+    architecture: textAt(object, 'architecture'),
+    variant: textAt(object, 'variant'),
+  }
+}
+
+function parseDescriptor(object: JsonObject, what: string): Descriptor {
+  const digest = textAt(object, 'digest')
+  const sizeBytes = integerAt(object, 'size')
+  if (!DIGEST.test(digest) || sizeBytes < 0) {
+    throw new SwarmError('data-loss', `${what} has a descriptor without a valid digest and size`)
+  }
+  return { mediaType: textAt(object, 'mediaType'), digest, sizeBytes }
+}

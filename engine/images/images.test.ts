@@ -1,0 +1,153 @@
+/**
+ * Tests image naming on a node: how loaded images are named, and what happens when a name moves to
+ * a newer image. An in-memory store stands in for containerd.
+ */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterEach, expect, test, vi } from 'vitest'
+import { SwarmError } from '../../lib/errors.ts'
+import { silentLog } from '../../lib/log.ts'
+import type { ContainerdClient } from '../containerd/client.ts'
+import { AIRGAP_LABEL, BUILT_LABEL } from '../containerd/labels.ts'
+import { UNNAMED } from '../runtime/node-image.ts'
+import { Images, type ImagesOptions } from './images.ts'
+import { Pruner } from './pruner.ts'
+import type { Registry } from './registry/registry.ts'
+
+const HOUR_MS = 3_600_000
+const OLD = `sha256:${'0a'.repeat(32)}`
+const NEW = `sha256:${'0b'.repeat(32)}`
+
+type ImageRecord = {
+  readonly name: string
+  readonly labels: ReadonlyMap<string, string>
+  readonly target: { readonly digest: string; readonly mediaType: string; readonly size: number }
+}
+
+const ends: (() => void)[] = []
+
+afterEach(() => {
+  for (const end of ends.splice(0)) end()
+})
+
+function record(name: string, digest: string, ...labels: readonly string[]): ImageRecord {
+  const target = { digest, mediaType: 'application/vnd.oci.image.manifest.v1+json', size: 1 }
+  return { name, labels: new Map(labels.map((label) => [label, 'x'])), target }
+}
+
+/**
+ * Creates the image service under test, with a fake containerd that holds the images in `records`.
+ * `freeRatioMin` is the fraction of the disk that must stay free. No disk can satisfy a value above
+ * 1, so such a value forces pruning.
+ */
+function newImages(records: readonly ImageRecord[], freeRatioMin = 0) {
+  const known = new Map(records.map((each) => [each.name, each]))
+  const client = {
+    images: {
+      get: async ({ name }: ImageRecord) => {
+        if (!known.has(name)) throw new SwarmError('not-found', name)
+        return { image: known.get(name) }
+      },
+      list: async ({ filters }: { readonly filters: readonly string[] }) => ({
+        images: [...known.values()].filter(({ target }) =>
+          filters.every((filter) => filter.includes(target.digest)),
+        ),
+      }),
+      create: async ({ image }: { readonly image: ImageRecord }) => {
+        if (known.has(image.name)) throw new SwarmError('already-exists', image.name)
+        known.set(image.name, image)
+      },
+      update: async ({ image }: { readonly image: ImageRecord }) => known.set(image.name, image),
+      delete: async ({ name }: ImageRecord) => known.delete(name),
+    },
+    containers: { listStream: async function* () {} },
+  } as unknown as ContainerdClient
+  const stateDirectory = mkdtempSync(join(tmpdir(), 'tsswarm-images-'))
+  const pruner = new Pruner(client, {
+    retention: {
+      ...{ lookMs: HOUR_MS, settledMs: HOUR_MS, unusedMsMax: 168 * HOUR_MS },
+      ...{ freeRatioMin, freeRatioWanted: freeRatioMin },
+    },
+    ...{ stateDirectory, log: silentLog },
+  })
+  ends.push(() => {
+    pruner.close()
+    rmSync(stateDirectory, { recursive: true })
+  })
+  const options = { pruner, log: silentLog } as unknown as ImagesOptions
+  return { images: new Images(client, {} as unknown as Registry, options), pruner, known }
+}
+
+test('without image exchange, a loaded image cannot be resolved to a digest', async () => {
+  const { images } = newImages([record('docker.io/library/shop:7', OLD, AIRGAP_LABEL)])
+
+  await expect(images.resolve({ image: 'shop:7', registryAuth: '' })).rejects.toMatchObject({
+    ...{ code: 'already-exists', message: expect.stringContaining('shop:7') },
+  })
+})
+
+test('tasks that start together share one check of their image, unless its tag has moved', async () => {
+  const name = 'docker.io/library/shop:7'
+  const { images, pruner, known } = newImages([record(name, OLD, AIRGAP_LABEL)])
+  const { promise, reject } = Promise.withResolvers<never>()
+  const find = vi.spyOn(images.content, 'find').mockReturnValue(promise)
+  const request = { image: 'shop:7', registryAuth: '', serviceId: 'web' }
+  const ensure = (): Promise<void> =>
+    expect(images.ensure(request, new AbortController().signal)).rejects.toThrow('is down')
+  await pruner.markUsed(name, 'web')
+
+  const early = [ensure(), ensure(), ensure()]
+  await vi.waitFor(() => expect(find).toHaveBeenCalled())
+  known.set(name, record(name, NEW, AIRGAP_LABEL))
+  const late = ensure()
+  await vi.waitFor(() => expect(find).toHaveBeenCalledTimes(2))
+  reject(new Error('containerd is down'))
+  await Promise.all([...early, late])
+
+  expect(find.mock.calls.map(([digest]) => digest)).toEqual([OLD, NEW])
+})
+
+test('an imported image that gets its first name is kept like a loaded one', async () => {
+  const { images, known } = newImages([record(`${UNNAMED}@${OLD}`, OLD)])
+
+  await images.tag(`${UNNAMED}@${OLD}`, 'shop:7')
+
+  expect(known.get('docker.io/library/shop:7')?.labels.has(AIRGAP_LABEL)).toBe(true)
+})
+
+test('a user can prune a built image, but not a loaded one', async () => {
+  const loaded = record('docker.io/library/db:1', NEW, AIRGAP_LABEL)
+  const { images, pruner, known } = newImages([record(`${UNNAMED}@${OLD}`, OLD), loaded])
+
+  await images.tag(`${UNNAMED}@${OLD}`, 'shop:7')
+  known.delete(`${UNNAMED}@${OLD}`)
+  await images.tag('docker.io/library/shop:7', 'shop:8')
+  await images.tag(loaded.name, 'db:2')
+
+  expect([...(await pruner.listKept())]).toEqual([loaded.name, 'docker.io/library/db:2'])
+})
+
+test('a built image is never removed automatically, even if the disk is full', async () => {
+  const built = record('docker.io/library/shop:7', OLD, AIRGAP_LABEL, BUILT_LABEL)
+  const { pruner, known } = newImages([built], 2)
+
+  await pruner.markUnused(built.name)
+  await pruner.prune()
+
+  expect(known.has(built.name)).toBe(true)
+})
+
+test.each([
+  ['stays while there is room', 0, true],
+  ['is removed at once if the disk is full', 2, false],
+])('an image that has lost its tag %s', async (_, freeRatioMin, isKept) => {
+  const records = [record('docker.io/library/web:1', OLD), record('docker.io/library/new:1', NEW)]
+  const { images, pruner, known } = newImages(records, freeRatioMin)
+
+  await images.tag('docker.io/library/new:1', 'web:1')
+  await pruner.prune()
+
+  expect(known.get('docker.io/library/web:1')?.target.digest).toBe(NEW)
+  expect(known.has(`docker.io/library/web@${OLD}`)).toBe(isKept)
+})

@@ -1,0 +1,320 @@
+/**
+ * Removes unused images periodically, and also before a pull if the disk is too full.
+ * `STATE/images.json` records which services used which images. `retention.ts` selects the images
+ * to remove, and containerd's garbage collector removes their layers. Images imported from offline
+ * archives (`airgap.ts`) are never removed, because no registry has them.
+ */
+import { readFile, rename, statfs, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { SwarmError } from '../../lib/errors.ts'
+import { integerAt, objectAt, parseJsonObject } from '../../lib/json/json.ts'
+import type { Log } from '../../lib/log.ts'
+import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
+import { listRecords } from '../containerd/container-records.ts'
+import {
+  AIRGAP_LABEL,
+  isLoadedImage,
+  type LabelledImage,
+  SERVICE_ID_LABEL,
+} from '../containerd/labels.ts'
+import { type ImageUse, type ImageUser, listRemovable } from './retention.ts'
+
+export type Retention = {
+  readonly lookMs: number
+  /** How long an image can go unused before it is removed, in milliseconds. */
+  readonly unusedMsMax: number
+  /**
+   * A grace period in milliseconds after each use of an image. The image is never removed during
+   * this time, because a container may be about to use it.
+   */
+  readonly settledMs: number
+  /**
+   * Thresholds for free disk space, as fractions from 0 to 1. If free space drops below
+   * `freeRatioMin`, unused images are removed without waiting for `unusedMsMax`. The removal stops
+   * when free space reaches `freeRatioWanted`.
+   */
+  readonly freeRatioMin: number
+  readonly freeRatioWanted: number
+}
+
+export type PrunerOptions = {
+  readonly retention: Retention
+  readonly stateDirectory: string
+  readonly log: Log
+}
+
+type Use = { usedMs: number; readonly services: Map<string, number> }
+
+export class Pruner {
+  readonly #client: ContainerdClient
+  readonly #options: PrunerOptions
+  readonly #closed = new AbortController()
+  readonly #uses = new Map<string, Use>()
+  readonly #loaded: Promise<void>
+  /**
+   * The image for each task whose container is being created, by task ID. These images must not be
+   * pruned, although containerd does not list any container that uses them yet.
+   */
+  readonly #claims = new Map<string, string>()
+  /** Images that are being removed, by name. */
+  readonly #removals = new Map<string, Promise<void>>()
+  #pruning: Promise<void> | undefined
+  /**
+   * A promise that settles when the latest write to `images.json` has finished. The next write
+   * waits for this promise, so that only one write runs at a time.
+   */
+  #saving: Promise<void> = Promise.resolve()
+  /**
+   * A promise for a write to `images.json` that is queued but has not started. The queued write
+   * will include all changes made until it starts, so a second one is never queued.
+   */
+  #nextSave: Promise<void> | undefined
+
+  constructor(client: ContainerdClient, options: PrunerOptions) {
+    this.#client = client
+    this.#options = options
+    // An unreadable `images.json` is not fatal. The node only forgets which images it keeps for
+    // service rollbacks, and at worst has to pull them again.
+    this.#loaded = this.#load().catch((error: unknown) =>
+      options.log.warn({ error }, 'the record of used images could not be read'),
+    )
+    void this.#pruneLoop()
+  }
+
+  close(): void {
+    this.#closed.abort()
+  }
+
+  /**
+   * Records that the image `name` is needed now, by a task of the service `serviceId` or by a user.
+   * This protects the image from removal for a while.
+   */
+  async markUsed(name: string, serviceId: string | undefined): Promise<void> {
+    await this.#loaded
+    const known = this.#uses.get(name)
+    const isNew = known === undefined || (serviceId !== undefined && !known.services.has(serviceId))
+    const use = known ?? { usedMs: 0, services: new Map<string, number>() }
+    use.usedMs = Date.now()
+    if (serviceId !== undefined) use.services.set(serviceId, use.usedMs)
+    this.#uses.set(name, use)
+    await this.#removals.get(name)
+    if (isNew) await this.#save()
+  }
+
+  /**
+   * Marks an image as no longer needed, so that it can be pruned right away if the disk is too
+   * full. The call itself removes nothing.
+   */
+  async markUnused(name: string): Promise<void> {
+    await this.#loaded
+    if (this.#uses.has(name)) return
+    const usedMs = Date.now() - this.#options.retention.settledMs
+    this.#uses.set(name, { usedMs, services: new Map() })
+    await this.#save()
+  }
+
+  /**
+   * Protects the image from removal while the task's container is being created. The protection
+   * lasts until `release` is called.
+   */
+  claim(taskId: string, name: string): void {
+    this.#claims.set(taskId, name)
+  }
+
+  release(taskId: string): void {
+    this.#claims.delete(taskId)
+  }
+
+  /**
+   * Returns the image name for each task whose container is being created. The key is the task's
+   * ID.
+   */
+  listClaims(): ReadonlyMap<string, string> {
+    return new Map(this.#claims)
+  }
+
+  /**
+   * Removes an image at a user's request. Throws a conflict error (`already-exists`) if a container
+   * is being created from the image.
+   */
+  async remove(name: string): Promise<void> {
+    for (const [taskId, claimed] of this.#claims)
+      if (claimed === name)
+        throw new SwarmError(
+          'already-exists',
+          `conflict: unable to remove ${name} - container ${taskId} is being created from it`,
+        )
+    await this.#remove(name, 'image removed')
+  }
+
+  /**
+   * Returns the names of the images that `docker image prune` must keep:
+   * - Images that containers use.
+   * - Images that a service might roll back to.
+   * - Images imported from offline archives (`airgap.ts`).
+   */
+  async listKept(): Promise<ReadonlySet<string>> {
+    await this.#loaded
+    const users = await this.#listUsers()
+    const prunable = await this.#listImages(users, isLoadedImage)
+    const spare = new Set(listRemovable(prunable, users).map(({ name }) => name))
+    const { images } = await this.#client.images.list({ filters: [] }, inNamespace())
+    return new Set(images.map(({ name }) => name).filter((name) => !spare.has(name)))
+  }
+
+  /** Removes images that have been unused for too long, and more if the disk is too full. */
+  prune(): Promise<void> {
+    this.#pruning ??= this.#prune().finally(() => {
+      this.#pruning = undefined
+    })
+    return this.#pruning
+  }
+
+  async pruneIfDiskLow(): Promise<void> {
+    if ((await this.#freeRatio()) < this.#options.retention.freeRatioMin) await this.prune()
+  }
+
+  async #pruneLoop(): Promise<void> {
+    const { signal } = this.#closed
+    while (!signal.aborted) {
+      await delay(this.#options.retention.lookMs, undefined, { signal }).catch(() => undefined)
+      if (signal.aborted) return
+      await this.prune().catch((error: unknown) => {
+        if (!signal.aborted) this.#options.log.warn({ error }, 'images could not be pruned')
+      })
+    }
+  }
+
+  async #prune(): Promise<void> {
+    await this.#loaded
+    const { unusedMsMax, settledMs, freeRatioMin, freeRatioWanted } = this.#options.retention
+    const users = await this.#listUsers()
+    const images = await this.#listImages(users, ({ labels }) => labels.has(AIRGAP_LABEL))
+    let isFull = (await this.#freeRatio()) < freeRatioMin
+    for (const { name, usedMs } of listRemovable(images, users)) {
+      const isWanted = this.#uses.get(name)?.usedMs !== usedMs
+      const unusedMs = Date.now() - usedMs
+      if (isWanted || unusedMs < settledMs) continue
+      if (unusedMs < unusedMsMax && !isFull) continue
+      await this.#remove(name, 'unused image removed')
+      isFull = isFull && (await this.#freeRatio()) < freeRatioWanted
+    }
+    await this.#save()
+  }
+
+  async #listUsers(): Promise<readonly ImageUser[]> {
+    const containers = await listRecords(this.#client)
+    return containers.map(({ image, labels }) => ({
+      image,
+      serviceId: labels.get(SERVICE_ID_LABEL) ?? '',
+    }))
+  }
+
+  /**
+   * Returns all images with their last-used times. An image with no recorded time is treated as
+   * just used. Images for which `isExempt` returns true are left out.
+   */
+  async #listImages(
+    users: readonly ImageUser[],
+    isExempt: (image: LabelledImage) => boolean,
+  ): Promise<readonly ImageUse[]> {
+    const { images } = await this.#client.images.list({ filters: [] }, inNamespace())
+    const nowMs = Date.now()
+    for (const { image } of users) {
+      const use = this.#uses.get(image)
+      if (use !== undefined) use.usedMs = nowMs
+    }
+    this.#forget(new Set(images.map(({ name }) => name)), users)
+    return images
+      .filter((image) => !isExempt(image))
+      .map(({ name }) => {
+        const use = this.#uses.get(name) ?? { usedMs: nowMs, services: new Map() }
+        this.#uses.set(name, use)
+        return { name, usedMs: use.usedMs, services: new Map(use.services) }
+      })
+  }
+
+  /**
+   * Cleans up the image usage records. Deletes the records of images that no longer exist. Also
+   * drops a service from a record if the service has no container on this node and has not used
+   * that image for `unusedMsMax`.
+   */
+  #forget(names: ReadonlySet<string>, users: readonly ImageUser[]): void {
+    const { settledMs, unusedMsMax } = this.#options.retention
+    const served = new Set(users.map(({ serviceId }) => serviceId))
+    const nowMs = Date.now()
+    for (const [name, { usedMs, services }] of this.#uses) {
+      if (!names.has(name) && nowMs - usedMs > settledMs) this.#uses.delete(name)
+      for (const [id, atMs] of services)
+        if (!served.has(id) && nowMs - atMs > unusedMsMax) services.delete(id)
+    }
+  }
+
+  /**
+   * Removes the image. A task that requests the image in the meantime waits for the removal to
+   * finish, and then pulls the image again.
+   */
+  async #remove(name: string, message: string): Promise<void> {
+    const removal = this.#client.images
+      .delete({ name, sync: true }, inNamespace({ deadlineMs: Infinity }))
+      .then(() => this.#options.log.info({ image: name }, message), ignoreNotFound)
+    this.#removals.set(
+      name,
+      removal.catch(() => undefined),
+    )
+    try {
+      await removal
+    } finally {
+      this.#removals.delete(name)
+    }
+  }
+
+  async #freeRatio(): Promise<number> {
+    const { bavail, blocks } = await statfs(this.#options.stateDirectory)
+    return blocks === 0 ? 1 : bavail / blocks
+  }
+
+  async #load(): Promise<void> {
+    const text = await readFile(this.#file, 'utf8').catch(() => '{}')
+    const images = objectAt(parseJsonObject(text, this.#file), 'images')
+    for (const name of Object.keys(images)) {
+      const image = objectAt(images, name)
+      const services = objectAt(image, 'services')
+      const times = Object.keys(services).map((id): [string, number] => [
+        id,
+        integerAt(services, id),
+      ])
+      this.#uses.set(name, { usedMs: integerAt(image, 'usedMs'), services: new Map(times) })
+    }
+  }
+
+  /**
+   * Writes the image usage records to `images.json`. A failure, such as a full disk, does not block
+   * image removal, and the write is retried on the next change.
+   */
+  #save(): Promise<void> {
+    if (this.#nextSave !== undefined) return this.#nextSave
+    this.#saving = this.#saving.then(async () => {
+      this.#nextSave = undefined
+      await this.#write().catch((error: unknown) =>
+        this.#options.log.warn({ error }, 'the record of used images could not be saved'),
+      )
+    })
+    this.#nextSave = this.#saving
+    return this.#saving
+  }
+
+  async #write(): Promise<void> {
+    const images = [...this.#uses].map(([name, { usedMs, services }]) => [
+      name,
+      { usedMs, services: Object.fromEntries(services) },
+    ])
+    await writeFile(`${this.#file}.new`, JSON.stringify({ images: Object.fromEntries(images) }))
+    await rename(`${this.#file}.new`, this.#file)
+  }
+
+  get #file(): string {
+    return join(this.#options.stateDirectory, 'images.json')
+  }
+}

@@ -1,0 +1,577 @@
+/**
+ * A registry client (OCI distribution specification). It fetches manifests and blobs, obtains
+ * tokens, uses mirrors, and resumes interrupted downloads. This file decides which endpoint to try
+ * and when to retry a request. `engine/images/pull/content.ts` and containerd store the blobs and
+ * verify their digests, and `push.ts` uploads images.
+ */
+import { setTimeout as delay } from 'node:timers/promises'
+import {
+  formatReference,
+  type ImageReference,
+  referenceTarget,
+} from '../../../lib/docker/image-reference.ts'
+import type { Credentials } from '../../../lib/docker/registry-auth.ts'
+import { isCode, SwarmError } from '../../../lib/errors.ts'
+import { integerAt, parseJsonObject, textAt, textsAt } from '../../../lib/json/json.ts'
+import { digestOf, MANIFEST_TYPES, matchesDigest, mediaTypeOf } from '../format/manifest.ts'
+import { basicAuthorization, type Challenge, parseChallenge } from './challenge.ts'
+import { type Endpoint, isOwnHost, listEndpoints, type RegistryOptions } from './endpoint.ts'
+import { readHostConfig } from './host-config.ts'
+import { bodyChunks, fetchHttp, type HttpRequest, type HttpResponse, readBody } from './http.ts'
+import { findProxy } from './proxy.ts'
+import { findRedirectLogin, newRedirectDenial } from './redirect-login.ts'
+import { plainAgent, TlsAgents } from './tls-agents.ts'
+
+export type Fetch = {
+  readonly reference: ImageReference
+  readonly credentials: Credentials | undefined
+  readonly signal: AbortSignal
+  /**
+   * The connect and per-request timeouts, in milliseconds. Callers set these short timeouts if a
+   * user is waiting, so that an unreachable registry is reported quickly. If absent, the default
+   * timeouts apply.
+   */
+  readonly limits?: { readonly dialMs: number; readonly stepMs: number }
+  /**
+   * Present only for an image push. `from` lists other repositories in the same registry. If one of
+   * them already has a layer of the image, the registry reuses it without an upload (a
+   * cross-repository mount).
+   */
+  readonly push?: { readonly from: readonly string[] }
+}
+
+/** A request that is part of an upload. */
+export type RegistryWrite = Pick<HttpRequest, 'method' | 'headers' | 'body'> & {
+  /**
+   * The target of the request: a path relative to the repository's URL, or an absolute URL that the
+   * registry returned in an earlier response.
+   */
+  readonly to: string | URL
+}
+
+export type FetchedManifest = {
+  readonly digest: string
+  readonly mediaType: string
+  readonly bytes: Uint8Array
+}
+
+export type BlobStream = {
+  /**
+   * The position in the blob at which the stream starts. This is the requested offset, or 0 if the
+   * registry ignores range requests.
+   */
+  readonly offset: number
+  readonly chunks: AsyncGenerator<Uint8Array, void>
+}
+
+type EndpointRequest = Omit<HttpRequest, 'agent' | 'hostHeaders' | 'dialMs'> & {
+  /**
+   * Returns the value of the Authorization header for a request to this address, or an empty string
+   * if the request needs no such header.
+   */
+  readonly authorization: (url: URL) => string
+  readonly limits: Fetch['limits']
+}
+/** A request to one registry endpoint. `method` defaults to GET. */
+type RegistryRequest = {
+  readonly path: string | URL
+  readonly headers: Readonly<Record<string, string>>
+  readonly method?: HttpRequest['method']
+  readonly body?: HttpRequest['body']
+}
+/** A request that was answered with a challenge. `asker` is the address that sent the challenge. */
+type Asked = { readonly endpoint: Endpoint; readonly asker: URL; readonly fetch: Fetch }
+type Token = { readonly value: string; readonly untilMs: number }
+
+/**
+ * The maximum number of attempts for a request to the registry itself. Requests to mirrors are not
+ * retried.
+ */
+const ATTEMPTS_MAX = 4
+const BACKOFF_MS = 500
+const TOO_MANY_REQUESTS = 429
+/**
+ * The maximum number of attempts for an upload request that the registry rate-limits. The limit is
+ * higher than for downloads, so that a temporary rate limit does not make a user's push fail.
+ */
+const UPLOAD_ATTEMPTS_MAX = 8
+const RETRY_AFTER_MAX_MS = 20_000
+/** The default token lifetime in seconds, per the registry token specification. */
+const TOKEN_LIFE_S = 60
+const TOKENS_MAX = 1_000
+/**
+ * A request can be redirected to other hosts that also require authentication. This is the maximum
+ * number of hosts to authenticate with for one request.
+ */
+const LOGINS_MAX = 4
+/** Docker Hub's search endpoint. */
+const DOCKER_INDEX = 'https://index.docker.io'
+const TAGS_MAX = 10_000
+const NO_AUTHORIZATION = (): string => ''
+
+export class Registry {
+  readonly #options: RegistryOptions
+  readonly #agents = new TlsAgents()
+  /**
+   * A cache of bearer tokens, by registry address, repository and credentials. A token is reused
+   * until shortly before it expires.
+   */
+  readonly #tokens = new Map<string, Token>()
+  /**
+   * For each registry, the address that worked last. If the registry has several addresses, this
+   * one is tried first.
+   */
+  readonly #lastEndpoints = new Map<string, string>()
+
+  constructor(options: RegistryOptions) {
+    this.#options = options
+  }
+
+  /**
+   * Returns the manifest of the image `fetch.reference`. `target` is an optional tag or digest that
+   * selects another manifest in the same repository.
+   */
+  async fetchManifest(
+    fetch: Fetch,
+    target: string = referenceTarget(fetch.reference),
+  ): Promise<FetchedManifest> {
+    const name = formatReference(fetch.reference)
+    return this.#request(
+      fetch,
+      `manifests/${target}`,
+      { accept: MANIFEST_TYPES.join(', ') },
+      async (response) => {
+        const bytes = await readBody(response)
+        const isDigest = target.includes(':')
+        if (isDigest && !matchesDigest(bytes, target)) {
+          throw new SwarmError('data-loss', `the manifest of ${name} does not match its digest`)
+        }
+        const stated = response.headers['content-type']?.split(';', 1)[0]?.trim()
+        const isKnown = stated !== undefined && MANIFEST_TYPES.includes(stated)
+        const mediaType = isKnown ? stated : mediaTypeOf(bytes, `the manifest of ${name}`)
+        return { bytes, mediaType, digest: isDigest ? target : digestOf(bytes) }
+      },
+    )
+  }
+
+  /**
+   * Streams a blob's data, starting at `offset`. Throws a retriable SwarmError `unavailable` if the
+   * connection is interrupted.
+   */
+  async openBlob(fetch: Fetch, digest: string, offset: number): Promise<BlobStream> {
+    const headers: Record<string, string> = offset > 0 ? { range: `bytes=${offset}-` } : {}
+    return this.#request(fetch, `blobs/${digest}`, headers, async (response) => ({
+      offset: response.status === 206 ? rangeStart(response) : 0,
+      chunks: bodyChunks(response),
+    }))
+  }
+
+  async listTags(fetch: Fetch): Promise<readonly string[]> {
+    const tags: string[] = []
+    let path: string | undefined = 'tags/list'
+    while (path !== undefined && tags.length < TAGS_MAX)
+      path = await this.#request<string | undefined>(fetch, path, {}, async (response) => {
+        const page = parseJsonObject(await readBody(response), 'the list of tags')
+        tags.push(...textsAt(page, 'tags'))
+        const [, query] =
+          /^[^?]*[?]([^>]*)>\s*;\s*rel="?next/.exec(String(response.headers['link'] ?? '')) ?? []
+        return query === undefined ? undefined : `tags/list?${query}`
+      })
+    return tags
+  }
+
+  /**
+   * Fetches a registry URL that is not part of a repository, such as the search endpoint
+   * `/v1/search`, and returns the response body.
+   */
+  async readPage(
+    registry: string,
+    path: string,
+    { credentials, signal }: Pick<Fetch, 'credentials' | 'signal'>,
+  ): Promise<Uint8Array> {
+    return this.#tryOrigins(registry, signal, async (endpoint) => {
+      const url = new URL(path, registry === 'docker.io' ? DOCKER_INDEX : endpoint.base)
+      const value = credentials === undefined ? '' : basicAuthorization(credentials)
+      const response = await this.#fetch(endpoint, {
+        ...{ url, method: 'GET', headers: {}, body: '', signal, limits: undefined },
+        authorization: (to) => (isOwnHost(endpoint, to) ? value : ''),
+      })
+      if (response.status === 200) return readBody(response)
+      response.body.destroy()
+      throw new SwarmError('failed-precondition', `unexpected status code ${response.status}`)
+    })
+  }
+
+  /**
+   * Sends an upload request to the registry itself, never to a mirror. Throws on HTTP status 401,
+   * 403 or 5xx. All other responses are returned for the caller to check.
+   */
+  async write(fetch: Fetch, { to, ...request }: RegistryWrite): Promise<HttpResponse> {
+    const { registry } = fetch.reference
+    return this.#tryOrigins(registry, fetch.signal, async (endpoint) => {
+      const response = await this.#sendWithBackoff(endpoint, fetch, { ...request, path: to })
+      const { status } = response
+      if (status === 401 || status === 403 || status >= 500) throw await refusal(response, fetch)
+      this.#lastEndpoints.set(registry, endpoint.base.href)
+      return response
+    })
+  }
+
+  /**
+   * Calls `send` with each endpoint of the registry itself, never with a mirror, until one is
+   * reachable. If none is, throws the error of the first one.
+   */
+  async #tryOrigins<T>(
+    registry: string,
+    signal: AbortSignal,
+    send: (endpoint: Endpoint) => Promise<T>,
+  ): Promise<T> {
+    let firstError: unknown
+    const endpoints = await this.#findEndpoints(registry)
+    for (const endpoint of endpoints.filter(({ isOrigin }) => isOrigin)) {
+      try {
+        return await send(endpoint)
+      } catch (error) {
+        if (signal.aborted || !isUnreachable(error)) throw error
+        firstError ??= error
+      }
+    }
+    throw firstError
+  }
+
+  /**
+   * Sends a request, and retries it after a pause if the registry rate-limits it (status 429).
+   * Throws SwarmError `unavailable` if the last attempt is rate-limited too.
+   */
+  async #sendWithBackoff(
+    endpoint: Endpoint,
+    fetch: Fetch,
+    question: RegistryRequest,
+  ): Promise<HttpResponse> {
+    for (let attempt = 1; ; attempt++) {
+      const response = await this.#send(endpoint, fetch, question)
+      if (response.status !== TOO_MANY_REQUESTS) return response
+      if (attempt === UPLOAD_ATTEMPTS_MAX) throw await refusal(response, fetch)
+      response.body.destroy()
+      await delay(retryDelayMs(response, attempt), undefined, { signal: fetch.signal })
+    }
+  }
+
+  /** Checks credentials. Throws SwarmError `unauthenticated` if the registry refuses them. */
+  async login(registry: string, credentials: Credentials, signal: AbortSignal): Promise<void> {
+    const reference = { registry, repository: '', tag: undefined, digest: undefined }
+    await this.#tryOrigins(registry, signal, (endpoint) =>
+      this.#login(endpoint, { reference, credentials, signal }),
+    )
+  }
+
+  async #login(endpoint: Endpoint, fetch: Fetch): Promise<void> {
+    const { base: url } = endpoint
+    const ask = async (authorization: string): Promise<HttpResponse> => {
+      const request = { method: 'GET', headers: {}, body: '', signal: fetch.signal } as const
+      const response = await this.#fetch(endpoint, {
+        ...{ ...request, url, limits: fetch.limits },
+        authorization: (to) => (isOwnHost(endpoint, to) ? authorization : ''),
+      })
+      response.body.destroy()
+      return response
+    }
+    const first = await ask('')
+    // The registry answered without asking for authentication. Such a registry offers no way to
+    // check credentials, so treat the login as successful.
+    if (first.status === 200) return
+    if (!isOwnHost(endpoint, first.url))
+      throw new SwarmError(
+        'unavailable',
+        `${url.host} redirects to ${first.url.host}: log in to that registry`,
+      )
+    const challenge = parseChallenge(first.headers['www-authenticate'] ?? '')
+    if (challenge === undefined)
+      throw new SwarmError(
+        'unavailable',
+        `${url.href} is not a registry: it returned status ${first.status}`,
+      )
+    try {
+      const { value } = await this.#authenticate(challenge, { endpoint, asker: first.url, fetch })
+      if ((await ask(value)).status === 200) return
+    } catch (error) {
+      if (!isCode(error, 'permission-denied')) throw error
+    }
+    const message = `login attempt to ${url.href} failed with status: 401 Unauthorized`
+    throw new SwarmError('unauthenticated', message)
+  }
+
+  async #request<T>(
+    fetch: Fetch,
+    path: string,
+    headers: Readonly<Record<string, string>>,
+    read: (response: HttpResponse) => Promise<T>,
+  ): Promise<T> {
+    const { registry } = fetch.reference
+    const needs = /^(?:manifests\/[^:]+$|tags\/)/.test(path) ? 'canResolve' : 'canPull'
+    const errors: unknown[] = []
+    for (const endpoint of await this.#findEndpoints(registry)) {
+      if (!endpoint[needs]) continue
+      try {
+        const result = await this.#requestEndpoint(endpoint, fetch, { path, headers, read })
+        this.#lastEndpoints.set(registry, endpoint.base.href)
+        return result
+      } catch (error) {
+        // Try the next endpoint only if this one is a mirror or is unreachable. An error response
+        // from the registry itself is final. It must not lead to a retry over plain HTTP.
+        if (fetch.signal.aborted || (endpoint.isOrigin && !isUnreachable(error))) throw error
+        errors.push(error)
+      }
+    }
+    if (errors.length > 0) throw errors[0]
+    const message = `hosts.toml of registry ${registry} lists no host with the capability to`
+    const wanted = needs === 'canPull' ? 'pull' : 'resolve'
+    throw new SwarmError('failed-precondition', `${message} ${wanted}`)
+  }
+
+  /**
+   * Returns the endpoints of a registry and its mirrors in the configured order. If one host has
+   * several endpoints, such as HTTPS and plain HTTP, the one that last succeeded moves ahead of
+   * that host's other endpoints.
+   */
+  async #findEndpoints(registry: string): Promise<readonly Endpoint[]> {
+    const config = await readHostConfig(registry, this.#options.registryFolders)
+    const all = listEndpoints(registry, this.#options, config)
+    const last = all.find(({ base }) => base.href === this.#lastEndpoints.get(registry))
+    const isSame = ({ base }: Endpoint): boolean => base.host === last?.base.host
+    const first = all.findIndex(isSame)
+    if (last === undefined || all[first] === last) return all
+    const others = all.filter((endpoint) => endpoint !== last)
+    return others.toSpliced(first, 0, last)
+  }
+
+  async #requestEndpoint<T>(
+    endpoint: Endpoint,
+    fetch: Fetch,
+    question: {
+      readonly path: string
+      readonly headers: Readonly<Record<string, string>>
+      readonly read: (response: HttpResponse) => Promise<T>
+    },
+  ): Promise<T> {
+    for (let attempt = 1; ; attempt++) {
+      const response = await this.#send(endpoint, fetch, question)
+      if (response.status === 200 || response.status === 206) return question.read(response)
+      const mayPass = response.status === TOO_MANY_REQUESTS || response.status >= 500
+      const isLast = !endpoint.isOrigin || attempt === ATTEMPTS_MAX
+      if (!mayPass || isLast) throw await refusal(response, fetch)
+      response.body.destroy()
+      await delay(retryDelayMs(response, attempt), undefined, { signal: fetch.signal })
+    }
+  }
+
+  /**
+   * Sends a request, using a cached token if there is one. If the registry requires a login, gets a
+   * new token and retries. Each request gets at most one new token per host.
+   */
+  async #send(endpoint: Endpoint, fetch: Fetch, question: RegistryRequest): Promise<HttpResponse> {
+    const { repository } = fetch.reference
+    const keyOf = (to: URL): string =>
+      [to.origin, repository, JSON.stringify([fetch.credentials, fetch.push])].join('\n')
+    const { path, method = 'GET', body = '', headers } = question
+    const url = typeof path === 'string' ? new URL(`${repository}/${path}`, endpoint.base) : path
+    // A mirror can serve several registries, so the `ns` parameter names the registry, as in
+    // containerd.
+    if (!endpoint.isOrigin) url.searchParams.set('ns', fetch.reference.registry)
+    const met = new Map<string, string>()
+    for (;;) {
+      const response = await this.#fetch(endpoint, {
+        ...{ url, method, headers, body, signal: fetch.signal },
+        authorization: (to) => met.get(to.origin) ?? this.#knownAuthorization(keyOf(to)),
+        limits: fetch.limits,
+      })
+      const asker = response.url
+      const isNew = response.status === 401 && !met.has(asker.origin) && met.size < LOGINS_MAX
+      const challenge = isNew
+        ? parseChallenge(response.headers['www-authenticate'] ?? '')
+        : undefined
+      const isDeniedElsewhere = response.status === 401 && !isOwnHost(endpoint, asker)
+      if (challenge === undefined && !isDeniedElsewhere) return response
+      response.body.destroy()
+      if (challenge === undefined) throw deniedAfterRedirect(fetch, asker)
+      this.#tokens.delete(keyOf(asker))
+      const token = await this.#answer(challenge, { endpoint, asker, fetch })
+      if (this.#tokens.size >= TOKENS_MAX) this.#tokens.clear()
+      this.#tokens.set(keyOf(asker), token)
+      met.set(asker.origin, token.value)
+    }
+  }
+
+  /** Answers a challenge with the credentials that belong to the host that sent it. */
+  async #answer(challenge: Challenge, from: Asked): Promise<Token> {
+    const { endpoint, asker, fetch } = from
+    const answer = (credentials: Credentials | undefined): Promise<Token> =>
+      this.#authenticate(challenge, { ...from, fetch: { ...fetch, credentials } })
+    if (isOwnHost(endpoint, asker)) return answer(endpoint.isOrigin ? fetch.credentials : undefined)
+    try {
+      return await answer(await findRedirectLogin(asker, fetch.credentials, this.#options))
+    } catch (error) {
+      throw isCode(error, 'permission-denied') ? deniedAfterRedirect(fetch, asker) : error
+    }
+  }
+
+  /**
+   * Sends a request. The headers configured for a registry or mirror are sent only to that host.
+   */
+  async #fetch(endpoint: Endpoint, request: EndpointRequest): Promise<HttpResponse> {
+    const { base, certificates, insecure, headers, dialMs } = endpoint
+    const { authorization, limits, signal } = request
+    const env = this.#options.env ?? process.env
+    return fetchHttp({
+      ...request,
+      signal:
+        limits === undefined
+          ? signal
+          : AbortSignal.any([signal, AbortSignal.timeout(limits.stepMs)]),
+      dialMs: dialMs ?? limits?.dialMs,
+      hostHeaders: (url) => {
+        const value = authorization(url)
+        return {
+          ...(isOwnHost(endpoint, url) ? headers : {}),
+          ...(value === '' ? {} : { authorization: value }),
+        }
+      },
+      agent: (url) => {
+        const proxy = findProxy(url, env)
+        if (url.protocol !== 'https:') return plainAgent(proxy)
+        return this.#agents.get(base.host, certificates, insecure, proxy)
+      },
+    })
+  }
+
+  #knownAuthorization(key: string): string {
+    const token = this.#tokens.get(key)
+    return token !== undefined && token.untilMs > performance.now() ? token.value : ''
+  }
+
+  /**
+   * Obtains the token that a registry's authentication `challenge` asks for, using the user's
+   * credentials in `from.fetch.credentials`.
+   */
+  async #authenticate(challenge: Challenge, from: Asked): Promise<Token> {
+    const { endpoint, asker, fetch } = from
+    const { credentials, reference } = fetch
+    if (challenge.scheme === 'basic') {
+      if (credentials === undefined) throw denied(fetch)
+      return { value: basicAuthorization(credentials), untilMs: Infinity }
+    }
+    if (credentials !== undefined && credentials.registryToken !== '') {
+      return { value: `Bearer ${credentials.registryToken}`, untilMs: Infinity }
+    }
+    const response = await this.#fetch(endpoint, tokenRequest(challenge, asker, fetch))
+    if (response.status !== 200) {
+      response.body.destroy()
+      if (response.status < 500 && response.status !== 429) throw denied(fetch)
+      const message = `cannot get a token for ${formatReference(reference)}: status ${response.status}`
+      throw new SwarmError('unavailable', message, { retriable: true })
+    }
+    const answer = parseJsonObject(await readBody(response), 'the token server’s answer')
+    const token = textAt(answer, 'token') || textAt(answer, 'access_token')
+    if (token === '') throw denied(fetch)
+    const lifeS = integerAt(answer, 'expires_in') || TOKEN_LIFE_S
+    return { value: `Bearer ${token}`, untilMs: performance.now() + lifeS * 900 }
+  }
+}
+
+function tokenRequest(challenge: Challenge, asker: URL, fetch: Fetch): EndpointRequest {
+  const { credentials, reference } = fetch
+  const url = URL.canParse(challenge.realm) ? new URL(challenge.realm) : undefined
+  // Send credentials to a token server only over HTTPS, unless the registry itself uses plain HTTP.
+  const isSafe =
+    url?.protocol === 'https:' || asker.protocol === 'http:' || credentials === undefined
+  if (url === undefined || !isSafe) {
+    const message = `${reference.registry} directs token requests to "${challenge.realm}"`
+    throw new SwarmError('permission-denied', `${message}, which is not an https address`)
+  }
+  // A token's scope names the repository and the allowed actions. `docker login` involves no
+  // repository, so its token has no scope.
+  const actions = fetch.push === undefined ? 'pull' : 'pull,push'
+  const wanted = reference.repository === '' ? '' : `repository:${reference.repository}:${actions}`
+  const others = (fetch.push?.from ?? []).map((repository) => `repository:${repository}:pull`)
+  const scopes = [challenge.scope || wanted, ...others].filter((each) => each !== '')
+  const common = { headers: {}, signal: fetch.signal, limits: fetch.limits }
+  if (credentials !== undefined && credentials.identityToken !== '') {
+    const body = new URLSearchParams({
+      grant_type: 'refresh_token',
+      refresh_token: credentials.identityToken,
+      client_id: 'tsswarm',
+      service: challenge.service,
+      scope: scopes.join(' '),
+    }).toString()
+    const headers = { 'content-type': 'application/x-www-form-urlencoded' }
+    return { ...common, url, method: 'POST', headers, body, authorization: NO_AUTHORIZATION }
+  }
+  url.searchParams.set('service', challenge.service)
+  for (const scope of scopes) url.searchParams.append('scope', scope)
+  const { origin } = url
+  const authorization = (to: URL): string =>
+    credentials === undefined || to.origin !== origin ? '' : basicAuthorization(credentials)
+  return { ...common, url, method: 'GET', body: '', authorization }
+}
+
+async function refusal(response: HttpResponse, fetch: Fetch): Promise<SwarmError> {
+  const { reference } = fetch
+  const name = formatReference(reference)
+  const { status } = response
+  response.body.destroy()
+  if (status === 401 || status === 403) return denied(fetch)
+  if (status === 404) {
+    return new SwarmError('not-found', `no such image: ${name}: manifest unknown`, {
+      facts: { image: name },
+    })
+  }
+  if (status === 416) {
+    return new SwarmError('data-loss', `a blob of ${name} is shorter than its manifest says`)
+  }
+  const message = `registry ${reference.registry} answered ${status} for ${name}`
+  return new SwarmError('unavailable', message, { retriable: true, facts: { image: name, status } })
+}
+
+/**
+ * Returns the error for a request that the registry denied, using Docker's wording. Credentials
+ * stored with a service may have expired, so the message explains how to renew them.
+ */
+function denied({ reference, credentials, push }: Fetch): SwarmError {
+  const { registry, repository } = reference
+  const name = `${registry}/${repository}`
+  if (push !== undefined)
+    return new SwarmError(
+      'permission-denied',
+      `push access denied for ${name}: run 'docker login ${registry}' with a user who may write to it`,
+      { facts: { image: name } },
+    )
+  const cause =
+    credentials === undefined
+      ? "repository does not exist or may require 'docker login'"
+      : `the registry refused the credentials that were given: run 'docker login ${registry}', ` +
+        'then update a service with --with-registry-auth, which renews the credentials of all services'
+  return new SwarmError('permission-denied', `pull access denied for ${name}, ${cause}`, {
+    facts: { image: name },
+  })
+}
+
+function deniedAfterRedirect({ reference, push }: Fetch, asker: URL): SwarmError {
+  return newRedirectDenial(reference, push === undefined ? 'pull' : 'push', asker)
+}
+
+function isUnreachable(error: unknown): boolean {
+  return isCode(error, 'unavailable')
+}
+
+function retryDelayMs(response: HttpResponse, attempt: number): number {
+  // The Retry-After header is either a number of seconds or a date.
+  const after = response.headers['retry-after'] ?? ''
+  const asked = /^\d+$/.test(after) ? Number(after) * 1_000 : Date.parse(after) - Date.now()
+  const pause = Number.isFinite(asked) ? Math.max(0, asked) : BACKOFF_MS * 2 ** attempt
+  return Math.min(pause, RETRY_AFTER_MAX_MS)
+}
+
+function rangeStart(response: HttpResponse): number {
+  const match = /^bytes (\d+)-/.exec(response.headers['content-range'] ?? '')
+  return match === null ? 0 : Number(match[1])
+}

@@ -1,0 +1,126 @@
+/**
+ * Reads a container's output from the log files written by the keeper, a helper process. It can
+ * return all output, the last lines or a time range, and can follow new output while the container
+ * runs. If log files are removed before a slow reader gets to them, an extra line reports the
+ * missing time range.
+ */
+import { setTimeout as delay } from 'node:timers/promises'
+import type { Attach, LogOptions } from '../runtime/runtime.ts'
+import { LineJoiner } from './line-joiner.ts'
+import type { LogPiece } from './log-file.ts'
+import { findStart, isWanted, LogFiles, newRemovedError } from './log-files.ts'
+
+export type LogSource = {
+  /** The folder with the task's log files. It may not exist yet. */
+  readonly folder: string
+  /** Returns whether the log is complete, meaning that no more output can arrive. */
+  readonly isOver: () => Promise<boolean>
+}
+
+const POLL_MS = 100
+/** How often an interactive session checks for new output, in milliseconds. */
+const QUICK_POLL_MS = 20
+/**
+ * The maximum time by which log timestamps can be ahead of the system clock, in milliseconds. The
+ * process that writes the logs (the keeper) has its own clock (`lib/io/clock.ts`).
+ */
+const CLOCK_SKEW_MS = 5
+
+/**
+ * Returns the requested output as whole lines. Stops at the current end of the log, unless `follow`
+ * is set.
+ */
+export async function* readLogs(
+  source: LogSource,
+  given: LogOptions,
+): AsyncGenerator<LogPiece, void> {
+  // Without `follow`, return only the output written up to now. Otherwise the read might never end
+  // if the container keeps writing.
+  const nowMs = given.follow ? 0 : Date.now() + CLOCK_SKEW_MS
+  const options = given.untilMs === 0 ? { ...given, untilMs: nowMs } : given
+  const files = new LogFiles(source.folder)
+  try {
+    await files.begin(await findStart(source.folder, options))
+    yield* streamPieces(source, files, options)
+  } finally {
+    await files.close()
+  }
+}
+
+/**
+ * Streams a container's output to an attached client as soon as it is read. The output is not
+ * line-buffered, because a prompt does not end with a newline.
+ */
+export async function* followPieces(
+  source: LogSource,
+  given: Attach & Pick<LogOptions, 'signal'>,
+): AsyncGenerator<LogPiece, void> {
+  const { hasStdout: stdout, hasStderr: stderr, isFromStart, sinceMs = 0, signal } = given
+  const tail = isFromStart || sinceMs > 0 ? -1 : 0
+  const options = { follow: true, tail, sinceMs, untilMs: 0, stdout, stderr, signal }
+  const files = new LogFiles(source.folder)
+  try {
+    await files.begin(await findStart(source.folder, options))
+    yield* streamPieces(source, files, options, { joiner: PASS_THROUGH, pollMs: QUICK_POLL_MS })
+  } finally {
+    await files.close()
+  }
+}
+
+type ReadMode = {
+  readonly joiner: Pick<LineJoiner, 'add' | 'end'>
+  readonly pollMs: number
+}
+
+const PASS_THROUGH: ReadMode['joiner'] = { add: (piece) => piece, end: () => [] }
+
+async function* streamPieces(
+  source: LogSource,
+  files: LogFiles,
+  options: LogOptions,
+  { joiner, pollMs }: ReadMode = { joiner: new LineJoiner(), pollMs: POLL_MS },
+): AsyncGenerator<LogPiece, void> {
+  const { follow, signal, untilMs } = options
+  let readMs = 0
+  while (!signal.aborted) {
+    // Check whether the log is complete before reading it. If the check came after the read, output
+    // written between the two would be missed.
+    const isLast = !follow || (await source.isOver())
+    if (!files.isOpen) await files.begin(await findStart(source.folder, { ...options, tail: -1 }))
+    for (let read = await files.read(); read !== undefined; read = await files.read()) {
+      const [first] = read.pieces
+      if (read.isAfterGap && first !== undefined) {
+        yield* joiner.end().map(withNewline)
+        yield newGapWarning(readMs, first)
+      }
+      for (const piece of read.pieces) {
+        readMs = piece.timestampMs
+        const lines = isWanted(piece, options) ? joiner.add(piece) : undefined
+        if (lines !== undefined) yield lines
+      }
+      if (signal.aborted) return
+      if (untilMs > 0 && readMs > untilMs) break
+    }
+    if (isLast) {
+      if (!files.isOpen && options.isStarted === true) throw newRemovedError()
+      yield* joiner.end()
+      return
+    }
+    await delay(pollMs, undefined, { signal }).catch(() => undefined)
+  }
+}
+
+/**
+ * Returns a line that warns about missing output. It is marked as stderr, but readers that
+ * requested only stdout get it too.
+ */
+function newGapWarning(fromMs: number, next: LogPiece): LogPiece {
+  const until = new Date(next.timestampMs).toISOString()
+  const from = fromMs === 0 ? '' : `from ${new Date(fromMs).toISOString()} `
+  const text = `tsswarm: lines written ${from}until ${until} are missing: their log files were rotated out before they were read\n`
+  return { ...next, stream: 'stderr', text: new TextEncoder().encode(text) }
+}
+
+function withNewline(piece: LogPiece): LogPiece {
+  return { ...piece, text: Buffer.concat([piece.text, Buffer.from('\n')]) }
+}

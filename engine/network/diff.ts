@@ -1,0 +1,657 @@
+/**
+ * Computes the changes that bring the kernel's networking to the desired state, called the plan.
+ * Consecutive changes of the same kind can be batched. The changes must be made in this order:
+ * - Firewall rules, so that no interface is ever unprotected.
+ * - Removals, so that an address can move from one task to another.
+ * - The segments. A segment is the Linux namespace of one network.
+ * - The interfaces that connect tasks to the segments.
+ */
+import type { InterfaceSettings } from '../../proto/gen/standalone.ts'
+import { isStandaloneId } from '../../rules/standalone-id.ts'
+import { SANDBOX } from './ingress.ts'
+import { findVlan, isOnLan, type LanLink, listLans } from './lan.ts'
+import { vlanGroup } from './lan-commands.ts'
+import { linkName, linkPrefix, namespaceName, pathsName, segmentName, tableName } from './names.ts'
+import { formatTableRemoval, type NftTable } from './nft-table.ts'
+import type { Firewall } from './other-firewalls.ts'
+import type { NetworkPlan, SegmentLink, TaskLink } from './plan.ts'
+import { indexIn } from './pool.ts'
+import type { PublishedPort } from './published.ts'
+import { isSameTunnel, type Segment, type Tunnel } from './segment.ts'
+import type { SegmentSubnet } from './segment-setup.ts'
+import type { VirtualIp } from './segment-table.ts'
+
+/**
+ * The agent's view of the kernel's network state. The view is either read from the kernel, or
+ * derived from the configuration that the agent last applied.
+ */
+export type KnownNetwork = {
+  readonly links: readonly TaskLink[]
+  readonly segments: readonly Segment[]
+  /**
+   * The group ids (`ip link … group`) of the VLAN interfaces that tsswarm created for tasks. The
+   * group id marks an interface as one that tsswarm can remove.
+   */
+  readonly vlanGroups: readonly number[]
+  /**
+   * The version of the host's nftables table. It is a digest of the rules. Empty if there is no
+   * table.
+   */
+  readonly hostTable: string
+  /**
+   * A digest of the nftables rules in each task's namespace, by task id. A task is omitted if its
+   * digest is unknown.
+   */
+  readonly taskTables: ReadonlyMap<string, string>
+  /**
+   * A digest of the nftables rules in each network's namespace, by network id. A network is omitted
+   * if its digest is unknown.
+   */
+  readonly segmentTables: ReadonlyMap<string, string>
+  /**
+   * Ids of running tasks whose namespace exists but whose network link to the host is missing. The
+   * link must be created again.
+   */
+  readonly bareTaskIds: ReadonlySet<string>
+  /**
+   * The tasks' gateway address on the host's loopback interface. Empty if the gateway needs setup:
+   * the address is missing or IP forwarding is off.
+   */
+  readonly gateway: string
+  /**
+   * Third-party firewalls, such as ufw, that already contain tsswarm's rules to accept task
+   * traffic.
+   */
+  readonly openedFirewalls: readonly Firewall[]
+  /** The last network plan that this daemon applied. Undefined if it has not applied one yet. */
+  readonly last: NetworkPlan | undefined
+}
+
+export type NetworkChange =
+  /**
+   * Turns on packet forwarding on the host. Adds `address`, which tasks use as their gateway, to
+   * the host's loopback interface.
+   */
+  | { readonly kind: 'set-gateway'; readonly address: string }
+  /**
+   * Stops the host from acting as the tasks' gateway: removes the gateway address, and turns off IP
+   * forwarding if tsswarm had turned it on.
+   */
+  | {
+      readonly kind: 'remove-gateway'
+      readonly address: string
+      readonly isForwardingEnded: boolean
+    }
+  | LinkChange
+  | RemovedLink
+  /**
+   * Replaces an nftables table with this text in one transaction (`nft -f`). An empty `namespace`
+   * means the namespace of the host.
+   */
+  | {
+      readonly kind: 'set-table'
+      readonly namespace: string
+      readonly table: string
+      readonly version: string
+      readonly text: string
+    }
+  /**
+   * Adds or removes accept rules in a third-party firewall. The rules match traffic on interfaces
+   * whose names start with `linkPrefix`.
+   */
+  | {
+      readonly kind: 'set-firewall-rules'
+      readonly firewall: Firewall
+      readonly linkPrefix: string
+      readonly isWanted: boolean
+    }
+  /**
+   * Flushes the conntrack entries of a published UDP port. Otherwise these entries would keep
+   * directing existing clients to the port's old backend.
+   */
+  | { readonly kind: 'flush-udp'; readonly publishedPort: number }
+  /**
+   * Deletes conntrack entries that point to removed tasks, so that UDP packets are no longer sent
+   * to those tasks.
+   */
+  | {
+      readonly kind: 'flush-backends'
+      readonly namespace: string
+      readonly addresses: readonly string[]
+    }
+  /** Creates a network namespace with a bridge for one swarm network. */
+  | { readonly kind: 'add-segment'; readonly namespace: string }
+  /**
+   * Configures routing and the bridge's firewall rules in a network's namespace. Also used to
+   * update a namespace that another version of tsswarm configured.
+   */
+  | {
+      readonly kind: 'set-up-segment'
+      readonly namespace: string
+      readonly setup: string
+      readonly subnets: readonly SegmentSubnet[]
+    }
+  | { readonly kind: 'remove-segment'; readonly namespace: string }
+  /**
+   * Replaces the network's VXLAN device. The new device starts with no forwarding entries for other
+   * nodes.
+   */
+  | {
+      readonly kind: 'set-tunnel'
+      readonly namespace: string
+      /**
+       * The network namespace in which the tunnel sends and receives its VXLAN packets. Empty for
+       * the host's own namespace.
+       */
+      readonly outside: string
+      readonly tunnel: Tunnel
+      readonly mtu: number
+    }
+  /**
+   * Sets up the ingress sandbox as a router. The sandbox is the namespace that forwards connections
+   * from published ports to tasks. This change turns on packet forwarding, and adds a route that
+   * sends replies back to the clients through the host.
+   */
+  | { readonly kind: 'open-sandbox'; readonly namespace: string; readonly gateway: string }
+  | EndpointsChange
+  | SegmentLinkChange
+  | {
+      readonly kind: 'remove-segment-link'
+      readonly namespace: string
+      readonly link: string
+    }
+  | MarkChange
+  | LanLinkChange
+  /**
+   * Removes the VLAN links in the given interface group (`ip link … group`). Only links that
+   * tsswarm created are in this group, so other programs' links are not affected.
+   */
+  | { readonly kind: 'remove-vlan'; readonly group: number }
+
+/**
+ * Updates the interface alias (ifalias) of a task's veth interface on the host. The alias stores
+ * the task's network settings, so that a restarted daemon can determine which firewall rules the
+ * task needs.
+ */
+export type MarkChange = Pick<
+  LinkChange,
+  'link' | 'namespace' | 'taskId' | 'isConfined' | 'isOnBridge' | 'settings' | 'lans'
+> & { readonly kind: 'set-mark' }
+
+export type LinkChange = {
+  readonly kind: 'add-link'
+  readonly link: string
+  readonly namespace: string
+  /** Whether the task's namespace already exists, so that only the network link must be created. */
+  readonly hasNamespace: boolean
+  /**
+   * The N in `ethN` for the interface that connects the task to the host. This interface comes
+   * last, so N equals the number of the task's networks.
+   */
+  readonly place: number
+  readonly taskId: string
+  readonly address: string
+  readonly gateway: string
+  readonly mtu: number
+  readonly isConfined: boolean
+  readonly isOnBridge?: boolean
+  readonly settings?: InterfaceSettings
+  /**
+   * The task's macvlan links, which connect it directly to the host's LAN. The task's default route
+   * uses the first one.
+   */
+  readonly lans: readonly LanLink[]
+}
+
+export type RemovedLink = {
+  readonly kind: 'remove-link'
+  readonly link: string
+  /**
+   * The task's network namespace, which is removed together with the network link. Empty if only
+   * the link exists and there is no namespace to remove.
+   */
+  readonly namespace: string
+}
+
+/**
+ * Updates the forwarding entries of a network's VXLAN device, which determine each packet's
+ * destination node.
+ */
+export type EndpointsChange = {
+  readonly kind: 'set-endpoints'
+  readonly namespace: string
+  readonly forwards: ReadonlyMap<string, string>
+  readonly neighbours: ReadonlyMap<string, string>
+  readonly removedForwards: ReadonlyMap<string, string>
+  readonly removedNeighbours: readonly string[]
+}
+
+/**
+ * Creates a veth pair that connects a task to a network's namespace. `link` is the name of the veth
+ * end in the network's namespace.
+ */
+export type SegmentLinkChange = {
+  readonly kind: 'add-segment-link'
+  readonly namespace: string
+  readonly segment: string
+  readonly link: string
+  readonly taskId: string
+  readonly network: SegmentLink
+  readonly mtu: number
+}
+
+export type LanLinkChange = {
+  readonly kind: 'add-lan-link'
+  readonly namespace: string
+  readonly network: LanLink
+  /**
+   * The interface group (`ip link … group`) that marks a VLAN interface as created by tsswarm. Used
+   * if the macvlan parent is a VLAN that does not exist yet.
+   */
+  readonly group: number
+  readonly isWayOut: boolean
+}
+
+export function diffNetwork(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChange[] {
+  const added = plan.links.filter(
+    (link) => !includesLink(known.links, link) || known.bareTaskIds.has(link.taskId),
+  )
+  const removed = known.links.filter((link) => !includesLink(plan.links, link))
+  return [
+    ...diffHost(known, plan),
+    ...removed.map((link) => removeLink(plan, link)),
+    ...removeSegmentLinks(known, plan),
+    ...removeVlans(known.vlanGroups, plan),
+    ...diffSegments(known.segments, plan),
+    ...setSegmentTables(known, plan),
+    ...added.map((link) => addLink(plan, link, includesLink(known.links, link))),
+    ...setMarks(known, plan),
+    ...addSegmentLinks(known, plan),
+    ...addLanLinks(known, plan),
+    ...openSandbox(known, plan),
+    ...setTaskTables(known, plan),
+    ...plan.ports.flatMap((port) => flushPort(known.last, port)),
+    ...flushBackends(known.last, plan),
+  ]
+}
+
+/**
+ * Returns the expected kernel state after a network configuration has been applied. If a change
+ * failed in a namespace, the nftables rules there might be wrong. The result marks those rules as
+ * unknown, so that the next update rewrites them.
+ */
+export function toKnownNetwork(
+  plan: NetworkPlan,
+  failed: readonly { readonly change: NetworkChange }[] = [],
+): KnownNetwork {
+  const unset = new Set(failed.map(({ change }) => ('namespace' in change ? change.namespace : '')))
+  const versionsOf = (
+    tables: ReadonlyMap<string, NftTable>,
+    namespaceOf: (hash: string, id: string) => string,
+  ): ReadonlyMap<string, string> =>
+    new Map(
+      [...tables]
+        .filter(([id]) => !unset.has(namespaceOf(plan.hash, id)))
+        .map(([id, { version }]) => [id, version]),
+    )
+  return {
+    links: plan.links,
+    segments: plan.segments,
+    vlanGroups: listVlanGroups(plan),
+    hostTable: plan.hostTable.version,
+    taskTables: versionsOf(plan.taskTables, namespaceName),
+    segmentTables: versionsOf(plan.segmentTables, segmentName),
+    bareTaskIds: new Set(),
+    gateway: plan.gateway,
+    openedFirewalls: plan.droppingFirewalls,
+    last: plan,
+  }
+}
+
+/** Returns the changes that remove all of tsswarm's network objects from the host. */
+export function removeNetwork(
+  plan: NetworkPlan,
+  linkNames: readonly string[],
+): readonly NetworkChange[] {
+  const table = tableName(plan.hash)
+  return [
+    ...plan.links.map((link) => removeLink(plan, link)),
+    ...removeVlans(listVlanGroups(plan), { ...plan, links: [] }),
+    ...plan.segments.map((segment) => removeSegment(plan, segment)),
+    setTable('', { name: table, version: '', text: formatTableRemoval(table) }),
+    ...plan.droppingFirewalls.map((firewall) => setFirewallRules(plan, firewall, false)),
+    {
+      ...{ kind: 'remove-gateway', address: plan.gateway },
+      isForwardingEnded: isForwardingOurs(plan, linkNames),
+    },
+  ]
+}
+
+/**
+ * Whether tsswarm may turn off packet forwarding on the host. Forwarding must stay on in two cases:
+ * - It was already on before tsswarm needed it.
+ * - Another program has added an interface since tsswarm turned forwarding on. That program might
+ *   depend on forwarding.
+ */
+function isForwardingOurs({ hash, closedLinks }: NetworkPlan, names: readonly string[]): boolean {
+  const known = new Set(['lo', ...closedLinks.links])
+  return (
+    closedLinks.links.length > 0 &&
+    names.every((name) => known.has(name) || name.startsWith(linkPrefix(hash)))
+  )
+}
+
+function diffHost(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChange[] {
+  const changes: NetworkChange[] = []
+  if (known.gateway !== plan.gateway) {
+    changes.push({ kind: 'set-gateway', address: plan.gateway })
+  }
+  if (known.hostTable !== plan.hostTable.version) changes.push(setTable('', plan.hostTable))
+  const [wanted, opened] = [plan.droppingFirewalls, known.openedFirewalls]
+  for (const firewall of wanted)
+    if (!opened.includes(firewall)) changes.push(setFirewallRules(plan, firewall, true))
+  for (const firewall of opened)
+    if (!wanted.includes(firewall)) changes.push(setFirewallRules(plan, firewall, false))
+  return changes
+}
+
+/**
+ * Returns the changes that update each network's namespace, ordered by change type for batching.
+ */
+function diffSegments(before: readonly Segment[], plan: NetworkPlan): readonly NetworkChange[] {
+  const known = new Map(before.map((segment) => [segment.networkId, segment]))
+  const wanted = new Set(plan.segments.map((segment) => segment.networkId))
+  const added: NetworkChange[] = []
+  const setups: NetworkChange[] = []
+  const tunnels: NetworkChange[] = []
+  const endpoints: NetworkChange[] = []
+  for (const segment of plan.segments) {
+    const namespace = segmentName(plan.hash, segment.networkId)
+    const { tunnel, mtu, setup, subnets } = segment
+    const last = known.get(segment.networkId)
+    if (last === segment) continue
+    if (last === undefined) added.push({ kind: 'add-segment', namespace })
+    if (last?.setup !== setup) setups.push({ kind: 'set-up-segment', namespace, setup, subnets })
+    const isTunnelThere = tunnel === undefined || isSameTunnel(last?.tunnel, tunnel)
+    if (!isTunnelThere) {
+      const outside = tunnel.isEncrypted ? pathsName(plan.hash) : ''
+      tunnels.push({ kind: 'set-tunnel', namespace, outside, tunnel, mtu })
+    }
+    const kept = last === undefined || last.setup === setup ? last : withLostNeighbours(last)
+    endpoints.push(...diffEndpoints(namespace, isTunnelThere ? kept : undefined, segment))
+  }
+  const removed = before.filter((segment) => !wanted.has(segment.networkId))
+  return [
+    ...removed.map((segment) => removeSegment(plan, segment)),
+    ...added,
+    ...setups,
+    ...tunnels,
+    ...endpoints,
+  ]
+}
+
+/**
+ * Returns a segment as it is after a new setup. The setup sets the bridge's MAC, and the kernel then
+ * drops the bridge's neighbor entries.
+ */
+function withLostNeighbours(segment: Segment): Segment {
+  return { ...segment, neighbours: new Map([...segment.neighbours].map(([each]) => [each, ''])) }
+}
+
+function diffEndpoints(
+  namespace: string,
+  before: Segment | undefined,
+  { forwards, neighbours }: Segment,
+): readonly EndpointsChange[] {
+  const change: EndpointsChange = {
+    ...{ kind: 'set-endpoints', namespace },
+    forwards: changedEntries(before?.forwards, forwards),
+    neighbours: changedEntries(before?.neighbours, neighbours),
+    removedForwards: new Map([...(before?.forwards ?? [])].filter(([mac]) => !forwards.has(mac))),
+    removedNeighbours: [...(before?.neighbours.keys() ?? [])].filter(
+      (each) => !neighbours.has(each),
+    ),
+  }
+  const size =
+    change.forwards.size +
+    change.neighbours.size +
+    change.removedForwards.size +
+    change.removedNeighbours.length
+  return size === 0 ? [] : [change]
+}
+
+function changedEntries(
+  before: ReadonlyMap<string, string> | undefined,
+  wanted: ReadonlyMap<string, string>,
+): ReadonlyMap<string, string> {
+  return new Map([...wanted].filter(([key, value]) => before?.get(key) !== value))
+}
+
+function addSegmentLinks(known: KnownNetwork, plan: NetworkPlan): readonly SegmentLinkChange[] {
+  return plan.links.flatMap((link) =>
+    listMissing(known, link).flatMap((network) => {
+      const segment = plan.segments.find((each) => each.networkId === network.networkId)
+      return segment === undefined ? [] : [addSegmentLink(plan, link, network, segment.mtu)]
+    }),
+  )
+}
+
+/**
+ * Returns changes that update the alias (ifalias) of each standalone container's veth interface.
+ * The alias holds flags, which determine the container's firewall rules. The flags can change when
+ * the container joins or leaves a network.
+ */
+function setMarks(known: KnownNetwork, plan: NetworkPlan): readonly MarkChange[] {
+  return plan.links
+    .filter(({ taskId }) => isStandaloneId(taskId) && !known.bareTaskIds.has(taskId))
+    .flatMap((link) => {
+      const before = findLink(known.links, link)
+      const isSame =
+        before?.isConfined === link.isConfined &&
+        (before.isOnBridge ?? false) === (link.isOnBridge ?? false)
+      if (before === undefined || isSame) return []
+      const { taskId, isConfined, isOnBridge = false, settings } = link
+      const { link: name, namespace, lans } = addLink(plan, link, true)
+      const marked = { taskId, isConfined, isOnBridge, lans, ...(settings && { settings }) }
+      return [{ kind: 'set-mark', link: name, namespace, ...marked }]
+    })
+}
+
+/**
+ * Returns the kernel changes that disconnect standalone containers from networks that they have
+ * left.
+ */
+function removeSegmentLinks(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChange[] {
+  return plan.links.flatMap((link) =>
+    (findLink(known.links, link)?.networks ?? [])
+      .filter((before) => !isOnLan(before))
+      .filter((before) => link.networks.every((each) => each.networkId !== before.networkId))
+      .map(({ networkId }) => ({
+        kind: 'remove-segment-link',
+        namespace: segmentName(plan.hash, networkId),
+        link: linkName(plan.hash, indexIn(plan.pool, link.address)),
+      })),
+  )
+}
+
+function addLanLinks(known: KnownNetwork, plan: NetworkPlan): readonly LanLinkChange[] {
+  return plan.links.flatMap((link) => {
+    const wayOut = link.networks.find(isOnLan)
+    return listMissing(known, link)
+      .filter(isOnLan)
+      .map((network) => ({
+        kind: 'add-lan-link',
+        namespace: namespaceName(plan.hash, link.taskId),
+        network,
+        group: vlanGroup(plan.hash, network.lan.parent),
+        isWayOut: network === wayOut,
+      }))
+  })
+}
+
+function listMissing(known: KnownNetwork, link: TaskLink): readonly SegmentLink[] {
+  const before = findLink(known.links, link)?.networks ?? []
+  return link.networks.filter(
+    ({ networkId }) => !before.some((each) => each.networkId === networkId),
+  )
+}
+
+function removeVlans(known: readonly number[], plan: NetworkPlan): readonly NetworkChange[] {
+  const wanted = listVlanGroups(plan)
+  return known
+    .filter((group) => !wanted.includes(group))
+    .map((group) => ({ kind: 'remove-vlan', group }))
+}
+
+/**
+ * Returns the interface group id (`ip link … group`) of each VLAN that tasks use. tsswarm sets this
+ * id on the VLAN interfaces that it creates, so that it can recognize them later.
+ */
+function listVlanGroups({ hash, links }: NetworkPlan): readonly number[] {
+  const parents = new Set(listLans(links).map(({ lan }) => lan.parent))
+  return [...parents]
+    .filter((parent) => findVlan(parent) !== undefined)
+    .map((parent) => vlanGroup(hash, parent))
+}
+
+/**
+ * Returns the changes that write the nftables table in each network's namespace. A table is written
+ * if its rules have changed, or if its namespace is new or is being recreated.
+ */
+function setSegmentTables(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChange[] {
+  const there = new Set(known.segments.map(({ networkId }) => networkId))
+  return [...plan.segmentTables]
+    .filter(([id, { version }]) => !there.has(id) || known.segmentTables.get(id) !== version)
+    .map(([id, table]) => setTable(segmentName(plan.hash, id), table))
+}
+
+function setTaskTables(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChange[] {
+  return plan.links.flatMap((link) => {
+    const table = plan.taskTables.get(link.taskId)
+    const isThere = table?.version === known.taskTables.get(link.taskId)
+    if (table === undefined || (isThere && includesLink(known.links, link))) return []
+    return [setTable(namespaceName(plan.hash, link.taskId), table)]
+  })
+}
+
+function openSandbox(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChange[] {
+  const link = plan.links.find((each) => each.taskId === SANDBOX)
+  const isOpen =
+    link === undefined ||
+    (includesLink(known.links, link) &&
+      !known.bareTaskIds.has(SANDBOX) &&
+      known.taskTables.has(SANDBOX))
+  if (isOpen) return []
+  const namespace = namespaceName(plan.hash, SANDBOX)
+  return [{ kind: 'open-sandbox', namespace, gateway: plan.gateway }]
+}
+
+function flushBackends(
+  before: NetworkPlan | undefined,
+  plan: NetworkPlan,
+): readonly NetworkChange[] {
+  if (before === undefined) return []
+  return before.segments.flatMap(({ networkId }) => {
+    const [last, next] = [before, plan].map(({ virtualIps }) => virtualIps.get(networkId))
+    if (last === undefined || last === next || !plan.segmentTables.has(networkId)) return []
+    const serving = listBackends(next ?? [])
+    const addresses = [...listBackends(last)].filter((address) => !serving.has(address))
+    const namespace = segmentName(plan.hash, networkId)
+    return addresses.length === 0 ? [] : [{ kind: 'flush-backends', namespace, addresses }]
+  })
+}
+
+function listBackends(virtualIps: readonly VirtualIp[]): ReadonlySet<string> {
+  return new Set(virtualIps.flatMap((virtualIp) => virtualIp.backends))
+}
+
+function setTable(namespace: string, table: NftTable): NetworkChange {
+  const { name, version, text } = table
+  return { kind: 'set-table', namespace, table: name, version, text }
+}
+
+function addLink(plan: NetworkPlan, link: TaskLink, hasNamespace: boolean): LinkChange {
+  return {
+    kind: 'add-link',
+    link: linkName(plan.hash, indexIn(plan.pool, link.address)),
+    namespace: namespaceName(plan.hash, link.taskId),
+    hasNamespace,
+    place: link.networks.length,
+    taskId: link.taskId,
+    address: link.address,
+    gateway: plan.gateway,
+    mtu: link.mtu,
+    isConfined: link.isConfined,
+    ...(link.isOnBridge === true && { isOnBridge: true }),
+    ...(link.settings && { settings: link.settings }),
+    lans: link.networks.filter(isOnLan),
+  }
+}
+
+function addSegmentLink(
+  plan: NetworkPlan,
+  link: TaskLink,
+  network: SegmentLink,
+  mtu: number,
+): SegmentLinkChange {
+  return {
+    kind: 'add-segment-link',
+    namespace: namespaceName(plan.hash, link.taskId),
+    segment: segmentName(plan.hash, network.networkId),
+    link: linkName(plan.hash, indexIn(plan.pool, link.address)),
+    taskId: link.taskId,
+    ...{ network, mtu },
+  }
+}
+
+function removeLink(plan: NetworkPlan, link: TaskLink): RemovedLink {
+  return {
+    kind: 'remove-link',
+    link: linkName(plan.hash, indexIn(plan.pool, link.address)),
+    namespace: namespaceName(plan.hash, link.taskId),
+  }
+}
+
+function removeSegment(plan: NetworkPlan, { networkId }: Segment): NetworkChange {
+  return { kind: 'remove-segment', namespace: segmentName(plan.hash, networkId) }
+}
+
+function setFirewallRules(
+  { hash }: NetworkPlan,
+  firewall: Firewall,
+  isWanted: boolean,
+): NetworkChange {
+  return { kind: 'set-firewall-rules', firewall, linkPrefix: `${linkPrefix(hash)}-`, isWanted }
+}
+
+/**
+ * Returns the changes that flush outdated conntrack entries of a published UDP port. Entries become
+ * outdated when the port's destination changes or one of its tasks is gone. Without the flush,
+ * existing clients would keep sending to the old destination.
+ */
+function flushPort(before: NetworkPlan | undefined, port: PublishedPort): readonly NetworkChange[] {
+  const { protocol, publishedPort, backends, openOn } = port
+  if (protocol !== 'udp') return []
+  const known = before?.ports.find(
+    (each) => each.protocol === protocol && each.publishedPort === publishedPort,
+  )
+  const gone = known?.backends.filter((backend) => !backends.includes(backend)) ?? []
+  const isNew =
+    known === undefined ||
+    known.openOn?.join() !== openOn?.join() ||
+    (gone.length === known.backends.length && known.backends.join() !== backends.join())
+  if (isNew) return [{ kind: 'flush-udp', publishedPort }]
+  return gone.length === 0 ? [] : [{ kind: 'flush-backends', namespace: '', addresses: gone }]
+}
+
+function includesLink(links: readonly TaskLink[], link: TaskLink): boolean {
+  return findLink(links, link) !== undefined
+}
+
+/**
+ * Returns the entry in `links` with the same task and address as `link`. The MTUs need not match,
+ * because an existing link keeps its original MTU.
+ */
+function findLink(links: readonly TaskLink[], link: TaskLink): TaskLink | undefined {
+  return links.find((each) => each.taskId === link.taskId && each.address === link.address)
+}

@@ -1,0 +1,122 @@
+/**
+ * Generates the nftables table that load-balances virtual IPs in a segment (one network's namespace
+ * on this host). All traffic of the network's local tasks passes through this table
+ * (`segment-commands.ts`).
+ *
+ * The table translates a service's virtual IP to the address of a backend (a task that accepts
+ * connections), and preserves the client's address. If a virtual IP has no backends, connections to
+ * it are rejected immediately. A task that is removed from load balancing keeps its existing
+ * connections.
+ */
+import { defined } from '../../lib/assert.ts'
+import { findAddress } from '../../lib/cidr.ts'
+import { NAMESPACE_TABLE } from './names.ts'
+import {
+  formatChain,
+  formatHook,
+  formatSet,
+  type NftTable,
+  newNftTable,
+  REFUSE,
+} from './nft-table.ts'
+import type { NetworkTable } from './swarm/network-table.ts'
+
+/**
+ * A virtual IP of a service. `backends` contains the sorted addresses of the tasks that accept its
+ * connections.
+ */
+export type VirtualIp = { readonly address: string; readonly backends: readonly string[] }
+
+/** Returns the virtual IPs of all services on a network, sorted by address. */
+export function planVirtualIps({ services, endpoints }: NetworkTable): readonly VirtualIp[] {
+  const serving = Map.groupBy(
+    [...endpoints.values()].filter((endpoint) => endpoint.serving),
+    (endpoint) => endpoint.serviceId,
+  )
+  return [...services.values()]
+    .flatMap(({ id, virtualIps }) => {
+      const backends = (serving.get(id) ?? []).flatMap((endpoint) => endpoint.addresses).sort()
+      return virtualIps.map((address) => ({
+        address,
+        backends: backends.filter((backend) => isIpv4(backend) === isIpv4(address)),
+      }))
+    })
+    .sort((a, b) => (a.address < b.address ? -1 : 1))
+}
+
+/**
+ * Creates the nftables table for a network's namespace. `gateways` contains the namespace's own
+ * addresses on the network.
+ */
+export function newSegmentTable(
+  virtualIps: readonly VirtualIp[],
+  gateways: readonly string[],
+): NftTable {
+  const served = virtualIps.filter((each) => each.backends.length > 0)
+  const body = [
+    formatHook('prerouting', 'nat hook prerouting', byFamily(served, 'vmap', goTo)),
+    ...served.map((each) => formatChain(chainName(each), [formatDnatRule(each)])),
+    // A task's connection to a virtual IP can be forwarded back to the same task. The task would
+    // drop these packets, because their source address is its own. So replace the source address
+    // with the gateway's address.
+    formatHook(
+      'postrouting',
+      'nat hook postrouting',
+      gateways.flatMap((gateway) => formatHairpinSnat(served, gateway)),
+    ),
+    formatChain('unserved', [
+      'type filter hook forward priority filter; policy accept;',
+      ...byFamily(virtualIps, '', (each) => each.address).map((match) => `${match} jump refuse`),
+    ]),
+    formatChain('refuse', REFUSE),
+  ].join('')
+  return newNftTable(NAMESPACE_TABLE, body)
+}
+
+/**
+ * Returns two nftables expressions, one for IPv4 and one for IPv6, that look up a packet's
+ * destination among the virtual IPs. Each expression contains all virtual IPs of its address
+ * family, so that a packet needs only one lookup.
+ */
+function byFamily(
+  virtualIps: readonly VirtualIp[],
+  verb: string,
+  format: (virtualIp: VirtualIp) => string,
+): readonly string[] {
+  return (['ip', 'ip6'] as const).flatMap((family) => {
+    const own = virtualIps.filter((each) => familyOf(each.address) === family)
+    const set = formatSet(own.map(format))
+    return set === undefined ? [] : [[family, 'daddr', verb, set].filter(Boolean).join(' ')]
+  })
+}
+
+function formatHairpinSnat(served: readonly VirtualIp[], gateway: string): readonly string[] {
+  const family = familyOf(gateway)
+  const backends = new Set(served.flatMap((each) => each.backends))
+  const own = [...backends].filter((backend) => familyOf(backend) === family).sort()
+  const set = formatSet(own.map((backend) => `${backend} . ${backend}`))
+  return set === undefined
+    ? []
+    : [`${family} saddr . ${family} daddr ${set} snat ${family} to ${gateway}`]
+}
+
+function goTo(virtualIp: VirtualIp): string {
+  return `${virtualIp.address} : goto ${chainName(virtualIp)}`
+}
+
+function formatDnatRule({ address, backends }: VirtualIp): string {
+  const map = backends.map((backend, at) => `${at} : ${backend}`).join(', ')
+  return `dnat ${familyOf(address)} to numgen random mod ${backends.length} map { ${map} }`
+}
+
+function chainName({ address }: VirtualIp): string {
+  return `vip-${defined(findAddress(address), 'a virtual IP is an address').value.toString(16)}`
+}
+
+function familyOf(address: string): 'ip' | 'ip6' {
+  return isIpv4(address) ? 'ip' : 'ip6'
+}
+
+function isIpv4(address: string): boolean {
+  return !address.includes(':')
+}

@@ -1,0 +1,211 @@
+/**
+ * Health checks periodically test whether the program in a container is working. The functions
+ * here determine which check a container has, when it is next due, and how a result changes the
+ * container's health. They are pure and take the time as an argument. Rules and messages match
+ * Docker's (HealthConfig in the Engine API). The container runtime runs the checks, and
+ * `agent/task.ts` decides what happens to the task.
+ *
+ *                 success                  retries failures in a row
+ *   starting ───────────────▶ healthy ────────────────────────────────▶ unhealthy
+ *       │  failures in the start period do not count                        ▲
+ *       └───────────────────────────────────────────────────────────────────┘
+ */
+import { formatMilliseconds } from '../../lib/amount.ts'
+import type { SwarmError } from '../../lib/errors.ts'
+import { emptyHealth, type Health, type HealthResult } from '../../proto/gen/objects.ts'
+import { emptyHealthcheck, type Healthcheck } from '../../proto/gen/specs.ts'
+import type { ProbeOutcome } from './runtime.ts'
+
+const INTERVAL_MS = 30_000
+const TIMEOUT_MS = 30_000
+/**
+ * The maximum delay of a Node.js timer, about 24 days. With a longer delay, the timeout would fire
+ * immediately and fail the health check.
+ */
+const TIMEOUT_MS_MAX: number = 2 ** 31 - 1
+const RETRIES = 3
+const START_INTERVAL_MS = 5_000
+const RESULTS_MAX = 5
+/**
+ * The output of a health check is truncated to this many characters before it is reported to the
+ * managers or written to disk.
+ */
+const REPORTED_OUTPUT_LENGTH_MAX = 512
+/** Recorded instead of an exit code if the check timed out or could not be run. */
+const NO_EXIT_CODE = -1
+
+export type HealthMonitor = {
+  /** The settings of the health check, with all defaults filled in. */
+  readonly check: Healthcheck
+  readonly health: Health
+  /** The time of the next health check. Undefined until the agent sees the container running. */
+  readonly schedule: Schedule | undefined
+  readonly probe: RunningProbe | undefined
+}
+
+/**
+ * When the container started and when its next health check is due, in milliseconds on the
+ * monotonic clock.
+ */
+type Schedule = { readonly startedMs: number; readonly nextMs: number }
+
+type RunningProbe = {
+  readonly id: number
+  /**
+   * When the health check started, in milliseconds. `startedMs` uses the monotonic clock, and
+   * `startedWallMs` uses the wall clock.
+   */
+  readonly startedMs: number
+  readonly startedWallMs: number
+  /** Whether the check was cancelled. The result of a cancelled check is ignored. */
+  readonly isCancelled: boolean
+}
+
+export type Now = {
+  readonly nowMs: number
+  /**
+   * The current wall time, in milliseconds. It is used for display and for times that must survive
+   * a restart of the process.
+   */
+  readonly wallMs: number
+}
+
+export type ProbeResult =
+  | ProbeOutcome
+  /**
+   * The health check could not be run. This counts as a failed check, unless the error is
+   * temporary.
+   */
+  | { readonly kind: 'failed'; readonly error: SwarmError }
+
+/**
+ * Returns the settings of the container's health check with all defaults filled in, or undefined if
+ * the container has no health check.
+ */
+export function findCheck(
+  wanted: Healthcheck = emptyHealthcheck,
+  image: Healthcheck = emptyHealthcheck,
+): Healthcheck | undefined {
+  const test = wanted.test.length > 0 ? wanted.test : image.test
+  if (test[0] !== 'CMD' && test[0] !== 'CMD-SHELL') return undefined
+  return {
+    test,
+    intervalMs: wanted.intervalMs || image.intervalMs || INTERVAL_MS,
+    timeoutMs: Math.min(wanted.timeoutMs || image.timeoutMs || TIMEOUT_MS, TIMEOUT_MS_MAX),
+    retries: wanted.retries || image.retries || RETRIES,
+    startPeriodMs: wanted.startPeriodMs || image.startPeriodMs,
+    startIntervalMs: wanted.startIntervalMs || image.startIntervalMs || START_INTERVAL_MS,
+  }
+}
+
+/**
+ * Creates the state for the health checks of a container. `health` is the container's last known
+ * health.
+ */
+export function newHealthMonitor(check: Healthcheck, health: Health = emptyHealth): HealthMonitor {
+  return { check, health, schedule: undefined, probe: undefined }
+}
+
+/**
+ * Schedules the first health check for one interval from now. Called when the container or the
+ * daemon starts.
+ */
+export function schedule(watch: HealthMonitor, startedWallMs: number, now: Now): HealthMonitor {
+  const startedMs = now.nowMs - Math.max(0, now.wallMs - startedWallMs)
+  return scheduleNext({ ...watch, schedule: { startedMs, nextMs: now.nowMs } }, now.nowMs)
+}
+
+export function isDue({ schedule: times, probe }: HealthMonitor, nowMs: number): boolean {
+  return times !== undefined && probe === undefined && nowMs >= times.nextMs
+}
+
+export function beginProbe(watch: HealthMonitor, id: number, now: Now): HealthMonitor {
+  const { nowMs: startedMs, wallMs: startedWallMs } = now
+  return { ...watch, probe: { id, startedMs, startedWallMs, isCancelled: false } }
+}
+
+/** Marks the running health check as cancelled, so that its result will not count. */
+export function cancelProbe(watch: HealthMonitor): HealthMonitor {
+  const { probe } = watch
+  return probe === undefined ? watch : { ...watch, probe: { ...probe, isCancelled: true } }
+}
+
+/** Records the result of a finished health check and schedules the next one. */
+export function endProbe(watch: HealthMonitor, result: ProbeResult, now: Now): HealthMonitor {
+  const { probe, check, health } = watch
+  const idle: HealthMonitor = { ...watch, probe: undefined }
+  // If the container runtime was unavailable, the failed check says nothing about the container's
+  // health.
+  const isAway = result.kind === 'failed' && result.error.retriable
+  if (probe === undefined || probe.isCancelled || isAway) return scheduleNext(idle, now.nowMs)
+  const { exitCode, output } = describe(result, check)
+  const { startedWallMs: startMs } = probe
+  const newest: HealthResult = { startMs, endMs: now.wallMs, exitCode, output }
+  const results = [...health.results, newest].slice(-RESULTS_MAX)
+  const judged = exitCode === 0 ? HEALTHY : countFailure(watch, probe.startedMs)
+  return scheduleNext({ ...idle, health: { ...health, ...judged, results } }, now.nowMs)
+}
+
+const HEALTHY: Pick<Health, 'state' | 'failingStreak'> = { state: 'healthy', failingStreak: 0 }
+
+function countFailure(
+  { check, health, schedule: times }: HealthMonitor,
+  probedMs: number,
+): Pick<Health, 'state' | 'failingStreak'> {
+  const { state, failingStreak } = health
+  const ageMs = probedMs - (times?.startedMs ?? probedMs)
+  if (state === 'starting' && ageMs < check.startPeriodMs) return { state, failingStreak }
+  const streak = failingStreak + 1
+  return { state: streak >= check.retries ? 'unhealthy' : state, failingStreak: streak }
+}
+
+/**
+ * Schedules the next check for one interval from now. While the container is starting, the start
+ * interval is used instead, and the check is due no later than the end of the start period.
+ */
+function scheduleNext(watch: HealthMonitor, nowMs: number): HealthMonitor {
+  const { check, health, schedule: times } = watch
+  if (times === undefined) return watch
+  const leftMs = check.startPeriodMs - (nowMs - times.startedMs)
+  const isStarting = health.state === 'starting' && leftMs > 0
+  const pauseMs = isStarting ? Math.min(check.startIntervalMs, leftMs) : check.intervalMs
+  return { ...watch, schedule: { ...times, nextMs: nowMs + pauseMs } }
+}
+
+function describe(
+  result: ProbeResult,
+  { timeoutMs }: Healthcheck,
+): Pick<HealthResult, 'exitCode' | 'output'> {
+  switch (result.kind) {
+    case 'exited':
+      return { exitCode: result.exitCode, output: result.output }
+    case 'late': {
+      const said = `Health check exceeded timeout (${formatMilliseconds(timeoutMs)})`
+      const output = result.output === '' ? said : `${said}: ${result.output}`
+      return { exitCode: NO_EXIT_CODE, output }
+    }
+    case 'failed':
+      return { exitCode: NO_EXIT_CODE, output: result.error.message }
+    default:
+      return result satisfies never
+  }
+}
+
+/**
+ * Whether the new health should be reported to the managers. A successful check is not reported if
+ * the container was already healthy.
+ */
+export function shouldReport(before: Health, after: Health): boolean {
+  if (before.state !== after.state || before.failingStreak !== after.failingStreak) return true
+  const newest = after.results.at(-1)
+  return newest !== undefined && newest.exitCode !== 0 && newest !== before.results.at(-1)
+}
+
+/** Returns the health status to report to the managers, with each check's output truncated. */
+export function toReported(health: Health): Health {
+  const results = health.results.map((result) => ({
+    ...result,
+    output: result.output.slice(0, REPORTED_OUTPUT_LENGTH_MAX),
+  }))
+  return { ...health, results }
+}

@@ -1,0 +1,99 @@
+/**
+ * Stores a volume's labels, options and creation time in a file next to the volume's data. Volumes
+ * created by older tsswarm versions lack this file and are treated as having no labels.
+ */
+
+import { readFile, stat, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { isCode, SwarmError } from '../../lib/errors.ts'
+import { at, integerAt, isObject, labelsAt, parseJson } from '../../lib/json/json.ts'
+import { ignoreMissing } from '../../lib/system-error.ts'
+import type { DamagedRecord } from '../../proto/gen/container-streams.ts'
+
+export type VolumeRecord = {
+  readonly labels: ReadonlyMap<string, string>
+  readonly options: ReadonlyMap<string, string>
+  /**
+   * Set only for a volume that tsswarm took over from a Docker Engine: the options for mounting the
+   * existing data. They are kept out of `options`, because Compose rejects a volume whose `options`
+   * differ from the Compose file.
+   */
+  readonly engineOptions?: ReadonlyMap<string, string> | undefined
+  readonly createdMs: number
+}
+
+const FILE = 'volume.json'
+const DAMAGE_ADVICE =
+  'restore the file from a backup, or remove the file to keep the data as a volume without labels and options'
+
+/** Describes the damage to a volume's record. Returns undefined if the record is intact. */
+export async function findRecordDamage(
+  name: string,
+  folder: string,
+): Promise<DamagedRecord | undefined> {
+  try {
+    await findRecord(folder)
+    return undefined
+  } catch {
+    const reason = `${join(folder, FILE)} cannot be read`
+    return { name: `volume ${name}`, reason, advice: DAMAGE_ADVICE }
+  }
+}
+
+/**
+ * Reads the metadata record of the volume in `folder`, or returns undefined if there is no volume.
+ * It does not touch the volume's data, which may be on an unresponsive server. Throws SwarmError
+ * `data-loss` if the record is damaged.
+ */
+export async function findRecord(folder: string): Promise<VolumeRecord | undefined> {
+  const path = join(folder, FILE)
+  const damaged = (cause?: unknown): SwarmError =>
+    new SwarmError('data-loss', `${path} cannot be read: ${DAMAGE_ADVICE}`, { cause })
+  const text = await readFile(path, 'utf8')
+    .catch(ignoreMissing)
+    .catch((cause: unknown) => {
+      throw damaged(cause)
+    })
+  if (text !== undefined) {
+    const json = parseJson(text)
+    if (!isObject(at(json, 'options'))) throw damaged()
+    const engineOptions = labelsAt(json, 'engineOptions')
+    return {
+      ...(engineOptions.size === 0 ? {} : { engineOptions }),
+      labels: labelsAt(json, 'labels'),
+      options: labelsAt(json, 'options'),
+      createdMs: integerAt(json, 'createdMs'),
+    }
+  }
+  const data = await stat(join(folder, '_data')).catch(ignoreMissing)
+  if (data === undefined) return undefined
+  return { labels: new Map(), options: new Map(), createdMs: Math.floor(data.birthtimeMs) }
+}
+
+/**
+ * Reads a volume's metadata record for display in a list. Unlike `findRecord`, it does not throw if
+ * the record is damaged. It returns a record without labels or options, so that users can still see
+ * and remove the volume.
+ *
+ * Do not use this function to mount a volume. The lost options may have specified that the volume's
+ * data is stored elsewhere.
+ */
+export async function findShownRecord(folder: string): Promise<VolumeRecord | undefined> {
+  return findRecord(folder).catch((error: unknown) => {
+    if (!isCode(error, 'data-loss')) throw error
+    return { labels: new Map(), options: new Map(), createdMs: 0 }
+  })
+}
+
+/** Writes a volume's metadata record to its folder. */
+export async function writeRecord(folder: string, record: VolumeRecord): Promise<void> {
+  const { labels, options, engineOptions, createdMs } = record
+  const json = {
+    ...{ labels: Object.fromEntries(labels), options: Object.fromEntries(options) },
+    engineOptions: engineOptions && Object.fromEntries(engineOptions),
+    createdMs,
+  }
+  // Make the file readable only by root, because the volume's options may contain a network share's
+  // password.
+  await writeFile(join(folder, FILE), JSON.stringify(json), { mode: 0o600, flush: true })
+}

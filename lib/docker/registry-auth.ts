@@ -1,0 +1,62 @@
+/**
+ * Parses the registry credentials that Docker clients send in the X-Registry-Auth header as
+ * base64url-encoded JSON. Credentials must never appear in a log or an error message.
+ */
+import { refusal } from '../errors.ts'
+import { isObject, parseJson, textAt } from '../json/json.ts'
+
+export type Credentials = {
+  readonly username: string
+  readonly password: string
+  /**
+   * An OAuth2 refresh token. If it is set, it is used instead of the user name and the password.
+   */
+  readonly identityToken: string
+  /** A bearer token that is sent to the registry unchanged. */
+  readonly registryToken: string
+  /** The host and port that the client named in `serveraddress`, if it named one. */
+  readonly serverHost?: string
+}
+
+const NO_CREDENTIALS: Credentials = {
+  username: '',
+  password: '',
+  identityToken: '',
+  registryToken: '',
+}
+
+/**
+ * Parses the header. Returns undefined if it is empty or contains no credentials. Throws SwarmError
+ * `invalid-argument` if it is malformed.
+ */
+export function parseRegistryAuth(header: string): Credentials | undefined {
+  if (header === '') return undefined
+  // The JSON parser's error is dropped, because its message would quote the credentials.
+  const fields = parseJson(Buffer.from(header, 'base64url').toString())
+  if (!isObject(fields)) throw refusal('malformed registry credentials: not base64url JSON')
+  const pair = parsePair(textAt(fields, 'auth'))
+  const credentials = {
+    username: textAt(fields, 'username') || pair.username,
+    password: textAt(fields, 'password') || pair.password,
+    identityToken: textAt(fields, 'identitytoken'),
+    registryToken: textAt(fields, 'registrytoken'),
+  }
+  if (Object.values(credentials).every((value) => value === '')) return undefined
+  const serverHost = textAt(fields, 'serveraddress')
+    .replace(/^https?:\/\//, '')
+    .split('/', 1)[0]
+  return serverHost ? { ...credentials, serverHost: serverHost.toLowerCase() } : credentials
+}
+
+/** Parses an HTTP Authorization header. Returns undefined unless its scheme is Basic or Bearer. */
+export function parseAuthorization(header: string): Credentials | undefined {
+  const [scheme = '', value = ''] = header.trim().split(/\s+/)
+  if (scheme.toLowerCase() === 'basic') return { ...NO_CREDENTIALS, ...parsePair(value) }
+  return scheme.toLowerCase() === 'bearer' ? { ...NO_CREDENTIALS, registryToken: value } : undefined
+}
+
+/** Parses `user:password` in base64. */
+function parsePair(encoded: string): Pick<Credentials, 'username' | 'password'> {
+  const [username = '', ...rest] = Buffer.from(encoded, 'base64').toString().split(':')
+  return { username, password: rest.join(':') }
+}

@@ -1,0 +1,54 @@
+/**
+ * Implements `Clock` with the process's monotonic clock and the host's wall clock, which may jump.
+ * This file also provides two more clocks. One is a high-resolution wall clock for log line
+ * timestamps, where ordering within a millisecond matters. The other is the time since boot, which
+ * is the same for all processes and keeps running while the host is suspended.
+ */
+import { uptime } from 'node:os'
+import { performance } from 'node:perf_hooks'
+import type { Clock } from '../clock.ts'
+
+/**
+ * The high-resolution wall clock is the monotonic clock plus an offset. If it differs from
+ * `Date.now()` by more than this many milliseconds, the host's clock was changed. The offset is
+ * then recalculated.
+ */
+const JUMP_MS = 5
+
+export const systemClock: Clock = {
+  monotonicMs: () => performance.now(),
+  wallMs: () => Date.now(),
+}
+
+/**
+ * How long the host's uptime is cached. A read takes 0.08 ms, and a busy agent needs thousands per
+ * second.
+ */
+const BOOT_READ_MS = 50
+
+let boot = { bootMs: 0, readMs: Number.NEGATIVE_INFINITY }
+
+/**
+ * Returns the milliseconds since the host booted, a time base that all its processes share. The
+ * value may be up to 50 ms stale.
+ */
+export function readBootMs(): number {
+  const readMs = performance.now()
+  if (readMs - boot.readMs >= BOOT_READ_MS) boot = { bootMs: uptime() * 1_000, readMs }
+  return boot.bootMs
+}
+
+/**
+ * Returns a wall clock in milliseconds, with about microsecond resolution. It goes backwards only
+ * if the host's clock is set back.
+ */
+export function newFineWallClock(): () => number {
+  let offsetMs = Date.now() - performance.now()
+  return () => {
+    const fine = performance.now() + offsetMs
+    const coarse = Date.now()
+    if (Math.abs(fine - coarse) <= JUMP_MS) return fine
+    offsetMs += coarse - fine
+    return coarse
+  }
+}

@@ -1,0 +1,265 @@
+/**
+ * Defines the access control model (docs/access.md). A permission is a verb on a kind of object,
+ * and a role is a list of permissions. A token has a role and can be limited to certain stacks or
+ * labels (its scope). `grants.ts` decides which privileges a caller's services may use.
+ */
+import { SwarmError } from '../../../lib/errors.ts'
+import type { Identity, Quota, Token } from '../../../proto/gen/access.ts'
+import { nameKey } from '../../store/schema.ts'
+import type { View } from '../../store/view.ts'
+import { STACK_LABEL } from '../stacks.ts'
+
+export type { Identity } from '../../../proto/gen/access.ts'
+
+/** The verbs that permissions can use for each kind of object. Tasks and jobs count as services. */
+export const VERBS = {
+  service: ['read', 'create', 'update', 'delete', 'logs'],
+  stack: ['read', 'update', 'delete'],
+  secret: ['read', 'create', 'update', 'delete'],
+  config: ['read', 'create', 'update', 'delete'],
+  network: ['read', 'create', 'update', 'delete'],
+  container: ['read', 'create', 'update', 'delete', 'logs', 'exec'],
+  volume: ['read', 'create', 'delete'],
+  image: ['read', 'create', 'update', 'delete'],
+  node: ['read', 'update', 'delete'],
+  cluster: ['read', 'update'],
+  registry: ['read'],
+  audit: ['read'],
+} as const
+
+export type Kind = keyof typeof VERBS
+export type Permission = { [K in Kind]: `${K}:${(typeof VERBS)[K][number]}` }[Kind]
+export type Labels = ReadonlyMap<string, string>
+
+/** The person or program that sent a request, and their rights. */
+export type ApiCaller = Identity & {
+  /** The name of the caller's token, or `local` if the caller needs none. */
+  readonly name: string
+  readonly role: string
+  /**
+   * Whether the caller is an administrator, who may do everything regardless of permissions, scope
+   * and grants.
+   */
+  readonly isAdmin: boolean
+  readonly allowed: ReadonlySet<string>
+  readonly stacks: readonly string[]
+  readonly labels: Labels
+  readonly grants: readonly string[]
+  readonly quota?: Quota | undefined
+  /** Whether the caller is a browser that has signed in to the dashboard. */
+  readonly isSession?: boolean
+}
+
+/** The stacks and labels that limit a caller or token. */
+export type Scope = Pick<ApiCaller, 'stacks' | 'labels'>
+
+export const PERMISSIONS: readonly string[] = Object.entries(VERBS).flatMap(([kind, verbs]) =>
+  verbs.map((verb) => `${kind}:${verb}`),
+)
+
+const OPERATOR = PERMISSIONS.filter((permission) => permission !== 'audit:read')
+
+export const BUILT_IN_ROLES: ReadonlyMap<string, readonly string[]> = new Map([
+  ['admin', PERMISSIONS],
+  ['operator', OPERATOR],
+  [
+    'deploy',
+    [
+      ...OPERATOR.filter((each) => /^(?:service|stack|secret|config|network):/.test(each)),
+      ...['container:read', 'container:logs', 'node:read', 'cluster:read', 'registry:read'],
+    ],
+  ],
+  ['view', OPERATOR.filter((each) => /:(?:read|logs)$/.test(each) && each !== 'registry:read')],
+])
+
+/**
+ * The permissions to create standalone containers, run builds and change images. They take effect
+ * only if the caller is also allowed to run privileged containers (the `privileged` grant).
+ * Containers and builds can access the whole host, and a changed image can change the code that any
+ * service runs.
+ */
+const NEEDS_PRIVILEGED = /^(?:container:create|image:update)$/
+/**
+ * Permissions for objects that belong to no stack, such as images and nodes. A caller never gets
+ * these permissions if its access is limited to certain stacks or to objects with certain labels.
+ */
+const NEEDS_NO_SCOPE =
+  /^(?:volume:|image:|audit:|container:(?:create|delete)$|(?:node|cluster):(?!read$))/
+
+/** A quota cannot count standalone containers and builds, because the managers do not store them. */
+const NEEDS_NO_QUOTA = 'container:create'
+
+const NO_LABELS: Labels = new Map()
+
+/**
+ * The identity of every client that uses the local socket or the mutual TLS listener. It has
+ * administrator rights.
+ */
+export const ADMIN: ApiCaller = {
+  ...{ tokenId: '', narrowedTo: '', name: 'local', role: 'admin', isAdmin: true },
+  ...{ allowed: new Set(PERMISSIONS), stacks: [], labels: NO_LABELS, grants: [] },
+}
+
+/**
+ * Represents an unauthenticated caller of a public API endpoint. It has no permissions, and its
+ * token ID matches no token.
+ */
+export const NOBODY: ApiCaller = {
+  ...ADMIN,
+  ...{ tokenId: 'none', name: '', role: '', isAdmin: false, allowed: new Set() },
+}
+
+export function isBuiltInRole(name: string): boolean {
+  return BUILT_IN_ROLES.has(name)
+}
+
+/** Returns the permissions of a built-in or stored role, or undefined if it does not exist. */
+export function findPermissions(view: View, role: string): readonly string[] | undefined {
+  return BUILT_IN_ROLES.get(role) ?? [...view.roles.by('name', nameKey(role))][0]?.permissions
+}
+
+/**
+ * Returns a copy of the identity. The copy's rights are capped at those of the given built-in role.
+ * The copy never gains a right that the original lacks.
+ */
+export function narrow({ tokenId, narrowedTo }: Identity, role: string): Identity {
+  if (role === '' || role === 'admin') return { tokenId, narrowedTo }
+  if (!isBuiltInRole(role))
+    throw new SwarmError(
+      'invalid-argument',
+      `"${role}" is not a built-in role: use ${[...BUILT_IN_ROLES.keys()].join(', ')}`,
+    )
+  const present = BUILT_IN_ROLES.get(narrowedTo) ?? PERMISSIONS
+  if (BUILT_IN_ROLES.get(role)?.every((permission) => present.includes(permission)))
+    return { tokenId, narrowedTo: role }
+  throw new SwarmError('permission-denied', `the role ${narrowedTo} does not include ${role}`)
+}
+
+/**
+ * Returns the rights of an identity. Throws SwarmError `unauthenticated` if its token was removed
+ * or has expired.
+ */
+export function getCaller(view: View, identity: Identity, wallMs: number): ApiCaller {
+  if (identity.tokenId === '') return getLocalCaller(identity.narrowedTo)
+  const token = view.tokens.get(identity.tokenId)
+  if (token === undefined) throw newInvalidToken()
+  if (isExpired(token, wallMs))
+    throw new SwarmError(
+      'unauthenticated',
+      `the token ${token.name} has expired: ask an administrator for a new one`,
+    )
+  const { id: tokenId, name, role, stacks, labels, grants } = token
+  const caller = { tokenId, narrowedTo: identity.narrowedTo, name, role, stacks, labels, grants }
+  return withRights({ ...caller, quota: token.quota }, findPermissions(view, role) ?? [])
+}
+
+/**
+ * Returns the rights of the local administrator, who has no token. If `narrowedTo` names a built-in
+ * role, the rights are limited to that role.
+ */
+export function getLocalCaller(narrowedTo: string): ApiCaller {
+  return narrowedTo === '' ? ADMIN : withRights({ ...ADMIN, narrowedTo }, PERMISSIONS)
+}
+
+function withRights(
+  caller: Omit<ApiCaller, 'isAdmin' | 'allowed'>,
+  permissions: readonly string[],
+): ApiCaller {
+  const limit = BUILT_IN_ROLES.get(caller.narrowedTo || 'admin') ?? []
+  // A limit that takes nothing away from the caller's own role does not change its name.
+  const isNarrowed = permissions.some((permission) => !limit.includes(permission))
+  const role = isNarrowed ? caller.narrowedTo : caller.role
+  const isAdmin = role === 'admin' && caller.role === 'admin'
+  const isPrivileged = isAdmin || caller.grants.includes('privileged')
+  const allowed = permissions.filter(
+    (permission) =>
+      limit.includes(permission) &&
+      (isPrivileged || !NEEDS_PRIVILEGED.test(permission)) &&
+      !(caller.quota !== undefined && permission === NEEDS_NO_QUOTA) &&
+      !(isScoped(caller) && NEEDS_NO_SCOPE.test(permission)),
+  )
+  return { ...caller, role, isAdmin, allowed: new Set(allowed) }
+}
+
+export function isExpired({ expiresMs }: Token, wallMs: number): boolean {
+  return expiresMs !== 0 && expiresMs <= wallMs
+}
+
+/**
+ * Returns the error for an invalid token. It does not reveal whether the token exists, because the
+ * caller is not authenticated.
+ */
+export function newInvalidToken(): SwarmError {
+  return new SwarmError(
+    'unauthenticated',
+    'the token is not valid: it was removed, is incomplete, or belongs to another cluster',
+  )
+}
+
+export function isScoped({ stacks, labels }: Scope): boolean {
+  return stacks.length > 0 || labels.size > 0
+}
+
+/** Returns whether an object with these labels is in the caller's scope. */
+export function isInScope(caller: Scope, labels: Labels = NO_LABELS): boolean {
+  if (!isScoped(caller) || caller.stacks.includes(labels.get(STACK_LABEL) ?? '')) return true
+  if (caller.labels.size === 0) return false
+  for (const [name, value] of caller.labels) if (labels.get(name) !== value) return false
+  return true
+}
+
+/**
+ * Returns whether the caller has the permission. If an object's labels are passed, the object must
+ * also be in the caller's scope. For a task, pass its service's labels.
+ */
+export function may(caller: ApiCaller, permission: Permission, labels?: Labels): boolean {
+  if (caller.isAdmin) return true
+  return caller.allowed.has(permission) && (labels === undefined || isInScope(caller, labels))
+}
+
+/**
+ * Throws SwarmError `permission-denied` if the caller lacks the permission, or if an object with
+ * these labels is outside the caller's scope.
+ */
+export function checkMay(caller: ApiCaller, permission: Permission, labels?: Labels): void {
+  if (may(caller, permission, labels)) return
+  if (caller.allowed.has(permission))
+    throw newDenial(caller, `may only change objects with ${formatScope(caller)}`)
+  if (caller.quota !== undefined && permission === NEEDS_NO_QUOTA)
+    throw newDenial(caller, `lacks the permission ${permission}, because it has a quota`)
+  const hint = NEEDS_PRIVILEGED.test(permission) ? ', which also needs the grant privileged' : ''
+  throw newDenial(caller, `lacks the permission ${permission}${hint}`)
+}
+
+/** Throws SwarmError `permission-denied` unless the caller is an administrator. */
+export function checkAdmin(caller: ApiCaller, action: string): void {
+  if (!caller.isAdmin) throw newDenial(caller, `may not ${action}: this needs the role admin`)
+}
+
+/**
+ * Throws SwarmError `permission-denied` if the caller's access is limited to certain stacks or to
+ * objects with certain labels.
+ */
+export function checkUnscoped(caller: ApiCaller, action: string): void {
+  if (isScoped(caller))
+    throw newDenial(caller, `may not ${action}, because it is limited to stacks or labels`)
+}
+
+/**
+ * Describes, for an error message, which labels an object must have to be accessible to this
+ * caller.
+ */
+export function formatScope({ stacks, labels }: ApiCaller): string {
+  const all = [...labels].map(([name, value]) => `${name}=${value}`).join(' and ')
+  const choices = [...stacks.map((stack) => `${STACK_LABEL}=${stack}`), ...(all ? [all] : [])]
+  return `the label ${choices.join(' or ')}`
+}
+
+/**
+ * Returns a `permission-denied` error whose message is the caller's name followed by `predicate`,
+ * such as "may not change stack shop".
+ */
+export function newDenial({ tokenId, name, role }: ApiCaller, predicate: string): SwarmError {
+  const who = tokenId === '' ? 'this session' : `token ${name}`
+  return new SwarmError('permission-denied', `${who} (role ${role}) ${predicate}`)
+}

@@ -1,0 +1,104 @@
+/**
+ * Keeps a caller with a scope from taking or blocking names that belong to others (docs/access.md).
+ * A caller claims a name by creating an object, by giving a service an alias on a shared network,
+ * or by naming a service in an affinity. `restricted-write.ts` calls these checks.
+ */
+import { isEqual } from '../../lib/equal.ts'
+import type { WriteRequest } from '../../proto/gen/control.ts'
+import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
+import { type ApiCaller, isInScope, isScoped, newDenial } from '../model/access/access.ts'
+import { checkGrants, isOwnName, newForeignStackFinder } from '../model/access/grants.ts'
+import { STACK_LABEL } from '../model/stacks.ts'
+import { nameKey } from '../store/schema.ts'
+import type { View } from '../store/view.ts'
+import { labelsOf } from './scoped-view.ts'
+
+/** A caller's write, with the cluster's state before and after it. */
+export type Write = {
+  readonly caller: ApiCaller
+  readonly before: View
+  readonly after: View
+  readonly body: NonNullable<WriteRequest['body']>
+}
+export type ScopedKind = 'service' | 'secret' | 'config' | 'network'
+
+/**
+ * Refuses to create an object with a name that another stack has or may get. Deployments reuse
+ * existing objects by name. The caller could otherwise block that stack, or plant a secret or
+ * network for it to use, and then read the stack's data or traffic.
+ */
+export function checkName(
+  { caller, before, body }: Write,
+  kind: ScopedKind,
+  annotations: Annotations | undefined,
+): void {
+  // The leader chooses a random name for a service that has none.
+  if (body.kind === 'serviceCreate' && !body.serviceCreate.spec?.annotations?.name) return
+  const name = annotations?.name ?? ''
+  const other = newForeignStackFinder(before, caller)(name)
+  if (other !== undefined)
+    throw newDenial(caller, `may not create ${kind} ${name}: the name belongs to stack ${other}`)
+  const stack = annotations?.labels.get(STACK_LABEL) ?? ''
+  // The names of a stack's services always contain an underscore.
+  const isFree = kind === 'service' && !name.includes('_')
+  if (isFree || !caller.stacks.includes(stack) || isOwnName(before, caller, name)) return
+  const action = `create ${kind} ${name}, whose name does not begin with ${stack}_`
+  checkGrants(caller, [`${kind}=${name}`], action)
+}
+
+/** Refuses the new affinities and aliases of a service if they reach into another scope. */
+export function checkMentions(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
+  if (!isScoped(write.caller)) return
+  checkAffinities(write, was, is)
+  checkAliases(write, was, is)
+}
+
+/**
+ * An anti-affinity also keeps the other service away from this service's nodes, and an affinity
+ * shows where the other service runs.
+ */
+function checkAffinities(
+  { caller, after }: Write,
+  was: ServiceSpec | undefined,
+  is: ServiceSpec,
+): void {
+  const stack = labelsOf(is).get(STACK_LABEL)
+  const isOwn = (name: string): boolean => {
+    const [known] = after.services.by('name', nameKey(name))
+    if (known !== undefined) return isInScope(caller, labelsOf(known.spec))
+    return isOwnName(
+      after,
+      { ...caller, stacks: [...caller.stacks, ...(stack ? [stack] : [])] },
+      name,
+    )
+  }
+  const kept = was?.task?.placement?.affinities ?? []
+  const needed = (is.task?.placement?.affinities ?? [])
+    .filter((affinity) => !kept.some((each) => isEqual(each, affinity)) && !isOwn(affinity.service))
+    .map(({ service }) => `service=${service}`)
+  checkGrants(caller, needed, 'name a service outside its scope in an affinity')
+}
+
+/** On a shared network, an alias would attract the traffic for another stack's service. */
+function checkAliases(
+  { caller, after }: Write,
+  was: ServiceSpec | undefined,
+  is: ServiceSpec,
+): void {
+  const findStack = newForeignStackFinder(after, caller)
+  for (const { target, aliases } of is.task?.networks ?? []) {
+    if (isInScope(caller, labelsOf(after.networks.get(target)?.spec))) continue
+    const kept = new Set(was?.task?.networks.find((each) => each.target === target)?.aliases)
+    const isTaken = (name: string): boolean => {
+      const [{ spec } = { spec: undefined }] = after.services.by('name', nameKey(name))
+      const isThere = spec?.task?.networks.some((each) => each.target === target) === true
+      return isThere ? !isInScope(caller, labelsOf(spec)) : findStack(name) !== undefined
+    }
+    const needed = aliases
+      .filter((alias) => !kept.has(alias))
+      .map((alias) => alias.replace(/^tasks\./i, ''))
+      .filter(isTaken)
+      .map((name) => `service=${name}`)
+    checkGrants(caller, needed, 'use the name of a service outside its scope as an alias')
+  }
+}

@@ -1,0 +1,326 @@
+/**
+ * Authorises writes by callers with limited rights (docs/access.md). The leader evaluates the
+ * request as usual, and then checks each resulting change. As a result, the same rules cover every
+ * way of changing an object, including rollbacks, stack deployments and new secret versions.
+ */
+
+import { parseReference } from '../../lib/docker/image-reference.ts'
+import { isEqual } from '../../lib/equal.ts'
+import { SwarmError } from '../../lib/errors.ts'
+import type { RestrictedWrite, WriteRequest } from '../../proto/gen/control.ts'
+import type { Cluster, Service, Stack } from '../../proto/gen/objects.ts'
+import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
+import { isServerDriver } from '../../rules/log-driver.ts'
+import {
+  type ApiCaller,
+  checkAdmin,
+  checkMay,
+  formatScope,
+  getCaller,
+  isInScope,
+  isScoped,
+  newDenial,
+  type Permission,
+} from '../model/access/access.ts'
+import {
+  checkGrants,
+  hasGrant,
+  listNeededGrants,
+  listNetworkGrants,
+} from '../model/access/grants.ts'
+import { checkQuota } from '../model/access/quota.ts'
+import { listVersions, REFERENCE_TABLES } from '../model/references.ts'
+import { listStackServices, STACK_LABEL } from '../model/stacks.ts'
+import { findFallback, isSameWorkload } from '../model/workload.ts'
+import { type Change, changedId } from '../store/change.ts'
+import { Draft } from '../store/draft.ts'
+import type { Handle, Handled, HandlerContext } from '../store/handler.ts'
+import { nameKey } from '../store/schema.ts'
+import type { View } from '../store/view.ts'
+import { checkMentions, checkName, type ScopedKind, type Write } from './claimed-names.ts'
+import { listChanged } from './dependencies.ts'
+import { withoutHiddenNames } from './hidden-services.ts'
+import { listCopies } from './registry-auth.ts'
+import { isStackInScope, labelsOf, scopeView } from './scoped-view.ts'
+
+type Body = Write['body']
+type Annotated = { readonly annotations: Annotations | undefined }
+
+/** The permission required for each kind of request. Unlisted requests are admin-only. */
+const PERMISSIONS: Readonly<Partial<Record<Body['kind'], Permission>>> = {
+  serviceCreate: 'service:create',
+  serviceUpdate: 'service:update',
+  servicePause: 'service:update',
+  serviceRemove: 'service:delete',
+  registryAuthRenew: 'service:update',
+  secretCreate: 'secret:create',
+  secretUpdate: 'secret:update',
+  secretRemove: 'secret:delete',
+  configCreate: 'config:create',
+  configUpdate: 'config:update',
+  configRemove: 'config:delete',
+  networkCreate: 'network:create',
+  networkRemove: 'network:delete',
+  networkRotateKeys: 'cluster:update',
+  stackDeploy: 'stack:update',
+  stackRollback: 'stack:update',
+  stackRemove: 'stack:delete',
+  nodeUpdate: 'node:update',
+  nodeRemove: 'node:delete',
+  clusterUpdate: 'cluster:update',
+}
+
+/**
+ * Handles a write from a caller with limited rights. `handle` computes the write's changes without
+ * storing them. The write is refused if the caller lacks a permission that those changes require.
+ */
+export function handleRestricted(
+  view: View,
+  { identity, request }: RestrictedWrite,
+  context: HandlerContext,
+  handle: Handle<WriteRequest>,
+): Handled {
+  if (identity === undefined || request?.body === undefined)
+    throw new SwarmError('invalid-argument', 'the request has no identity or no body')
+  // The leader validates the caller's token again, because the manager that received the request
+  // may not know yet that the token was removed.
+  const caller = getCaller(view, identity, context.wallMs)
+  if (caller.isAdmin) return handle(view, request, context)
+  checkRequest(view, caller, request.body)
+  checkNamed(view, caller, request.body)
+  // New credentials replace only those that the caller can see.
+  const seen = request.body.kind === 'registryAuthRenew' ? scopeView(view, caller) : view
+  const handled = withoutHiddenNames(caller, () => handle(seen, request, context))
+  const draft = new Draft(view)
+  draft.apply(handled.changes)
+  const write = { caller, before: view, after: draft.view, body: request.body }
+  for (const change of handled.changes) checkChange(write, change)
+  checkCredentials(write, handled.changes)
+  if (handled.changes.some(({ table }) => table === 'services' || table === 'nodes'))
+    checkQuota(caller, view, write.after)
+  // A deployment also lists the services of others that restart because they depend on it.
+  const objectChanges = (handled.reply.objectChanges ?? []).filter(({ kind, id }) => {
+    const service = kind === 'service' ? write.after.services.get(id) : undefined
+    return service === undefined || isInScope(caller, labelsOf(service.spec))
+  })
+  return { ...handled, reply: { ...handled.reply, objectChanges } }
+}
+
+function checkRequest(view: View, caller: ApiCaller, body: Body): void {
+  const permission = PERMISSIONS[body.kind]
+  if (permission === undefined) checkAdmin(caller, 'send this request')
+  else checkMay(caller, permission)
+  const stack = findStack(body)
+  if (stack !== undefined) checkStack(view, caller, stack)
+}
+
+function findStack(body: Body): string | undefined {
+  if (body.kind === 'stackDeploy') return body.stackDeploy.name
+  if (body.kind === 'stackRollback') return body.stackRollback.name
+  return body.kind === 'stackRemove' ? body.stackRemove.name : undefined
+}
+
+/**
+ * Throws if the caller may not change this stack. If the caller's access is limited by labels,
+ * every service in the stack must have those labels.
+ */
+function checkStack(view: View, caller: ApiCaller, name: string): void {
+  if (!isScoped(caller) || caller.stacks.includes(name)) return
+  const isOwn = ({ spec }: Service): boolean => isInScope(caller, labelsOf(spec))
+  if (caller.labels.size === 0 || !listStackServices(view, name).every(isOwn))
+    throw newDenial(caller, `may not change stack ${name}`)
+}
+
+function checkChange(write: Write, change: Change): void {
+  const { caller, before, after } = write
+  const id = changedId(change)
+  switch (change.table) {
+    case 'services':
+      checkService(write, before.services.get(id), after.services.get(id))
+      return
+    case 'secrets':
+    case 'configs': {
+      const kind = change.table === 'secrets' ? 'secret' : 'config'
+      const is = after[change.table].get(id)?.spec
+      // The store holds each version of a secret or config as a separate object. Even so, creating
+      // a new version requires the permission to update the previous version.
+      const was = before[change.table].get(id) ?? listVersions(before, kind, nameOf(is)).at(-1)
+      checkObject(write, kind, was?.spec, is)
+      return
+    }
+    case 'networks': {
+      const [was, is] = [before.networks.get(id)?.spec, after.networks.get(id)?.spec]
+      checkObject(write, 'network', was, is)
+      if (was === undefined)
+        checkGrants(caller, listNetworkGrants(is), `create network ${nameOf(is)}`)
+      return
+    }
+    case 'stacks':
+      for (const stack of [before.stacks.get(id), after.stacks.get(id)])
+        checkRevision(caller, stack)
+      return
+    case 'nodes': {
+      const [was, is] = [before.nodes.get(id), after.nodes.get(id)]
+      if (is !== undefined && is.spec?.role !== was?.spec?.role)
+        checkAdmin(caller, 'promote or demote a node')
+      return
+    }
+    case 'clusters':
+      checkCluster(caller, before.clusters.get(id), after.clusters.get(id))
+      return
+    case 'tasks':
+      checkMay(
+        caller,
+        'service:update',
+        before.tasks.get(id)?.serviceAnnotations?.labels ?? new Map(),
+      )
+      return
+    case 'tokens':
+    case 'roles':
+    case 'apiCas':
+      checkAdmin(caller, 'change access control')
+      return
+    default:
+      change satisfies never
+  }
+}
+
+function checkService(write: Write, was: Service | undefined, is: Service | undefined): void {
+  if (was?.spec !== undefined && is?.spec !== undefined && isDependentRestart(was.spec, is.spec))
+    return
+  checkObject(write, 'service', was?.spec, is?.spec)
+  if (is?.spec === undefined) return
+  checkSpec(write, was?.spec, is.spec)
+  // A caller can make an update fail. An automatic rollback is therefore the caller's change too.
+  const fallback = findFallback(is)
+  if (was !== undefined && fallback !== undefined && !isEqual(fallback, findFallback(was)))
+    checkSpec(write, was.spec, fallback)
+}
+
+function checkSpec(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
+  const { caller, after } = write
+  checkMentions(write, was, is)
+  // A service with privileged settings can be deployed only by a caller with special permissions
+  // (grants). The caller also needs those grants to change what the containers run, because the
+  // caller's code would get the service's privileges. Other changes, such as scaling or restarting,
+  // need no grants.
+  if (was !== undefined && isSameWorkload(after, was, is)) return
+  checkGrants(caller, listNeededGrants(after, caller, is.task), `deploy service ${nameOf(is)}`)
+}
+
+/**
+ * Returns whether the change only restarts a dependent service. Updating service A can
+ * automatically restart a service B that depends on A. The restart skips the access check, so that
+ * the user who updates A needs no access to B.
+ */
+function isDependentRestart(was: ServiceSpec, is: ServiceSpec): boolean {
+  const task = is.task && { ...is.task, forceUpdate: was.task?.forceUpdate ?? 0 }
+  return was.dependencies.length > 0 && isEqual(was, { ...is, task })
+}
+
+/**
+ * Refuses an update that would send a service's stored credentials to a different registry. A
+ * service keeps its credentials if an update omits them. A caller could therefore steal them by
+ * switching the service to an image on the caller's own registry.
+ */
+function checkCredentials({ caller, before, body }: Write, changes: readonly Change[]): void {
+  for (const { id, spec } of listChanged(changes)) {
+    const { image = '', registryAuth = '' } = spec?.task?.container ?? {}
+    if (registryAuth === '' || before.services.get(id) === undefined) continue
+    if (listGivenCredentials(body).includes(registryAuth)) continue
+    const { registry } = parseReference(image)
+    if (listCopies(before, registry).some((copy) => copy.registryAuth === registryAuth)) continue
+    throw newDenial(
+      caller,
+      `may not send the stored credentials of service ${nameOf(spec)} to registry ${registry}: log in to it and add --with-registry-auth, or create the service again`,
+    )
+  }
+}
+
+function listGivenCredentials(body: Body): readonly (string | undefined)[] {
+  if (body.kind === 'registryAuthRenew') return [body.registryAuthRenew.registryAuth]
+  if (body.kind === 'serviceUpdate') return [body.serviceUpdate.spec?.task?.container?.registryAuth]
+  const specs = body.kind === 'stackDeploy' ? body.stackDeploy.services : []
+  return specs.map(({ task }) => task?.container?.registryAuth)
+}
+
+/**
+ * Checks that the caller may create, update or delete this kind of object, and that the object is
+ * in the caller's scope both before and after the change.
+ */
+function checkObject(
+  write: Write,
+  kind: ScopedKind,
+  was: Annotated | undefined,
+  is: Annotated | undefined,
+): void {
+  const { caller, before } = write
+  const verb = was === undefined ? 'create' : is === undefined ? 'delete' : 'update'
+  checkMay(caller, `${kind}:${verb}`)
+  if (!isScoped(caller)) return
+  // The request may have reached a hidden object without naming it, for example through a secret.
+  if (was !== undefined && !isInScope(caller, labelsOf(was)))
+    throw newDenial(caller, `may not ${verb} a ${kind} that lacks ${formatScope(caller)}`)
+  if (is !== undefined && !isInScope(caller, labelsOf(is)))
+    throw newDenial(
+      caller,
+      `may not ${verb} ${kind} ${nameOf(is)}: it needs ${formatScope(caller)}`,
+    )
+  const stack = labelsOf(is).get(STACK_LABEL)
+  if (stack !== undefined && stack !== labelsOf(was).get(STACK_LABEL))
+    checkStack(before, caller, stack)
+  if (was === undefined) checkName(write, kind, is?.annotations)
+}
+
+function checkRevision(caller: ApiCaller, stack: Stack | undefined): void {
+  // A stack revision without services is a tombstone for a removed stack. Removing a stack can
+  // evict the oldest tombstones, even those of other users. Skip the access check for tombstones,
+  // or it would refuse that removal.
+  if (stack === undefined || stack.services.length === 0 || isStackInScope(caller, stack)) return
+  throw newDenial(caller, `may not change stack ${stack.name}`)
+}
+
+/**
+ * Authorises a change to the cluster settings. Only administrators may change certificates or keys,
+ * because anyone who controls them could become an administrator.
+ */
+function checkCluster(caller: ApiCaller, was: Cluster | undefined, is: Cluster | undefined): void {
+  const [before, after] = [was, is].map((cluster) => {
+    const { externalCas, forceRotate, nodeCertExpiryMs } = cluster?.spec ?? {}
+    return [cluster?.rootCa, cluster?.unlockKey, externalCas, forceRotate, nodeCertExpiryMs]
+  })
+  if (!isEqual(before, after)) checkAdmin(caller, 'change certificates, join tokens or autolock')
+  const driver = is?.spec?.logDriver
+  if (isServerDriver(driver?.name ?? '') && !isEqual(driver, was?.spec?.logDriver))
+    checkGrants(caller, ['log-server'], 'send logs to a server')
+}
+
+/**
+ * Refuses a request that names an existing secret, config or network that the caller may not
+ * change. This runs before the handler, which compares the request with the stored object. Every
+ * later reply could depend on that comparison, and so let the caller test guesses of a secret.
+ */
+function checkNamed(view: View, caller: ApiCaller, body: Body): void {
+  const check = (kind: ScopedKind, name: string, stored: Annotated | undefined): void => {
+    if (stored === undefined) return
+    checkMay(caller, `${kind}:update`)
+    if (!isInScope(caller, labelsOf(stored)))
+      throw newDenial(caller, `may not update ${kind} ${name}: it needs ${formatScope(caller)}`)
+  }
+  if (body.kind === 'secretUpdate')
+    check('secret', body.secretUpdate.id, view.secrets.get(body.secretUpdate.id)?.spec)
+  if (body.kind === 'configUpdate')
+    check('config', body.configUpdate.id, view.configs.get(body.configUpdate.id)?.spec)
+  if (body.kind !== 'stackDeploy') return
+  for (const kind of ['secret', 'config'] as const)
+    for (const name of body.stackDeploy[REFERENCE_TABLES[kind]].map(nameOf))
+      for (const { spec } of listVersions(view, kind, name).slice(-1)) check(kind, name, spec)
+  for (const name of body.stackDeploy.networks.map(nameOf))
+    for (const { spec } of view.networks.by('name', nameKey(name)))
+      if (!isInScope(caller, labelsOf(spec)) && !hasGrant(caller, `network=${nameOf(spec)}`))
+        check('network', name, spec)
+}
+
+function nameOf(spec: Annotated | undefined): string {
+  return spec?.annotations?.name ?? ''
+}

@@ -1,0 +1,331 @@
+/**
+ * Handles requests to create, update and remove services. Only the stored service changes here, and
+ * the orchestrator then reconciles its tasks. The spec is stored as the user sent it, with two
+ * exceptions:
+ * - An unnamed service gets a random name.
+ * - Missing registry credentials are copied from the previous spec, because clients cannot read
+ *   them in order to resend them.
+ */
+
+import { newRandomName } from '../../lib/docker/random-name.ts'
+import { isEqual } from '../../lib/equal.ts'
+import { SwarmError } from '../../lib/errors.ts'
+import { newId } from '../../lib/id.ts'
+import type { ServiceCreate, ServiceRemove, ServiceUpdate } from '../../proto/gen/control.ts'
+import {
+  emptyJobStatus,
+  emptyService,
+  type JobStatus,
+  type Service,
+} from '../../proto/gen/objects.ts'
+import {
+  emptyAnnotations,
+  emptyServiceSpec,
+  type FileReference,
+  type SecretSpec,
+  type ServiceSpec,
+} from '../../proto/gen/specs.ts'
+import type { FileKind } from '../../rules/file-target.ts'
+import { keepEquivalent } from '../model/equivalent-specs.ts'
+import { listVersions } from '../model/references.ts'
+import {
+  endRevisions,
+  findStackName,
+  isSameSpec,
+  listStackServices,
+  withoutBuild,
+} from '../model/stacks.ts'
+import { previousSpecOf, startOf, statusOf } from '../model/start-order.ts'
+import { rollBack } from '../model/update-status.ts'
+import { type Change, type Put, requireVersion } from '../store/change.ts'
+import { Draft } from '../store/draft.ts'
+import type { Handle, HandlerContext } from '../store/handler.ts'
+import { nameKey } from '../store/schema.ts'
+import type { View } from '../store/view.ts'
+import { checkNoCycle, forgetRemoved, listChanged, restartDependents } from './dependencies.ts'
+import { withRegistryAuth } from './merge-spec.ts'
+import { checkServiceSpec } from './validate.ts'
+import { checkStopAfter } from './validate-disconnect.ts'
+import { checkPublished, resolveNetworks } from './validate-networks.ts'
+import { checkReferenced } from './validate-references.ts'
+
+/**
+ * Creates the service. A service can wait for other services before it starts, and the request is
+ * refused if services would wait for each other in a cycle. `reply.id` is the ID of the new
+ * service.
+ */
+export const handleServiceCreate: Handle<ServiceCreate> = (view, request, context) => {
+  const created = createService(view, request, context)
+  const draft = new Draft(view)
+  draft.apply(created.changes)
+  checkNoCycle(draft.view, listChanged(created.changes))
+  return created
+}
+
+/** Creates the service without checking for dependency cycles. */
+export const createService: Handle<ServiceCreate> = (view, request, { random, wallMs }) => {
+  const asked = request.spec ?? emptyServiceSpec
+  const isNamed = (asked.annotations?.name ?? '') !== ''
+  const named = isNamed ? asked : withName(asked, newRandomName(random, isTaken))
+  checkServiceSpec(named)
+  const spec = checkAgainst(view, named, '')
+  const name = nameOf(spec)
+  if (isTaken(name))
+    throw new SwarmError(
+      'already-exists',
+      `name conflicts with an existing object: service ${name} already exists`,
+      { facts: { name } },
+    )
+  const created: Service = {
+    ...emptyService,
+    id: newId(random),
+    spec,
+    specVersion: 1,
+    jobStatus: nextJobStatus(spec, undefined, wallMs),
+  }
+  const service = { ...created, ...startOf(undefined, created) }
+  return {
+    changes: [{ kind: 'create', table: 'services', object: service }],
+    reply: { id: service.id },
+  }
+
+  function isTaken(candidate: string): boolean {
+    return [...view.services.by('name', nameKey(candidate))].length > 0
+  }
+}
+
+/**
+ * Stores a new spec for the service, and keeps the old one for rollback. If the user requests a
+ * rollback instead, swaps the current and the previous spec.
+ */
+export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, context) => {
+  const service = getService(view, request.id)
+  requireVersion(service, request.version)
+  if (request.rollback) return rollBackManually(view, service, context)
+  const { spec = emptyServiceSpec, registryAuthFrom } = request
+  const changes = changeSpec(view, { service, spec, registryAuthFrom }, context)
+  return { changes: withDependents(view, changes), reply: { id: service.id } }
+}
+
+/**
+ * Returns `changes` plus the restarts that they trigger: a service can be set to restart when a
+ * service that it depends on is updated. Throws if the dependencies form a cycle.
+ */
+export function withDependents(view: View, changes: readonly Change[]): readonly Change[] {
+  const draft = new Draft(view)
+  draft.apply(changes)
+  checkNoCycle(draft.view, listChanged(changes))
+  draft.apply(restartDependents(view, draft))
+  draft.apply(forgetRemoved(view, draft))
+  return draft.changes
+}
+
+/**
+ * Returns the changes that give the service a new spec. The result is empty if the service already
+ * has this spec.
+ */
+export function changeSpec(
+  view: View,
+  change: {
+    readonly service: Service
+    readonly spec: ServiceSpec
+    readonly registryAuthFrom?: number
+    /** If true, an update reruns a job only if the spec changes. By default, every update does. */
+    readonly keepsJob?: boolean
+    /** If true, a spec without registry credentials does not get the stored ones. */
+    readonly hasCredentials?: boolean
+  },
+  context: HandlerContext,
+): readonly Change[] {
+  const { service, registryAuthFrom = 0, keepsJob = false } = change
+  const before = service.spec ?? emptyServiceSpec
+  checkServiceSpec(change.spec)
+  const asked = checkAgainst(view, change.spec, service.id)
+  if (nameOf(asked) !== nameOf(before))
+    throw new SwarmError('unimplemented', 'renaming services is not supported')
+  if (asked.mode?.kind !== before.mode?.kind)
+    throw new SwarmError('unimplemented', 'service mode change is not allowed')
+  const stored = change.hasCredentials ? '' : findRegistryAuth(service, registryAuthFrom)
+  const complete = withRegistryAuth(asked, stored)
+  const isOfStack = findStackName(service) !== undefined
+  const spec = isOfStack ? keepEquivalent(before, complete) : complete
+  if (isEqual(spec, before) && isSettled(service, keepsJob)) return []
+  // If `keepsJob` is set, do not rerun a job just for new registry credentials or a new
+  // `tsswarm.build` label. That label only records which source files the image was built from. The
+  // new values are still stored.
+  const isSameJob = keepsJob && isSameSpec(withoutBuild(spec), withoutBuild(before))
+  const jobStatus = isSameJob
+    ? service.jobStatus
+    : nextJobStatus(asked, service.jobStatus, context.wallMs)
+  const updated = { ...withSpec(service, spec), jobStatus }
+  const object = { ...updated, ...startOf(service, updated) }
+  return [{ kind: 'update', table: 'services', object }]
+}
+
+/**
+ * Returns whether a request that leaves the spec unchanged can be ignored. Such a request is
+ * ignored unless it resumes a paused rolling update or reruns a job.
+ *
+ * Unchanged specs are common, because `docker stack deploy` resends all services of a stack.
+ * Storing one would overwrite the previous spec, which is needed for a rollback. It would also
+ * disrupt a rolling update in progress.
+ */
+function isSettled({ updateStatus, jobStatus }: Service, keepsJob: boolean): boolean {
+  const isPaused = updateStatus?.state === 'paused' || updateStatus?.state === 'rollback-paused'
+  return !isPaused && (jobStatus === undefined || keepsJob)
+}
+
+/**
+ * Checks the spec against other objects in the cluster, such as networks and published ports.
+ * Returns the spec to store. `id` is the service's ID, or empty for a new service.
+ */
+function checkAgainst(view: View, spec: ServiceSpec, id: string): ServiceSpec {
+  checkStopAfter(view, spec)
+  checkReferenced(view, spec)
+  checkPublished(view, spec, id)
+  return resolveNetworks(view, spec)
+}
+
+export type NewestVersion = {
+  readonly kind: FileKind
+  readonly object: {
+    readonly id: string
+    readonly spec: Pick<SecretSpec, 'annotations'>
+  }
+}
+
+/**
+ * Switches services from older versions of the given secrets and configs to the newest versions.
+ * This works like an update by a user, except that jobs do not rerun.
+ *
+ * A service that uses several of these secrets or configs gets a single update. With separate
+ * updates, a rollback would restore an intermediate spec that no task ever ran.
+ */
+export function referToVersions(
+  view: View,
+  newest: readonly NewestVersion[],
+): readonly Put<'services'>[] {
+  const idsByOld = new Map<string, string>()
+  for (const { kind, object } of newest)
+    for (const { id } of listVersions(view, kind, object.spec.annotations?.name ?? ''))
+      if (id !== object.id) idsByOld.set(id, object.id)
+  const renew = (references: readonly FileReference[]): readonly FileReference[] =>
+    references.map((reference) => {
+      const id = idsByOld.get(reference.id)
+      return id === undefined ? reference : { ...reference, id }
+    })
+  return [...view.services.list()].flatMap((service): readonly Put<'services'>[] => {
+    const { spec } = service
+    const container = spec?.task?.container
+    if (spec?.task === undefined || container === undefined) return []
+    const { secrets, configs } = container
+    if (![...secrets, ...configs].some(({ id }) => idsByOld.has(id))) return []
+    const renewed = { ...container, secrets: renew(secrets), configs: renew(configs) }
+    const object = withSpec(service, { ...spec, task: { ...spec.task, container: renewed } })
+    return [{ kind: 'update', table: 'services', object }]
+  })
+}
+
+/**
+ * Returns a copy of the service with its spec replaced by `spec`. The old spec normally becomes the
+ * rollback target. See `previousSpecOf` for the exceptions.
+ */
+function withSpec(service: Service, spec: ServiceSpec): Service {
+  const updated: Service = { ...service, spec, specVersion: service.specVersion + 1 }
+  return {
+    ...updated,
+    ...previousSpecOf(service, updated),
+    ...startOf(service, updated),
+    updateStatus: statusOf(service, updated),
+  }
+}
+
+/**
+ * Rolls the service back to its previous spec at the user's request. The current spec becomes the
+ * previous one, so a second rollback undoes the first.
+ */
+function rollBackManually(
+  view: View,
+  service: Service,
+  { now, wallMs }: HandlerContext,
+): ReturnType<Handle<ServiceUpdate>> {
+  const rolledBack = rollBack(service, { now, wallMs, message: 'manually requested rollback' })
+  if (rolledBack === undefined)
+    throw new SwarmError(
+      'failed-precondition',
+      `service ${service.id} does not have a previous spec to roll back to`,
+    )
+  if (rolledBack.spec !== undefined) checkAgainst(view, rolledBack.spec, service.id)
+  const jobStatus = nextJobStatus(rolledBack.spec, service.jobStatus, wallMs)
+  const object: Service = {
+    ...rolledBack,
+    previousSpec: service.spec,
+    previousSpecVersion: service.specVersion,
+    jobStatus,
+    // Jobs have no update status, because they do not get rolling updates. The whole job reruns
+    // instead.
+    updateStatus: jobStatus === undefined ? rolledBack.updateStatus : undefined,
+  }
+  const changes = withDependents(view, [{ kind: 'update', table: 'services', object }])
+  return { changes, reply: { id: service.id } }
+}
+
+/**
+ * Returns the `JobStatus` that starts a new run of a job, with the next iteration number. A job
+ * runs when it is created, and again when it is updated. Returns undefined if the service is not a
+ * job.
+ */
+function nextJobStatus(
+  spec: ServiceSpec | undefined,
+  before: JobStatus | undefined,
+  wallMs: number,
+): JobStatus | undefined {
+  const kind = spec?.mode?.kind
+  if (kind !== 'replicatedJob' && kind !== 'globalJob') return undefined
+  return {
+    ...emptyJobStatus,
+    iteration: (before?.iteration ?? 0) + 1,
+    lastExecutionMs: wallMs,
+  }
+}
+
+/**
+ * Removes a service. Its tasks are removed later, once their containers have stopped.
+ *
+ * Removing a stack's last service also deletes the stack's deployment history. Docker clients never
+ * send a request to remove the stack itself.
+ */
+export const handleServiceRemove: Handle<ServiceRemove> = (view, { id }) => {
+  const stack = findStackName(getService(view, id))
+  const isLast = stack !== undefined && listStackServices(view, stack).length === 1
+  const ended = isLast ? endRevisions(view, stack) : []
+  return { changes: [{ kind: 'remove', table: 'services', id }, ...ended], reply: { id } }
+}
+
+function getService(view: View, id: string): Service {
+  const service = view.services.get(id)
+  if (service === undefined) throw new SwarmError('not-found', `service ${id} not found`)
+  return service
+}
+
+/**
+ * Returns the registry credentials of the service's current spec if `from` is 0, or those of its
+ * previous spec if `from` is 1.
+ */
+function findRegistryAuth(service: Service, from: number): string {
+  if (from === 1 && service.previousSpec === undefined)
+    throw new SwarmError(
+      'invalid-argument',
+      `service ${service.id} does not have a previous spec to take registry credentials from`,
+    )
+  const spec = from === 1 ? service.previousSpec : service.spec
+  return spec?.task?.container?.registryAuth ?? ''
+}
+
+function withName(spec: ServiceSpec, name: string): ServiceSpec {
+  return { ...spec, annotations: { ...(spec.annotations ?? emptyAnnotations), name } }
+}
+
+function nameOf(spec: ServiceSpec): string {
+  return spec.annotations?.name ?? ''
+}

@@ -1,0 +1,505 @@
+/**
+ * Handles requests to deploy, roll back and remove stacks (docs/stacks.md). A stack's objects
+ * change atomically: if one change fails, nothing changes. A stack is identified by Docker's stack
+ * label on its services, so these requests also work on stacks that Docker clients created. Each
+ * deployment is stored as a revision that users can roll back to.
+ */
+import { isEqual } from '../../lib/equal.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
+import type {
+  ObjectChange,
+  StackDeploy,
+  StackRemove,
+  StackRollback,
+} from '../../proto/gen/control.ts'
+import { emptyObjectChange } from '../../proto/gen/control.ts'
+import type { Service, Stack } from '../../proto/gen/objects.ts'
+import {
+  emptyPlacement,
+  type FileReference,
+  type NetworkSpec,
+  type SecretSpec,
+  type ServiceSpec,
+} from '../../proto/gen/specs.ts'
+import { isActive } from '../../proto/task-state.ts'
+import type { FileKind } from '../../rules/file-target.ts'
+import { listAttachments } from '../model/networks.ts'
+import { listVersions, REFERENCE_TABLES as TABLES } from '../model/references.ts'
+import {
+  endRevisions,
+  findStackName,
+  listRevisions,
+  listStackServices,
+  STACK_LABEL,
+} from '../model/stacks.ts'
+import { getState, isOfOldIteration } from '../model/task.ts'
+import type { Change } from '../store/change.ts'
+import { Draft } from '../store/draft.ts'
+import type { Handle, HandlerContext } from '../store/handler.ts'
+import { nameKey, slotKey } from '../store/schema.ts'
+import type { View } from '../store/view.ts'
+import { checkNoCycle, forgetRemoved, listChanged, restartDependents } from './dependencies.ts'
+import { ConflictError } from './hidden-services.ts'
+import { handleNetworkCreate } from './networks.ts'
+import { putVersion } from './secrets.ts'
+import { changeSpec, createService, referToVersions } from './services.ts'
+import { addRevision, finishRollback, listFormerSpecs } from './stack-revisions.ts'
+import { checkUnused } from './validate-references.ts'
+
+const STACK_NAME = /^[a-z0-9A-Z][a-zA-Z0-9_-]{0,61}$/
+
+const REFERENCES = { secret: 'secrets', config: 'configs' } as const
+
+export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) => {
+  const { name } = request
+  if (!STACK_NAME.test(name))
+    throw refusal(`invalid stack name "${name}": use letters, digits, - and _, up to 62`)
+  const [current] = listRevisions(view, name)
+  checkExpected(name, current, request.expectedRevision)
+  const draft = new Draft(view)
+  // Other clients may have changed the stack since its last deployment. Save the current state as a
+  // separate revision first, so that rolling back this deployment restores those changes too.
+  addRevision(draft, name, context.random)
+  const formerRevision = listRevisions(draft.view, name)[0]?.revision ?? 0
+  const outcomes = request.networks.map((spec) => deployNetwork(draft, spec, context))
+  const files = (['secret', 'config'] as const).flatMap((kind) =>
+    request[TABLES[kind]].map((spec) => deployFile(draft, { kind, spec }, context)),
+  )
+  outcomes.push(...files.map(({ outcome }) => outcome))
+  // Pruned services are removed before new services are created, so that the new ones can publish
+  // the same ports.
+  const removed = request.prune ? prune(draft, request) : []
+  const services = request.services.map((spec) => withReferences(draft, spec))
+  outcomes.push(...deployServices(draft, { name, services }, context), ...removed)
+  outcomes.push(...updateOtherUsers(draft, files))
+  const objectChanges = applyDependencies(view, draft, outcomes)
+  addRevision(draft, name, context.random)
+  return { changes: draft.changes, reply: { id: name, objectChanges, formerRevision } }
+}
+
+/**
+ * Runs at the end of a deployment. Throws if the dependencies between services form a cycle.
+ * Restarts each service that is configured to restart when one of its dependencies changes.
+ *
+ * Returns `outcomes`, the list of results shown to the user, with the restarted services added.
+ * `view` is the state before the deployment.
+ */
+function applyDependencies(
+  view: View,
+  draft: Draft,
+  outcomes: readonly ObjectChange[],
+): readonly ObjectChange[] {
+  checkNoCycle(draft.view, listChanged(draft.changes))
+  const restarts = restartDependents(view, draft)
+  draft.apply(restarts)
+  draft.apply(forgetRemoved(view, draft))
+  const restarted = new Map(
+    restarts.map(({ object }) => [
+      object.id,
+      outcomeOf('service', nameOf(object.spec), object.id, 'update'),
+    ]),
+  )
+  const known = new Set(outcomes.map(({ id }) => id))
+  return [
+    ...outcomes.map((outcome) => restarted.get(outcome.id) ?? outcome),
+    ...[...restarted.values()].filter(({ id }) => !known.has(id)),
+  ]
+}
+
+/**
+ * Returns the changes that a deployment would make, and the resulting cluster state. Nothing is
+ * stored.
+ */
+export function planDeployment(
+  view: View,
+  request: StackDeploy,
+  context: HandlerContext,
+): PlannedChanges {
+  const { changes, reply } = handleStackDeploy(view, request, context)
+  return { outcomes: reply.objectChanges ?? [], after: viewAfter(view, changes) }
+}
+
+/**
+ * Returns the effect of `changes` on each service, and the state that the cluster would have
+ * afterwards. Nothing is stored.
+ */
+export function planServices(view: View, changes: readonly Change[]): PlannedChanges {
+  const outcomes = listChanged(changes).map(({ id, spec }) =>
+    outcomeOf(
+      'service',
+      nameOf(spec),
+      id,
+      view.services.get(id) === undefined ? 'create' : 'update',
+    ),
+  )
+  return { outcomes, after: viewAfter(view, changes) }
+}
+
+function viewAfter(view: View, changes: readonly Change[]): View {
+  const draft = new Draft(view)
+  draft.apply(changes)
+  return draft.view
+}
+
+/**
+ * The planned action for each object of a deployment, and the state that the cluster would have
+ * afterwards.
+ */
+export type PlannedChanges = {
+  readonly outcomes: readonly ObjectChange[]
+  readonly after: View
+}
+
+/**
+ * Redeploys the services of an earlier revision, with the secret and config versions that they used
+ * at the time.
+ */
+export const handleStackRollback: Handle<StackRollback> = (view, request, context) => {
+  const { name } = request
+  const revisions = listRevisions(view, name)
+  const [current, previous] = revisions
+  if (current === undefined) throw missing(name)
+  checkExpected(name, current, request.expectedRevision)
+  const wanted =
+    request.revision === 0
+      ? previous
+      : revisions.find(({ revision }) => revision === request.revision)
+  if (wanted === undefined) {
+    const known = revisions.map(({ revision }) => revision).join(', ')
+    throw new SwarmError(
+      'failed-precondition',
+      `stack ${name} has no ${request.revision === 0 ? 'previous revision' : `revision ${request.revision}`}: it has ${known}`,
+    )
+  }
+  const draft = new Draft(view)
+  // Other clients might have changed the stack since its last deployment. Save the current state as
+  // a revision before rolling back, so that those changes can be restored later.
+  addRevision(draft, name, context.random)
+  const stack = { name, services: listFormerSpecs(view, wanted), hasCredentials: true }
+  if (stack.services.length === 0)
+    throw new SwarmError(
+      'failed-precondition',
+      `revision ${wanted.revision} of stack ${name} has only jobs that were removed, and a rollback does not run jobs: deploy its Compose file again`,
+    )
+  const removed = prune(draft, stack)
+  const outcomes = [...deployServices(draft, stack, context), ...removed]
+  const objectChanges = applyDependencies(view, draft, outcomes)
+  finishRollback(view, draft, name)
+  addRevision(draft, name, context.random)
+  return { changes: draft.changes, reply: { id: name, objectChanges } }
+}
+
+/**
+ * Removes the services, secrets and configs of a stack. The client must remove its networks later,
+ * when the tasks have stopped.
+ */
+export const handleStackRemove: Handle<StackRemove> = (view, { name, expectedRevision }) => {
+  checkExpected(name, listRevisions(view, name)[0], expectedRevision)
+  const draft = new Draft(view)
+  const outcomes: ObjectChange[] = []
+  for (const service of listStackServices(view, name)) {
+    draft.apply([{ kind: 'remove', table: 'services', id: service.id }])
+    outcomes.push(outcomeOf('service', nameOf(service.spec), service.id, 'remove'))
+  }
+  for (const kind of ['secret', 'config'] as const)
+    for (const { id, spec } of [...view[TABLES[kind]].list()]) {
+      if (spec?.annotations?.labels.get(STACK_LABEL) !== name) continue
+      checkUnused(draft.view, kind, [id])
+      draft.apply([{ kind: 'remove', table: TABLES[kind], id }])
+      const isListed = outcomes.some((each) => each.kind === kind && each.name === nameOf(spec))
+      // All versions of a secret or config share a name, so list that name only once in the result.
+      if (!isListed) outcomes.push(outcomeOf(kind, nameOf(spec), id, 'remove'))
+    }
+  draft.apply(endRevisions(view, name))
+  checkNetworksUnused(draft.view, name)
+  return { changes: draft.changes, reply: { id: name, objectChanges: outcomes } }
+}
+
+/**
+ * Throws an error if a service outside the stack uses one of the stack's networks. When a stack is
+ * removed, the client removes the networks in a later step. Without this early check, that step
+ * would fail after the rest of the stack was already gone.
+ */
+function checkNetworksUnused(view: View, stack: string): void {
+  for (const { id, spec } of view.networks.list()) {
+    if (spec?.annotations?.labels.get(STACK_LABEL) !== stack) continue
+    for (const service of view.services.list())
+      if (listAttachments(service.spec?.task).some(({ target }) => target === id))
+        throw new ConflictError('failed-precondition', {
+          named: `network ${nameOf(spec)} is in use by service ${nameOf(service.spec)}, which is not part of stack ${stack}`,
+          unnamed: `a network of stack ${stack} is in use by a service that is not part of it`,
+          services: [service.spec?.annotations],
+        })
+  }
+}
+
+function checkExpected(
+  name: string,
+  current: Stack | undefined,
+  expected: number | undefined,
+): void {
+  const revision = current?.revision ?? 0
+  if (expected === undefined || expected === revision) return
+  throw new SwarmError(
+    'aborted',
+    `stack ${name} has revision ${revision}, not ${expected}: somebody else has deployed it in the meantime`,
+    { facts: { name, revision, expected } },
+  )
+}
+
+/**
+ * Creates one of the stack's networks. Networks are immutable, so this throws if the network
+ * already exists with different settings.
+ */
+function deployNetwork(draft: Draft, spec: NetworkSpec, context: HandlerContext): ObjectChange {
+  const name = nameOf(spec)
+  const [known] = draft.view.networks.by('name', nameKey(name))
+  if (known === undefined) {
+    const { changes, reply } = handleNetworkCreate(draft.view, { spec }, context)
+    draft.apply(changes)
+    return outcomeOf('network', name, reply.id ?? '', 'create')
+  }
+  const isOwn =
+    known.spec?.annotations?.labels.get(STACK_LABEL) === spec.annotations?.labels.get(STACK_LABEL)
+  if (!isOwn)
+    throw new SwarmError(
+      'already-exists',
+      `network ${name} exists and does not belong to this stack: mark it as external, or choose another name`,
+    )
+  const annotations = spec.annotations
+  if (!isEqual({ ...known.spec, annotations }, spec))
+    throw new SwarmError(
+      'failed-precondition',
+      `network ${name} cannot be changed while it exists: remove the stack first, or give the network another name`,
+    )
+  if (isEqual(known.spec, spec)) return outcomeOf('network', name, known.id, 'none')
+  draft.apply([{ kind: 'update', table: 'networks', object: { ...known, spec } }])
+  return outcomeOf('network', name, known.id, 'update')
+}
+
+type FileObject = { readonly id: string; readonly spec: SecretSpec }
+
+type DeployedFile = {
+  readonly kind: FileKind
+  readonly object: FileObject
+  /** True if the deployment replaced an existing secret or config with one that has other data. */
+  readonly isReplaced: boolean
+  readonly outcome: ObjectChange
+}
+
+function deployFile(
+  draft: Draft,
+  { kind, spec }: { readonly kind: FileKind; readonly spec: SecretSpec },
+  context: HandlerContext,
+): DeployedFile {
+  const [known] = listVersions(draft.view, kind, nameOf(spec)).slice(-1)
+  const labels = known?.spec?.annotations?.labels
+  // True if a secret or config with this name already exists outside this stack. That object gets
+  // the new data but keeps its labels, so that removing this stack does not delete it.
+  const isForeign =
+    labels !== undefined && labels.get(STACK_LABEL) !== spec.annotations?.labels.get(STACK_LABEL)
+  const owned = isForeign ? { ...spec, annotations: { name: nameOf(spec), labels } } : spec
+  const { changes, object, action } = putVersion(draft.view, kind, owned, context)
+  draft.apply(changes)
+  const isReplaced = known !== undefined && known.id !== object.id
+  return { kind, object, isReplaced, outcome: outcomeOf(kind, nameOf(spec), object.id, action) }
+}
+
+/**
+ * Updates services that are not part of this deployment but use one of its secrets or configs. If
+ * the deployment created a new version of the secret or config, these services switch to that
+ * version. Returns the services that restart as a result.
+ *
+ * If a secret or config is unchanged, services that use an older version of it keep that version. A
+ * user might have rolled those services back on purpose.
+ */
+function updateOtherUsers(draft: Draft, files: readonly DeployedFile[]): readonly ObjectChange[] {
+  const changes = referToVersions(
+    draft.view,
+    files.filter(({ isReplaced }) => isReplaced),
+  )
+  draft.apply(changes)
+  return changes
+    .filter(({ object }) => object.jobStatus === undefined)
+    .map(({ object }) => outcomeOf('service', nameOf(object.spec), object.id, 'update'))
+}
+
+/**
+ * A service can reference a secret or config by name, without an ID. Fills in the ID of the newest
+ * version for each such reference.
+ */
+function withReferences({ view }: Draft, spec: ServiceSpec): ServiceSpec {
+  const { task } = spec
+  if (task?.container === undefined) return spec
+  const container = { ...task.container }
+  for (const kind of ['secret', 'config'] as const) {
+    const complete = (reference: FileReference): FileReference => {
+      if (reference.id !== '') return reference
+      const newest = listVersions(view, kind, reference.name).at(-1)
+      if (newest === undefined) throw refusal(`${kind} not found: ${reference.name}`)
+      return { ...reference, id: newest.id }
+    }
+    Object.assign(container, { [REFERENCES[kind]]: task.container[REFERENCES[kind]].map(complete) })
+  }
+  return { ...spec, task: { ...task, container } }
+}
+
+type StackServices = {
+  readonly name: string
+  readonly services: readonly ServiceSpec[]
+  /** If true, a spec without registry credentials does not get those of the existing service. */
+  readonly hasCredentials?: boolean
+}
+
+/**
+ * Creates or updates a stack's services, one after another. A deployment can move a published port
+ * from one service to another. The check for port conflicts therefore ignores the old ports of all
+ * services in the deployment. A service's new ports count as taken once that service has been
+ * processed.
+ */
+function deployServices(
+  draft: Draft,
+  { name: stack, services, hasCredentials = false }: StackServices,
+  context: HandlerContext,
+): readonly ObjectChange[] {
+  const checked = new Draft(draft.view)
+  const replace = (object: Service): void =>
+    checked.apply([{ kind: 'update', table: 'services', object }])
+  for (const spec of services)
+    for (const known of draft.view.services.by('name', nameKey(nameOf(spec))))
+      if (findStackName(known) === stack) replace(withoutPorts(known))
+  return services.map((spec) => {
+    const wanted = { stack, spec, hasCredentials }
+    const { changes, outcome } = deployService(draft.view, checked.view, wanted, context)
+    draft.apply(changes)
+    if (outcome.action === 'create') checked.apply(changes)
+    else
+      for (const service of draft.view.services.by('name', nameKey(nameOf(spec)))) replace(service)
+    return outcome
+  })
+}
+
+/**
+ * Returns a copy of an existing service without the published ports that the user chose. In the
+ * port conflict check, these ports then look free, so a deployment can give them to another
+ * service. Automatically assigned ports are kept, because they never move.
+ */
+function withoutPorts(service: Service): Service {
+  const { spec } = service
+  if (spec?.endpoint === undefined) return service
+  const ports = spec.endpoint.ports.filter(({ publishedPort }) => publishedPort === 0)
+  return { ...service, spec: { ...spec, endpoint: { ...spec.endpoint, ports } } }
+}
+
+/**
+ * Returns the changes that create or update one service of the stack. The service is checked for
+ * conflicts with the services in `others`, for example if both publish the same port.
+ */
+function deployService(
+  view: View,
+  others: View,
+  {
+    stack,
+    spec,
+    hasCredentials,
+  }: { readonly stack: string; readonly spec: ServiceSpec; readonly hasCredentials: boolean },
+  context: HandlerContext,
+): { readonly changes: readonly Change[]; readonly outcome: ObjectChange } {
+  const name = nameOf(spec)
+  const [known] = view.services.by('name', nameKey(name))
+  try {
+    if (known === undefined) {
+      const { changes, reply } = createService(others, { spec }, context)
+      return { changes, outcome: outcomeOf('service', name, reply.id ?? '', 'create') }
+    }
+    if (findStackName(known) !== stack)
+      throw new SwarmError('already-exists', 'a service with this name belongs to somebody else')
+    const kept = keepForceUpdate(known, keepDigest(known, spec))
+    const keepsJob = !hasFailed(view, known)
+    const change = { service: known, spec: kept, keepsJob, hasCredentials }
+    const changes = changeSpec(others, change, context)
+    const action = changes.length === 0 ? 'none' : 'update'
+    return { changes, outcome: outcomeOf('service', name, known.id, action) }
+  } catch (error) {
+    if (!(error instanceof SwarmError)) throw error
+    throw new SwarmError(error.code, `service ${name}: ${error.message}`, { cause: error })
+  }
+}
+
+/**
+ * Returns whether a job has failed. A job has failed if, for one of its replicas, no task has
+ * succeeded and no task is still active.
+ */
+function hasFailed(view: View, service: Service): boolean {
+  const slots = new Map<string, boolean>()
+  for (const task of view.tasks.by('service', service.id)) {
+    if (isOfOldIteration(task, service)) continue
+    const key = slotKey(task) ?? task.id
+    const isFine = getState(task) === 'complete' || isActive(task.desiredState, getState(task))
+    slots.set(key, isFine || slots.get(key) === true)
+  }
+  return [...slots.values()].includes(false)
+}
+
+/**
+ * A stack deployment can name an image by tag alone, while the existing service has the same tag
+ * plus a digest. In that case, the returned spec keeps the existing digest. The client probably
+ * could not reach the registry, and dropping the digest would restart all tasks.
+ *
+ * If the image is unchanged and the new spec lists no platforms, the existing platforms are kept
+ * too.
+ */
+function keepDigest({ spec: before }: Service, spec: ServiceSpec): ServiceSpec {
+  const image = before?.task?.container?.image ?? ''
+  const { task } = spec
+  if (task?.container === undefined) return spec
+  const asked = task.container.image
+  const isTagged = asked.lastIndexOf(':') > asked.lastIndexOf('/')
+  const tagged = isTagged ? asked : `${asked}:latest`
+  if (asked !== image && (asked.includes('@') || !image.startsWith(`${tagged}@`))) return spec
+  const platforms = task.placement?.platforms ?? []
+  const known = before?.task?.placement?.platforms ?? []
+  const placement =
+    platforms.length > 0 || known.length === 0
+      ? task.placement
+      : { ...emptyPlacement, ...task.placement, platforms: known }
+  return { ...spec, task: { ...task, placement, container: { ...task.container, image } } }
+}
+
+/**
+ * Preserves the service's `forceUpdate` counter, which Compose files do not contain. Changing it
+ * would restart all tasks.
+ */
+function keepForceUpdate({ spec: before }: Service, spec: ServiceSpec): ServiceSpec {
+  const { task } = spec
+  const forceUpdate = Math.max(before?.task?.forceUpdate ?? 0, task?.forceUpdate ?? 0)
+  return task === undefined ? spec : { ...spec, task: { ...task, forceUpdate } }
+}
+
+function prune(draft: Draft, { name, services }: StackServices): readonly ObjectChange[] {
+  const kept = new Set(services.map((spec) => nameKey(nameOf(spec))))
+  const removed = listStackServices(draft.view, name).filter(
+    ({ spec }) => !kept.has(nameKey(nameOf(spec))),
+  )
+  draft.apply(removed.map(({ id }) => ({ kind: 'remove', table: 'services', id })))
+  return removed.map(({ id, spec }) => outcomeOf('service', nameOf(spec), id, 'remove'))
+}
+
+function outcomeOf(
+  kind: string,
+  name: string,
+  id: string,
+  action: ObjectChange['action'],
+): ObjectChange {
+  return { ...emptyObjectChange, kind, name, id, action }
+}
+
+function nameOf(
+  spec: { readonly annotations: { readonly name: string } | undefined } | undefined,
+): string {
+  return spec?.annotations?.name ?? ''
+}
+
+function missing(name: string): SwarmError {
+  return new SwarmError('not-found', `there is no stack ${name} with stored revisions`)
+}

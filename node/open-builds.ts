@@ -1,0 +1,38 @@
+/** Creates this node's image builder, which requires the `containerd` runtime. */
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import type { StandaloneContainers } from '../api/backend.ts'
+import type { HostPrograms } from '../engine/builds/context.ts'
+import { NodeBuilds } from '../engine/builds/node-builds.ts'
+import type { Runtime } from '../engine/runtime/runtime.ts'
+import { KeyedLock } from '../lib/io/keyed-lock.ts'
+import type { Log } from '../lib/log.ts'
+import { openHostPaths } from './keeper/host-paths.ts'
+import type { Config } from './settings/config.ts'
+
+/** Creates the builder. Returns undefined if the node's runtime does not support builds. */
+export function openBuilds({
+  runtime,
+  standalone,
+  host,
+  config,
+  log,
+}: {
+  readonly runtime: Runtime
+  readonly standalone: StandaloneContainers | undefined
+  readonly host: HostPrograms
+  readonly config: Pick<Config, 'stateDirectory'>
+  readonly log: Log
+}): NodeBuilds | undefined {
+  const { building, images, inspection, volumes } = runtime
+  if (building === undefined || images === undefined || inspection === undefined) return undefined
+  if (standalone === undefined || volumes === undefined) return undefined
+  const directory = join(config.stateDirectory, 'loading')
+  const secretDirectory = join(openHostPaths(config.stateDirectory).runDirectory, 'build-secrets')
+  // Remove any build secrets left behind by a daemon that was killed during a build.
+  rmSync(secretDirectory, { recursive: true, force: true })
+  return new NodeBuilds({
+    ...{ building, images, inspection, volumes, standalone, host, log },
+    ...{ directory, secretDirectory, locks: new KeyedLock() },
+  })
+}
