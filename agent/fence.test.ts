@@ -14,7 +14,10 @@ const STOP_AFTER_MS = 30_000
 
 function fenced(id: string, desiredState: TaskState = 'running'): Task {
   return task({
-    ...{ id, nodeId: 'n1', desiredState, status: { state: 'assigned' } },
+    id,
+    nodeId: 'n1',
+    desiredState,
+    status: { state: 'assigned' },
     spec: { disconnect: { stopAfterMs: STOP_AFTER_MS } },
   })
 }

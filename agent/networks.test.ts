@@ -69,7 +69,7 @@ test('a running task drains its connections before it is stopped', () => {
   for (const id of ['t1', 't2']) host.done(`start ${id}`)
   host.wait(600)
   host.step({
-    ...{ kind: 'exited' },
+    kind: 'exited',
     exit: { taskId: 't2', exitCode: 1, oomKilled: false, error: '', atMs: 0 },
   })
 

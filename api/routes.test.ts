@@ -625,7 +625,9 @@ describe('the swarm', () => {
         listenAddr: '0.0.0.0:2377',
         availability: 'active',
         spec: { taskHistoryLimit: 0, snapshotIntervalEntries: 10_000, heartbeatPeriodMs: 2_000 },
-        ...{ addressPools: ['172.20.0.0/16'], subnetSize: 26, dataPathPort: 7_789 },
+        addressPools: ['172.20.0.0/16'],
+        subnetSize: 26,
+        dataPathPort: 7_789,
         forceNewCluster: false,
       },
     ])
@@ -751,7 +753,9 @@ describe('the node', () => {
       Arch: 'amd64',
     })
     expect(checked('GET /info', await client.ask('GET /info')).body).toMatchObject({
-      ...{ NCPU: 4, Containers: 0, Images: 0 },
+      NCPU: 4,
+      Containers: 0,
+      Images: 0,
       Labels: ['disk=fast'],
       Swarm: {
         NodeID: 'node1',
@@ -808,7 +812,10 @@ describe('the node', () => {
     const id = String(member(made.body, 'Id'))
     const shown = checked('GET /networks/{id}', await client.ask('GET /networks/front'))
     expect(shown.body).toMatchObject({
-      ...{ Id: id, Scope: 'swarm', Driver: 'overlay', Attachable: true },
+      Id: id,
+      Scope: 'swarm',
+      Driver: 'overlay',
+      Attachable: true,
       IPAM: { Config: [{ Subnet: '10.0.0.0/24', Gateway: '10.0.0.1' }] },
     })
 
@@ -828,8 +835,11 @@ describe('the node', () => {
     })
     expect(Object.values(Object(member(used.body, 'Containers')))).toEqual([
       {
-        ...{ Name: expect.stringMatching(/^web\.1\./), EndpointID: expect.any(String) },
-        ...{ MacAddress: '02:42:0a:00:00:03', IPv4Address: '10.0.0.3/24', IPv6Address: '' },
+        Name: expect.stringMatching(/^web\.1\./),
+        EndpointID: expect.any(String),
+        MacAddress: '02:42:0a:00:00:03',
+        IPv4Address: '10.0.0.3/24',
+        IPv6Address: '',
       },
     ])
     expect(verbose.body).toMatchObject({
@@ -846,7 +856,10 @@ describe('the node', () => {
   test('has config-only networks of the node, and macvlan networks of the swarm made from them', async () => {
     const client = new ApiClient()
     const config = {
-      ...{ Name: 'lan-config', Driver: 'bridge', ConfigOnly: true, Options: { parent: 'eth0' } },
+      Name: 'lan-config',
+      Driver: 'bridge',
+      ConfigOnly: true,
+      Options: { parent: 'eth0' },
       IPAM: { Driver: 'default', Config: [{ Subnet: '192.168.7.0/24' }] },
     }
     const asked = { Name: 'lan', Driver: 'macvlan', ConfigFrom: { Network: 'lan-config' } }
@@ -859,12 +872,19 @@ describe('the node', () => {
     const shared = checked('GET /networks/{id}', await client.ask('GET /networks/lan'))
 
     expect(own.body).toMatchObject({
-      ...{ Scope: 'local', Driver: 'null', ConfigOnly: true, Options: { parent: 'eth0' } },
+      Scope: 'local',
+      Driver: 'null',
+      ConfigOnly: true,
+      Options: { parent: 'eth0' },
       IPAM: { Config: [{ Subnet: '192.168.7.0/24' }] },
     })
     expect(shared.body).toMatchObject({
-      ...{ Scope: 'swarm', Driver: 'macvlan', ConfigOnly: false, Options: null },
-      ...{ ConfigFrom: { Network: 'lan-config' }, IPAM: { Config: [] } },
+      Scope: 'swarm',
+      Driver: 'macvlan',
+      ConfigOnly: false,
+      Options: null,
+      ConfigFrom: { Network: 'lan-config' },
+      IPAM: { Config: [] },
     })
     expect((await client.ask('DELETE /networks/lan-config')).status).toBe(204)
     expect((await client.ask('GET /networks/lan-config')).status).toBe(404)
@@ -893,7 +913,8 @@ describe('the node', () => {
     expect(
       await client.ask('POST /networks/create', { Name: 'a', Driver: 'overlay' }),
     ).toMatchObject({
-      ...{ status: 403, body: { message: expect.stringContaining('from a worker node') } },
+      status: 403,
+      body: { message: expect.stringContaining('from a worker node') },
     })
   })
 })

@@ -103,6 +103,8 @@ test('the API sums a service over the nodes, and ignores services that do not ex
   })
   const seconds = Math.round(WALL_MS / 1_000)
   expect(past.body).toEqual({
-    ...{ Times: [seconds - 10, seconds], Cpu: [null, 0.75], Memory: [null, 200] },
+    Times: [seconds - 10, seconds],
+    Cpu: [null, 0.75],
+    Memory: [null, 200],
   })
 })

@@ -74,8 +74,11 @@ export async function run(args: readonly string[]): Promise<void> {
     raisePriority(Number(values.nice), [process.pid, ...state.hosts.map(({ pid }) => pid)])
     const joinFrom = performance.now()
     agents = await startAgents(state, {
-      ...{ agents: count, processes: Number(values.processes), roundMs: ROUND_MS },
-      ...{ waitMs: WAIT_MS + count * JOIN_MS_EACH, nice: Number(values.nice) },
+      agents: count,
+      processes: Number(values.processes),
+      roundMs: ROUND_MS,
+      waitMs: WAIT_MS + count * JOIN_MS_EACH,
+      nice: Number(values.nice),
     })
     const joinMs = performance.now() - joinFrom
     const [first] = state.hosts

@@ -55,7 +55,8 @@ export async function run(args: readonly string[]): Promise<void> {
     else process.stdout.write('no Docker Engine (apt-get install docker.io, as root)\n')
     raisePriority(Number(values.nice), [process.pid, ...sides.flatMap(({ pids }) => pids)])
     await measure(sides, values.clients.split(',').map(Number), {
-      ...{ seconds: Number(values.seconds), rounds: Number(values.rounds) },
+      seconds: Number(values.seconds),
+      rounds: Number(values.rounds),
     })
   } finally {
     for (const state of clusters) stopLoopback(state)
@@ -73,7 +74,10 @@ async function measure(
     runLoad({ kind: 'services', target: side.target, clients: count, seconds, prefix })
   for (const { target } of sides)
     await runLoad({
-      ...{ kind: 'services', target, clients: Math.max(...clients), prefix: 'warm' },
+      kind: 'services',
+      target,
+      clients: Math.max(...clients),
+      prefix: 'warm',
       seconds: WARM_UP_SECONDS,
     })
   process.stdout.write(`must at the most clients: ${MUST_RATIO.toFixed(1)} × Docker's rate\n`)

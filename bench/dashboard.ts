@@ -185,7 +185,9 @@ async function restart({ socket }: Host, id: string): Promise<void> {
     Object(body)
   const TaskTemplate = { ...Spec.TaskTemplate, ForceUpdate: Version.Index }
   const { status } = await callApi({
-    ...{ socket, method: 'POST', path: `/services/${id}/update?version=${Version.Index}` },
+    socket,
+    method: 'POST',
+    path: `/services/${id}/update?version=${Version.Index}`,
     body: { ...Spec, TaskTemplate, UpdateConfig: { Parallelism: 0 } },
   })
   if (status !== 200) throw new Error(`the update of ${id} failed with status ${status}`)

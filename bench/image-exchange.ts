@@ -70,7 +70,8 @@ function newImage(bytes: number): Image {
 
 async function measure(exchange: 'on' | 'off', { image, bytes, link }: Pull): Promise<Measured> {
   const cluster = await openCluster(CLUSTER, {
-    ...{ hosts: WORKERS + 1, managers: 1 },
+    hosts: WORKERS + 1,
+    managers: 1,
     flags: ['--image-exchange', exchange, '--insecure-registry', '198.18.0.0/15'],
   })
   const first = cluster.host(1)

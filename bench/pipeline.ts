@@ -56,7 +56,8 @@ export async function run(args: readonly string[]): Promise<void> {
     },
   })
   const size = {
-    ...{ agents: Number(values.agents), tasks: Number(values.tasks) },
+    agents: Number(values.agents),
+    tasks: Number(values.tasks),
     services: Number(values.services),
   }
   const nice = Number(values.nice)
@@ -75,7 +76,10 @@ export async function run(args: readonly string[]): Promise<void> {
     raisePriority(nice, [process.pid, ...state.hosts.map(({ pid }) => pid)])
     await drainManagers(state)
     agents = await startAgents(state, {
-      ...{ agents: size.agents, processes: PROCESSES, roundMs: 50, waitMs: WAIT_MS },
+      agents: size.agents,
+      processes: PROCESSES,
+      roundMs: 50,
+      waitMs: WAIT_MS,
       nice,
     })
     const found: Found[] = []

@@ -40,12 +40,18 @@ const SCENARIOS: readonly Scenario[] = [
   scenario('single', { nodes: 1_000, tasksPerService: 1, referenceMs: 8_500, mustMs: 900 }),
   scenario('grouped', { nodes: 1_000, tasksPerService: 100, referenceMs: 5_400, mustMs: 600 }),
   scenario('constraint', {
-    ...{ nodes: 5_000, tasksPerService: 1, hasConstraint: true },
-    ...{ referenceMs: 32_000, mustMs: 2_000 },
+    nodes: 5_000,
+    tasksPerService: 1,
+    hasConstraint: true,
+    referenceMs: 32_000,
+    mustMs: 2_000,
   }),
   scenario('large', {
-    ...{ nodes: 100_000, tasks: 1_000_000, tasksPerService: 100 },
-    ...{ referenceMs: 125_000, mustMs: 30_000 },
+    nodes: 100_000,
+    tasks: 1_000_000,
+    tasksPerService: 100,
+    referenceMs: 125_000,
+    mustMs: 30_000,
   }),
 ]
 
@@ -170,7 +176,9 @@ function measure(each: Scenario, isWhole: boolean): Measured {
     const roundBegan = performance.now()
     const ran = loops.runNext({
       view: working?.view ?? store.view(),
-      ...{ now: 2_000, wallMs: WALL_MS, random },
+      now: 2_000,
+      wallMs: WALL_MS,
+      random,
     })
     roundsMs.push(performance.now() - roundBegan)
     if (ran === undefined) break
@@ -216,7 +224,8 @@ function newWorld(each: Scenario): Store {
       const id = newId(random)
       const made = node({
         id,
-        ...{ status: { state: 'ready' }, spec: { annotations: { labels } } },
+        status: { state: 'ready' },
+        spec: { annotations: { labels } },
         description: { resources: { nanoCpus: 64e9, memoryBytes: 2 ** 38 } },
       })
       return { kind: 'create', table: 'nodes', object: decodeNode(encodeNode(made)) }
@@ -265,8 +274,12 @@ const CONSTRAINED = newPattern(['node.labels.zone==a'])
 function scenario(name: string, given: Partial<Scenario>): Scenario {
   return {
     name,
-    ...{ nodes: 0, tasks: 100_000, tasksPerService: 1, hasConstraint: false },
-    ...{ referenceMs: 0, mustMs: 0 },
+    nodes: 0,
+    tasks: 100_000,
+    tasksPerService: 1,
+    hasConstraint: false,
+    referenceMs: 0,
+    mustMs: 0,
     ...given,
   }
 }

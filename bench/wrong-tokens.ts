@@ -97,7 +97,8 @@ export async function run(): Promise<void> {
     const created = asJson(await cluster.call(host, 'POST', '/tsswarm/v1/tokens', wanted))
     const valid = {
       url: `https://${host.address}:2376/nodes`,
-      ...{ ca: String(created['CACertificate']), token: String(created['Token']) },
+      ca: String(created['CACertificate']),
+      token: String(created['Token']),
     }
     await waitFor('HTTPS', 30_000, async () => (await ask(valid, new Agent())) === 200 || undefined)
     for (let round = 0; round < ROUNDS; round++)

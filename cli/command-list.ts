@@ -172,7 +172,8 @@ function listOfModule(
   summaries: Readonly<Record<string, string>>,
 ): readonly Entry[] {
   return Object.entries(summaries).map(([name, summary]) => ({
-    ...{ name, summary },
+    name,
+    summary,
     load: async () => {
       const found = (await load()).find((spec) => spec.name === name)
       return withNodeFlag(defined(found, `the module has the command ${name}`))

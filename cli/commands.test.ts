@@ -850,7 +850,8 @@ describe('volume', () => {
       /Labels:\n of: +web\nOptions:\n device: +:\/\n o: +addr=nas,rw\n type: +nfs\n/,
     )
     expect(await swarm.run('volume', 'rm', 'shared', 'shared')).toEqual({
-      ...{ code: 1, out: 'shared\n' },
+      code: 1,
+      out: 'shared\n',
       err: 'Error response from daemon: get shared: no such volume\n',
     })
     expect((await swarm.run('volume', 'rm', '--force', 'shared')).code).toBe(0)
@@ -916,7 +917,8 @@ describe('before something is destroyed', () => {
     const remove = await runCli(swarm.host, ['volume', 'rm', 'piped'], { stdin: 'n\n' })
 
     expect(prune).toEqual({
-      ...{ code: 1, out: '' },
+      code: 1,
+      out: '',
       err: 'volume prune asks for confirmation before it removes anything, and standard input is not a terminal: add --force\n',
     })
     expect(remove).toEqual({ code: 0, out: 'piped\n', err: '' })

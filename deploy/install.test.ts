@@ -45,7 +45,8 @@ test.each([
   const env = { PATH: `${join(folder, 'programs')}:${process.env['PATH']}`, KERNEL: kernel }
 
   const { status, stderr } = spawnSync('sh', [join(folder, 'deploy', 'install.sh')], {
-    ...{ env, encoding: 'utf8' },
+    env,
+    encoding: 'utf8',
   })
 
   expect(status).toBe(1)

@@ -28,8 +28,14 @@ export function findNanoCpus(text: string): number | undefined {
 
 /** The length of each Go duration unit, in nanoseconds. */
 export const DURATION_UNITS: Readonly<Record<string, number>> = {
-  ...{ ns: 1, us: 1e3, µs: 1e3, μs: 1e3, ms: 1e6 },
-  ...{ s: 1e9, m: 60e9, h: 3600e9 },
+  ns: 1,
+  us: 1e3,
+  µs: 1e3,
+  μs: 1e3,
+  ms: 1e6,
+  s: 1e9,
+  m: 60e9,
+  h: 3600e9,
 }
 /**
  * Go's duration units plus `d` for days. Days are accepted only in settings that Docker does not

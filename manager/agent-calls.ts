@@ -114,7 +114,8 @@ export class AgentCalls {
   writeDone(id: number, outcome: WriteReply | SwarmError): void {
     const isRefused = outcome instanceof SwarmError
     this.#dispatcher.step({
-      ...{ kind: 'write-done', id },
+      kind: 'write-done',
+      id,
       outcome: isRefused
         ? { kind: 'refused', error: outcome }
         : { kind: 'committed', reply: outcome },

@@ -9,7 +9,10 @@ import { DigestWatch } from './digest-watch.ts'
 const OWN = Uint8Array.of(1)
 const OTHER = Uint8Array.of(2)
 const members = [1, 2, 3].map((raftId) => ({
-  ...{ raftId, nodeId: `n${raftId}`, raftAddr: '', addr: '' },
+  raftId,
+  nodeId: `n${raftId}`,
+  raftAddr: '',
+  addr: '',
 }))
 const follower = { raftId: 1, members, isRaftLeader: false, nowMs: 1_000 }
 const leader = { ...follower, isRaftLeader: true }

@@ -32,7 +32,8 @@ function entry(index: number, changes: readonly Change[], term = 2): Entry {
 }
 
 const config = (id: string): Change => ({
-  ...{ kind: 'create', table: 'configs' },
+  kind: 'create',
+  table: 'configs',
   object: { ...emptyConfig, id },
 })
 

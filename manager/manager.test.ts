@@ -53,8 +53,12 @@ class Driver {
 
   members(...raftIds: readonly number[]): this {
     const members = raftIds.map((raftId) => ({
-      ...{ raftId, nodeId: `n${raftId}`, raftAddr: '', addr: `n${raftId}` },
-      ...{ isVoter: true, isConnected: true },
+      raftId,
+      nodeId: `n${raftId}`,
+      raftAddr: '',
+      addr: `n${raftId}`,
+      isVoter: true,
+      isConnected: true,
     }))
     return this.event({ kind: 'members', term: 1, members })
   }

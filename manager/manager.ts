@@ -330,7 +330,10 @@ export class Manager {
     assert(this.#leadership === undefined, 'a manager leads once a term')
     const { random, log, handle, loops } = this.#config
     this.#leadership = new Leadership({
-      ...{ random, log, handle, loops },
+      random,
+      log,
+      handle,
+      loops,
       store: this.#replica.store,
       term: this.#term,
       electedMs: this.#now.monotonicMs,

@@ -31,7 +31,9 @@ test('a join is answered with the whole group once its change is applied', () =>
 
   expect(answer?.origin).toEqual(ORIGIN)
   expect(answer?.outcome).toMatchObject({
-    ...{ index: 4, member: { nodeId: 'n2' }, members: [{ nodeId: 'n1' }, { nodeId: 'n2' }] },
+    index: 4,
+    member: { nodeId: 'n2' },
+    members: [{ nodeId: 'n1' }, { nodeId: 'n2' }],
   })
   expect(requests.joined(id, situation)).toBeUndefined()
 })
@@ -74,7 +76,9 @@ test('a second join of a node is refused while the first is in progress', () => 
   requests.refused(id, 'outcome unknown')
 
   expect(second).toMatchObject({
-    ...{ kind: 'outcome', origin: { id: 10 }, outcome: { code: 'unavailable', retriable: true } },
+    kind: 'outcome',
+    origin: { id: 10 },
+    outcome: { code: 'unavailable', retriable: true },
   })
   expect(join(requests).id).not.toBe(id)
 })

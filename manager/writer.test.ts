@@ -52,7 +52,8 @@ function propose(changes: readonly Change[]): {
 
 function nodes(count: number): readonly Change[] {
   return Array.from({ length: count }, (_, at) => ({
-    ...({ kind: 'create', table: 'nodes' } as const),
+    kind: 'create' as const,
+    table: 'nodes' as const,
     object: node({ id: `n${at}` }),
   }))
 }
@@ -75,7 +76,8 @@ test('too many changes for one entry are split, and answered with the last entry
 test('too much data for one entry is split, and no entry exceeds the limit', () => {
   const data = new Uint8Array(400_000)
   const large = (id: string): Change => ({
-    ...{ kind: 'create', table: 'configs' },
+    kind: 'create',
+    table: 'configs',
     object: config({ id, spec: { annotations: { name: id }, data } }),
   })
   const { entries, commit } = propose(['a', 'b', 'c', 'd'].map(large))
@@ -102,7 +104,8 @@ function writerWith(requests: number, changesEach: number): Writer {
   let made = 0
   const handle = () => {
     const changes = Array.from({ length: changesEach }, () => ({
-      ...({ kind: 'create', table: 'nodes' } as const),
+      kind: 'create' as const,
+      table: 'nodes' as const,
       object: node({ id: `n${made++}` }),
     }))
     return { changes, reply: {} }

@@ -34,7 +34,10 @@ export function listenerOf(
   if (files === undefined || address.startsWith('https://')) {
     const names = [...config.apiNames, ...(isUnspecified(host) ? [] : [host])]
     return {
-      ...{ kind: 'tokens', host, port, newGate },
+      kind: 'tokens',
+      host,
+      port,
+      newGate,
       watchTls: (onTls) => watchCertificate({ ...issuer, names }, onTls),
     }
   }

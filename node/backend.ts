@@ -323,7 +323,10 @@ export class NodeBackend implements Backend {
       throw new SwarmError('failed-precondition', NOT_IN_SWARM)
     }
     return new ContainerStreams({
-      ...{ runtime, stateDirectory: config.stateDirectory, log, dial },
+      runtime,
+      stateDirectory: config.stateDirectory,
+      log,
+      dial,
       apiSocket: findApiSocket(config),
       listTasks: () => [],
     })

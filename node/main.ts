@@ -93,7 +93,13 @@ async function main(config: Config, log: Log): Promise<void> {
   })
   const builds = openBuilds({ runtime, standalone, host: keeper, config, log })
   const backend = new NodeBackend({
-    ...{ node, config, runtime, networks, standalone, builds, log },
+    node,
+    config,
+    runtime,
+    networks,
+    standalone,
+    builds,
+    log,
     loopDelayMs: () => loopDelayMs,
     listHostWarnings,
   })
@@ -101,8 +107,11 @@ async function main(config: Config, log: Log): Promise<void> {
   const audit = new AuditFiles(auditFolder, config.audit, log.child({ component: 'audit' }))
   const issuer = { backend, signer: lazyApiSigner, wallMs: Date.now, log }
   const api = newApi({
-    ...{ audit, signer: lazyApiSigner },
-    ...{ backend, log: log.child({ component: 'api' }), versionMin: config.apiVersionMin },
+    audit,
+    signer: lazyApiSigner,
+    backend,
+    log: log.child({ component: 'api' }),
+    versionMin: config.apiVersionMin,
   })
   for (const address of config.api) await api.listen(listenerOf(address, config, issuer))
   const socket = findApiSocket(config)

@@ -129,17 +129,30 @@ export class Node {
     this.#options = options
     this.#vault = new KeyVault(stateDirectory)
     this.#identity = new OwnIdentity({
-      ...{ stateDirectory, vault: this.#vault, signer, loop, log },
+      stateDirectory,
+      vault: this.#vault,
+      signer,
+      loop,
+      log,
       onSaved: (claims) => this.#roles.setCertificate(claims),
       onRenewed: () => this.#identityRenewed(),
     })
     this.#member = new GroupMember({
-      ...{ stateDirectory, vault: this.#vault, loop, log, listManagers },
+      stateDirectory,
+      vault: this.#vault,
+      loop,
+      log,
+      listManagers,
       isRebuildWanted: config.isRebuild,
     })
     const own = { config, identity: this.#identity, member: this.#member, loop, log }
     this.#manager = new LocalManager({
-      ...{ ...own, vault: this.#vault, signer, progress, onFatal, listManagers },
+      ...own,
+      vault: this.#vault,
+      signer,
+      progress,
+      onFatal,
+      listManagers,
       onMembers: (members) => this.#learnMembers(members),
       exchangeImages: () => this.#exchangeImages(),
     })
@@ -523,7 +536,10 @@ export class Node {
     const { members = [], leaderId = 0 } = this.manager?.shell.status() ?? {}
     if (members.length > 0)
       return members.map(({ nodeId, addr, raftId, isConnected }) => ({
-        ...{ nodeId, addr, isLeader: raftId === leaderId, isReachable: isConnected },
+        nodeId,
+        addr,
+        isLeader: raftId === leaderId,
+        isReachable: isConnected,
       }))
     const known = this.identity?.record.managers ?? []
     return known.map((addr) => ({ nodeId: '', addr, isLeader: false, isReachable: true }))
@@ -593,7 +609,8 @@ export class Node {
       ),
       identity: () => transportOf(this.identity ?? identity),
       managers: [...new Set([...identity.record.managers, ...config.managerAddrs])].map((addr) => ({
-        ...{ nodeId: '', addr },
+        nodeId: '',
+        addr,
       })),
       onNodeChange: (change) => {
         this.#identity.trust(change.trustRootPem)
@@ -624,7 +641,9 @@ export class Node {
     if (sharing === undefined || identity === undefined || !config.exchangesImages) return undefined
     const latest = (): Identity => this.identity ?? identity
     this.#images ??= new ImageExchange({
-      ...{ sharing, identity: latest, log: log.child({ component: 'images' }) },
+      sharing,
+      identity: latest,
+      log: log.child({ component: 'images' }),
       listManagers: () => this.#managersToAsk(latest()),
     })
     return this.#images

@@ -32,7 +32,15 @@ export function openBuilds({
   // Remove any build secrets left behind by a daemon that was killed during a build.
   rmSync(secretDirectory, { recursive: true, force: true })
   return new NodeBuilds({
-    ...{ building, images, inspection, volumes, standalone, host, log },
-    ...{ directory, secretDirectory, locks: new KeyedLock() },
+    building,
+    images,
+    inspection,
+    volumes,
+    standalone,
+    host,
+    log,
+    directory,
+    secretDirectory,
+    locks: new KeyedLock(),
   })
 }

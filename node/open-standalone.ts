@@ -30,7 +30,8 @@ export async function openStandalone({
   const containers = new NodeStandalone({
     places,
     runtime: {
-      ...{ standalone, inspection },
+      standalone,
+      inspection,
       list: () => runtime.list(),
       probe: (...call) => runtime.probe(...call),
       remove: (id) => runtime.remove(id),

@@ -78,7 +78,8 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
   // because a task that mounts the socket may start before the API is listening.
   if (target !== undefined) await keeper.relayApi(target)
   const runtime = await openContainerd({
-    ...{ host, logShipping },
+    host,
+    logShipping,
     stateDirectory: paths.stateDirectory,
     log: log.child({ component: 'containerd' }),
     mirrors: new Map(

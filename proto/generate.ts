@@ -215,7 +215,9 @@ function fieldOf(field: protobuf.Field, names: Names): Field {
     name: field.name,
     number: field.id,
     comment: field.comment ?? undefined,
-    ...{ type, isShared, shape },
+    type,
+    isShared,
+    shape,
   }
 }
 

@@ -872,7 +872,9 @@ async function newTlsWorld({ refusals = 0 } = {}): Promise<TlsWorld> {
     ca: ca.pem,
     member: await ca.issue('CN=worker-1', 'swarm-worker'),
     outsider: await otherCa.issue('CN=worker-1', 'swarm-worker'),
-    ...{ protocols, accepted, connected },
+    protocols,
+    accepted,
+    connected,
   }
 }
 

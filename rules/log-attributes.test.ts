@@ -3,8 +3,12 @@ import { expect, test } from 'vitest'
 import { checkAttributes, formatTag, type LogOrigin, listAttributes } from './log-attributes.ts'
 
 const origin: LogOrigin = {
-  ...{ containerId: 'abcdefghijklmnopqrstuvwxy', containerName: 'web.1.abc', createdMs: 0 },
-  ...{ imageId: 'sha256:0123456789abcdef', imageName: 'nginx:1', command: 'nginx -g x' },
+  containerId: 'abcdefghijklmnopqrstuvwxy',
+  containerName: 'web.1.abc',
+  createdMs: 0,
+  imageId: 'sha256:0123456789abcdef',
+  imageName: 'nginx:1',
+  command: 'nginx -g x',
   hostname: 'node-1',
   env: ['OS=linux', 'PASSWORD=a=b', 'EMPTY='],
   labels: new Map([

@@ -32,8 +32,15 @@ const SHORT_ID_LENGTH = 12
 const WORK_MAX = 50_000
 const PATTERN_LENGTH_MAX = 1_024
 const SAMPLE_ORIGIN: LogOrigin = {
-  ...{ containerId: 'ID', containerName: 'NAME', imageId: 'sha256:ID', imageName: 'IMAGE' },
-  ...{ command: 'COMMAND', createdMs: 0, hostname: 'HOST', env: [], labels: new Map() },
+  containerId: 'ID',
+  containerName: 'NAME',
+  imageId: 'sha256:ID',
+  imageName: 'IMAGE',
+  command: 'COMMAND',
+  createdMs: 0,
+  hostname: 'HOST',
+  env: [],
+  labels: new Map(),
 }
 
 /**

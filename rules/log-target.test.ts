@@ -25,7 +25,9 @@ test.each([
 test('omitted options get their default values', () => {
   expect(parse('syslog').protocol).toEqual({ kind: 'syslog', facility: 3, format: '' })
   expect(parse('gelf', { 'gelf-address': 'udp://h:1' }).protocol).toEqual({
-    ...{ kind: 'gelf', compression: 'gzip', compressionLevel: 1 },
+    kind: 'gelf',
+    compression: 'gzip',
+    compressionLevel: 1,
   })
   const { protocol, retryMs, retriesMax } = parse('fluentd')
   expect(protocol).toEqual({ kind: 'fluentd', hasNanoseconds: false, wantsAck: false })
@@ -34,13 +36,22 @@ test('omitted options get their default values', () => {
 
 test('retry, timeout and limit options are parsed', () => {
   const options = {
-    ...{ 'fluentd-retry-wait': '1m30s', 'fluentd-max-retries': '3', 'fluentd-buffer-limit': '10' },
-    ...{ 'fluentd-write-timeout': '500ms', 'fluentd-read-timeout': '2s' },
-    ...{ 'fluentd-async-reconnect-interval': '5s', 'max-buffer-size': '4m' },
+    'fluentd-retry-wait': '1m30s',
+    'fluentd-max-retries': '3',
+    'fluentd-buffer-limit': '10',
+    'fluentd-write-timeout': '500ms',
+    'fluentd-read-timeout': '2s',
+    'fluentd-async-reconnect-interval': '5s',
+    'max-buffer-size': '4m',
   }
   expect(parse('fluentd', options)).toMatchObject({
-    ...{ retryMs: 90_000, retriesMax: 3, linesMax: 10, writeMs: 500, ackMs: 2_000 },
-    ...{ reconnectMs: 5_000, waitingBytesMax: 4 * 1_024 ** 2 },
+    retryMs: 90_000,
+    retriesMax: 3,
+    linesMax: 10,
+    writeMs: 500,
+    ackMs: 2_000,
+    reconnectMs: 5_000,
+    waitingBytesMax: 4 * 1_024 ** 2,
   })
 })
 

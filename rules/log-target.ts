@@ -120,7 +120,9 @@ export function parseLogTarget({ name, options }: LogDriver, field: string): Log
       return { ...DEFAULTS, waitingBytesMax, ...parseFluentd(reader) }
     default:
       return {
-        ...{ ...DEFAULTS, waitingBytesMax, protocol: { kind: 'journald' } },
+        ...DEFAULTS,
+        waitingBytesMax,
+        protocol: { kind: 'journald' },
         address: { kind: 'unixgram', path: JOURNAL_SOCKET },
       }
   }

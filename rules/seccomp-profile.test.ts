@@ -18,7 +18,9 @@ test('a profile in the format of Docker’s default profile is parsed', () => {
     syscalls: [
       { ...ALLOW, args: null, comment: 'why', includes: {}, excludes: { minKernel: '4.8' } },
       {
-        ...{ name: 'clone', action: 'SCMP_ACT_ERRNO', errnoRet: 38 },
+        name: 'clone',
+        action: 'SCMP_ACT_ERRNO',
+        errnoRet: 38,
         args: [{ index: 0, value: 2114060288, op: 'SCMP_CMP_MASKED_EQ' }],
         includes: { caps: ['CAP_SYS_ADMIN'], arches: ['amd64'] },
       },
@@ -27,15 +29,24 @@ test('a profile in the format of Docker’s default profile is parsed', () => {
 
   const none = { caps: [], arches: [], minKernel: undefined }
   expect(profile).toEqual({
-    ...{ defaultAction: 'SCMP_ACT_ERRNO', defaultErrnoRet: 1, flags: [], architectures: [] },
+    defaultAction: 'SCMP_ACT_ERRNO',
+    defaultErrnoRet: 1,
+    flags: [],
+    architectures: [],
     archMap: [{ architecture: 'SCMP_ARCH_X86_64', subArchitectures: ['SCMP_ARCH_X86'] }],
     syscalls: [
       {
-        ...{ names: ['read'], action: 'SCMP_ACT_ALLOW', errnoRet: undefined, args: [] },
-        ...{ includes: none, excludes: { ...none, minKernel: [4, 8] } },
+        names: ['read'],
+        action: 'SCMP_ACT_ALLOW',
+        errnoRet: undefined,
+        args: [],
+        includes: none,
+        excludes: { ...none, minKernel: [4, 8] },
       },
       {
-        ...{ names: ['clone'], action: 'SCMP_ACT_ERRNO', errnoRet: 38 },
+        names: ['clone'],
+        action: 'SCMP_ACT_ERRNO',
+        errnoRet: 38,
         args: [{ index: 0, value: 2114060288, valueTwo: 0, op: 'SCMP_CMP_MASKED_EQ' }],
         includes: { ...none, caps: ['CAP_SYS_ADMIN'], arches: ['amd64'] },
         excludes: none,

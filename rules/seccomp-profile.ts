@@ -111,7 +111,8 @@ export function parseSeccompProfile(text: string): SeccompProfile {
     defaultAction: choiceOf(at('defaultAction'), ACTIONS),
     defaultErrnoRet: findCount(at('defaultErrnoRet')),
     flags: listOf(at('flags'), (place) => choiceOf(place, FLAGS)),
-    ...{ architectures, archMap },
+    architectures,
+    archMap,
     syscalls: listOf(at('syscalls'), parseCalls),
   }
 }

@@ -9,7 +9,10 @@ import { expandContainer } from './task-template.ts'
 const host = { hostname: 'alpha', platform: { architecture: 'x86_64', os: 'linux' } }
 const labels = new Map([['tier', 'front']])
 const web = task({
-  ...{ id: 't1', nodeId: 'n1', serviceId: 's1', slot: 2 },
+  id: 't1',
+  nodeId: 'n1',
+  serviceId: 's1',
+  slot: 2,
   serviceAnnotations: { name: 'web', labels },
 })
 
@@ -36,7 +39,9 @@ test('the slot of a global task is its node', () => {
 test('the host name and mounts have templates too', () => {
   const mounts = [
     {
-      ...{ ...emptyMount, source: 'data-{{.Task.Slot}}', target: '/{{.Service.Name}}' },
+      ...emptyMount,
+      source: 'data-{{.Task.Slot}}',
+      target: '/{{.Service.Name}}',
       volumeLabels: new Map([['{{a}}', '{{.Node.Hostname}}']]),
       volumeOptions: new Map([['device', ':/{{.Task.Slot}}']]),
     },
@@ -46,7 +51,8 @@ test('the host name and mounts have templates too', () => {
     hostname: 'web-2',
     mounts: [
       {
-        ...{ source: 'data-2', target: '/web' },
+        source: 'data-2',
+        target: '/web',
         volumeLabels: new Map([['{{a}}', 'alpha']]),
         volumeOptions: new Map([['device', ':/2']]),
       },

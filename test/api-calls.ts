@@ -82,11 +82,10 @@ const FILE = { Name: 'new', Data: 'eA==' }
 const ROLE = { Permissions: ['service:read'] }
 const BAD_FILTER = { query: 'filters=x' }
 const RESOLVED = {
-  ...{
-    mediaType: 'application/vnd.oci.image.manifest.v1+json',
-    digest: `sha256:${'0a'.repeat(32)}`,
-  },
-  ...{ sizeBytes: 7, platforms: [{ os: 'linux', architecture: 'amd64', variant: '' }] },
+  mediaType: 'application/vnd.oci.image.manifest.v1+json',
+  digest: `sha256:${'0a'.repeat(32)}`,
+  sizeBytes: 7,
+  platforms: [{ os: 'linux', architecture: 'amd64', variant: '' }],
 }
 /** An empty tar archive, and one with an empty file `a`. */
 const NO_FILES = Buffer.alloc(1_024)
@@ -101,7 +100,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'GET /containers/{id}/logs': { id: 'here', query: 'stdout=1' },
   'GET /containers/{id}/stats': { id: 'here', query: 'stream=0&one-shot=1' },
   'POST /containers/create': {
-    ...{ query: 'name=new', body: { Image: 'web:1' } },
+    query: 'name=new',
+    body: { Image: 'web:1' },
     also: { 400: { body: {} }, 404: { body: { Image: 'none' } }, 409: { query: 'name=busy' } },
   },
   'POST /containers/{id}/start': { id: 'idle', also: { 304: { id: 'busy' } } },
@@ -109,7 +109,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'POST /containers/{id}/pause': { id: 'busy' },
   'POST /containers/{id}/unpause': { id: 'paused' },
   'POST /containers/{id}/rename': {
-    ...{ id: 'busy', query: 'name=new' },
+    id: 'busy',
+    query: 'name=new',
     also: { 409: { query: 'name=idle' } },
   },
   'POST /containers/{id}/update': { id: 'busy', body: { Memory: 2 ** 25 } },
@@ -121,7 +122,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'POST /containers/{id}/stop': { id: 'here', also: { 304: { id: 'ended' } } },
   'POST /containers/{id}/kill': { id: 'here', also: { 409: { id: 'ended' } } },
   'POST /containers/{id}/attach': {
-    ...{ id: 'here', query: 'stream=1&stdout=1' },
+    id: 'here',
+    query: 'stream=1&stdout=1',
     also: { 400: { query: 'stream=1&detachKeys=xx' } },
   },
   // Sent as a WebSocket handshake, this request gets status 101. As plain HTTP, it gets 400.
@@ -138,7 +140,9 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     also: { 400: { query: '' } },
   },
   'PUT /containers/{id}/archive': {
-    ...{ id: 'here', query: 'path=/', body: NO_FILES },
+    id: 'here',
+    query: 'path=/',
+    body: NO_FILES,
     // To provoke a 403, upload a file to a container whose root directory is `/sys`. Linux refuses
     // to create files there, and the API reports that refusal as 403.
     also: { 400: { query: '' }, 403: { body: ONE_FILE, root: '/sys' } },
@@ -153,7 +157,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'GET /images/{name}/json': { id: 'web:1' },
   'GET /images/{name}/history': { id: 'web:1' },
   'POST /images/{name}/tag': {
-    ...{ id: 'web:1', query: 'repo=web&tag=2' },
+    id: 'web:1',
+    query: 'repo=web&tag=2',
     also: { 400: { query: 'repo=A' } },
   },
   'DELETE /images/{name}': { id: 'web:1', also: { 409: { id: 'used' } } },
@@ -201,11 +206,13 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     },
   },
   'POST /networks/{id}/connect': {
-    ...{ id: 'own', body: { Container: 'busy' } },
+    id: 'own',
+    body: { Container: 'busy' },
     also: { 400: { body: { Container: 'alone' } }, 403: { id: 'bridge' } },
   },
   'POST /networks/{id}/disconnect': {
-    ...{ id: 'bridge', body: { Container: 'busy' } },
+    id: 'bridge',
+    body: { Container: 'busy' },
     also: { 403: { id: 'own' } },
   },
   'POST /networks/prune': {},
@@ -213,29 +220,32 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'GET /nodes/{id}': { id: 'node2' },
   'DELETE /nodes/{id}': { id: 'node2', query: 'force=1' },
   'POST /nodes/{id}/update': {
-    ...{ id: 'node2', query: 'version=1', body: NODE },
+    id: 'node2',
+    query: 'version=1',
+    body: NODE,
     also: { 400: { body: {} } },
   },
   'GET /swarm': {},
   'POST /swarm/init': {
-    ...{ body: {}, node: 'outside' },
+    body: {},
+    node: 'outside',
     also: { 400: { body: { SubnetSize: 30 } }, 503: { node: 'manager' } },
   },
   'POST /swarm/join': {
-    ...{ body: JOIN, node: 'outside' },
+    body: JOIN,
+    node: 'outside',
     also: { 400: { body: {} }, 503: { node: 'manager' } },
   },
   'POST /swarm/leave': { query: 'force=1', also: { 503: { query: '' } } },
   'POST /swarm/update': {
-    ...{
-      query: 'version=1',
-      body: { Dispatcher: { HeartbeatPeriod: 1e9 }, CAConfig: { NodeCertExpiry: 36e11 } },
-    },
+    query: 'version=1',
+    body: { Dispatcher: { HeartbeatPeriod: 1e9 }, CAConfig: { NodeCertExpiry: 36e11 } },
     also: { 400: { query: '' } },
   },
   'GET /swarm/unlockkey': {},
   'POST /swarm/unlock': {
-    ...{ body: { UnlockKey: formatUnlockKey(UNLOCK_KEY) }, node: 'locked' },
+    body: { UnlockKey: formatUnlockKey(UNLOCK_KEY) },
+    node: 'locked',
     also: {
       400: { body: { UnlockKey: 'x' } },
       401: { body: { UnlockKey: formatUnlockKey(new Uint8Array(32)) } },
@@ -255,7 +265,9 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'GET /services/{id}': { id: 'web' },
   'DELETE /services/{id}': { id: 'web' },
   'POST /services/{id}/update': {
-    ...{ id: 'web', query: 'version=1', body: { Name: 'web', TaskTemplate: IMAGE } },
+    id: 'web',
+    query: 'version=1',
+    body: { Name: 'web', TaskTemplate: IMAGE },
     also: { 400: { query: '' } },
   },
   'GET /services/{id}/logs': { id: 'web', query: 'stdout=1' },
@@ -286,7 +298,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'POST /tsswarm/v1/reconnect': {
     body: { RemoteAddrs: ['192.0.2.9:2377'] },
     also: {
-      ...{ 400: { body: {} }, 404: { body: { RemoteAddrs: ['198.51.100.9'] } } },
+      400: { body: {} },
+      404: { body: { RemoteAddrs: ['198.51.100.9'] } },
       503: { node: 'locked' },
     },
   },
@@ -295,7 +308,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     also: { 400: { keys: 2 }, 404: { keys: 0 } },
   },
   'POST /tsswarm/v1/exec/{id}/kill': {
-    ...{ id: 'running', query: 'signal=TERM' },
+    id: 'running',
+    query: 'signal=TERM',
     also: { 400: { query: 'signal=NOPE' }, 409: { id: 'created' } },
   },
   'POST /tsswarm/v1/examine': {},
@@ -317,7 +331,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'GET /tsswarm/v1/stacks': {},
   'GET /tsswarm/v1/stacks/{name}': { id: 'shop', also: { 404: { id: 'none' } } },
   'POST /tsswarm/v1/stacks/{name}': {
-    ...{ id: 'new', body: { Services: [{ Spec: { Name: 'new_a', TaskTemplate: IMAGE } }] } },
+    id: 'new',
+    body: { Services: [{ Spec: { Name: 'new_a', TaskTemplate: IMAGE } }] },
     also: { 400: { body: { Services: [{}] } } },
   },
   'GET /tsswarm/v1/stacks/{name}/file': { id: 'shop', also: { 404: { id: 'none' } } },
@@ -325,7 +340,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     ['plan', 'deploy'].map((action): [string, Calls] => [
       `POST /tsswarm/v1/stacks/{name}/file/${action}`,
       {
-        ...{ id: 'new', body: { File: 'services: { a: { image: app } }' } },
+        id: 'new',
+        body: { File: 'services: { a: { image: app } }' },
         also: { 400: { body: { File: 'services: 1' } } },
       },
     ]),
@@ -398,7 +414,12 @@ async function addStandalone({ standalone }: TestBackend): Promise<void> {
   standalone.createNetwork({ ...emptyNetworkSpec, annotations, driver: 'bridge' })
   const create = async (name: string, network: 'bridge' | 'none' = 'bridge'): Promise<string> => {
     const { id } = await standalone.create({
-      ...{ name, imageId: '', config: '{}', hostConfig: '{}', ports: [], endpoints: [] },
+      name,
+      imageId: '',
+      config: '{}',
+      hostConfig: '{}',
+      ports: [],
+      endpoints: [],
       spec: { ...emptyTaskSpec, container: { ...emptyContainerSpec, image: 'web:1' } },
       options: { ...emptyStandaloneOptions, network, onBridge: network === 'bridge' },
     })

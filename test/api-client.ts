@@ -27,7 +27,9 @@ const METHODS = ['POST', 'PUT', 'DELETE', 'HEAD'] as const
 
 /** The headers of a valid WebSocket handshake. */
 export const WEBSOCKET_HEADERS: Readonly<Record<string, string>> = {
-  ...{ Connection: 'Upgrade', Upgrade: 'websocket', 'Sec-WebSocket-Version': '13' },
+  Connection: 'Upgrade',
+  Upgrade: 'websocket',
+  'Sec-WebSocket-Version': '13',
   'Sec-WebSocket-Key': Buffer.alloc(16).toString('base64'),
 }
 

@@ -12,8 +12,10 @@ test('a builder merges parts at any depth and fills in defaults', () => {
   expect(made.status?.state).toBe('running')
   expect(made.status?.message).toBe('created')
   expect(made.status?.container).toEqual({
-    ...{ containerId: '', pid: 4 },
-    ...{ exitCode: 0, startedMs: 0 },
+    containerId: '',
+    pid: 4,
+    exitCode: 0,
+    startedMs: 0,
   })
   expect(made.serviceAnnotations?.name).toBe('service1')
 })

@@ -83,8 +83,14 @@ export type Part<T> = T extends
  */
 export function publishedPort(part: Partial<PublishedPort> = {}): PublishedPort {
   return {
-    ...{ protocol: 'tcp', publishedPort: 8_080, targetPort: 80, backends: ['172.28.0.2'] },
-    ...{ hostAddress: '', hostInterface: '', openOn: undefined, preserveSource: false },
+    protocol: 'tcp',
+    publishedPort: 8_080,
+    targetPort: 80,
+    backends: ['172.28.0.2'],
+    hostAddress: '',
+    hostInterface: '',
+    openOn: undefined,
+    preserveSource: false,
     ...part,
   }
 }

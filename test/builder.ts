@@ -126,8 +126,13 @@ export async function openTestBuilder(
   await standalone.open()
   const parts = { building: new TestBuilding(folder), standalone, images: new TestImages() }
   const builds = new NodeBuilds({
-    ...{ ...parts, host, volumes: new TestVolumes(), locks: new KeyedLock(), log: silentLog },
-    ...{ directory: join(folder, 'loading'), secretDirectory: join(folder, 'secrets') },
+    ...parts,
+    host,
+    volumes: new TestVolumes(),
+    locks: new KeyedLock(),
+    log: silentLog,
+    directory: join(folder, 'loading'),
+    secretDirectory: join(folder, 'secrets'),
     inspection: {
       attach: async (id) => ({
         copyOutput: async () => {

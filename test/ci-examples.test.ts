@@ -76,7 +76,8 @@ test('the steps for GitHub Actions', { timeout: LIMIT_MS }, async () => {
   const file = read('github-actions.yaml')
   const env = {
     ...Object.fromEntries(Object.keys(objectAt(file, 'env')).map((name) => [name, 'text'])),
-    ...{ TSSWARM_HOST: swarm.host, TSSWARM_CERT_PATH: join(folder, '.certificates') },
+    TSSWARM_HOST: swarm.host,
+    TSSWARM_CERT_PATH: join(folder, '.certificates'),
     NUMBER: '7',
   }
   const outputs: string[] = []
@@ -90,8 +91,11 @@ test('the steps for GitHub Actions', { timeout: LIMIT_MS }, async () => {
 test('the jobs for GitLab CI', { timeout: LIMIT_MS }, async () => {
   const file = read('gitlab-ci.yaml')
   const env = {
-    ...{ CI_PROJECT_DIR: join(folder, 'project'), CI_PROJECT_ID: '3', CI_MERGE_REQUEST_IID: '7' },
-    ...{ TSSWARM_CA: join(folder, 'CA'), TSSWARM_KEY: join(folder, 'KEY') },
+    CI_PROJECT_DIR: join(folder, 'project'),
+    CI_PROJECT_ID: '3',
+    CI_MERGE_REQUEST_IID: '7',
+    TSSWARM_CA: join(folder, 'CA'),
+    TSSWARM_KEY: join(folder, 'KEY'),
     TSSWARM_CERTIFICATE: join(folder, 'CERTIFICATE'),
   }
   const job = (name: string): Promise<string> =>

@@ -129,8 +129,14 @@ export class TestProcess implements Session {
 }
 
 const FIRST: Exec = {
-  ...{ args: [], env: [], user: '', directory: '', isPrivileged: false, terminal: undefined },
-  ...{ hasInput: true, hasOutput: true },
+  args: [],
+  env: [],
+  user: '',
+  directory: '',
+  isPrivileged: false,
+  terminal: undefined,
+  hasInput: true,
+  hasOutput: true,
 }
 
 /**
@@ -222,9 +228,17 @@ class TestInspection implements ContainerInspection {
     this.#seconds += 1
     const us = this.#seconds * 1_000_000
     return {
-      ...{ ...emptyContainerUsage, atMs: this.#seconds * 1_000, cpuUs: us, hostCpuUs: 4 * us },
-      ...{ cpus: 4, memoryBytes: 3 * 1_048_576, memoryFileBytes: 1_048_576, processes: 2 },
-      ...{ memoryLimitBytes: 8 * 1_048_576, readBytes: 1_000, writtenBytes: 2_000 },
+      ...emptyContainerUsage,
+      atMs: this.#seconds * 1_000,
+      cpuUs: us,
+      hostCpuUs: 4 * us,
+      cpus: 4,
+      memoryBytes: 3 * 1_048_576,
+      memoryFileBytes: 1_048_576,
+      processes: 2,
+      memoryLimitBytes: 8 * 1_048_576,
+      readBytes: 1_000,
+      writtenBytes: 2_000,
     }
   }
 
@@ -252,7 +266,10 @@ class TestInspection implements ContainerInspection {
 }
 
 const DESCRIPTION: RuntimeDescription = {
-  ...{ platform: emptyPlatform, resources: emptyResources, engineVersion: '', plugins: [] },
+  platform: emptyPlatform,
+  resources: emptyResources,
+  engineVersion: '',
+  plugins: [],
   warnings: ['nothing can be flushed: install conntrack'],
 }
 

@@ -8,15 +8,23 @@ import { emptyMember } from '../proto/gen/types.ts'
 export function newLeaderMetrics(view: View, isLeading = true): MetricsSource {
   const history = new UsageHistory()
   const services = [...view.services.list()].map(({ id }) => ({
-    ...{ serviceId: id, millicores: 100, memoryBytes: 1_000 },
+    serviceId: id,
+    millicores: 100,
+    memoryBytes: 1_000,
   }))
   const usage = {
-    ...{ millicores: 500, memoryBytes: 4_000, memoryTotalBytes: 8_000 },
-    ...{ diskFreeBytes: 30_000, diskTotalBytes: 90_000, services },
+    millicores: 500,
+    memoryBytes: 4_000,
+    memoryTotalBytes: 8_000,
+    diskFreeBytes: 30_000,
+    diskTotalBytes: 90_000,
+    services,
   }
   for (const { id } of view.nodes.list()) history.report(id, usage, 0)
   const members = [true, true, false].map((isConnected) => ({
-    ...{ ...emptyMember, isVoter: true, isConnected },
+    ...emptyMember,
+    isVoter: true,
+    isConnected,
   }))
   const shell = {
     view: () => view,
@@ -24,7 +32,10 @@ export function newLeaderMetrics(view: View, isLeading = true): MetricsSource {
     metrics: () => ({ snapshotsInstalled: 0, commit: view.index }),
   }
   return {
-    ...{ nodeId: 'node1', clusterId: 'cluster1', loopDelayMs: 1, monotonicMs: 0 },
+    nodeId: 'node1',
+    clusterId: 'cluster1',
+    loopDelayMs: 1,
+    monotonicMs: 0,
     certificate: { notBeforeMs: 1_000_000, notAfterMs: 9_000_000 },
     manager: { shell, usage: { history } },
     agent: undefined,

@@ -39,7 +39,9 @@ export async function makeRoot(made: Made): Promise<KeyAndCertificate> {
   const { algorithm = P256, name = 'CN=own', keyId, issuerKeyId, usages, critical } = made
   const keys = await webcrypto.subtle.generateKey(algorithm, true, ['sign', 'verify'])
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
-    ...{ name, keys, signingAlgorithm: algorithm },
+    name,
+    keys,
+    signingAlgorithm: algorithm,
     notBefore: new Date(Date.now() - DAY_MS),
     notAfter: new Date(Date.now() + 900 * DAY_MS),
     extensions: [

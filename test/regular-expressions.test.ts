@@ -58,8 +58,16 @@ function listPieces(pattern: string): readonly string[] {
 }
 
 const SAMPLES: Readonly<Record<string, string>> = {
-  ...{ '\\d': '1', '\\D': 'x', '\\s': ' ', '\\S': 'x', '\\w': 'a', '\\W': '-', '\\0': '\0' },
-  ...{ '\\n': '\n', '\\r': '\r', '\\t': '\t' },
+  '\\d': '1',
+  '\\D': 'x',
+  '\\s': ' ',
+  '\\S': 'x',
+  '\\w': 'a',
+  '\\W': '-',
+  '\\0': '\0',
+  '\\n': '\n',
+  '\\r': '\r',
+  '\\t': '\t',
 }
 
 /**

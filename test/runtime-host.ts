@@ -26,7 +26,10 @@ export function newHost(calls: Partial<Host> = {}): Host {
       warnings: [],
     },
     diagnosis: {
-      ...{ compareNetworks: refuse, testFeatures: refuse, listBarriers: refuse, openProbe: refuse },
+      compareNetworks: refuse,
+      testFeatures: refuse,
+      listBarriers: refuse,
+      openProbe: refuse,
     },
     openLogs: refuse,
     closeLogs: refuse,

@@ -166,7 +166,10 @@ export function newTestStandalone(
   networkFiles: RecordFiles<Network> = newNetworkFiles(),
 ): NodeStandalone {
   return new NodeStandalone({
-    ...{ runtime: runtime.calls(), files, log: silentLog, places: new SwarmAttachments(runtime) },
+    runtime: runtime.calls(),
+    files,
+    log: silentLog,
+    places: new SwarmAttachments(runtime),
     removeVolume: async () => undefined,
     bridges: new Bridges({ runtime, files: networkFiles }),
   })

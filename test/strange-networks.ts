@@ -50,7 +50,9 @@ const port = fc.record({
  * on a remote node.
  */
 const endpoint = fc.record({
-  ...{ id: last.map((each) => `t${each}`), nodeAddr, serving: fc.boolean() },
+  id: last.map((each) => `t${each}`),
+  nodeAddr,
+  serving: fc.boolean(),
   addresses: fc.array(address, { maxLength: 3 }),
   serviceId: fc.constantFrom('s1', 's2', 's3'),
 })
@@ -73,7 +75,10 @@ export const strangeTables: fc.Arbitrary<readonly NetworkTable[]> = fc
 function newTables(id: string): fc.Arbitrary<NetworkTable> {
   const isIngress = id === 'ingress'
   const own: Endpoint = {
-    ...{ ...emptyEndpoint, id: 'n1', nodeAddr: '192.0.2.1', addresses: ['10.0.1.200'] },
+    ...emptyEndpoint,
+    id: 'n1',
+    nodeAddr: '192.0.2.1',
+    addresses: ['10.0.1.200'],
   }
   return fc
     .record({
@@ -83,7 +88,9 @@ function newTables(id: string): fc.Arbitrary<NetworkTable> {
     })
     .map(({ endpoints, services, gateway }) => ({
       network: network({
-        ...{ id, vni: 1_048_576 + id.length, mtu: 1_450 },
+        id,
+        vni: 1_048_576 + id.length,
+        mtu: 1_450,
         spec: { ingress: isIngress },
         ipam: [{ ...emptyIpamConfig, subnet: '10.0.1.0/24', gateway }],
       }),
@@ -97,7 +104,9 @@ function newTables(id: string): fc.Arbitrary<NetworkTable> {
         services.map((each) => [
           each.id,
           {
-            ...{ ...emptyNetworkService, ...each, name: each.id },
+            ...emptyNetworkService,
+            ...each,
+            name: each.id,
             ports: each.ports.map((one) => ({ ...emptyPortConfig, ...one })),
           },
         ]),

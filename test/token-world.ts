@@ -37,8 +37,10 @@ export class TokenWorld {
   readonly backend: TestBackend = new TestBackend({
     clusters: [
       cluster({
-        ...{ rootCa: SMALL_WORLD.clusters?.[0]?.rootCa ?? {}, clusterVersion: CLUSTER_VERSION },
-        ...{ spec: { autolockManagers: true }, unlockKey: new Uint8Array(32).fill(7) },
+        rootCa: SMALL_WORLD.clusters?.[0]?.rootCa ?? {},
+        clusterVersion: CLUSTER_VERSION,
+        spec: { autolockManagers: true },
+        unlockKey: new Uint8Array(32).fill(7),
       }),
     ],
     nodes: (SMALL_WORLD.nodes ?? []).map((each) =>
@@ -50,7 +52,9 @@ export class TokenWorld {
   /** How far the server's clock is ahead of real time, in milliseconds. */
   aheadMs = 0
   readonly api: ApiServer = newApi({
-    ...{ backend: this.backend, log: silentLog, signer: lazyApiSigner },
+    backend: this.backend,
+    log: silentLog,
+    signer: lazyApiSigner,
     wallMs: () => Date.now() + this.aheadMs,
     audit: { append: (entry) => this.audited.push(entry), read: () => Readable.from([]) },
   })
@@ -64,7 +68,8 @@ export class TokenWorld {
     for (const stack of ['shop', 'blog']) {
       const file = { ...inStack(stack, 'key'), Data: btoa(`data of ${stack}`) }
       await this.succeed(`POST /tsswarm/v1/stacks/${stack}`, {
-        ...{ Secrets: [file], Configs: [file] },
+        Secrets: [file],
+        Configs: [file],
         Networks: [{ ...inStack(stack, 'net'), Driver: 'overlay' }],
         Services: [{ Spec: specOf(stack, 'web'), RegistryAuth: REGISTRY_AUTH }],
       })

@@ -46,7 +46,9 @@ export async function readFacts(api: Api): Promise<FactsReader> {
   const standalone = new Map(backend.standalone.list().map((each) => [each.id, each]))
   const links = [...standalone.values()].flatMap(({ id: ownerId, name, options }) =>
     (options?.links ?? []).map(({ containerId: targetId, alias }) => ({
-      ...{ ownerId, name: `/${name}/${alias}`, targetId },
+      ownerId,
+      name: `/${name}/${alias}`,
+      targetId,
       targetName: standalone.get(targetId)?.name ?? targetId,
     })),
   )
@@ -63,7 +65,10 @@ export async function readFacts(api: Api): Promise<FactsReader> {
         imageLabels: image?.labels ?? new Map(),
         networks: listNetworks(networks, task),
         place: own !== undefined || task.nodeId === nodeId ? backend.findPlace(task.id) : undefined,
-        ...{ mountpoints, bridge, links, standalone: own },
+        mountpoints,
+        bridge,
+        links,
+        standalone: own,
       }
     },
   }

@@ -33,7 +33,11 @@ export function asTask(container: StandaloneContainer, nodeId: string): Task {
     nodeId,
     meta: { ...emptyMeta, createdMs },
     status: {
-      ...{ ...emptyTaskStatus, state: STATES[state], error, health, hostPorts: ports },
+      ...emptyTaskStatus,
+      state: STATES[state],
+      error,
+      health,
+      hostPorts: ports,
       timestampMs: pid > 0 ? startedMs : finishedMs,
       container: { ...emptyContainerStatus, containerId: id, pid, exitCode, startedMs },
     },

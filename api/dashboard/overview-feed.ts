@@ -213,8 +213,12 @@ export class OverviewFeed {
 
 function newTables(): Readonly<Record<Table, SentRows>> {
   return {
-    ...{ nodes: new SentRows(), services: new SentRows(), tasks: new SentRows() },
-    ...{ networks: new SentRows(), secrets: new SentRows(), configs: new SentRows() },
+    nodes: new SentRows(),
+    services: new SentRows(),
+    tasks: new SentRows(),
+    networks: new SentRows(),
+    secrets: new SentRows(),
+    configs: new SentRows(),
   }
 }
 

@@ -97,8 +97,10 @@ export function serviceToRow(service: Service, { view, explain }: RowContext): S
     Rollout: findRollout(view, service, active),
     PreviousImage: previousSpec?.task?.container?.image ?? '',
     Ports: listPorts(service).map((port) => ({
-      ...{ Published: port.publishedPort, Target: port.targetPort },
-      ...{ Protocol: port.protocol, Mode: port.publishMode },
+      Published: port.publishedPort,
+      Target: port.targetPort,
+      Protocol: port.protocol,
+      Mode: port.publishMode,
     })),
     Networks: listAttachments(spec?.task).map(({ target }) => target),
     Secrets: listReferences(spec, 'secret').map(({ name }) => name),
@@ -133,8 +135,10 @@ function findRollout(view: View, service: Service, active: readonly Task[]): Rol
   if (status === undefined) return undefined
   const isOld = newOutdatedTest(view, service)
   return {
-    ...{ State: status.state, Message: status.message },
-    ...{ Started: status.startedMs, Completed: status.completedMs },
+    State: status.state,
+    Message: status.message,
+    Started: status.startedMs,
+    Completed: status.completedMs,
     UpToDate: active.filter((task) => getState(task) === 'running' && !isOld(task)).length,
   }
 }

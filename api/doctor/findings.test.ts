@@ -22,11 +22,18 @@ import {
 const GIB = 1024 ** 3
 const healthy: HostReport = {
   ...emptyHostReport,
-  ...{ stateDirectory: '/var/lib/tsswarm', freeBytes: 50 * GIB, totalBytes: 100 * GIB },
-  ...{ freeInodes: 900, totalInodes: 1_000 },
+  stateDirectory: '/var/lib/tsswarm',
+  freeBytes: 50 * GIB,
+  totalBytes: 100 * GIB,
+  freeInodes: 900,
+  totalInodes: 1_000,
 }
 const barrier = {
-  ...{ family: 'inet', table: 'fw', chain: 'in', links: 'tsabc-*', port: 4_789 },
+  family: 'inet',
+  table: 'fw',
+  chain: 'in',
+  links: 'tsabc-*',
+  port: 4_789,
   traffic: 'tunnel',
 } as const
 
@@ -92,7 +99,9 @@ test('an unreachable manager is named with its port', () => {
 })
 
 const way = {
-  ...{ mtu: 1_450, port: 4_789, own: { name: 'h1', addr: '10.0.0.1' } },
+  mtu: 1_450,
+  port: 4_789,
+  own: { name: 'h1', addr: '10.0.0.1' },
   others: new Map([['n2', { name: 'h2', addr: '10.0.0.2' }]]),
 }
 
@@ -112,8 +121,11 @@ test.each<readonly [readonly ProbedPeer[], string]>([
 
 test('differences of tables name the network, the outdated side and the entry', () => {
   const difference = {
-    ...{ kernel: true, kind: 'missing', entry: 'endpoint 10.0.1.3' },
-    ...{ wanted: 'MAC at 10.0.0.2', held: '' },
+    kernel: true,
+    kind: 'missing',
+    entry: 'endpoint 10.0.1.3',
+    wanted: 'MAC at 10.0.0.2',
+    held: '',
   } as const
   const network = { ...emptyHeldNetwork, name: 'front' }
 

@@ -83,10 +83,17 @@ function heldToJson(held: HeldNetwork | undefined): JsonObject {
   return {
     State: differences.length === 0 ? 'equal' : 'different',
     Endpoints: endpoints.map(({ address, mac, nodeAddr, agent, kernel }) => ({
-      ...{ Address: address, MacAddress: mac, NodeAddr: nodeAddr, Agent: agent, Kernel: kernel },
+      Address: address,
+      MacAddress: mac,
+      NodeAddr: nodeAddr,
+      Agent: agent,
+      Kernel: kernel,
     })),
     VirtualIPs: virtualIps.map(({ address, backends, agent, kernel }) => ({
-      ...{ Address: address, Backends: backends, Agent: agent, Kernel: kernel },
+      Address: address,
+      Backends: backends,
+      Agent: agent,
+      Kernel: kernel,
     })),
     Differences: differences.map((difference) => ({
       Where: difference.kernel ? 'kernel' : 'agent',

@@ -31,7 +31,8 @@ function checkUpdate({ updateStatus }: Service, name: string): readonly Finding[
   if (state !== 'paused' && state !== 'rollback-paused') return []
   return [
     {
-      ...{ check: 'services', result: 'problem' },
+      check: 'services',
+      result: 'problem',
       message: `the ${state === 'paused' ? 'update' : 'rollback'} of "${name}" is paused: ${updateStatus?.message ?? ''}`,
       advice: `update it again after you fix the cause, or roll back: tsswarm service rollback ${name}`,
     },

@@ -15,7 +15,10 @@ const KEPT = 256
 const labels = new Map([['team', 'a']])
 const spec = { ...emptyTaskSpec, container: { ...emptyContainerSpec, labels } }
 const container = {
-  ...{ ...emptyStandaloneContainer, id: 'c1', name: 'web', task: { ...emptyTask, spec } },
+  ...emptyStandaloneContainer,
+  id: 'c1',
+  name: 'web',
+  task: { ...emptyTask, spec },
   config: '{"Image":"hello:1"}',
 }
 
@@ -40,12 +43,19 @@ test('an event has the members that Docker and docker-compose read', () => {
   const [died, connected] = all.map((event) => JSON.parse(formatLocalEvent(event)))
 
   expect(died).toEqual({
-    ...{ status: 'die', id: 'c1', from: 'hello:1', Type: 'container', Action: 'die' },
+    status: 'die',
+    id: 'c1',
+    from: 'hello:1',
+    Type: 'container',
+    Action: 'die',
     Actor: { ID: 'c1', Attributes: { team: 'a', exitCode: '3', image: 'hello:1', name: 'web' } },
-    ...{ scope: 'local', time: WALL_MS / 1_000, timeNano: WALL_MS * 1e6 },
+    scope: 'local',
+    time: WALL_MS / 1_000,
+    timeNano: WALL_MS * 1e6,
   })
   expect(connected).toMatchObject({
-    ...{ Type: 'network', Action: 'connect' },
+    Type: 'network',
+    Action: 'connect',
     Actor: { ID: 'n1', Attributes: { container: 'c1', name: 'app', type: 'bridge' } },
   })
   for (const { status: _, id: __, from: ___, ...event } of [died, connected])

@@ -91,8 +91,12 @@ export function formatLocalEvent(event: LocalEvent): string {
   const old = type === 'container' ? { status: action, id, from: attributes['image'] ?? '' } : {}
   const message = {
     ...old,
-    ...{ Type: type, Action: action, Actor: { ID: id, Attributes: attributes }, scope: 'local' },
-    ...{ time: Math.floor(wallMs / 1_000), timeNano: wallMs * 1e6 },
+    Type: type,
+    Action: action,
+    Actor: { ID: id, Attributes: attributes },
+    scope: 'local',
+    time: Math.floor(wallMs / 1_000),
+    timeNano: wallMs * 1e6,
   }
   return `${JSON.stringify(message)}\n`
 }

@@ -54,8 +54,13 @@ test('one login renews the credentials of all services of that user and registry
 
   expect(warnings).toBeNull()
   expect(listLogins(client)).toEqual({
-    ...{ new: NEW, same: NEW, gone: NEW },
-    ...{ hub: OLD, public: '', team: valid, forbidden: OLD },
+    new: NEW,
+    same: NEW,
+    gone: NEW,
+    hub: OLD,
+    public: '',
+    team: valid,
+    forbidden: OLD,
   })
 })
 

@@ -36,8 +36,11 @@ const HOST_CONFIG = {
   ...fill(null, 'SecurityOpt BlkioWeightDevice BlkioDeviceReadBps BlkioDeviceWriteBps Ulimits'),
   ...fill(null, 'BlkioDeviceReadIOps BlkioDeviceWriteIOps DeviceCgroupRules DeviceRequests'),
   ...fill(null, 'MemorySwappiness PidsLimit MaskedPaths ReadonlyPaths'),
-  ...{ LogConfig: { Type: '', Config: null }, PortBindings: {}, ConsoleSize: [0, 0] },
-  ...{ RestartPolicy: { Name: '', MaximumRetryCount: 0 }, ExtraHosts: [] },
+  LogConfig: { Type: '', Config: null },
+  PortBindings: {},
+  ConsoleSize: [0, 0],
+  RestartPolicy: { Name: '', MaximumRetryCount: 0 },
+  ExtraHosts: [],
 }
 const ENDPOINT = {
   ...fill('', 'NetworkID EndpointID Gateway IPAddress MacAddress IPv6Gateway GlobalIPv6Address'),
@@ -45,7 +48,12 @@ const ENDPOINT = {
   ...fill(null, 'IPAMConfig Links DriverOpts DNSNames'),
 }
 const NETWORK = {
-  ...{ Driver: '', Scope: '', IPAM: null, ConfigFrom: null, Options: null, Labels: PROJECT },
+  Driver: '',
+  Scope: '',
+  IPAM: null,
+  ConfigFrom: null,
+  Options: null,
+  Labels: PROJECT,
   ...fill(false, 'Internal Attachable Ingress ConfigOnly'),
 }
 
@@ -54,7 +62,9 @@ function newService(name: string, hostConfig: object, endpoints: object, oneOff 
   const labels = Object.entries(own).map(([key, value]) => [`${LABEL}.${key}`, value])
   const [NetworkMode] = Object.keys(endpoints)
   return {
-    ...{ ...CONFIG, Image: 'hello:1', Labels: { ...PROJECT, ...Object.fromEntries(labels) } },
+    ...CONFIG,
+    Image: 'hello:1',
+    Labels: { ...PROJECT, ...Object.fromEntries(labels) },
     HostConfig: { ...HOST_CONFIG, NetworkMode, ...hostConfig },
     NetworkingConfig: { EndpointsConfig: endpoints },
   }
@@ -65,7 +75,8 @@ const WEB = newService('web', { Links: ['shop-db-1:sql'] }, ON_DEFAULT)
 const DB = newService(
   'db',
   {
-    ...{ Binds: ['shop_data:/data:rw'], RestartPolicy: { Name: 'always', MaximumRetryCount: 0 } },
+    Binds: ['shop_data:/data:rw'],
+    RestartPolicy: { Name: 'always', MaximumRetryCount: 0 },
     PortBindings: { '3306/tcp': [{ HostIp: '', HostPort: '3306' }] },
   },
   {

@@ -49,7 +49,9 @@ async function showFile(_api: Api, ask: ApiRequest): Promise<Answer> {
 async function showPage(): Promise<Answer> {
   const nonce = randomBytes(NONCE_BYTES).toString('base64')
   return {
-    ...{ kind: 'text', status: 200, contentType: 'text/html; charset=utf-8' },
+    kind: 'text',
+    status: 200,
+    contentType: 'text/html; charset=utf-8',
     text: (await readDashboardPage()).replaceAll('{{nonce}}', nonce),
     headers: {
       ...HEADERS,

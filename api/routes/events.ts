@@ -97,7 +97,13 @@ async function listEvents(api: Api, ask: ApiRequest): Promise<Answer> {
     open: (signal) =>
       streamEvents(api, {
         caller: ask.caller,
-        ...{ filters, after, next, sinceMs, untilMs, oldEnd: end, signal },
+        filters,
+        after,
+        next,
+        sinceMs,
+        untilMs,
+        oldEnd: end,
+        signal,
         nextLocal: sinceMs === undefined ? api.localEvents.end : 0,
       }),
   }

@@ -24,7 +24,10 @@ const world = {
   services: [service({ id: 'web' })],
   tasks: [
     task({
-      ...{ id: 't1', nodeId: 'b', serviceId: 'web', status: { state: 'running' } },
+      id: 't1',
+      nodeId: 'b',
+      serviceId: 'web',
+      status: { state: 'running' },
       networks: [{ networkId: 'front', addresses: ['10.0.1.2/24'] }],
     }),
   ],
@@ -122,7 +125,10 @@ test('each node gets the managers’ tables, and tests its connection to reachab
 
 test('without a leader only this manager is examined, and the managers are counted first', async () => {
   const managers = ['a', 'b', 'c'].map((nodeId, at) => ({
-    ...{ nodeId, addr: `10.0.0.${at + 1}:2377`, isLeader: false, isReachable: nodeId === 'a' },
+    nodeId,
+    addr: `10.0.0.${at + 1}:2377`,
+    isLeader: false,
+    isReachable: nodeId === 'a',
   }))
   client.backend.node = { ...client.backend.node, managers }
 

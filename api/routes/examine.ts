@@ -116,7 +116,9 @@ export const examineRoutes: readonly Route[] = [
       id: 'examine',
       summary: 'Examines all nodes of the swarm, or only this one if it is not a manager',
       success: {
-        ...{ status: 200, contentType: 'application/json', schema: LINE_SCHEMA },
+        status: 200,
+        contentType: 'application/json',
+        schema: LINE_SCHEMA,
         description: 'one JSON object per line, as the nodes answer',
       },
     },
@@ -420,7 +422,10 @@ function formatFindings({ id, findings }: Findings): Uint8Array {
   return encodeJsonLine({
     ID: id,
     Findings: findings.map(({ check, result, message, advice, causeId = '' }) => ({
-      ...{ Check: check, Result: result, Message: message, Advice: advice },
+      Check: check,
+      Result: result,
+      Message: message,
+      Advice: advice,
       ...(causeId === '' ? {} : { CauseID: causeId }),
     })),
   })

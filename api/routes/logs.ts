@@ -76,8 +76,14 @@ export function readPastOutput(
 ): PastOutput {
   const { hasStdout: stdout, hasStderr: stderr, isFramed } = wanted
   const request = {
-    ...{ taskIds: listReadable([task]), serviceId: '', follow: false, stdout, stderr },
-    ...{ tail: -1, sinceMs: 0, untilMs: 0 },
+    taskIds: listReadable([task]),
+    serviceId: '',
+    follow: false,
+    stdout,
+    stderr,
+    tail: -1,
+    sinceMs: 0,
+    untilMs: 0,
   }
   const format = { ownerId: undefined, isFramed, hasTime: false, hasDetails: false }
   return (signal) => streamLogs(api, { ...request, signal }, { ...format, tasks: new Map() })
@@ -96,7 +102,9 @@ function showLogs(
   const { query, version } = ask
   const untilMs = parseTime(query.get('until') ?? '', 'until') ?? 0
   const wanted = {
-    ...{ taskIds: listReadable(tasks), serviceId, untilMs },
+    taskIds: listReadable(tasks),
+    serviceId,
+    untilMs,
     follow: isSet(query, 'follow') && (untilMs === 0 || untilMs > api.wallMs()),
     stdout: isSet(query, 'stdout'),
     stderr: isSet(query, 'stderr'),
@@ -278,9 +286,15 @@ function attributesOf(task: Task, test: NameTest): readonly string[] {
     args = [],
   } = spec?.container ?? {}
   const origin = {
-    ...{ containerId: id, imageId: '', imageName: image, createdMs: 0, hostname: nodeId },
+    containerId: id,
+    imageId: '',
+    imageName: image,
+    createdMs: 0,
+    hostname: nodeId,
     containerName: `${serviceAnnotations?.name ?? ''}.${slot === 0 ? nodeId : slot}.${id}`,
-    ...{ command: [...command, ...args].join(' '), env, labels },
+    command: [...command, ...args].join(' '),
+    env,
+    labels,
   }
   const tag = formatTag(options, origin, '')
   const attributes = [

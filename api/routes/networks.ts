@@ -334,8 +334,11 @@ function standaloneOn({ backend }: Api, { id }: Network): JsonObject {
     const address = own ?? (isOn && status?.address ? `${status.address}/${length}` : undefined)
     if (address === undefined && !isOn) return []
     const details = {
-      ...{ Name: container.name, EndpointID: container.id, IPv4Address: address ?? '' },
-      ...{ MacAddress: showMac(container, id, address?.split('/')[0] ?? ''), IPv6Address: own6 },
+      Name: container.name,
+      EndpointID: container.id,
+      IPv4Address: address ?? '',
+      MacAddress: showMac(container, id, address?.split('/')[0] ?? ''),
+      IPv6Address: own6,
     }
     return [[container.id, details] as const]
   })
@@ -378,7 +381,9 @@ function toJson(api: Api, network: Network): JsonObject {
   const Containers = scopeOf(network) === 'local' ? standaloneOn(api, network) : {}
   if (isNodeLocal(network))
     return {
-      ...{ ...networkToJson(network), Scope: 'local', Containers },
+      ...networkToJson(network),
+      Scope: 'local',
+      Containers,
       Options: Object.fromEntries(network.spec?.options ?? []),
     }
   if (!isPredefined(network.id)) return networkToJson(network)

@@ -26,7 +26,9 @@ export function newOpenApiRoute(routes: readonly Route[]): Route {
       id: 'showOpenApi',
       summary: 'This document',
       success: {
-        ...{ status: 200, description: 'OpenAPI 3.1', contentType: JSON_TYPE },
+        status: 200,
+        description: 'OpenAPI 3.1',
+        contentType: JSON_TYPE,
         schema: { type: 'object', additionalProperties: true },
       },
     },

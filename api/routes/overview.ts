@@ -54,7 +54,8 @@ export const overviewRoutes: readonly Route[] = [
         },
       },
       success: {
-        ...{ status: 200, contentType: 'application/json' },
+        status: 200,
+        contentType: 'application/json',
         description: 'one JSON object per line',
         schema: {
           type: 'object',

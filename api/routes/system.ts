@@ -30,7 +30,9 @@ export const systemRoutes: readonly Route[] = [
       id: 'showMetrics',
       summary: 'Prometheus metrics for this node',
       success: {
-        ...{ status: 200, description: 'Prometheus text', contentType: 'text/plain' },
+        status: 200,
+        description: 'Prometheus text',
+        contentType: 'text/plain',
         schema: { type: 'string' },
       },
     },

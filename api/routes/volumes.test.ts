@@ -47,12 +47,18 @@ describe('volumes', () => {
     expect(created.status).toBe(201)
     expect(shown.body).toEqual(created.body)
     expect(shown.body).toEqual({
-      ...{ CreatedAt: '2023-11-14T22:13:20.000Z', Driver: 'local', Labels: {}, Name: 'new' },
-      ...{ Mountpoint: '/var/lib/tsswarm/volumes/named/new/_data', Options: {}, Scope: 'local' },
+      CreatedAt: '2023-11-14T22:13:20.000Z',
+      Driver: 'local',
+      Labels: {},
+      Name: 'new',
+      Mountpoint: '/var/lib/tsswarm/volumes/named/new/_data',
+      Options: {},
+      Scope: 'local',
     })
     expect(removed.status).toBe(204)
     expect(await client.ask('GET /volumes/new')).toMatchObject({
-      ...{ status: 404, body: { message: 'get new: no such volume' } },
+      status: 404,
+      body: { message: 'get new: no such volume' },
     })
   })
 
@@ -94,7 +100,8 @@ describe('volumes', () => {
     [{ ClusterVolumeSpec: { Group: 'a' } }, 501, 'ClusterVolumeSpec is not supported yet'],
   ])('cannot be created with %j', async (body, status, message) => {
     expect(await client.ask('POST /volumes/create', body)).toMatchObject({
-      ...{ status, body: { message: expect.stringContaining(message) } },
+      status,
+      body: { message: expect.stringContaining(message) },
     })
   })
 

@@ -44,10 +44,15 @@ export function findForwarded({ headers, socket }: IncomingMessage): Forwarded |
   const json = parseJson(Buffer.from(String(header), 'base64url').toString())
   if (!isObject(json)) throw refusal('Tsswarm-Caller: only managers set this header, leave it out')
   const caller = {
-    ...{ tokenId: textAt(json, 'tokenId'), narrowedTo: textAt(json, 'narrowedTo') },
-    ...{ name: textAt(json, 'name'), role: textAt(json, 'role'), isAdmin: flagAt(json, 'isAdmin') },
-    ...{ allowed: new Set(textsAt(json, 'allowed')), grants: textsAt(json, 'grants') },
-    ...{ stacks: textsAt(json, 'stacks'), labels: labelsAt(json, 'labels') },
+    tokenId: textAt(json, 'tokenId'),
+    narrowedTo: textAt(json, 'narrowedTo'),
+    name: textAt(json, 'name'),
+    role: textAt(json, 'role'),
+    isAdmin: flagAt(json, 'isAdmin'),
+    allowed: new Set(textsAt(json, 'allowed')),
+    grants: textsAt(json, 'grants'),
+    stacks: textsAt(json, 'stacks'),
+    labels: labelsAt(json, 'labels'),
     ...(json['quota'] !== undefined && { quota: quotaFromJson(json['quota']) }),
     isSession: flagAt(json, 'isSession'),
   }

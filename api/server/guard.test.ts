@@ -55,7 +55,9 @@ async function listenForTokens(
   let chosen = 0
   const ready = Promise.withResolvers<void>()
   await world.api.listen({
-    ...{ kind: 'tokens', host: '127.0.0.1', port: 0 },
+    kind: 'tokens',
+    host: '127.0.0.1',
+    port: 0,
     newGate: (server) => {
       const gate = new TlsGate({ server, names: undefined, turnMs: 250, log: silentLog })
       return {
@@ -86,7 +88,8 @@ function connectNode(): ContainerStream {
       () => far.cancel(),
     )
   return {
-    ...{ signal: near.signal, close: () => near.cancel() },
+    signal: near.signal,
+    close: () => near.cancel(),
     send: (message) => near.send(message),
     [Symbol.asyncIterator]: () => near[Symbol.asyncIterator](),
   }

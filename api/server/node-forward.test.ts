@@ -131,7 +131,8 @@ test('an upgraded connection to an unknown node is refused with a status', async
 
 test('an unknown node is refused by name', async () => {
   expect(await ask('gamma', 'GET', '/images/json')).toEqual({
-    ...{ status: 404, text: '{"message":"node gamma not found"}\n' },
+    status: 404,
+    text: '{"message":"node gamma not found"}\n',
   })
 })
 

@@ -308,7 +308,10 @@ function newApiRequest(request: FastifyRequest, caller: ApiCaller, versionMin: n
   const params = paramsOf(request)
   const query = parseQuery(request.url)
   return {
-    ...{ caller, params, query, headers: request.headers },
+    caller,
+    params,
+    query,
+    headers: request.headers,
     body: request.body ?? undefined,
     version:
       params['apiVersion'] === undefined

@@ -106,7 +106,10 @@ async function find(
     const params = readParams(route.path, path)
     const body = await readBody(connection, head, headers)
     const ask = {
-      ...{ caller, params, headers, query: new URLSearchParams(query) },
+      caller,
+      params,
+      headers,
+      query: new URLSearchParams(query),
       body: parseBody(body, headers['content-type'] ?? ''),
       version: version === undefined ? API_VERSION_MAX : parseApiVersion(version, api.versionMin),
     }

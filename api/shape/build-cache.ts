@@ -11,9 +11,15 @@ export function sizeOfCache(steps: readonly CachedStep[]): number {
 
 export function cacheToJson({ image, sizeBytes, isShared }: CachedStep): JsonObject {
   return {
-    ...{ ID: image.id, Parent: image.parentId, Type: 'regular', Description: '' },
-    ...{ InUse: image.users.length > 0, Shared: isShared, Size: sizeBytes },
+    ID: image.id,
+    Parent: image.parentId,
+    Type: 'regular',
+    Description: '',
+    InUse: image.users.length > 0,
+    Shared: isShared,
+    Size: sizeBytes,
     CreatedAt: formatTime(image.createdMs),
-    ...{ LastUsedAt: null, UsageCount: 0 },
+    LastUsedAt: null,
+    UsageCount: 0,
   }
 }

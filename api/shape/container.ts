@@ -333,10 +333,18 @@ function networksToJson(task: Task, facts: ContainerFacts): JsonObject {
     const mac = id === 'bridge' ? bridgeMacOf(address) : macOf(address)
     const settings = {
       IPAMConfig: address === '' ? {} : { IPv4Address: address },
-      ...{ Links: null, Aliases: null, DriverOpts: null },
-      ...{ NetworkID: id, EndpointID: task.id, MacAddress: mac ?? '' },
-      ...{ Gateway: gateway, IPAddress: address, IPPrefixLen: Number(length) },
-      ...{ IPv6Gateway: '', GlobalIPv6Address: address6, GlobalIPv6PrefixLen: Number(length6) },
+      Links: null,
+      Aliases: null,
+      DriverOpts: null,
+      NetworkID: id,
+      EndpointID: task.id,
+      MacAddress: mac ?? '',
+      Gateway: gateway,
+      IPAddress: address,
+      IPPrefixLen: Number(length),
+      IPv6Gateway: '',
+      GlobalIPv6Address: address6,
+      GlobalIPv6PrefixLen: Number(length6),
     }
     return [name, settings] as const
   })
@@ -365,7 +373,10 @@ export function mountToJson(
       ? { Name: source, Source: mountpoints.get(source) ?? '', Driver: 'local', Mode: 'z' }
       : { Source: type === 'tmpfs' ? '' : source, Mode: '' }
   return {
-    ...{ Type: type, ...own, Destination: target, RW: !readOnly },
+    Type: type,
+    ...own,
+    Destination: target,
+    RW: !readOnly,
     Propagation: type === 'bind' ? propagation || 'rprivate' : '',
   }
 }

@@ -11,9 +11,17 @@ const size: Shape<readonly number[]> = list(count)
 const ofConfig = fieldsOf<ExecConfig>()
 export const execConfig: Shape<ExecConfig> = object<ExecConfig>(
   {
-    ...{ args: [], env: [], user: '', directory: '', detachKeys: '', size: [] },
-    ...{ isPrivileged: false, isTerminal: false },
-    ...{ hasInput: false, hasOutput: false, hasErrors: false },
+    args: [],
+    env: [],
+    user: '',
+    directory: '',
+    detachKeys: '',
+    size: [],
+    isPrivileged: false,
+    isTerminal: false,
+    hasInput: false,
+    hasOutput: false,
+    hasErrors: false,
   },
   {
     Cmd: ofConfig.always('args', list(text)),

@@ -53,7 +53,8 @@ export const HEALTH_SCHEMA: JsonObject = {
     Status: { enum: ['starting', 'healthy', 'unhealthy'] },
     FailingStreak: { type: 'integer', description: 'checks that failed since the last good one' },
     Log: {
-      ...{ type: 'array', description: 'the last checks, oldest first' },
+      type: 'array',
+      description: 'the last checks, oldest first',
       items: {
         type: 'object',
         required: ['Start', 'End', 'ExitCode', 'Output'],

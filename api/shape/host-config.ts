@@ -25,7 +25,8 @@ export function hostSettingsToJson(task: Task): JsonObject {
   const spec = task.spec?.container ?? emptyContainerSpec
   const logDriver = task.spec?.logDriver ?? task.logDriver
   return {
-    ...{ ContainerIDFile: '', VolumeDriver: '' },
+    ContainerIDFile: '',
+    VolumeDriver: '',
     LogConfig: {
       Type: logDriver?.name || LOG_DRIVER,
       Config: Object.fromEntries(logDriver?.options ?? []),
@@ -50,11 +51,14 @@ export function hostSettingsToJson(task: Task): JsonObject {
     PublishAllPorts: false,
     ReadonlyRootfs: spec.readOnly,
     SecurityOpt: unlessEmpty(listSecurityOptions(spec)),
-    ...{ UTSMode: '', UsernsMode: '' },
+    UTSMode: '',
+    UsernsMode: '',
     ShmSize: spec.shmSizeBytes || SHM_BYTES,
     ...(spec.sysctls.size === 0 ? {} : { Sysctls: Object.fromEntries(spec.sysctls) }),
     Init: spec.init ?? false,
-    ...{ Runtime: 'runc', ConsoleSize: [0, 0], Isolation: 'default' },
+    Runtime: 'runc',
+    ConsoleSize: [0, 0],
+    Isolation: 'default',
     ...resourcesToJson(task),
     ...(spec.mounts.length === 0 ? {} : { Mounts: spec.mounts.map(mountPointToJson) }),
   }
@@ -68,8 +72,15 @@ function resourcesToJson(task: Task): JsonObject {
   const swap =
     swapBytes === undefined ? 2 * memoryBytes : swapBytes < 0 ? -1 : memoryBytes + swapBytes
   return {
-    ...{ CpuShares: 0, CpuPeriod: 0, CpuQuota: 0, CpuRealtimePeriod: 0, CpuRealtimeRuntime: 0 },
-    ...{ CpusetCpus: resources.cpusetCpus, CpusetMems: '', CgroupParent: '', BlkioWeight: 0 },
+    CpuShares: 0,
+    CpuPeriod: 0,
+    CpuQuota: 0,
+    CpuRealtimePeriod: 0,
+    CpuRealtimeRuntime: 0,
+    CpusetCpus: resources.cpusetCpus,
+    CpusetMems: '',
+    CgroupParent: '',
+    BlkioWeight: 0,
     Memory: memoryBytes,
     NanoCpus: nanoCpus,
     MemoryReservation: 0,

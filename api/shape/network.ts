@@ -108,11 +108,20 @@ export function networkToJson({
 export function configNetworkToJson(config: ConfigNetwork): JsonObject {
   const { id, name, createdMs, labels: own, options, ipam } = config
   return {
-    ...{ Name: name, Id: id, Created: formatTime(createdMs), Scope: 'local', Driver: 'null' },
-    ...{ EnableIPv4: true, EnableIPv6: false },
+    Name: name,
+    Id: id,
+    Created: formatTime(createdMs),
+    Scope: 'local',
+    Driver: 'null',
+    EnableIPv4: true,
+    EnableIPv6: false,
     IPAM: { Driver: 'default', Options: {}, Config: ipamConfigs.write([ipam]) },
-    ...{ Internal: false, Attachable: false, Ingress: false },
-    ...{ ConfigFrom: { Network: '' }, ConfigOnly: true, Containers: {} },
+    Internal: false,
+    Attachable: false,
+    Ingress: false,
+    ConfigFrom: { Network: '' },
+    ConfigOnly: true,
+    Containers: {},
     Options: Object.fromEntries(options),
     Labels: Object.fromEntries(own),
   }

@@ -163,7 +163,8 @@ const clusterFields = {
  */
 export const clusterSpec: Shape<ClusterSpec> = object<ClusterSpec>(
   {
-    ...{ ...emptyClusterSpec, annotations: { ...emptyAnnotations, name: CLUSTER_NAME } },
+    ...emptyClusterSpec,
+    annotations: { ...emptyAnnotations, name: CLUSTER_NAME },
     heartbeatPeriodMs: defaultClusterSpec.heartbeatPeriodMs,
     nodeCertExpiryMs: defaultClusterSpec.nodeCertExpiryMs,
   },
@@ -238,8 +239,12 @@ export function readInitRequest(json: unknown): InitRequest {
 const ofJoin = fieldsOf<JoinRequest>()
 export const joinRequest: Shape<JoinRequest> = object<JoinRequest>(
   {
-    ...{ listenAddr: '', advertiseAddr: '', dataPathAddr: '' },
-    ...{ remoteAddrs: [], joinToken: '', availability: 'active' },
+    listenAddr: '',
+    advertiseAddr: '',
+    dataPathAddr: '',
+    remoteAddrs: [],
+    joinToken: '',
+    availability: 'active',
   },
   {
     ...addressFields<JoinRequest>(),

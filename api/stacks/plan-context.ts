@@ -13,7 +13,10 @@ import { emptyCaller } from '../../proto/gen/control.ts'
  */
 export function newPlanContext(view: View, wallMs: number): Parameters<typeof planDeployment>[2] {
   return {
-    ...{ now: view.timeMs, wallMs, random: newSeededRandom(view.index) },
-    ...{ caller: emptyCaller, managers: [] },
+    now: view.timeMs,
+    wallMs,
+    random: newSeededRandom(view.index),
+    caller: emptyCaller,
+    managers: [],
   }
 }

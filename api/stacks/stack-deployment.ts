@@ -47,8 +47,12 @@ type Deployment = {
 const of = fieldsOf<Deployment>()
 const deployment: Shape<Deployment> = object<Deployment>(
   {
-    ...{ networks: [], secrets: [], configs: [], services: [] },
-    ...{ prune: false, expectedRevision: undefined },
+    networks: [],
+    secrets: [],
+    configs: [],
+    services: [],
+    prune: false,
+    expectedRevision: undefined,
   },
   {
     Networks: of.some('networks', list(wantedNetwork)),

@@ -9,7 +9,10 @@ import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
 import { network, node, type Part, service, task, type World } from '../../test/build.ts'
 
 const WEB: Part<Task> = {
-  ...{ id: 't1', nodeId: 'node2', serviceId: 'web', status: { state: 'running' } },
+  id: 't1',
+  nodeId: 'node2',
+  serviceId: 'web',
+  status: { state: 'running' },
   networks: [{ networkId: 'front', addresses: ['10.0.0.4/24'] }],
 }
 const STOPPED = task({ ...WEB, desiredState: 'shutdown', status: { state: 'shutdown' } })
@@ -57,13 +60,15 @@ test.each([
   ],
 ] as const)('DELETE /networks/{id} is refused at once because of tasks %s', async (_name, part) => {
   expect(await newClient(part).ask('DELETE /networks/front')).toMatchObject({
-    ...{ status: 400, body: { message: 'network front is in use by task web.1.t1' } },
+    status: 400,
+    body: { message: 'network front is in use by task web.1.t1' },
   })
 })
 
 test('DELETE /networks/{id} waits as long as a task may take to stop', async () => {
   const slow = task({
-    ...{ ...WEB, desiredState: 'shutdown' },
+    ...WEB,
+    desiredState: 'shutdown',
     spec: { container: { image: 'a', stopGraceMs: 300_000 } },
   })
   const client = newClient({ tasks: [slow], services: [service({ id: 'web' })] })

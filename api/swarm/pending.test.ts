@@ -134,7 +134,8 @@ test('the API shows the details, and what is reserved on each node', async () =>
   expect((await client.ask('GET /tsswarm/v1/reservations')).body).toMatchObject([
     { Name: 'h1', Reserved: { NanoCPUs: 3e9, MemoryBytes: 6 * GIB } },
     {
-      ...{ Name: 'h2', Total: { MemoryBytes: 8 * GIB } },
+      Name: 'h2',
+      Total: { MemoryBytes: 8 * GIB },
       Services: [
         { Name: 'proxy', Tasks: 1, Ports: ['tcp/80'] },
         { Name: 'web', Tasks: 1, Reserved: { NanoCPUs: 1e9 } },

@@ -59,7 +59,11 @@ export async function startDockerEngine(folder: string): Promise<DockerEngine | 
   if (!isStarted) return undefined
   const body = { ListenAddr: '127.0.0.1:2377', AdvertiseAddr: '127.0.0.1' }
   const begun = await callApi({
-    ...{ socket, method: 'POST', path: '/swarm/init', body, timeoutMs: START_MS },
+    socket,
+    method: 'POST',
+    path: '/swarm/init',
+    body,
+    timeoutMs: START_MS,
   })
   if (begun.status === 200) return { pid: child.pid ?? 0, socket, stop }
   await stop()

@@ -45,7 +45,11 @@ export async function createServices(
       }
       const path = '/services/create'
       const answer = await callApi({
-        ...{ socket: leader.socket, method: 'POST', path, body, agent: CONNECTIONS },
+        socket: leader.socket,
+        method: 'POST',
+        path,
+        body,
+        agent: CONNECTIONS,
       })
       if (answer.status !== 201) throw new Error(`not created: ${JSON.stringify(answer.body)}`)
       const { ID }: { readonly ID?: string } = Object(answer.body)

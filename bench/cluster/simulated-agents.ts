@@ -45,7 +45,10 @@ export async function startAgents(state: State, options: AgentsOptions): Promise
         Math.floor((options.agents * at) / options.processes),
     )
     const order: AgentsOrder = {
-      ...{ prefix: `p${at}n`, agents: count, managers, token },
+      prefix: `p${at}n`,
+      agents: count,
+      managers,
+      token,
       roundMs: options.roundMs,
     }
     return spawnAgents(order, (report) => {
@@ -58,8 +61,10 @@ export async function startAgents(state: State, options: AgentsOptions): Promise
     const sum = (of: (report: AgentsReport) => number): number =>
       reports.reduce((all, report) => all + (report === undefined ? 0 : of(report)), 0)
     return {
-      ...{ joined: sum(({ joined }) => joined), ready: sum(({ ready }) => ready) },
-      ...{ started: sum(({ started }) => started), rssMb: sum(({ rssMb }) => rssMb) },
+      joined: sum(({ joined }) => joined),
+      ready: sum(({ ready }) => ready),
+      started: sum(({ started }) => started),
+      rssMb: sum(({ rssMb }) => rssMb),
       losses: addUp(reports.flatMap((report) => (report === undefined ? [] : [report.losses]))),
     }
   }

@@ -84,13 +84,18 @@ async function addAgent(number: number): Promise<void> {
     (_, at) => order.managers[(at + number) % order.managers.length] ?? '',
   )
   const { keyPem, reply } = await requestCertificate({
-    ...{ remoteAddrs, token: order.token, signer, wallMs: () => Date.now() },
+    remoteAddrs,
+    token: order.token,
+    signer,
+    wallMs: () => Date.now(),
     availability: 'active',
   })
   const { certificatePem, rootCertificatePem: rootPem } = reply
   joined += 1
   const loop = new MainLoop({
-    ...{ clock: systemClock, onFatal: fatal, roundMs: order.roundMs },
+    clock: systemClock,
+    onFatal: fatal,
+    roundMs: order.roundMs,
     progress: new SharedArrayBuffer(4),
   })
   loop.start()
@@ -99,17 +104,28 @@ async function addAgent(number: number): Promise<void> {
   })
   const shell = new AgentShell({
     onRemoved: () => undefined,
-    ...{ nodeId: readClaims(certificatePem).nodeId, runtime, loop },
-    ...{ log, stateFile: noFile, stateDirectory: '/', apiSocket: undefined },
+    nodeId: readClaims(certificatePem).nodeId,
+    runtime,
+    loop,
+    log,
+    stateFile: noFile,
+    stateDirectory: '/',
+    apiSocket: undefined,
     identity: () => ({ certificatePem, keyPem, rootPem }),
     managers: remoteAddrs.map((addr) => ({ nodeId: '', addr })),
-    ...{ onNodeChange: () => undefined, onManagers: () => undefined },
+    onNodeChange: () => undefined,
+    onManagers: () => undefined,
   })
   const { platform, resources, engineVersion } = await runtime.describe()
   await shell.start({
     ...emptyNodeDescription,
-    ...{ hostname: `${order.prefix}${number}`, platform, resources, engineVersion },
-    ...{ runtime: runtime.name, trustRootPem: rootPem, version: CLUSTER_VERSION },
+    hostname: `${order.prefix}${number}`,
+    platform,
+    resources,
+    engineVersion,
+    runtime: runtime.name,
+    trustRootPem: rootPem,
+    version: CLUSTER_VERSION,
   })
   shells.push(shell)
 }
@@ -140,7 +156,10 @@ async function addInTheEnd(number: number): Promise<void> {
 
 setInterval(() => {
   const report: AgentsReport = {
-    ...{ joined, started, losses, rssMb: process.memoryUsage.rss() / 2 ** 20 },
+    joined,
+    started,
+    losses,
+    rssMb: process.memoryUsage.rss() / 2 ** 20,
     ready: shells.filter((shell) => shell.status().session === 'running').length,
   }
   process.stdout.write(`${JSON.stringify(report)}\n`)

@@ -21,8 +21,11 @@ export class InstantRuntime implements Runtime {
   describe(): ReturnType<Runtime['describe']> {
     const platform = { architecture: 'amd64', os: 'linux' }
     return Promise.resolve({
-      ...{ platform, resources: RESOURCES, engineVersion: 'bench' },
-      ...{ plugins: [], warnings: [] },
+      platform,
+      resources: RESOURCES,
+      engineVersion: 'bench',
+      plugins: [],
+      warnings: [],
     })
   }
 
@@ -32,8 +35,12 @@ export class InstantRuntime implements Runtime {
 
   prepare(task: Task): Promise<void> {
     this.#containers.set(task.id, {
-      ...{ taskId: task.id, containerId: task.id, state: 'created', pid: 0 },
-      ...{ exit: undefined, hostPorts: [] },
+      taskId: task.id,
+      containerId: task.id,
+      state: 'created',
+      pid: 0,
+      exit: undefined,
+      hostPorts: [],
     })
     return Promise.resolve()
   }

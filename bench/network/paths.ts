@@ -49,7 +49,9 @@ export async function openPaths(
   )
   const members = [caller, server, published, ...ends]
   const ports = [THROUGHPUT_PORT, ECHO_PORT].map((port) => ({
-    ...{ ...emptyPortConfig, publishedPort: port, targetPort: port },
+    ...emptyPortConfig,
+    publishedPort: port,
+    targetPort: port,
   }))
   const web = { ...emptyNetworkService, id: 'web', name: 'web' }
   const tables = [

@@ -75,7 +75,8 @@ function planNetwork(number: number, here: ToldHost, elsewhere: ToldHost): Netwo
       return newMember({ host, networkId: id }, { id: taskId, addresses: [address], serviceId })
     })
   return {
-    ...{ id, number },
+    id,
+    number,
     tasks: newMembers(here, TASKS, 2),
     backends: newMembers(elsewhere, BACKENDS, 100),
   }

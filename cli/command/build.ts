@@ -98,11 +98,16 @@ function readOptions(flags: Flags, { env }: World): Readonly<Record<string, stri
     cachefrom: cacheFrom.length === 0 ? '' : JSON.stringify(cacheFrom),
     buildargs: JSON.stringify(Object.fromEntries(args)),
     labels: JSON.stringify(Object.fromEntries(labels)),
-    ...{ memory: bytesOf('memory'), shmsize: bytesOf('shm-size') },
-    ...{ networkmode: flags.text('network') ?? '', platform: flags.text('platform') ?? '' },
-    ...{ target: flags.text('target') ?? '', rm: '1' },
-    ...{ forcerm: flags.has('force-rm') ? '1' : '', nocache: flags.has('no-cache') ? '1' : '' },
-    ...{ pull: flags.has('pull') ? '1' : '', q: flags.has('quiet') ? '1' : '' },
+    memory: bytesOf('memory'),
+    shmsize: bytesOf('shm-size'),
+    networkmode: flags.text('network') ?? '',
+    platform: flags.text('platform') ?? '',
+    target: flags.text('target') ?? '',
+    rm: '1',
+    forcerm: flags.has('force-rm') ? '1' : '',
+    nocache: flags.has('no-cache') ? '1' : '',
+    pull: flags.has('pull') ? '1' : '',
+    q: flags.has('quiet') ? '1' : '',
   }
   return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== ''))
 }

@@ -32,12 +32,17 @@ describe('run', () => {
     const more = '--restart on-failure:3 --net app --network-alias www --name web --node h2'
 
     expect(await run(`run ${flags} ${more} web:1 serve --rm`)).toEqual({
-      ...{ code: 0, out: 'c1\n', err: '' },
+      code: 0,
+      out: 'c1\n',
+      err: '',
     })
     expect(daemon.calls).toEqual(['POST /containers/create?name=web', 'POST /containers/c1/start'])
     expect(daemon.asked.map(({ headers }) => headers['tsswarm-node'])).toEqual(['h2', 'h2'])
     expect(daemon.asked[0]?.body).toEqual({
-      ...{ Image: 'web:1', Cmd: ['serve', '--rm'], Env: ['TOKEN=t'], Hostname: 'www' },
+      Image: 'web:1',
+      Cmd: ['serve', '--rm'],
+      Env: ['TOKEN=t'],
+      Hostname: 'www',
       ExposedPorts: { '80/tcp': {}, '53/udp': {} },
       HostConfig: {
         Binds: [`${resolve('www')}:/www:ro`, 'data:/data'],
@@ -56,9 +61,17 @@ describe('run', () => {
   })
 
   const VALUES: Readonly<Record<string, string>> = {
-    ...{ restart: 'always', pid: 'host', ipc: 'host', uts: 'host', 'storage-opt': 'size=1g' },
-    ...{ ulimit: 'nofile=1', mount: 'target=/a', 'security-opt': 'no-new-privileges' },
-    ...{ 'mac-address': '02:00:00:00:00:01', 'link-local-ip': '169.254.1.1', cgroupns: 'host' },
+    restart: 'always',
+    pid: 'host',
+    ipc: 'host',
+    uts: 'host',
+    'storage-opt': 'size=1g',
+    ulimit: 'nofile=1',
+    mount: 'target=/a',
+    'security-opt': 'no-new-privileges',
+    'mac-address': '02:00:00:00:00:01',
+    'link-local-ip': '169.254.1.1',
+    cgroupns: 'host',
   }
   /**
    * The test skips these flags, because they do not affect the request body or they need a file.
@@ -102,7 +115,9 @@ describe('run', () => {
     }
 
     expect(await run('run -d web')).toEqual({
-      ...{ code: 0, out: 'c1\n', err: "Unable to find image 'web' locally\nPulled\n" },
+      code: 0,
+      out: 'c1\n',
+      err: "Unable to find image 'web' locally\nPulled\n",
     })
     expect(daemon.calls[1]).toBe('POST /images/create?fromImage=web&tag=latest')
   })
@@ -123,7 +138,8 @@ describe('run', () => {
     answer = ({ call }) => (call.endsWith(step) ? refusal(status, message) : CREATED)
 
     expect(await run('run -d --pull never web')).toMatchObject({
-      ...{ code, err: expect.stringContaining(message) },
+      code,
+      err: expect.stringContaining(message),
     })
   })
 
@@ -136,7 +152,8 @@ describe('run', () => {
     ['-it', 'the input device is not a TTY'],
   ])('refuses %s before it sends a request', async (flags, message) => {
     expect(await run(`run ${flags} web`)).toMatchObject({
-      ...{ code: 125, err: expect.stringContaining(message) },
+      code: 125,
+      err: expect.stringContaining(message),
     })
     expect(daemon.calls).toEqual([])
   })
@@ -144,8 +161,12 @@ describe('run', () => {
 
 test('ps shows Docker’s columns', async () => {
   const container = {
-    ...{ Id: 'a'.repeat(25), Names: ['/web'], Image: `web:1@sha256:${'0'.repeat(64)}` },
-    ...{ Command: 'httpd -f -p 80 -h /var/www', Created: WALL_MS / 1_000 - 120, Status: 'Up' },
+    Id: 'a'.repeat(25),
+    Names: ['/web'],
+    Image: `web:1@sha256:${'0'.repeat(64)}`,
+    Command: 'httpd -f -p 80 -h /var/www',
+    Created: WALL_MS / 1_000 - 120,
+    Status: 'Up',
     Ports: [{ IP: '::', PrivatePort: 80, PublicPort: 8080, Type: 'tcp' }],
     Labels: { tier: 'front' },
   }
@@ -181,7 +202,9 @@ test('inspect searches containers first, and then other objects', async () => {
     call === 'GET /volumes/data' ? { body: { Name: 'data' } } : refusal(404, 'No such container')
 
   expect(await run('inspect -f {{.Name}} data other')).toEqual({
-    ...{ code: 1, out: 'data\n', err: 'Error: No such object: other\n' },
+    code: 1,
+    out: 'data\n',
+    err: 'Error: No such object: other\n',
   })
   expect(daemon.calls[0]).toBe('GET /containers/data/json')
 })

@@ -129,7 +129,10 @@ async function start(invocation: Invocation): Promise<void> {
   if (hasInput && isTerminal && world.terminal === undefined)
     throw usageError('the input device is not a TTY')
   await startInForeground(invocation, {
-    ...{ path, hasInput, isTerminal, forwardsSignals: true },
+    path,
+    hasInput,
+    isTerminal,
+    forwardsSignals: true,
     isRemoved: flagAt(found, 'HostConfig', 'AutoRemove'),
   })
 }
@@ -237,12 +240,14 @@ export const containerCommands: readonly CommandSpec[] = [
   ...[rmCommand, inspectCommand],
   {
     ...execCommand,
-    ...{ summary: 'Run a command in a container', args: '<container> <command...>' },
+    summary: 'Run a command in a container',
+    args: '<container> <command...>',
     examples: ['tsswarm exec -it web sh', 'tsswarm exec --node h2 db psql -c "select 1"'],
   },
   {
     ...attachCommand,
-    ...{ summary: "Attach to a container's main process", args: '<container>' },
+    summary: "Attach to a container's main process",
+    args: '<container>',
     examples: ['tsswarm attach shell'],
   },
   {
@@ -252,12 +257,14 @@ export const containerCommands: readonly CommandSpec[] = [
   },
   {
     ...stopCommand,
-    ...{ summary: 'Stop containers', args: '<container...>' },
+    summary: 'Stop containers',
+    args: '<container...>',
     examples: ['tsswarm stop web', 'tsswarm stop -t 60 db'],
   },
   {
     ...killCommand,
-    ...{ summary: "Send a signal to each container's main process", args: '<container...>' },
+    summary: "Send a signal to each container's main process",
+    args: '<container...>',
     examples: ['tsswarm kill web', 'tsswarm kill -s HUP proxy'],
   },
 ]

@@ -8,7 +8,8 @@ import { type Asked, ScriptedDaemon, type Told } from '../../test/cli-world.ts'
 const ID = `sha256:${'ab'.repeat(32)}`
 const OTHER = `sha256:${'cd'.repeat(32)}`
 const NODES = ['h1', 'h2'].map((name) => ({
-  ...{ ID: `id-${name}`, Status: { State: 'ready' } },
+  ID: `id-${name}`,
+  Status: { State: 'ready' },
   Description: { Hostname: name },
 }))
 

@@ -71,7 +71,9 @@ const lsCommand: CommandSpec = {
       columns: [
         {
           cell: '{{.ID}} {{if eq .Self true}}*{{else}} {{end}}',
-          ...{ weight: 2, widthMin: 14, cut: 'id' },
+          weight: 2,
+          widthMin: 14,
+          cut: 'id',
         },
         { cell: '{{.Hostname}}', weight: 6, widthMin: 12, cut: 'middle' },
         { cell: '{{.Status}}', weight: 5, colourOf },

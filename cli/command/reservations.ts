@@ -27,7 +27,10 @@ const HEADINGS = {
 }
 
 const SERVICE_COLUMN: ListColumn = {
-  ...{ cell: '{{.Service}}', weight: 7, widthMin: 16, cut: 'middle' },
+  cell: '{{.Service}}',
+  weight: 7,
+  widthMin: 16,
+  cut: 'middle',
 }
 
 export const reservationsCommand: CommandSpec = {

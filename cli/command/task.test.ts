@@ -64,8 +64,12 @@ describe('task exec', () => {
 
     expect(piped).toEqual({ code: 0, out: 'piped', err: '' })
     expect(containers.processes[1]?.exec).toMatchObject({
-      ...{ args: ['say', '-i'], env: ['A=b'], user: 'web', directory: '/srv' },
-      ...{ hasInput: false, terminal: undefined },
+      args: ['say', '-i'],
+      env: ['A=b'],
+      user: 'web',
+      directory: '/srv',
+      hasInput: false,
+      terminal: undefined,
     })
   })
 

@@ -137,7 +137,10 @@ async function createToken(invocation: Invocation): Promise<void> {
   const role = flags.text('role')
   if (role === undefined) throw usageError('--role is required: see "tsswarm role ls"')
   const wanted = {
-    ...{ Name: name, Role: role, Stacks: flags.list('stack'), Grants: flags.list('grant') },
+    Name: name,
+    Role: role,
+    Stacks: flags.list('stack'),
+    Grants: flags.list('grant'),
     Labels: parseLabels(flags.list('label'), 'label'),
     Quota: parseQuota(invocation),
     LifetimeSeconds: parseLifetime(flags.text('expires')),
@@ -217,7 +220,9 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
   const nowMs = world.nowMs()
   printListing(world, flags, {
     rows: tokens.map((token) => ({
-      ...{ ID: textAt(token, 'ID'), Name: textAt(token, 'Name'), Role: textAt(token, 'Role') },
+      ID: textAt(token, 'ID'),
+      Name: textAt(token, 'Name'),
+      Role: textAt(token, 'Role'),
       Scope: formatScope(token),
       Grants: textsAt(token, 'Grants').join(','),
       Quota: formatAmounts(token, 'Quota'),
@@ -226,8 +231,13 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
       Expires: formatExpiry(timeAt(token, 'ExpiresAt'), nowMs),
     })),
     headings: {
-      ...{ ID: 'ID', Name: 'NAME', Role: 'ROLE', Scope: 'SCOPE', Grants: 'GRANTS' },
-      ...{ CreatedAt: 'CREATED', Expires: 'EXPIRES' },
+      ID: 'ID',
+      Name: 'NAME',
+      Role: 'ROLE',
+      Scope: 'SCOPE',
+      Grants: 'GRANTS',
+      CreatedAt: 'CREATED',
+      Expires: 'EXPIRES',
       Quota: 'QUOTA',
       Usage: 'USAGE',
     },

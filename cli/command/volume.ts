@@ -97,7 +97,11 @@ const lsCommand: CommandSpec = {
         // Docker's `--format` templates for volumes can use these fields, so they exist here with
         // the value `N/A`. Docker itself fills them in only for `system df` or for cluster
         // volumes.
-        ...{ Links: 'N/A', Size: 'N/A', Group: 'N/A', Availability: 'N/A', Status: 'N/A' },
+        Links: 'N/A',
+        Size: 'N/A',
+        Group: 'N/A',
+        Availability: 'N/A',
+        Status: 'N/A',
       })),
       headings: HEADINGS,
       columns: [

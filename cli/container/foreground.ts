@@ -81,7 +81,9 @@ function beginWait(
 ): Promise<{ readonly exitCode: Promise<number> }> {
   return new Promise((resolve, reject) => {
     const chunks = client.stream(`${path}/wait`, {
-      ...{ method: 'POST', query: { condition }, signal },
+      method: 'POST',
+      query: { condition },
+      signal,
       onBegin: () => resolve({ exitCode }),
     })
     const exitCode = text(chunks).then((body) => {

@@ -19,9 +19,19 @@ import type { TemplateObject } from '../text/template.ts'
 import { parseInteger } from '../text/units.ts'
 
 const HEADINGS = {
-  ...{ ID: 'CONTAINER ID', Image: 'IMAGE', Command: 'COMMAND', CreatedAt: 'CREATED AT' },
-  ...{ RunningFor: 'CREATED', State: 'STATE', Status: 'STATUS', Ports: 'PORTS', Names: 'NAMES' },
-  ...{ Size: 'SIZE', Labels: 'LABELS', Mounts: 'MOUNTS', Networks: 'NETWORKS' },
+  ID: 'CONTAINER ID',
+  Image: 'IMAGE',
+  Command: 'COMMAND',
+  CreatedAt: 'CREATED AT',
+  RunningFor: 'CREATED',
+  State: 'STATE',
+  Status: 'STATUS',
+  Ports: 'PORTS',
+  Names: 'NAMES',
+  Size: 'SIZE',
+  Labels: 'LABELS',
+  Mounts: 'MOUNTS',
+  Networks: 'NETWORKS',
   Label: (name: unknown) => String(name).toUpperCase(),
 }
 const COMMAND_LENGTH = 20
@@ -53,8 +63,15 @@ export async function listContainers({ flags, world, client }: Invocation): Prom
     ],
     quiet: '{{.ID}}',
     raw: {
-      ...{ container_id: 'ID', image: 'Image', command: 'Command', created_at: 'CreatedAt' },
-      ...{ state: 'State', status: 'Status', names: 'Names', labels: 'Labels', ports: 'Ports' },
+      container_id: 'ID',
+      image: 'Image',
+      command: 'Command',
+      created_at: 'CreatedAt',
+      state: 'State',
+      status: 'Status',
+      names: 'Names',
+      labels: 'Labels',
+      ports: 'Ports',
     },
     configKey: 'psFormat',
     objects: containers,

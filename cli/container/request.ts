@@ -113,7 +113,9 @@ export function newContainerRequest({
   const networks = [...flags.list('network'), ...flags.list('net')]
   const security = flags.list('security-opt')
   return withoutEmpty({
-    ...{ Image: image, Cmd: command, Env: env },
+    Image: image,
+    Cmd: command,
+    Env: env,
     ...readFields(CONFIG_VALUES, (field) => readValue(flags, field)),
     Tty: flags.choice('tty'),
     OpenStdin: flags.choice('interactive'),

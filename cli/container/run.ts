@@ -36,7 +36,9 @@ export async function runContainer(invocation: Invocation): Promise<void> {
       await client.post(`${path}/start`, {})
     } else
       await startInForeground(invocation, {
-        ...{ path, hasInput, isTerminal },
+        path,
+        hasInput,
+        isTerminal,
         isRemoved: flags.has('rm'),
         forwardsSignals: flags.choice('sig-proxy') !== false,
       })

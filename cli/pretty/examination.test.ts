@@ -5,7 +5,10 @@ import { newPaint } from '../text/colour.ts'
 import { type ExaminedNode, formatExamination } from './examination.ts'
 
 const finding = (Check: string, Result: string, Message = '', Advice = '') => ({
-  ...{ Check, Result, Message, Advice },
+  Check,
+  Result,
+  Message,
+  Advice,
 })
 
 const format = (nodes: readonly ExaminedNode[]): string =>
@@ -14,7 +17,9 @@ const format = (nodes: readonly ExaminedNode[]): string =>
 test('passed checks share a line, and a problem is shown with its fix', () => {
   const text = format([
     {
-      ...{ id: 'n1', name: 'h1', role: 'manager' },
+      id: 'n1',
+      name: 'h1',
+      role: 'manager',
       findings: [
         finding('clock', 'ok'),
         finding('disk', 'ok'),
@@ -43,7 +48,9 @@ h2 (worker)
 test('a node that does not answer comes first, with its consequences for others', () => {
   const text = format([
     {
-      ...{ id: 'n1', name: 'h1', role: 'manager' },
+      id: 'n1',
+      name: 'h1',
+      role: 'manager',
       findings: [
         finding('disk', 'problem', 'is full', 'remove something'),
         finding('clock', 'problem', 'is late'),
@@ -54,7 +61,9 @@ test('a node that does not answer comes first, with its consequences for others'
     },
     { id: 'n2', name: 'h2', role: 'worker', findings: [finding('disk', 'ok')] },
     {
-      ...{ id: 'n3', name: 'h3', role: 'manager' },
+      id: 'n3',
+      name: 'h3',
+      role: 'manager',
       findings: [finding('node', 'problem', 'is down', 'start it')],
     },
   ])

@@ -74,7 +74,9 @@ function groupByCause(nodes: readonly ExaminedNode[]): readonly ExaminedNode[] {
         .filter((each) => textAt(each, 'CauseID') === node.id && isExplained(each))
         .map((each) => ({
           ...objectAt(each),
-          ...{ Check: SIDE_EFFECT_CHECK, Result: 'follows', Advice: '' },
+          Check: SIDE_EFFECT_CHECK,
+          Result: 'follows',
+          Advice: '',
           Message: `${isNodeFinding(each) ? `${name}: ` : ''}${textAt(each, 'Message')}`,
         })),
     )

@@ -19,7 +19,10 @@ type Part = {
 
 function task({ id = 't1', slot = 1, state, desired = 'running', err = '', at = '' }: Part): Json {
   return {
-    ...{ ID: id, Slot: slot, NodeID: state === 'pending' ? '' : 'n1', DesiredState: desired },
+    ID: id,
+    Slot: slot,
+    NodeID: state === 'pending' ? '' : 'n1',
+    DesiredState: desired,
     Status: { State: state, Err: err, Timestamp: at },
   }
 }

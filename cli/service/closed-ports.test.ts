@@ -3,7 +3,10 @@ import { expect, test } from 'vitest'
 import { formatClosedNote, listClosedWarnings, withClosedNote } from './closed-ports.ts'
 
 const closedOn = (node: string) => ({
-  ...{ Protocol: 'tcp', PublishedPort: 8086, NodeID: node, NodeName: node },
+  Protocol: 'tcp',
+  PublishedPort: 8086,
+  NodeID: node,
+  NodeName: node,
   Reason: 'httpd (pid 77) uses it',
 })
 

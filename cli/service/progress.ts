@@ -189,8 +189,14 @@ function countTasks(watch: WatchState, sight: PollResult): Count {
   return {
     isConverged: done === wanted,
     lines: linesOf({
-      ...{ holders, places, done, wanted, isGlobal, service },
-      ...{ nodes: sight.nodes, attempts: watch.attempts },
+      holders,
+      places,
+      done,
+      wanted,
+      isGlobal,
+      service,
+      nodes: sight.nodes,
+      attempts: watch.attempts,
     }),
     places,
   }

@@ -101,7 +101,8 @@ const CREATE: readonly Row[] = [
       [
         [...CONTAINER, 'Privileges'],
         {
-          ...{ NoNewPrivileges: true, AppArmor: { Mode: 'disabled' } },
+          NoNewPrivileges: true,
+          AppArmor: { Mode: 'disabled' },
           Seccomp: { Mode: 'unconfined' },
         },
       ],

@@ -34,9 +34,14 @@ describe('mount', () => {
     [
       'type=bind,source=/a,target=/b,ro,bind-recursive=readonly,bind-propagation=rprivate,bind-create-src',
       {
-        ...{ Type: 'bind', Source: '/a', Target: '/b', ReadOnly: true },
+        Type: 'bind',
+        Source: '/a',
+        Target: '/b',
+        ReadOnly: true,
         BindOptions: {
-          ...{ Propagation: 'rprivate', CreateMountpoint: true, ReadOnlyForceRecursive: true },
+          Propagation: 'rprivate',
+          CreateMountpoint: true,
+          ReadOnlyForceRecursive: true,
         },
       },
     ],
@@ -47,7 +52,9 @@ describe('mount', () => {
     [
       'source=v,target=/b,volume-driver=local,volume-opt=type=nfs,"volume-opt=o=addr=nas,rw",volume-label=a=b,volume-label=c,volume-subpath=x/y',
       {
-        ...{ Type: 'volume', Source: 'v', Target: '/b' },
+        Type: 'volume',
+        Source: 'v',
+        Target: '/b',
         VolumeOptions: {
           Labels: { a: 'b', c: '' },
           DriverConfig: { Name: 'local', Options: { type: 'nfs', o: 'addr=nas,rw' } },

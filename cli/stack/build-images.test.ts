@@ -68,8 +68,10 @@ test('all users of an image get its digest, and only changed files cause another
   expect(await deploy()).toMatchObject({ code: 0, out: expect.stringContaining('compiling') })
   expect(requests).toMatchObject([
     {
-      ...{ names: ['docker.io/library/shop-web:latest'], args: new Map([['A', '1']]) },
-      ...{ target: 'last', hostConfig: { ExtraHosts: ['db:10.0.0.1'] } },
+      names: ['docker.io/library/shop-web:latest'],
+      args: new Map([['A', '1']]),
+      target: 'last',
+      hostConfig: { ExtraHosts: ['db:10.0.0.1'] },
     },
   ])
   expect(listImages()).toEqual(Array(3).fill(`shop-web:latest@sha256:${'01'.repeat(32)}`))

@@ -97,7 +97,9 @@ function withBuilds(plan: Json, { changed }: BuiltImages): Json {
     return setAt(change, ['Fields'], parseJson(text))
   })
   const builds = changed.map(({ image, folder, pushed }) => ({
-    ...{ Image: image, Context: folder, Push: pushed },
+    Image: image,
+    Context: folder,
+    Push: pushed,
   }))
   return { ...objectAt(plan), Changes: changes, Builds: builds }
 }

@@ -44,7 +44,8 @@ export async function readProject(
     files,
     variableFiles: flags.list('env-file'),
     profiles: flags.list('profile'),
-    ...{ name, isStack },
+    name,
+    isStack,
     environment: new Map(environment),
   }
   const stdin = files.includes('-') ? await readAll(world.stdin) : undefined

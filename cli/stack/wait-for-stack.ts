@@ -47,7 +47,9 @@ export async function waitForStack(
     const name = textAt(change, 'Name')
     let isBlocked = false
     const wait = {
-      ...{ id: textAt(change, 'ID'), ref: name, signal: ended.signal },
+      id: textAt(change, 'ID'),
+      ref: name,
+      signal: ended.signal,
       first: firstWatch(change),
       show: (progress: ReadonlyMap<string, string>) => show(name, summaryOf(progress)),
       isOver: (service: Json) => isRollback && at(service, 'JobStatus') !== undefined,

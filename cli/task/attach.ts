@@ -23,7 +23,10 @@ export async function attach({ args, flags, world, client }: Invocation): Promis
   const resize = newResizer(client, path)
   const connection = await client.takeOver(`${path}/attach`, {
     query: {
-      ...{ stream: '1', stdout: '1', stderr: '1', stdin: hasInput ? '1' : undefined },
+      stream: '1',
+      stdout: '1',
+      stderr: '1',
+      stdin: hasInput ? '1' : undefined,
       detachKeys: flags.text('detach-keys'),
     },
   })

@@ -128,8 +128,13 @@ async function packEntry(path: string, packing: PackOptions, writer: TarWriter):
   const found = await lstat(path)
   const { uid, gid } = isOwnerKept ? found : ROOT
   const common = {
-    ...{ name, mode: found.mode & 0o7777, uid, gid },
-    ...{ modifiedMs: Math.max(0, Math.floor(found.mtimeMs)), sizeBytes: 0, target: '' },
+    name,
+    mode: found.mode & 0o7777,
+    uid,
+    gid,
+    modifiedMs: Math.max(0, Math.floor(found.mtimeMs)),
+    sizeBytes: 0,
+    target: '',
   }
   if (found.isSymbolicLink())
     await writer.add({ ...common, kind: 'link', target: await readlink(path) })

@@ -21,8 +21,14 @@ describe('the command line', () => {
     TaskTemplate: { ContainerSpec: { Image: EVIL } },
   }
   const OBJECT = {
-    ...{ ID: 'abc', Id: 'abc', Name: EVIL, ServiceID: 'abc', NodeID: 'abc', Slot: 1 },
-    ...{ Spec: { ...SPEC, ContainerSpec: { Image: EVIL } }, DesiredState: 'running' },
+    ID: 'abc',
+    Id: 'abc',
+    Name: EVIL,
+    ServiceID: 'abc',
+    NodeID: 'abc',
+    Slot: 1,
+    Spec: { ...SPEC, ContainerSpec: { Image: EVIL } },
+    DesiredState: 'running',
     Description: { Hostname: EVIL },
     Status: { State: 'rejected', Err: `${EVIL}\nsecond line\n`, Message: EVIL },
   } satisfies Json

@@ -38,7 +38,10 @@ export function fitRows<T extends FitColumn>(
     const cells = rows.map((row) => row[place] ?? '')
     const width = Math.max(...cells.map(widthOf))
     return {
-      ...{ column, cells, width, widthMin: Math.min(width, column.widthMin ?? width) },
+      column,
+      cells,
+      width,
+      widthMin: Math.min(width, column.widthMin ?? width),
       isEmpty: rows.length > 1 && cells.slice(1).every((cell) => cell === ''),
       isDropped: false,
     }

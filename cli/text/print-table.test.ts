@@ -11,23 +11,31 @@ import { fitRows } from './fit.ts'
 const SERVICE_ID = 's1w7d1n0jq1kz2kz5m3n4b5v6'
 const IMAGE = 'registry.example.com/team/shop-frontend:1.27.3@sha256:aa'
 const task = (Slot: number, State: string, more: Json = {}): Json => ({
-  ...{ ID: `t${Slot}3hm2vxm0q4nqkw5z9pyrl8e`, ServiceID: SERVICE_ID, NodeID: 'n1', Slot },
-  ...{ DesiredState: 'running', Spec: { ContainerSpec: { Image: IMAGE } } },
+  ID: `t${Slot}3hm2vxm0q4nqkw5z9pyrl8e`,
+  ServiceID: SERVICE_ID,
+  NodeID: 'n1',
+  Slot,
+  DesiredState: 'running',
+  Spec: { ContainerSpec: { Image: IMAGE } },
   Status: { State, Timestamp: '2026-01-01T00:00:00Z', ...(typeof more === 'object' ? more : {}) },
 })
 const ERR = 'task: non-zero exit (137): out of memory'
 const TASKS = [task(1, 'running'), task(2, 'failed', { Err: ERR }), task(3, 'pending')]
 const SERVICE = {
-  ...{ ID: SERVICE_ID, Version: { Index: 1 } },
+  ID: SERVICE_ID,
+  Version: { Index: 1 },
   Spec: {
-    ...{ Name: 'shop_frontend-with-a-long-name', Mode: { Replicated: { Replicas: 3 } } },
+    Name: 'shop_frontend-with-a-long-name',
+    Mode: { Replicated: { Replicas: 3 } },
     TaskTemplate: { ContainerSpec: { Image: IMAGE } },
   },
   ServiceStatus: { RunningTasks: 1, DesiredTasks: 3 },
   Endpoint: { Ports: [{ Protocol: 'tcp', PublishedPort: 8080, TargetPort: 80 }] },
 }
 const NODE = {
-  ...{ ID: 'n1', Spec: { Availability: 'drain' }, Status: { State: 'down' } },
+  ID: 'n1',
+  Spec: { Availability: 'drain' },
+  Status: { State: 'down' },
   ManagerStatus: { Reachability: 'unreachable' },
   Description: { Hostname: 'ip-10-0-0-1.eu-central-1.example', Engine: { EngineVersion: '0.1.0' } },
 }
@@ -36,7 +44,11 @@ const SECRET = { ID: 'k'.repeat(25), Spec: { Name: 'password-of-the-database'.re
 const answer = ({ call }: Asked): Told => {
   const path = call.replace('GET /', '').split('?', 1)[0] ?? ''
   const lists: Readonly<Record<string, Json>> = {
-    ...{ services: [SERVICE], tasks: TASKS, nodes: [NODE], secrets: [SECRET], configs: [SECRET] },
+    services: [SERVICE],
+    tasks: TASKS,
+    nodes: [NODE],
+    secrets: [SECRET],
+    configs: [SECRET],
     networks: [{ Id: 'x'.repeat(25), Name: 'n'.repeat(70), Driver: 'overlay', Scope: 'swarm' }],
     volumes: { Volumes: [{ Name: 'v'.repeat(100), Driver: 'local' }] },
     info: { Swarm: { NodeID: 'n1' } },

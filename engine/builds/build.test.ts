@@ -55,9 +55,19 @@ async function build(
 ): Promise<string> {
   const request: BuildRequest = {
     context: packContext(write({ ...files, Dockerfile: text }), { dockerfile: 'Dockerfile' }),
-    ...{ dockerfile: 'Dockerfile', names: [], args: new Map(), labels: new Map(), target: '' },
-    ...{ platform: '', usesCache: true, pulls: false, removal: 'after-success', hostConfig: {} },
-    ...{ findAuth: async () => '', buildx: undefined, cacheSources: [] },
+    dockerfile: 'Dockerfile',
+    names: [],
+    args: new Map(),
+    labels: new Map(),
+    target: '',
+    platform: '',
+    usesCache: true,
+    pulls: false,
+    removal: 'after-success',
+    hostConfig: {},
+    findAuth: async () => '',
+    buildx: undefined,
+    cacheSources: [],
     ...options,
   }
   let output = ''

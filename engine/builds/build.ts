@@ -240,7 +240,10 @@ export class Build {
       `${shellOf(stage.config).join(' ')} #(nop)${space}${text}`
     if (name === 'COPY' || name === 'ADD') {
       const copy = await planCopy({
-        ...{ ...this.#parts, host: this.#options.host, instruction, expansion },
+        ...this.#parts,
+        host: this.#options.host,
+        instruction,
+        expansion,
         directory: textAt(stage.config, 'WorkingDir'),
         findOrigin: (from) => this.#findOrigin(from),
       })
@@ -312,7 +315,9 @@ export class Build {
       else if (name === 'mount')
         mounts.push(
           await planMount(option, {
-            ...{ ...this.#options, ...this.#parts, directory: textAt(config, 'WorkingDir') },
+            ...this.#options,
+            ...this.#parts,
+            directory: textAt(config, 'WorkingDir'),
             findOrigin: (from) => this.#findOrigin(from),
             findSecret: this.#parts.request.buildx?.findSecret,
           }),

@@ -63,7 +63,10 @@ export class NodeBuilds implements LocalBuilds {
     this.#buildKit ??= import('./buildkit/server.ts').then(
       ({ BuildKitServer }) =>
         new BuildKitServer({
-          ...{ images, log, platform: building.platform, gateway: standalone.bridge.gateway },
+          images,
+          log,
+          platform: building.platform,
+          gateway: standalone.bridge.gateway,
           build: (...call) => this.build(...call),
         }),
     )

@@ -147,7 +147,8 @@ async function planBind(target: string, options: Options, parts: MountParts): Pr
   }
   const { image } = origin
   return {
-    ...{ key: image.id, lock: '' },
+    key: image.id,
+    lock: '',
     use: (run) =>
       parts.images.withImageRoot(image, async (root) => run(await mountOf(await find(root)))),
   }
@@ -187,7 +188,9 @@ async function planSecret(options: Options, parts: MountParts): Promise<RunMount
   if (variable !== undefined && given === undefined) return { ...none, env }
   const target = joinPath(directory, given ?? `/run/secrets/${id}`)
   return {
-    ...{ key: '', lock: '', env },
+    key: '',
+    lock: '',
+    env,
     use: async (run) => {
       await mkdir(secretDirectory, { recursive: true, mode: 0o700 })
       const path = join(secretDirectory, randomUUID())

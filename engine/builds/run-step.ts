@@ -48,14 +48,24 @@ export async function runStep(
   const bytes = new TextEncoder().encode(JSON.stringify(document))
   const details = parseImageDetails(bytes, `the config of ${image.name}`)
   const json = {
-    ...{ Image: image.id, Cmd: command, Entrypoint: [''], Env: env },
-    ...{ Healthcheck: { Test: ['NONE'] }, HostConfig: hostConfig },
+    Image: image.id,
+    Cmd: command,
+    Entrypoint: [''],
+    Env: env,
+    Healthcheck: { Test: ['NONE'] },
+    HostConfig: hostConfig,
   }
   const networks = standalone.listNetworks()
   const wanted = newWantedStandalone(json, containerRequest.read(json, ''), {
-    ...{ name: '', details, imageName: image.name, hostname: '' },
+    name: '',
+    details,
+    imageName: image.name,
+    hostname: '',
     image: {
-      ...{ id: image.id, names: [], layers: [], users: [] },
+      id: image.id,
+      names: [],
+      layers: [],
+      users: [],
       ...details,
       isKept: false,
       parentId: '',

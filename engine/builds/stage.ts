@@ -34,7 +34,9 @@ export function newStage(name: string, image: BuildImage | undefined, document: 
   const config = { ...objectAt(document, 'config'), OnBuild: null }
   const hasPath = textsAt(config, 'Env').some((each) => each.startsWith('PATH='))
   return {
-    ...{ name, image, hasCommand: false },
+    name,
+    image,
+    hasCommand: false,
     config: hasPath ? config : withEnv(config, [['PATH', PATH]]),
     author: textAt(document, 'author'),
   }

@@ -21,7 +21,9 @@ import {
 
 const lan = { networkId: 'lan', addresses: ['192.168.7.64/24'] }
 const facts = {
-  ...{ stopSignal: 'SIGINT', address: '10.1.2.3', volumes: ['a', 'b'] },
+  stopSignal: 'SIGINT',
+  address: '10.1.2.3',
+  volumes: ['a', 'b'],
   networks: [lan, { networkId: 'front', addresses: ['10.0.1.2/24'] }],
 }
 
@@ -29,7 +31,10 @@ function newTask(labels: Readonly<Record<string, string>>, changes: Partial<Task
   const container = { ...emptyContainerSpec, labels: new Map(Object.entries(labels)) }
   return {
     ...emptyTask,
-    ...{ id: 't1', slot: 3, nodeId: 'n1', serviceId: 's1' },
+    id: 't1',
+    slot: 3,
+    nodeId: 'n1',
+    serviceId: 's1',
     serviceAnnotations: { name: 'web', labels: new Map([['of', 'the service']]) },
     spec: { ...emptyTaskSpec, container },
     ...changes,
@@ -107,12 +112,18 @@ test('parsePorts reverses formatPorts', () => {
   const ports = [
     {
       ...emptyPortConfig,
-      ...{ name: 'http', targetPort: 80, publishedPort: 8080, publishMode: 'host' as const },
+      name: 'http',
+      targetPort: 80,
+      publishedPort: 8080,
+      publishMode: 'host' as const,
     },
     {
       ...emptyPortConfig,
-      ...{ protocol: 'udp' as const, targetPort: 53, publishedPort: 5353 },
-      ...{ publishMode: 'host' as const, address: '192.0.2.7' },
+      protocol: 'udp' as const,
+      targetPort: 53,
+      publishedPort: 5353,
+      publishMode: 'host' as const,
+      address: '192.0.2.7',
     },
   ]
 

@@ -94,7 +94,13 @@ export class ContainerdInspection implements ContainerInspection {
     // the container's response to that input.
     const sinceMs = attach.sinceMs ?? (attach.isFromStart ? 0 : Date.now())
     return new Attachment({
-      ...{ client, processes, lifecycle, taskId, pid: pid ?? 0, logFolder, input },
+      client,
+      processes,
+      lifecycle,
+      taskId,
+      pid: pid ?? 0,
+      logFolder,
+      input,
       attach: { ...attach, sinceMs },
     })
   }

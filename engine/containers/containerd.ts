@@ -180,13 +180,22 @@ export class ContainerdRuntime implements Runtime {
     const pruner = new Pruner(client, { retention, stateDirectory, log })
     this.#pruner = pruner
     const images = new Images(client, registry, {
-      ...{ snapshotter, platform, unpacker, pruner, limits, log },
+      snapshotter,
+      platform,
+      unpacker,
+      pruner,
+      limits,
+      log,
       directory: stateDirectory,
       takeFromEngine: async (name, signal) =>
         (await engineImages?.importIfNeeded(name, signal)) === true,
     })
     const imageStore = new ContainerdImageStore(client, images, {
-      ...{ pruner, registry, snapshotter, limits, host },
+      pruner,
+      registry,
+      snapshotter,
+      limits,
+      host,
       directory: join(stateDirectory, 'loading'),
     })
     this.images = imageStore
@@ -213,17 +222,35 @@ export class ContainerdRuntime implements Runtime {
     })
     const subpaths = new Subpaths(host, join(runDirectory, 'subpaths'))
     const volumes = new ContainerVolumes({
-      ...{ host, rootfs, store, subpaths, mountHost },
+      host,
+      rootfs,
+      store,
+      subpaths,
+      mountHost,
       room: join(runDirectory, 'copying'),
     })
     const contents = new SecretFiles(host, join(runDirectory, 'contents'))
     const memory = new SharedMemory(host, join(runDirectory, 'shm'))
     const roots = new LimitedRoots(host, join(stateDirectory, 'roots'))
     const lifecycle = new Lifecycle({
-      ...{ client, host, cgroups, log, contents, memory, roots, volumes, logShipping },
+      client,
+      host,
+      cgroups,
+      log,
+      contents,
+      memory,
+      roots,
+      volumes,
+      logShipping,
     })
     this.building = new BuildImages({
-      ...{ client, images, rootfs, host, lifecycle, snapshotter, limits },
+      client,
+      images,
+      rootfs,
+      host,
+      lifecycle,
+      snapshotter,
+      limits,
       directory: join(stateDirectory, 'loading'),
     })
     this.volumes = store
@@ -240,13 +267,30 @@ export class ContainerdRuntime implements Runtime {
     const { apiSocket } = options
     const templateHost = { hostname: hostname(), platform: machine.platform, apiSocket }
     this.#preparation = new Preparation({
-      ...{ client, host, images, rootfs, volumes, cgroups, taskDirectory, contents, roots },
+      client,
+      host,
+      images,
+      rootfs,
+      volumes,
+      cgroups,
+      taskDirectory,
+      contents,
+      roots,
       specHost: machine.specHost,
-      ...{ templateHost, log },
+      templateHost,
+      log,
     })
     this.#processes = new Processes({
-      ...{ client, host, cgroups, lifecycle, volumes, taskDirectory, contents, roots },
-      ...{ templateHost, logShipping },
+      client,
+      host,
+      cgroups,
+      lifecycle,
+      volumes,
+      taskDirectory,
+      contents,
+      roots,
+      templateHost,
+      logShipping,
       preparation: this.#preparation,
       findImageId: async (reference) => {
         try {
@@ -257,7 +301,12 @@ export class ContainerdRuntime implements Runtime {
       },
     })
     this.standalone = new ContainerdStandalone({
-      ...{ client, host, lifecycle, memory, taskDirectory, specHost: machine.specHost },
+      client,
+      host,
+      lifecycle,
+      memory,
+      taskDirectory,
+      specHost: machine.specHost,
       preparation: this.#preparation,
       // Start containers through `this.start`, which first reloads the AppArmor profile if it has
       // been unloaded.
@@ -267,10 +316,23 @@ export class ContainerdRuntime implements Runtime {
     this.#probes = new Probes({ processes, host, lifecycle, taskDirectory })
     const { capabilitiesHeld: capabilities } = machine.specHost
     this.#execs = new Execs({
-      ...{ client, processes, lifecycle, host, taskDirectory, capabilities },
+      client,
+      processes,
+      lifecycle,
+      host,
+      taskDirectory,
+      capabilities,
     })
     this.inspection = new ContainerdInspection({
-      ...{ client, processes, lifecycle, cgroups, host, rootfs, roots, taskDirectory, store },
+      client,
+      processes,
+      lifecycle,
+      cgroups,
+      host,
+      rootfs,
+      roots,
+      taskDirectory,
+      store,
       stopper: this.#processes,
       root: new ContainerRoot({ client, host, lifecycle, rootfs, roots }),
     })

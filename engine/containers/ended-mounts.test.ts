@@ -96,8 +96,11 @@ test.each([
 test('a folder contains its submounts, except those whose contents are gone', async () => {
   expect(await list('/')).toEqual({
     'it/data/deep/row': 'in a volume',
-    ...{ 'it/etc/hosts': 'names', 'it/run/app/pid': '7' },
-    ...{ 'it/srv/page': 'of the node', 'it/srv/app/pid': '7', 'it/srv/secret/key': 'SECRET' },
+    'it/etc/hosts': 'names',
+    'it/run/app/pid': '7',
+    'it/srv/page': 'of the node',
+    'it/srv/app/pid': '7',
+    'it/srv/secret/key': 'SECRET',
   })
 })
 

@@ -195,12 +195,20 @@ export class Preparation {
     const files = await writeTaskFiles(folder, hostname, network, container)
     const contents = this.#options.contents.listMounts(task.id, listFileTargets(container))
     const ociSpec = newSpec({
-      ...{ task: spec, container, image: image.config, host: specHost, user, hostname, files },
+      task: spec,
+      container,
+      image: image.config,
+      host: specHost,
+      user,
+      hostname,
+      files,
       cgroupsPath: cgroups.specPath(task.id),
       netnsPath: network.netnsPath,
       mounts: [...ociMounts, ...contents],
       rootPropagation: rootPropagation(mounts),
-      ...{ initPath, deviceEdits, standalone: wanted.standalone },
+      initPath,
+      deviceEdits,
+      standalone: wanted.standalone,
     })
     return { image, stopSignal, mounts, network, spec: ociSpec, root }
   }

@@ -24,7 +24,9 @@ test('changes to passwd and group files take effect', async () => {
   writeFileSync(join(root, 'etc/group'), 'video:x:44:abc\n')
 
   expect(await findLiveUser(root, 'abc')).toEqual({
-    ...{ uid: 1000, gid: 1001, additionalGids: [1001, 44] },
+    uid: 1000,
+    gid: 1001,
+    additionalGids: [1001, 44],
   })
 })
 

@@ -25,7 +25,9 @@ export class SecretFiles {
   /** Returns the mounts that give the container access to the files that `write` will create. */
   listMounts(taskId: string, targets: readonly string[]): readonly OciMount[] {
     return targets.map((destination, at) => ({
-      ...{ destination, type: 'bind', source: join(this.#directory, taskId, String(at)) },
+      destination,
+      type: 'bind',
+      source: join(this.#directory, taskId, String(at)),
       options: ['bind', 'rprivate', 'ro', 'nosuid', 'nodev', 'noexec'],
     }))
   }

@@ -54,7 +54,12 @@ async function packEntry(handle: FileHandle, entry: PackedEntry, writer: TarWrit
     throw new SwarmError('resource-exhausted', `more than ${DEPTH_MAX} folders deep: ${name}`)
   const stat = await handle.stat()
   const common = {
-    ...{ name, mode: stat.mode & 0o7777, uid: stat.uid, gid: stat.gid, sizeBytes: 0, target: '' },
+    name,
+    mode: stat.mode & 0o7777,
+    uid: stat.uid,
+    gid: stat.gid,
+    sizeBytes: 0,
+    target: '',
     modifiedMs: Math.max(0, Math.floor(stat.mtimeMs)),
   }
   if (stat.isSymbolicLink()) await writer.add({ ...common, kind: 'link', target })

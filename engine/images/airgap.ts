@@ -135,7 +135,10 @@ export class AirgapFolder {
     try {
       const leaseId = await this.#images.openLease(leaseKey(name))
       const images = await importArchive(this.#images, join(folder, name), {
-        ...{ leaseId, signal, host, directory: stateDirectory },
+        leaseId,
+        signal,
+        host,
+        directory: stateDirectory,
         labels: new Map([[AIRGAP_LABEL, name]]),
       })
       await this.#images.closeLease(leaseId)

@@ -132,7 +132,10 @@ async function importBlob(archive: Archive, descriptor: Descriptor): Promise<voi
   const { leaseId, signal } = archive.options
   const place = getBlobRange(archive, descriptor.digest)
   await archive.images.content.write({
-    ...{ descriptor, leaseId, signal, labels: NO_LABELS },
+    descriptor,
+    leaseId,
+    signal,
+    labels: NO_LABELS,
     open: async (offset) => ({ offset, chunks: readRange(archive.file, place, offset) }),
   })
 }

@@ -182,18 +182,24 @@ class Build implements ImageBuild {
     const { history } = parent?.document ?? {}
     const diffIds = listDiffIds(parent)
     const document = {
-      ...{ architecture, os, ...(variant === '' ? {} : { variant }) },
+      architecture,
+      os,
+      ...(variant === '' ? {} : { variant }),
       ...parent?.document,
       // Do not inherit these fields from the parent's image config. They describe only how the
       // parent itself was created.
-      ...{ container: undefined, container_config: undefined, parent: undefined },
-      ...{ created, config },
+      container: undefined,
+      container_config: undefined,
+      parent: undefined,
+      created,
+      config,
       ...(author === '' ? {} : { author }),
       rootfs: { type: 'layers', diff_ids: layer ? [...diffIds, layer.diffId] : diffIds },
       history: [
         ...(Array.isArray(history) ? history : []),
         {
-          ...{ created, created_by: createdBy },
+          created,
+          created_by: createdBy,
           ...(author === '' ? {} : { author }),
           ...(layer === undefined ? { empty_layer: true } : {}),
         },

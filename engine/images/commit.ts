@@ -63,7 +63,10 @@ export async function commitContainer(
   const { history } = base.document
   const document = {
     ...base.document,
-    ...{ created, comment, container: containerId, parent: base.id },
+    created,
+    comment,
+    container: containerId,
+    parent: base.id,
     container_config: { Image: formatFamiliar(parseReference(base.name)) },
     ...(author === '' ? {} : { author }),
     config: applyChanges({ ...objectAt(base.document, 'config'), ...config }, changes),

@@ -17,14 +17,14 @@ const stopped = { taskId: 'task-that-has-ended', isRunning: false }
 
 function newImage(names: readonly string[], users: NodeImage['users']): NodeImage {
   return {
-    ...{
-      id: ID,
-      names: names.map((name) => ({ name, digest })),
-      users,
-      isKept: false,
-      parentId: '',
-    },
-    ...{ createdMs: 0, labels: new Map(), layers: [], parentId: '' },
+    id: ID,
+    names: names.map((name) => ({ name, digest })),
+    users,
+    isKept: false,
+    parentId: '',
+    createdMs: 0,
+    labels: new Map(),
+    layers: [],
   }
 }
 

@@ -218,7 +218,12 @@ export class ContainerdImageStore implements LocalImages {
         await pipeline(archive, createWriteStream(path, { mode: 0o600 }), { signal: watched })
         const labels = record?.labels ?? new Map([[AIRGAP_LABEL, baseName]])
         return importArchive(this.#images, path, {
-          ...{ leaseId, labels, directory, host, signal: watched, name: record?.name },
+          leaseId,
+          labels,
+          directory,
+          host,
+          signal: watched,
+          name: record?.name,
         })
       })
     } finally {
@@ -347,7 +352,8 @@ export class ContainerdImageStore implements LocalImages {
       containers.map(async ({ id: taskId, labels, snapshotKey, image: imageName }) => ({
         place: await this.#findParent(snapshotKey),
         user: {
-          ...{ taskId, imageName },
+          taskId,
+          imageName,
           isRunning: labels.has(STARTED_LABEL) && !labels.has(EXIT_LABEL),
         },
       })),
@@ -388,7 +394,10 @@ export class ContainerdImageStore implements LocalImages {
     const chainIds = listChainIds(diffIds)
     const places = [chainIds.at(-1) ?? '', ...names.map(({ name }) => name)]
     return {
-      ...{ id, names, createdMs, labels },
+      id,
+      names,
+      createdMs,
+      labels,
       layers: await this.#measure(chainIds, sizes),
       users: places.flatMap((place) => users.get(place) ?? []),
       isKept: names.some(({ name }) => kept.has(name)),

@@ -66,10 +66,14 @@ function newImages(records: readonly ImageRecord[], freeRatioMin = 0) {
   const stateDirectory = mkdtempSync(join(tmpdir(), 'tsswarm-images-'))
   const pruner = new Pruner(client, {
     retention: {
-      ...{ lookMs: HOUR_MS, settledMs: HOUR_MS, unusedMsMax: 168 * HOUR_MS },
-      ...{ freeRatioMin, freeRatioWanted: freeRatioMin },
+      lookMs: HOUR_MS,
+      settledMs: HOUR_MS,
+      unusedMsMax: 168 * HOUR_MS,
+      freeRatioMin,
+      freeRatioWanted: freeRatioMin,
     },
-    ...{ stateDirectory, log: silentLog },
+    stateDirectory,
+    log: silentLog,
   })
   ends.push(() => {
     pruner.close()
@@ -83,7 +87,8 @@ test('without image exchange, a loaded image cannot be resolved to a digest', as
   const { images } = newImages([record('docker.io/library/shop:7', OLD, AIRGAP_LABEL)])
 
   await expect(images.resolve({ image: 'shop:7', registryAuth: '' })).rejects.toMatchObject({
-    ...{ code: 'already-exists', message: expect.stringContaining('shop:7') },
+    code: 'already-exists',
+    message: expect.stringContaining('shop:7'),
   })
 })
 

@@ -562,7 +562,8 @@ export class Images {
       },
     )
     await this.#content.writeBytes(chosen, chosen.bytes, {
-      ...{ leaseId, signal },
+      leaseId,
+      signal,
       labels: manifestReferences(manifest),
     })
     if (chosen.digest !== target.digest) {

@@ -21,7 +21,9 @@ test('an import that fails frees the space of its archive', async () => {
     for (let at = 0; at < 100; at++) yield Buffer.alloc(100_000, `${at}`)
   })()
   const work = {
-    ...{ leaseId: 'l1', signal: new AbortController().signal, directory },
+    leaseId: 'l1',
+    signal: new AbortController().signal,
+    directory,
     host: { run: () => Promise.reject(new Error('no program is needed')) },
   }
 

@@ -46,7 +46,11 @@ export async function importRoot(
   const created = new Date().toISOString()
   const { os, architecture, variant } = images.platform
   const document = {
-    ...{ created, architecture, os, config, comment },
+    created,
+    architecture,
+    os,
+    config,
+    comment,
     ...(variant === '' ? {} : { variant }),
     rootfs: { type: 'layers', diff_ids: [layer.diffId] },
     history: [{ created, comment }],

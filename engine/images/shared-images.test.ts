@@ -19,7 +19,8 @@ test('a node does not wait for parts that its complete image does not have', asy
   const client = clientOf(new Map())
   // A fake image store with one amd64 image, which has a single blob.
   const images = {
-    ...{ listPulls: () => [], findParts: async () => new Set(['sha256:amd64']) },
+    listPulls: () => [],
+    findParts: async () => new Set(['sha256:amd64']),
     content: { has: async () => true },
   } as unknown as Images
   const events: ImagePartEvent[] = []

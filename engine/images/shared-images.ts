@@ -165,7 +165,9 @@ export class SharedImages implements ImageSharing {
 
   #open({ digest, offset }: ImagePartRequest, mediaType: string, { signal }: Options): Part {
     return {
-      ...{ kind: 'found', digest, mediaType },
+      kind: 'found',
+      digest,
+      mediaType,
       chunks: this.#images.content.read(digest, signal, offset),
     }
   }

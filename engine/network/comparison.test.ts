@@ -17,8 +17,12 @@ import type { NetworkTable } from './swarm/network-table.ts'
  */
 function table(lasts: readonly number[] = [2, 3]): NetworkTable {
   const endpoints = lasts.map((last) => ({
-    ...{ ...emptyEndpoint, id: `t${last}`, addresses: [`10.0.1.${last}`], serviceId: 'web' },
-    ...{ nodeAddr: last === 2 ? '192.0.2.1' : '192.0.2.2', serving: last === 3 },
+    ...emptyEndpoint,
+    id: `t${last}`,
+    addresses: [`10.0.1.${last}`],
+    serviceId: 'web',
+    nodeAddr: last === 2 ? '192.0.2.1' : '192.0.2.2',
+    serving: last === 3,
   }))
   const web = { ...emptyNetworkService, id: 'web', name: 'web', virtualIps: ['10.0.1.9'] }
   const ipam = [{ ...emptyIpamConfig, subnet: '10.0.1.0/24' }]
@@ -31,13 +35,13 @@ function table(lasts: readonly number[] = [2, 3]): NetworkTable {
 
 const MAC = '02:42:0a:00:01:03'
 const segment: Segment = {
-  ...{
-    networkId: 'front',
-    mtu: 1_450,
-    tunnel: { vni: 7, port: 4_789, local: '192.0.2.1', isEncrypted: false },
-  },
-  ...{ forwards: new Map([[MAC, '192.0.2.2']]), neighbours: new Map([['10.0.1.3', MAC]]) },
-  ...{ setup: '', subnets: [] },
+  networkId: 'front',
+  mtu: 1_450,
+  tunnel: { vni: 7, port: 4_789, local: '192.0.2.1', isEncrypted: false },
+  forwards: new Map([[MAC, '192.0.2.2']]),
+  neighbours: new Map([['10.0.1.3', MAC]]),
+  setup: '',
+  subnets: [],
 }
 const part = { segment, links: [{ addresses: ['10.0.1.2/24'] }] }
 const kernelIps = new Map([['10.0.1.9', ['10.0.1.3']]])

@@ -65,7 +65,8 @@ export function compareNetwork(state: NetworkState): HeldNetwork {
   const agentIps = virtualIpsOf(table)
   const name = (table ?? wanted)?.network.spec?.annotations?.name ?? ''
   return {
-    ...{ networkId, name },
+    networkId,
+    name,
     endpoints: mergeEndpoints(locations.agent, locations.kernel),
     virtualIps: mergeVirtualIps(agentIps, kernelIps ?? new Map()),
     differences: [
@@ -193,7 +194,10 @@ function mergeEndpoints(agent: Locations, kernel: Locations): readonly HeldEndpo
     left?.mac === right.mac && left.nodeAddr === right.nodeAddr
   return [
     ...[...agent].map(([address, location]) => ({
-      ...{ address, ...location, agent: true, kernel: isSame(kernel.get(address), location) },
+      address,
+      ...location,
+      agent: true,
+      kernel: isSame(kernel.get(address), location),
     })),
     ...[...kernel]
       .filter(([address, location]) => !isSame(agent.get(address), location))
@@ -206,7 +210,10 @@ function mergeVirtualIps(agent: VirtualIps, kernel: VirtualIps): readonly HeldVi
     left?.join() === right.join()
   return [
     ...[...agent].map(([address, backends]) => ({
-      ...{ address, backends, agent: true, kernel: isSame(kernel.get(address), backends) },
+      address,
+      backends,
+      agent: true,
+      kernel: isSame(kernel.get(address), backends),
     })),
     ...[...kernel]
       .filter(([address, backends]) => !isSame(agent.get(address), backends))

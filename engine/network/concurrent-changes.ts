@@ -38,7 +38,11 @@ export function mergeKnown(
   const isSegment = (networkId: string): boolean => touched.has(segmentName(hash, networkId))
   const { gateway, openedFirewalls, hostTable, vlanGroups } = touched.has('') ? changed : read
   return {
-    ...{ gateway, openedFirewalls, hostTable, vlanGroups, last: changed.last },
+    gateway,
+    openedFirewalls,
+    hostTable,
+    vlanGroups,
+    last: changed.last,
     links: join(read.links, changed.links, ({ taskId }) => isTask(taskId)),
     bareTaskIds: new Set(join([...read.bareTaskIds], [...changed.bareTaskIds], isTask)),
     taskTables: new Map(join([...read.taskTables], [...changed.taskTables], ([id]) => isTask(id))),

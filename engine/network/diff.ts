@@ -321,7 +321,8 @@ export function removeNetwork(
     setTable('', { name: table, version: '', text: formatTableRemoval(table) }),
     ...plan.droppingFirewalls.map((firewall) => setFirewallRules(plan, firewall, false)),
     {
-      ...{ kind: 'remove-gateway', address: plan.gateway },
+      kind: 'remove-gateway',
+      address: plan.gateway,
       isForwardingEnded: isForwardingOurs(plan, linkNames),
     },
   ]
@@ -404,7 +405,8 @@ function diffEndpoints(
   { forwards, neighbours }: Segment,
 ): readonly EndpointsChange[] {
   const change: EndpointsChange = {
-    ...{ kind: 'set-endpoints', namespace },
+    kind: 'set-endpoints',
+    namespace,
     forwards: changedEntries(before?.forwards, forwards),
     neighbours: changedEntries(before?.neighbours, neighbours),
     removedForwards: new Map([...(before?.forwards ?? [])].filter(([mac]) => !forwards.has(mac))),
@@ -600,7 +602,8 @@ function addSegmentLink(
     segment: segmentName(plan.hash, network.networkId),
     link: linkName(plan.hash, indexIn(plan.pool, link.address)),
     taskId: link.taskId,
-    ...{ network, mtu },
+    network,
+    mtu,
   }
 }
 

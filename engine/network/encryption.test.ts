@@ -34,7 +34,9 @@ function keyOf(generation: number): PathKey {
 function paths(generation: number, generations: readonly number[], nodeAddr = '192.0.2.2'): Paths {
   const keys = generations.map(keyOf)
   return {
-    ...{ address: tunnelAddressOf('n1'), generation, mtu: 1_440 },
+    address: tunnelAddressOf('n1'),
+    generation,
+    mtu: 1_440,
     nodes: new Map([[OTHER, { nodeAddr, keys }]]),
   }
 }
@@ -47,7 +49,10 @@ function link(generation: number, isMet: boolean): PathLink {
   const { publicKey, port } = keyOf(generation)
   const peer = { endpoint: `192.0.2.2:${port}`, address: OTHER, isMet }
   return {
-    ...{ name: `w${generation % 2}`, generation, port, publicKey: `own${generation}` },
+    name: `w${generation % 2}`,
+    generation,
+    port,
+    publicKey: `own${generation}`,
     peers: new Map([[publicKey, peer]]),
   }
 }

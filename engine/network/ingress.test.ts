@@ -12,7 +12,10 @@ import type { NetworkTable } from './swarm/network-table.ts'
 
 function table(ports: readonly Partial<PortConfig>[], isIngress = true): NetworkTable {
   const endpoint = (id: string, last: number, serving = false) => ({
-    ...{ ...emptyEndpoint, id, addresses: [`10.0.0.${last}`, `fd00::${last}`], serving },
+    ...emptyEndpoint,
+    id,
+    addresses: [`10.0.0.${last}`, `fd00::${last}`],
+    serving,
     serviceId: id.startsWith('t') ? 'web' : '',
   })
   const endpoints = [endpoint('n1', 2), endpoint('t1', 6, true), endpoint('t2', 5, true)]
@@ -55,18 +58,28 @@ test('planIngressPorts() forwards to the sandbox, or to local tasks if the clien
 
   const planned = planIngressPorts([table(ports)], new Map(links))
 
-  const all = { ...{ protocol: 'tcp', preserveSource: false }, hostAddress: '', hostInterface: '' }
+  const all = { protocol: 'tcp', preserveSource: false, hostAddress: '', hostInterface: '' }
   expect(Object.fromEntries(planned)).toEqual({
     'ingress-tcp-8080': {
-      ...{ ...all, publishedPort: 8_080, targetPort: 8_080, backends: ['172.28.0.2'] },
+      ...all,
+      publishedPort: 8_080,
+      targetPort: 8_080,
+      backends: ['172.28.0.2'],
       hostAddress: '192.0.2.7',
     },
     'ingress-tcp-8081': {
-      ...{ ...all, publishedPort: 8_081, targetPort: 81, backends: ['172.28.0.3'] },
-      ...{ preserveSource: true, hostInterface: 'eth1' },
+      ...all,
+      publishedPort: 8_081,
+      targetPort: 81,
+      backends: ['172.28.0.3'],
+      preserveSource: true,
+      hostInterface: 'eth1',
     },
     'ingress-sctp-5000': {
-      ...{ ...all, publishedPort: 5_000, targetPort: 5_000, backends: ['172.28.0.2'] },
+      ...all,
+      publishedPort: 5_000,
+      targetPort: 5_000,
+      backends: ['172.28.0.2'],
       protocol: 'sctp',
     },
   })

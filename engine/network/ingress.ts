@@ -57,7 +57,10 @@ export function planIngress(tables: readonly NetworkTable[], nodeId: string): In
   const ports = listPorts(table)
     .filter(({ config }) => !config.preserveSource)
     .map(({ config: { protocol, publishedPort, targetPort }, serving }) => ({
-      ...{ protocol, publishedPort, targetPort, backends: listAddresses(serving) },
+      protocol,
+      publishedPort,
+      targetPort,
+      backends: listAddresses(serving),
     }))
   if (ports.length === 0) return undefined
   const addresses = own.addresses.map((address) => withPrefix(address, table.network))
@@ -85,7 +88,9 @@ export function planIngressPorts(
       return [
         `${SANDBOX}-${protocol}-${publishedPort}`,
         {
-          ...{ protocol, publishedPort, preserveSource },
+          protocol,
+          publishedPort,
+          preserveSource,
           targetPort: preserveSource ? config.targetPort : publishedPort,
           backends: takers.flatMap((id) => addresses.get(id) ?? []).sort(),
           hostAddress: config.address,

@@ -21,8 +21,15 @@ const names = { link: 'ts1-2', namespace: 'c1', taskId: 'c1', mtu: 1_500 }
 
 test('the link to the host has the chosen MAC, and the host sends packets to it', () => {
   const change: LinkChange = {
-    ...{ ...names, kind: 'add-link', hasNamespace: false, place: 0, isConfined: false, lans: [] },
-    ...{ address: '172.29.0.2', gateway: '172.29.0.1', settings },
+    ...names,
+    kind: 'add-link',
+    hasNamespace: false,
+    place: 0,
+    isConfined: false,
+    lans: [],
+    address: '172.29.0.2',
+    gateway: '172.29.0.1',
+    settings,
   }
 
   const { input } = formatHostSides([change])

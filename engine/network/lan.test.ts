@@ -15,7 +15,10 @@ const PLACE = { networkId: 'lan', place: 0 }
 
 function config(ipam: Partial<IpamConfig> = {}, parent = 'eth0'): ConfigNetwork {
   return {
-    ...{ id: 'c', name: 'lan-config', createdMs: 0, labels: new Map() },
+    id: 'c',
+    name: 'lan-config',
+    createdMs: 0,
+    labels: new Map(),
     options: new Map([['parent', parent]]),
     ipam: { ...emptyIpamConfig, subnet: '192.168.7.0/24', ...ipam },
   }
@@ -54,7 +57,8 @@ test('a released address is not reused at once, and a task waits if all are take
   )
   expect(() => give(small, 5)).toThrow(
     expect.objectContaining({
-      ...{ retriable: true, message: expect.stringContaining('all addresses of 192.168.7.64/30') },
+      retriable: true,
+      message: expect.stringContaining('all addresses of 192.168.7.64/30'),
     }),
   )
 })
@@ -68,7 +72,8 @@ test('a link’s alias round-trips with the task’s macvlan links', () => {
     fc.property(options, ({ isConfined, parents }) => {
       const lans = parents.map((parent, place) =>
         newLanLink({ networkId: `n${place}`, place }, config({}, parent), {
-          ...{ others: [], last: undefined },
+          others: [],
+          last: undefined,
         }),
       )
       const mark = { taskId: 't1', isConfined, lans }
@@ -92,7 +97,11 @@ test('a VLAN link is created in a link group, and removed by deleting that group
   const network = newLanLink(PLACE, config({}, 'eth0.100'), { others: [], last: undefined })
   const group = vlanGroup('abc1234', 'eth0.100')
   const made = formatChange({
-    ...{ kind: 'add-lan-link', namespace: 'ns', network, group, isWayOut: true },
+    kind: 'add-lan-link',
+    namespace: 'ns',
+    network,
+    group,
+    isWayOut: true,
   })
   const removed = formatChange({ kind: 'remove-vlan', group })
 

@@ -51,7 +51,9 @@ function plan(changes: Partial<NetworkInput> = {}): NetworkPlan {
 /** The state of a kernel that has no tsswarm objects. */
 const nothing: KnownNetwork = {
   ...toKnownNetwork(plan()),
-  ...{ hostTable: '', gateway: '', last: undefined },
+  hostTable: '',
+  gateway: '',
+  last: undefined,
 }
 
 const kinds = (changes: readonly NetworkChange[]): readonly string[] =>
@@ -142,8 +144,10 @@ test('rules in Docker’s chain are added when they are needed, and removed agai
 
   expect(diffNetwork(toKnownNetwork(plan()), inTheWay)).toEqual([
     {
-      ...{ kind: 'set-firewall-rules', firewall: 'docker' },
-      ...{ linkPrefix: 'tsabc1234-', isWanted: true },
+      kind: 'set-firewall-rules',
+      firewall: 'docker',
+      linkPrefix: 'tsabc1234-',
+      isWanted: true,
     },
   ])
   expect(kinds(removeNetwork(inTheWay, []))).toContain('set-firewall-rules')

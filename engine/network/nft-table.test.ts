@@ -7,9 +7,17 @@ import { newSegmentTable } from './segment-table.ts'
 import { newTaskTable } from './task-table.ts'
 
 const { hostTable } = planNetwork({
-  ...{ hash: 'abc1234', pool: '172.28.0.0/20', dnsPort: undefined, vxlanPort: 4_789 },
-  ...{ links: [], ports: [], segments: [], virtualIps: new Map(), ingressPorts: undefined },
-  ...{ droppingFirewalls: [], closedLinks: NONE_CLOSED },
+  hash: 'abc1234',
+  pool: '172.28.0.0/20',
+  dnsPort: undefined,
+  vxlanPort: 4_789,
+  links: [],
+  ports: [],
+  segments: [],
+  virtualIps: new Map(),
+  ingressPorts: undefined,
+  droppingFirewalls: [],
+  closedLinks: NONE_CLOSED,
 })
 const backends = ['10.0.0.2']
 

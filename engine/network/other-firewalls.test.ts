@@ -41,7 +41,8 @@ test.each([
   ],
 ])('readFirewalls() with %s', (_what, iptables, droppingFirewalls, openedFirewalls) => {
   expect(readFirewalls({ iptables, firewalld: '' }, 'tsx-')).toEqual({
-    ...{ droppingFirewalls, openedFirewalls },
+    droppingFirewalls,
+    openedFirewalls,
   })
 })
 
@@ -51,6 +52,7 @@ test.each([
   ['trusts tasks of another node', FIREWALLD.replace('eth0', 'tsy-*'), []],
 ])('a host with firewalld that %s', (_what, firewalld, openedFirewalls) => {
   expect(readFirewalls({ iptables: '-P FORWARD ACCEPT\n', firewalld }, 'tsx-')).toEqual({
-    ...{ droppingFirewalls: ['firewalld'], openedFirewalls },
+    droppingFirewalls: ['firewalld'],
+    openedFirewalls,
   })
 })

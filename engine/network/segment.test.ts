@@ -36,9 +36,13 @@ function table(endpoints: readonly Endpoint[], id = 'front', vni = 1_048_577): N
 
 function link(last: number, networkIds: readonly string[] = ['front']): TaskLink {
   return {
-    ...{ taskId: `t${last}`, address: `172.28.0.${last}`, mtu: 1_500, isConfined: false },
+    taskId: `t${last}`,
+    address: `172.28.0.${last}`,
+    mtu: 1_500,
+    isConfined: false,
     networks: networkIds.map((networkId, at) => ({
-      ...{ networkId, place: at },
+      networkId,
+      place: at,
       addresses: [`10.0.1.${last}/24`, `fd00::${last}/64`],
     })),
   }
@@ -51,8 +55,14 @@ function plan(
 ): NetworkPlan {
   const place = { vxlanPort: 4_789, hostAddresses: [HERE], nodeId: 'n1' }
   return planNetwork({
-    ...{ hash: 'abc1234', pool: '172.28.0.0/20', links, ports: [] },
-    ...{ droppingFirewalls: [], closedLinks: NONE_CLOSED, dnsPort: 5_300, vxlanPort: 4_789 },
+    hash: 'abc1234',
+    pool: '172.28.0.0/20',
+    links,
+    ports: [],
+    droppingFirewalls: [],
+    closedLinks: NONE_CLOSED,
+    dnsPort: 5_300,
+    vxlanPort: 4_789,
     segments: planSegments({ tables, links, known, ...place }),
     ingressPorts: planIngress(tables, 'n1')?.ports ?? [],
     virtualIps: new Map(tables.map((each) => [each.network.id, planVirtualIps(each)])),
@@ -61,7 +71,9 @@ function plan(
 
 const nothing: KnownNetwork = {
   ...toKnownNetwork(plan([], [])),
-  ...{ hostTable: '', gateway: '', last: undefined },
+  hostTable: '',
+  gateway: '',
+  last: undefined,
 }
 
 test('a segment has entries for remote and local endpoints', () => {
@@ -120,7 +132,10 @@ test('a node behind address translation sends from its own address', () => {
 test('a node behind translation of IPv6 addresses still gets a tunnel for IPv6', () => {
   const nodeAddr = '2001:db8::9'
   const input = {
-    ...{ links: [link(2)], known: [], vxlanPort: 4_789, nodeId: 'n1' },
+    links: [link(2)],
+    known: [],
+    vxlanPort: 4_789,
+    nodeId: 'n1',
     tables: [
       table([
         endpoint(2, { nodeAddr }),

@@ -141,7 +141,12 @@ function planSegment(
     for (const address of virtualIps) neighbours.set(address, SEGMENT_MAC)
   const subnets = network.ipam.map(({ subnet, gateway }) => ({ subnet, gateway }))
   return {
-    ...{ networkId: network.id, mtu: network.mtu, forwards, neighbours, tunnel, subnets },
+    networkId: network.id,
+    mtu: network.mtu,
+    forwards,
+    neighbours,
+    tunnel,
+    subnets,
     setup: findSetupVersion(subnets),
     source: { table, nodeAddr: own },
   }

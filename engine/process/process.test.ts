@@ -43,8 +43,13 @@ class MemoryKeeper implements ProcessKeeper {
     if (known !== undefined) return Promise.resolve(known)
     this.commands.push(command)
     const status: ProcessStatus = {
-      ...{ taskId, label, pid: 100 + this.commands.length, state: 'running' },
-      ...{ exitCode: 0, error: '', exitedAtMs: 0 },
+      taskId,
+      label,
+      pid: 100 + this.commands.length,
+      state: 'running',
+      exitCode: 0,
+      error: '',
+      exitedAtMs: 0,
     }
     this.processes.set(taskId, status)
     return Promise.resolve(status)
@@ -123,7 +128,8 @@ function task(container: Partial<ContainerSpec> = {}, changes: Partial<Task> = {
 
 function withPorts(...ports: readonly Partial<PortConfig>[]): Task {
   const list = ports.map((port) => ({
-    ...{ ...emptyPortConfig, publishMode: 'host' as const },
+    ...emptyPortConfig,
+    publishMode: 'host' as const,
     ...port,
   }))
   return task({}, { endpoint: { ...emptyEndpointSpec, ports: list } })

@@ -97,7 +97,8 @@ function listReferences({
   readonly reference: FileReference
 }[] {
   const locate = (kind: FileKind) => (reference: FileReference) => ({
-    ...{ kind, reference },
+    kind,
+    reference,
     target: locateFile(kind, reference),
   })
   return [...secrets.map(locate('secret')), ...configs.map(locate('config'))]

@@ -52,12 +52,19 @@ const probeAll = (watch: HealthMonitor, results: readonly ProbeResult[]): Health
 
 const WANTED = { ...emptyHealthcheck, test: ['CMD', 'w'], intervalMs: 1, retries: 2 }
 const IMAGE = {
-  ...{ test: ['CMD-SHELL', 'i'], intervalMs: 9, timeoutMs: 8, retries: 7 },
-  ...{ startPeriodMs: 6, startIntervalMs: 5 },
+  test: ['CMD-SHELL', 'i'],
+  intervalMs: 9,
+  timeoutMs: 8,
+  retries: 7,
+  startPeriodMs: 6,
+  startIntervalMs: 5,
 }
 const DEFAULTS = {
-  ...{ intervalMs: 30_000, timeoutMs: 30_000, retries: 3 },
-  ...{ startPeriodMs: 0, startIntervalMs: 5_000 },
+  intervalMs: 30_000,
+  timeoutMs: 30_000,
+  retries: 3,
+  startPeriodMs: 0,
+  startIntervalMs: 5_000,
 }
 
 test.for<[string, Healthcheck | undefined, Healthcheck | undefined, Healthcheck | undefined]>([

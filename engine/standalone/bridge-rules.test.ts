@@ -23,7 +23,9 @@ function container(id: string, last: number, state: StandaloneState): Standalone
   const networks = [{ networkId: 'app', addresses: [`172.20.0.${last}/29`] }]
   return {
     ...emptyStandaloneContainer,
-    ...{ id, name: `name-${id}`, task: { ...emptyTask, networks } },
+    id,
+    name: `name-${id}`,
+    task: { ...emptyTask, networks },
     endpoints: [{ ...emptyStandaloneEndpoint, networkId: 'app', aliases: ['web', id] }],
     status: { ...emptyStandaloneStatus, state },
   }

@@ -226,8 +226,13 @@ export function planBridgeTables(
       const addresses = own.addresses.map(withoutPrefixLength)
       const path = { nodeAddr: '', path: undefined }
       endpoints.set(id, {
-        ...{ id, name: isOn ? name : '', addresses, serviceId: id, ...path },
-        ...{ serving: isOn, starting: false },
+        id,
+        name: isOn ? name : '',
+        addresses,
+        serviceId: id,
+        ...path,
+        serving: isOn,
+        starting: false,
       })
       const endpoint = container.endpoints.find(({ networkId }) => networkId === network.id)
       const [first, ...aliases] = endpoint?.aliases ?? []

@@ -69,7 +69,10 @@ export class Bridges {
     const { bridge, routes } = runtime
     const ipam = newBridgeIpams(spec, { taken: [...taken, bridge.subnet], routes, digits: id })
     const network: Network = {
-      ...{ ...emptyNetwork, id, spec: { ...spec, ipv6: ipam.length > 1 }, ipam },
+      ...emptyNetwork,
+      id,
+      spec: { ...spec, ipv6: ipam.length > 1 },
+      ipam,
       meta: { ...emptyMeta, createdMs: Date.now() },
       mtu: Number(spec.options.get(MTU_OPTION) ?? MTU),
       vni: newVni(known),

@@ -56,7 +56,11 @@ export function afterStart(
   const { pid, hostPorts: ports, address } = started
   return {
     ...emptyStandaloneStatus,
-    ...{ state: 'running', pid, ports, address, startedMs: run.wallMs },
+    state: 'running',
+    pid,
+    ports,
+    address,
+    startedMs: run.wallMs,
     finishedMs: status.finishedMs,
     runs: status.runs + 1,
     restarts: run.isByUser ? 0 : status.restarts,
@@ -81,7 +85,13 @@ export function afterExit(status: StandaloneStatus, exit: Exit): StandaloneStatu
   const oomKilled = status.oomKilled || exit.oomKilled
   return {
     ...status,
-    ...{ state: 'exited', pid: 0, ports: [], address: '', oomKilled, error, finishedMs },
+    state: 'exited',
+    pid: 0,
+    ports: [],
+    address: '',
+    oomKilled,
+    error,
+    finishedMs,
     exitCode: exitCode < 0 ? UNKNOWN_EXIT_CODE : exitCode,
   }
 }

@@ -14,7 +14,9 @@ import { inStartOrder, withLinks, withLiveLinks, withoutLinkVariables } from './
 const ID = 'ab'.repeat(32)
 const spec = { ...emptyTaskSpec, container: { ...emptyContainerSpec, hosts: ['10.0.0.1\told'] } }
 const web: StandaloneContainer = {
-  ...{ ...emptyStandaloneContainer, name: 'web', task: { ...emptyTask, spec } },
+  ...emptyStandaloneContainer,
+  name: 'web',
+  task: { ...emptyTask, spec },
   options: { ...emptyStandaloneOptions, links: [{ containerId: ID, alias: 'db' }] },
 }
 
@@ -54,9 +56,11 @@ test('a link describes the ports and variables of the other container', () => {
 
 test('containers start after those that they need', () => {
   const newContainer = (id: string, networkContainer: string, links: readonly string[] = []) => ({
-    ...{ ...emptyStandaloneContainer, id },
+    ...emptyStandaloneContainer,
+    id,
     options: {
-      ...{ ...emptyStandaloneOptions, networkContainer },
+      ...emptyStandaloneOptions,
+      networkContainer,
       links: links.map((containerId) => ({ containerId, alias: '' })),
     },
   })

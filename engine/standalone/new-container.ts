@@ -32,14 +32,24 @@ export function newContainer(
     mounts: spec.container.mounts.map(nameVolume),
   }
   const task: Task = {
-    ...{ ...emptyTask, id, spec: { ...spec, container } },
+    ...emptyTask,
+    id,
+    spec: { ...spec, container },
     desiredState: 'running',
     endpoint: { ...emptyEndpointSpec, ports },
     serviceAnnotations: { name, labels: new Map() },
   }
   return {
     ...emptyStandaloneContainer,
-    ...{ id, name, createdMs, imageId, config, hostConfig, task, options, anonymousVolumes },
+    id,
+    name,
+    createdMs,
+    imageId,
+    config,
+    hostConfig,
+    task,
+    options,
+    anonymousVolumes,
   }
 }
 

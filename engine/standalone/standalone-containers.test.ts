@@ -47,7 +47,11 @@ async function open(): Promise<NodeStandalone> {
 
 function wanted(name: string, options: Partial<StandaloneOptions> = {}): WantedStandalone {
   return {
-    ...{ name, imageId: 'sha256:1', config: '{}', hostConfig: '{}', ports: [] },
+    name,
+    imageId: 'sha256:1',
+    config: '{}',
+    hostConfig: '{}',
+    ports: [],
     endpoints: [],
     spec: { ...emptyTaskSpec, container: { ...emptyContainerSpec, image: 'hello:1' } },
     options: { ...emptyStandaloneOptions, ...options },
@@ -371,7 +375,8 @@ test('delays between failed starts grow after a long run too', async () => {
     runtime.given.set('app', { networkId: 'app', addresses: ['10.0.1.2/24'] })
     const endpoint = { ...emptyStandaloneEndpoint, networkId: 'app', ofSwarm: true }
     const { id } = await containers.create({
-      ...{ ...wanted('web', { restart: 'always' }), endpoints: [endpoint] },
+      ...wanted('web', { restart: 'always' }),
+      endpoints: [endpoint],
     })
     await containers.start(id)
     await vi.advanceTimersByTimeAsync(20_000)
@@ -391,8 +396,12 @@ test('delays between failed starts grow after a long run too', async () => {
 test('an unhealthy container keeps running', async () => {
   const spec = wanted('web')
   const healthcheck = {
-    ...{ test: ['CMD', 'check'], intervalMs: 1, timeoutMs: 1, retries: 1 },
-    ...{ startPeriodMs: 0, startIntervalMs: 1 },
+    test: ['CMD', 'check'],
+    intervalMs: 1,
+    timeoutMs: 1,
+    retries: 1,
+    startPeriodMs: 0,
+    startIntervalMs: 1,
   }
   runtime.health = { kind: 'exited', exitCode: 1, output: 'no' }
   const container = { ...emptyContainerSpec, healthcheck }

@@ -89,7 +89,8 @@ export async function findShownRecord(folder: string): Promise<VolumeRecord | un
 export async function writeRecord(folder: string, record: VolumeRecord): Promise<void> {
   const { labels, options, engineOptions, createdMs } = record
   const json = {
-    ...{ labels: Object.fromEntries(labels), options: Object.fromEntries(options) },
+    labels: Object.fromEntries(labels),
+    options: Object.fromEntries(options),
     engineOptions: engineOptions && Object.fromEntries(engineOptions),
     createdMs,
   }

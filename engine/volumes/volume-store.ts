@@ -317,8 +317,10 @@ export class VolumeStore implements LocalVolumes {
     }
     const ofEngine = await this.#findInEngine(folder, { labels, options })
     const record = {
-      ...{ labels: new Map([...(ofEngine?.labels ?? []), ...labels]), options },
-      ...{ engineOptions: ofEngine?.options, createdMs: Date.now() },
+      labels: new Map([...(ofEngine?.labels ?? []), ...labels]),
+      options,
+      engineOptions: ofEngine?.options,
+      createdMs: Date.now(),
     }
     const staged = join(this.#options.directory, 'staged', randomUUID())
     await mkdir(join(staged, '_data'), { recursive: true })

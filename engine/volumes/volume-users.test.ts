@@ -12,7 +12,9 @@ test('volumes are read from the labels, or from the extension if they were too l
     readVolumeUser({ ...emptyContainer, id: 't1', labels: new Map(labels), ...more })
 
   expect(read([[VOLUMES_LABEL, 'a b']])).toEqual({
-    ...{ taskId: 't1', names: ['a', 'b'], state: 'created' },
+    taskId: 't1',
+    names: ['a', 'b'],
+    state: 'created',
   })
   expect(read([[STARTED_LABEL, 'x']], { extensions })).toMatchObject({
     names: ['long', 'longer'],

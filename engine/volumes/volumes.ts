@@ -59,7 +59,9 @@ export class ContainerVolumes {
     const prepared: OciMount[] = []
     for (const [at, mount] of mounts.entries()) {
       const source = await this.#prepareSource(mount, {
-        ...{ taskId, at, chainId },
+        taskId,
+        at,
+        chainId,
         part: parts.findIndex(({ target }) => target === mount.target),
       })
       prepared.push(newOciMount(mount, source, mountHost))

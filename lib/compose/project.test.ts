@@ -14,7 +14,11 @@ function load(files: Files, request: Partial<ProjectRequest> = {}): Project {
   const known = new Map(Object.entries(files).map(([path, text]) => [`/p/${path}`, text]))
   return loadProject(
     {
-      ...{ folder: '/p', files: [], variableFiles: [], profiles: [], name: undefined },
+      folder: '/p',
+      files: [],
+      variableFiles: [],
+      profiles: [],
+      name: undefined,
       environment: new Map(),
       ...request,
     },

@@ -126,10 +126,13 @@ export function parseInstruction(given: string, line: number, escapeChar: string
 }
 
 const ARGUMENTS: Readonly<Record<string, string>> = {
-  ...{ FROM: 'either one or three arguments', ADD: 'at least two arguments' },
-  ...{ COPY: 'at least two arguments', USER: 'exactly one argument' },
-  ...{ WORKDIR: 'exactly one argument', STOPSIGNAL: 'exactly one argument' },
-  ...{ MAINTAINER: 'exactly one argument' },
+  FROM: 'either one or three arguments',
+  ADD: 'at least two arguments',
+  COPY: 'at least two arguments',
+  USER: 'exactly one argument',
+  WORKDIR: 'exactly one argument',
+  STOPSIGNAL: 'exactly one argument',
+  MAINTAINER: 'exactly one argument',
 }
 
 /** Parses a JSON array of strings. Returns undefined for any other input. */

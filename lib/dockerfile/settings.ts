@@ -21,7 +21,9 @@ type Apply = (config: JsonObject, instruction: Instruction, expansion: Expansion
 const DEFAULT_SHELL: readonly string[] = ['/bin/sh', '-c']
 const NOT_TRIGGERS: readonly string[] = ['ONBUILD', 'FROM', 'MAINTAINER']
 const HEALTHCHECK_FLAGS: Readonly<Record<string, string>> = {
-  ...{ interval: 'Interval', timeout: 'Timeout', 'start-period': 'StartPeriod' },
+  interval: 'Interval',
+  timeout: 'Timeout',
+  'start-period': 'StartPeriod',
   'start-interval': 'StartInterval',
 }
 /** The setting to which each instruction adds entries. The instruction copies the whole setting. */

@@ -68,8 +68,14 @@ test('an archive reads back as it was written, in pieces of any size', async () 
 
 const one: Given = {
   entry: {
-    ...{ name: 'a', kind: 'file', mode: 0o644, uid: 0, gid: 0 },
-    ...{ sizeBytes: 700, modifiedMs: 0, target: '' },
+    name: 'a',
+    kind: 'file',
+    mode: 0o644,
+    uid: 0,
+    gid: 0,
+    sizeBytes: 700,
+    modifiedMs: 0,
+    target: '',
   },
   data: Array.from({ length: 700 }, () => 1),
 }
@@ -89,7 +95,8 @@ test.each([
   const bytes = change(await write([one]))
 
   await expect(read(bytes, 100)).rejects.toMatchObject({
-    ...{ code: 'invalid-argument', message: expect.stringContaining('not a tar archive') },
+    code: 'invalid-argument',
+    message: expect.stringContaining('not a tar archive'),
   })
 })
 

@@ -145,8 +145,11 @@ export async function* writeTar(
 function entryOf({ name, type, size, mode, uid, gid, mtime, linkname }: TarHeader): TarEntry {
   const kind = KINDS.get(type ?? 'file') ?? 'other'
   return {
-    ...{ name: trimEndOf(name, '/'), kind },
-    ...{ mode: (mode ?? 0) & 0o7777, uid: uid ?? 0, gid: gid ?? 0 },
+    name: trimEndOf(name, '/'),
+    kind,
+    mode: (mode ?? 0) & 0o7777,
+    uid: uid ?? 0,
+    gid: gid ?? 0,
     sizeBytes: kind === 'file' ? size : 0,
     modifiedMs: mtime?.getTime() ?? 0,
     target: linkname ?? '',

@@ -20,7 +20,11 @@ function map(text: string, files: Readonly<Record<string, string>> = {}): Mapped
   }
   const project = loadProject(
     {
-      ...{ folder: '/p', files: [], variableFiles: [], profiles: [], name: 'shop' },
+      folder: '/p',
+      files: [],
+      variableFiles: [],
+      profiles: [],
+      name: 'shop',
       environment: new Map([['TOKEN', 'abc']]),
     },
     read,
@@ -56,7 +60,10 @@ describe('keys of a service', () => {
       `${CONTAINER}.Mounts`,
       [
         {
-          ...{ Type: 'volume', Source: 'shop_data', Target: '/d', ReadOnly: true },
+          Type: 'volume',
+          Source: 'shop_data',
+          Target: '/d',
+          ReadOnly: true,
           VolumeOptions: { Labels: { 'com.docker.stack.namespace': 'shop' } },
         },
       ],
@@ -245,7 +252,8 @@ test('pre_start hooks become jobs for which the service waits', () => {
   )
   const db = { Service: 'shop_db', Condition: 'started' }
   const on = (number: number): Json => ({
-    ...{ Service: `shop_web-pre-start-${number}`, Condition: 'completed' },
+    Service: `shop_web-pre-start-${number}`,
+    Condition: 'completed',
   })
 
   expect(first).toMatchObject({
@@ -295,7 +303,9 @@ test('networks, secrets and configs belong to the stack unless they are external
 
   expect(objects.Networks).toEqual([
     {
-      ...{ Name: 'shop_front', Driver: 'overlay', Scope: 'swarm' },
+      Name: 'shop_front',
+      Driver: 'overlay',
+      Scope: 'swarm',
       Options: { encrypted: '' },
       Labels: label,
     },

@@ -29,7 +29,9 @@ const on = (...targets: readonly string[]) => ({
   networks: targets.map((target) => ({ ...emptyNetworkAttachment, target })),
 })
 const ingressPort = (part: Partial<PortConfig> = {}): PortConfig => ({
-  ...{ ...emptyPortConfig, publishMode: 'ingress', targetPort: 80 },
+  ...emptyPortConfig,
+  publishMode: 'ingress',
+  targetPort: 80,
   ...part,
 })
 /** Returns a network that a user has just created. The allocator has not given it a subnet yet. */
@@ -78,7 +80,11 @@ class Desk {
       this.#changed = changedTasks([])
       const random = newSeededRandom(round)
       const { changes, nextMs } = this.#reconcile({
-        ...{ view: this.view, now: this.nowMs, wallMs: WALL_MS, random, changed },
+        view: this.view,
+        now: this.nowMs,
+        wallMs: WALL_MS,
+        random,
+        changed,
       })
       const isAtRest = nextMs === undefined || nextMs > this.nowMs
       if (changes.length === 0 && isAtRest) return count
@@ -215,7 +221,8 @@ test('a service has one virtual address on each network, and keeps it', () => {
   const second = desk.view.services.get('web')
   desk.apply([
     {
-      ...{ kind: 'update', table: 'services' },
+      kind: 'update',
+      table: 'services',
       object: service({
         ...second,
         spec: { task: on('front'), endpoint: { mode: 'dnsrr', ports: [] } },
@@ -303,7 +310,8 @@ test.each<[string, Part<Task>, string]>([
   desk.settle()
 
   expect(desk.view.tasks.get('first')).toMatchObject({
-    ...{ status: { state: 'pending' }, networks: [{ addresses: ['10.9.0.2/30'] }] },
+    status: { state: 'pending' },
+    networks: [{ addresses: ['10.9.0.2/30'] }],
   })
   expect(desk.view.tasks.get('second')).toMatchObject({
     status: { state: 'new', error },
@@ -325,7 +333,8 @@ test('a waiting task gets an address once the task that held it has ended', () =
   desk.settle()
 
   expect(desk.view.tasks.get('b')).toMatchObject({
-    ...{ status: { state: 'pending', error: '' }, networks: [{ addresses: ['10.9.0.2/30'] }] },
+    status: { state: 'pending', error: '' },
+    networks: [{ addresses: ['10.9.0.2/30'] }],
   })
 })
 
@@ -403,7 +412,8 @@ function changeFor(view: View, [what, number]: Wish): Change | undefined {
     case 'make':
       if (old !== undefined) return undefined
       return {
-        ...{ kind: 'create', table: 'tasks' },
+        kind: 'create',
+        table: 'tasks',
         object: task({
           id: `t${number}`,
           slot: number + 1,

@@ -122,7 +122,9 @@ function renewKeys({ view, now }: Round): readonly Change[] {
   const dueMs = findKeysDueMs(view.networks.list())
   if (dueMs === undefined || now < dueMs) return []
   return rotateKeys(view.networks.list(), now).map((object) => ({
-    ...{ kind: 'update', table: 'networks', object },
+    kind: 'update',
+    table: 'networks',
+    object,
   }))
 }
 

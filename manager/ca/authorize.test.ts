@@ -22,8 +22,11 @@ const view = storeWith({
 
 function claims(part: Partial<CertificateClaims>): CertificateClaims {
   return {
-    ...{ nodeId: 'worker', role: 'worker', clusterId: 'c1' },
-    ...{ notBeforeMs: NOW_MS - 3_600_000, notAfterMs: NOW_MS + 3_600_000 },
+    nodeId: 'worker',
+    role: 'worker',
+    clusterId: 'c1',
+    notBeforeMs: NOW_MS - 3_600_000,
+    notAfterMs: NOW_MS + 3_600_000,
     ...part,
   }
 }

@@ -45,7 +45,10 @@ function issue(part: Partial<CertificateIssue>, caller = part.nodeId ?? '', at: 
     at,
     { ...emptyCertificateIssue, certificatePem: 'NEW', expiresMs: WALL_MS + DAY_MS, ...part },
     {
-      ...{ now: 1, wallMs: WALL_MS, random, managers: [] },
+      now: 1,
+      wallMs: WALL_MS,
+      random,
+      managers: [],
       caller: { ...emptyCaller, nodeId: caller },
     },
   )

@@ -641,8 +641,13 @@ test('a local snapshot is not written after a newer one from the leader', () => 
     if (sequence !== undefined) consensus.step({ kind: 'persisted', sequence })
   }
   const append: Message = {
-    ...{ ...emptyMessage, ...from, type: 'append', index: 1, logTerm: 1 },
-    ...{ entries, commit: 5 },
+    ...emptyMessage,
+    ...from,
+    type: 'append',
+    index: 1,
+    logTerm: 1,
+    entries,
+    commit: 5,
   }
   consensus.step({ kind: 'message', message: append })
   persisted()

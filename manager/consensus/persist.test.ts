@@ -22,7 +22,9 @@ function world(capacityBytes?: number) {
   })
   const open = (): OpenedWal =>
     openWal(disk, 'raft', {
-      ...{ identity: { clusterId: 'c1', raftId: 7 }, keys: KEYS, random },
+      identity: { clusterId: 'c1', raftId: 7 },
+      keys: KEYS,
+      random,
       segmentBytes: 64 * 1024,
     })
   return { disk, open, operations }
@@ -30,15 +32,22 @@ function world(capacityBytes?: number) {
 
 function entries(first: number, last: number, term = 1): readonly Entry[] {
   return Array.from({ length: last - first + 1 }, (_, at) => ({
-    ...{ term, index: first + at, type: 'normal' as const, confChange: undefined },
+    term,
+    index: first + at,
+    type: 'normal' as const,
+    confChange: undefined,
     data: new TextEncoder().encode(`term ${term} index ${first + at}`),
   }))
 }
 
 function effect(sequence: number, part: Partial<Persist>): Persist {
   return {
-    ...{ sequence, hardState: undefined, entries: [], snapshot: undefined },
-    ...{ compaction: undefined, mustSync: true },
+    sequence,
+    hardState: undefined,
+    entries: [],
+    snapshot: undefined,
+    compaction: undefined,
+    mustSync: true,
     ...part,
   }
 }

@@ -77,7 +77,9 @@ test('a member that leaves in a joint configuration still votes', () => {
   group.apply(6, { ...confOf([1, 3]), votersOutgoing: [1, 2] }, [memberOf(3)])
 
   const states = group.listStates().map(({ raftId, isVoter, isConnected }) => ({
-    ...{ raftId, isVoter, isConnected },
+    raftId,
+    isVoter,
+    isConnected,
   }))
 
   expect(states).toEqual([

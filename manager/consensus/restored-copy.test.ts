@@ -9,7 +9,12 @@ import { refuseRestoredCopy } from './restored-copy.ts'
 const OWN = { term: 3, lastIndex: 10 }
 const heartbeat = (change: Partial<Message> = {}): Message => ({
   ...emptyMessage,
-  ...{ type: 'heartbeat', from: 1, to: 2, term: 3, commit: 11, ...change },
+  type: 'heartbeat',
+  from: 1,
+  to: 2,
+  term: 3,
+  commit: 11,
+  ...change,
 })
 
 test.each([

@@ -27,7 +27,9 @@ test('an append that changes no term, vote or commit has no hard state', () => {
 
   expect(queue.addPersist(appendOf({}), false).hardState).toBeUndefined()
   expect(queue.addPersist(appendOf({ term: 2 }), false).hardState).toEqual({
-    ...{ term: 2, vote: 0, commit: 0 },
+    term: 2,
+    vote: 0,
+    commit: 0,
   })
 })
 

@@ -33,9 +33,15 @@ function sightOf(
     const { isConnected = true, isHeard: _, ...view } = peers[id] ?? {}
     if (id !== 1 && isConnected) group.note(id, 'connected')
     progress.set(id, {
-      ...{ state: 'replicate', match: 1_000, next: 1_001, isLearner: learners.includes(id) },
-      ...{ isPaused: false, recentActive: true, pendingSnapshot: 0 },
-      ...{ inflightCount: 0, inflightFull: false },
+      state: 'replicate',
+      match: 1_000,
+      next: 1_001,
+      isLearner: learners.includes(id),
+      isPaused: false,
+      recentActive: true,
+      pendingSnapshot: 0,
+      inflightCount: 0,
+      inflightFull: false,
       ...view,
     })
   }

@@ -516,7 +516,8 @@ test('a session on a manager that lags behind waits, and its heartbeats count in
 
   const reads = desk.open(3)
   const behind = desk.step({
-    ...{ kind: 'read-index-done', id: idOf(reads, 'read-index') },
+    kind: 'read-index-done',
+    id: idOf(reads, 'read-index'),
     index: 12,
   })
   const answered = beatFor(desk, 4_000, 12, [3])
@@ -647,7 +648,8 @@ test.each([
   const assign = (name: string, nodeIds: readonly string[]): readonly DispatcherOutput[] =>
     desk.apply(
       nodeIds.map((nodeId) => ({
-        ...{ kind: 'create', table: 'tasks' },
+        kind: 'create',
+        table: 'tasks',
         object: task({ id: `${name}-${nodeId}`, nodeId, status: { state: 'assigned' } }),
       })),
     )

@@ -70,7 +70,9 @@ test('a registration marks the node ready and stores its description, once', () 
 })
 
 const LOADED = {
-  ...{ name: 'docker.io/library/shop:7', digest: `sha256:${'a'.repeat(64)}`, sizeBytes: 500 },
+  name: 'docker.io/library/shop:7',
+  digest: `sha256:${'a'.repeat(64)}`,
+  sizeBytes: 500,
   mediaType: 'application/vnd.oci.image.manifest.v1+json',
 }
 const KEY = { publicKey: `${'k'.repeat(42)}A=`, port: 51_820, generation: 1 }
@@ -146,7 +148,10 @@ test('fields that managers of version 2 do not know are stored when all speak ve
   const closedPorts = [{ protocol: 'tcp', publishedPort: 80, reason: 'x'.repeat(2_000) }] as const
   const exchange = { imagePort: 2_377, loadedImages: [LOADED] }
   const young = {
-    ...{ diskFull: true, routes: ['10.0.0.0/8'], closedPorts, attachments: [GUEST] },
+    diskFull: true,
+    routes: ['10.0.0.0/8'],
+    closedPorts,
+    attachments: [GUEST],
     ...exchange,
   }
   const description = { ...emptyNodeDescription, hostname: 'h1', ...young }
@@ -157,8 +162,12 @@ test('fields that managers of version 2 do not know are stored when all speak ve
   }
 
   const none = {
-    ...{ diskFull: false, routes: [], closedPorts: [], attachments: [] },
-    ...{ imagePort: 0, loadedImages: [] },
+    diskFull: false,
+    routes: [],
+    closedPorts: [],
+    attachments: [],
+    imagePort: 0,
+    loadedImages: [],
   }
   expect(register(2)).toMatchObject([{ object: { description: none } }])
   const cut = [{ publishedPort: 80, reason: 'x'.repeat(1_024) }]
@@ -167,9 +176,15 @@ test('fields that managers of version 2 do not know are stored when all speak ve
 
 test('a description with all fields is accepted', () => {
   const description: NodeDescription = {
-    ...{ ...emptyNodeDescription, hostname: 'web-1.example.org', dataPathAddr: 'fd00::7' },
-    ...{ dataPathMtu: 1_500, pathKeys: [KEY], trustRootPem: '-----BEGIN\n', engineVersion: '1' },
-    ...{ engineLabels: new Map([['région', 'Zürich']]), warnings: ['no\nWireGuard'] },
+    ...emptyNodeDescription,
+    hostname: 'web-1.example.org',
+    dataPathAddr: 'fd00::7',
+    dataPathMtu: 1_500,
+    pathKeys: [KEY],
+    trustRootPem: '-----BEGIN\n',
+    engineVersion: '1',
+    engineLabels: new Map([['région', 'Zürich']]),
+    warnings: ['no\nWireGuard'],
   }
   const view = storeWith({ nodes: [node({ id: 'n1' })] }).view()
 

@@ -52,8 +52,12 @@ const LOADED_IMAGES_MAX = 64
  * therefore replace the ones that agents report.
  */
 const BEFORE_VERSION_3: Partial<NodeDescription> = {
-  ...{ diskFull: false, routes: [], closedPorts: [], attachments: [] },
-  ...{ imagePort: 0, loadedImages: [] },
+  diskFull: false,
+  routes: [],
+  closedPorts: [],
+  attachments: [],
+  imagePort: 0,
+  loadedImages: [],
 }
 /**
  * A node that shuts down can announce how long it will be away. The announced time is capped at
@@ -160,7 +164,8 @@ export const handleNodeLeave: Handle<NodeLeave> = (view, request, context) => {
       ? node.description
       : { ...node.description, attachments: [] }
   const object: Node = {
-    ...{ ...withNodeStatus(node, status, context.now), description },
+    ...withNodeStatus(node, status, context.now),
+    description,
     returnUntilMs: request.announceReturn
       ? context.now + Math.min(request.returnMs, RETURN_MAX_MS)
       : 0,

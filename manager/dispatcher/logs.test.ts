@@ -153,7 +153,8 @@ test('a followed task’s logs resume from the last line when its node returns',
   const selector = { serviceIds: [], nodeIds: [], taskIds: ['t1'] }
   const nodeIs = (state: NodeState) =>
     change(store, logs, {
-      ...{ kind: 'update', table: 'nodes' },
+      kind: 'update',
+      table: 'nodes',
       object: node({ id: 'n1', status: { state } }),
     })
   logs.step({ kind: 'subscribe', id: 's', selector, request: FOLLOW })

@@ -335,7 +335,8 @@ function nodeEndpointOf(
     addresses: addresses.map(withoutPrefixLength),
     serviceId: '',
     name: '',
-    ...{ serving: false, starting: false },
+    serving: false,
+    starting: false,
     path: pathOf(node, network),
   }
 }
@@ -352,9 +353,14 @@ function standaloneEndpointOf(
   const nodeAddr = getDataPathAddr(node)
   if (nodeAddr === '') return undefined
   return {
-    ...{ id, nodeAddr, addresses: on.addresses.map(withoutPrefixLength), serviceId: aliasId(id) },
+    id,
+    nodeAddr,
+    addresses: on.addresses.map(withoutPrefixLength),
+    serviceId: aliasId(id),
     name: findAttachment(node, id, network)?.name ?? '',
-    ...{ serving: node.status?.state !== 'down', starting: false, path: pathOf(node, network) },
+    serving: node.status?.state !== 'down',
+    starting: false,
+    path: pathOf(node, network),
   }
 }
 

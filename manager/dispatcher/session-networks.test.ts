@@ -26,7 +26,11 @@ const NETWORKS = [
 function on(id: string, networks: readonly string[], part: Part<Task> = {}): Task {
   const place = Number(id.slice(1)) + 2
   return task({
-    ...{ id, slot: place, serviceId: 'web', nodeId: 'n1', status: { state: 'running' } },
+    id,
+    slot: place,
+    serviceId: 'web',
+    nodeId: 'n1',
+    status: { state: 'running' },
     networks: networks.map((networkId) => ({ networkId, addresses: [`10.0.1.${place}/24`] })),
     ...part,
   } as Part<Task>)
@@ -112,7 +116,10 @@ test('a node receives all data of its tasks’ networks, and a part of the ingre
     ['front', ['t1', 't2']],
   ])
   expect(known.get('front')?.endpoints.get('t2')).toMatchObject({
-    ...{ nodeAddr: '192.0.2.2', addresses: ['10.0.1.4'], serviceId: 'web', serving: true },
+    nodeAddr: '192.0.2.2',
+    addresses: ['10.0.1.4'],
+    serviceId: 'web',
+    serving: true,
   })
   expect(known.get('front')?.services.get('web')).toMatchObject({
     aliases: ['www'],
@@ -138,7 +145,10 @@ test('a node receives the networks of its standalone containers', () => {
   const table = here.known.get('front')
   expect([...(table?.endpoints.keys() ?? [])]).toEqual(['t1', 'c1'])
   expect(table?.endpoints.get('c1')).toMatchObject({
-    ...{ nodeAddr: '192.0.2.2', addresses: ['10.0.1.9'], name: 'tool', serving: true },
+    nodeAddr: '192.0.2.2',
+    addresses: ['10.0.1.9'],
+    name: 'tool',
+    serving: true,
   })
   expect([...(table?.services.values() ?? [])]).toMatchObject([{ name: 'helper' }])
 
@@ -163,7 +173,8 @@ test('a standalone container that another node has taken over stays on its netwo
   desk.tell()
 
   expect(desk.known.get('front')?.endpoints.get('c1')).toMatchObject({
-    ...{ nodeAddr: '192.0.2.3', addresses: ['10.0.1.9'] },
+    nodeAddr: '192.0.2.3',
+    addresses: ['10.0.1.9'],
   })
 })
 

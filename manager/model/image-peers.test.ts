@@ -14,7 +14,9 @@ import { findImageReader, findLoadedImage, listImagePeers } from './image-peers.
 const DIGEST = `sha256:${'ab'.repeat(32)}`
 const IMAGE = `shop:7@${DIGEST}`
 const LOADED = {
-  ...{ name: 'docker.io/library/shop:7', digest: DIGEST, sizeBytes: 500 },
+  name: 'docker.io/library/shop:7',
+  digest: DIGEST,
+  sizeBytes: 500,
   mediaType: 'application/vnd.oci.image.manifest.v1+json',
 }
 
@@ -70,7 +72,9 @@ test('a node can fetch an image from every node that has it', () => {
 
   expect(peersOf(view, 'n2').toSorted()).toEqual(['n1', 'n3', 'n4'])
   expect(listImagePeers(view, 'n2', IMAGE)).toContainEqual({
-    ...{ nodeId: 'n1', addr: '10.0.0.1:2377', holder: true },
+    nodeId: 'n1',
+    addr: '10.0.0.1:2377',
+    holder: true,
   })
 })
 
@@ -119,7 +123,9 @@ test('a node may read the images of its own tasks only', () => {
   // If the user has no credentials for the registry, Docker's clients send an empty JSON object as
   // `registryAuth`.
   const anonymous = task({
-    ...{ id: 't3', nodeId: 'n1', status: { state: 'assigned' } },
+    id: 't3',
+    nodeId: 'n1',
+    status: { state: 'assigned' },
     spec: { container: { image: 'api:1', registryAuth: authOf({}) } },
   })
   const view = storeWith({

@@ -7,7 +7,9 @@ import { cluster, service, storeWith, task } from '../../test/build.ts'
 import { compareAge, isDead, newTask, withDesired, withManagerState, withStatus } from './task.ts'
 
 const stamp = {
-  ...{ now: 5_000, wallMs: 1_700_000_000_000, random: newSeededRandom(1) },
+  now: 5_000,
+  wallMs: 1_700_000_000_000,
+  random: newSeededRandom(1),
   view: storeWith({ clusters: [cluster()] }).view(),
 }
 const web = service({ id: 'web', specVersion: 7 })

@@ -22,7 +22,10 @@ function left(of: Service, tasks: readonly Task[]): number {
 function slot(number: number, part: Part<Task> = {}): Task {
   const id = `t${number}-${part.desiredState ?? 'running'}-${part.id ?? ''}`
   return task({
-    ...{ serviceId: 'web', slot: number, nodeId: 'n', status: { state: 'running' } },
+    serviceId: 'web',
+    slot: number,
+    nodeId: 'n',
+    status: { state: 'running' },
     ...part,
     id,
   } as Part<Task>)

@@ -303,7 +303,10 @@ test('tasks of a removed node are orphaned at once', () => {
 test('the reaper does not both delete and update a task when its service is removed', () => {
   const tasks = ['d1', 'd2', 'd3'].map((id, at) =>
     task({
-      ...{ id, serviceId: 'web', desiredState: 'shutdown', createdClusterMs: at },
+      id,
+      serviceId: 'web',
+      desiredState: 'shutdown',
+      createdClusterMs: at,
       status: { state: 'failed' },
     }),
   )

@@ -37,7 +37,10 @@ describe('a service with dependencies', () => {
       const { state = 'new', container } = status ?? {}
       world.report(newest(world, 'db').id, state, {
         container: container && {
-          ...{ containerId: 'c', pid: 1, exitCode: 0, startedMs: 1 },
+          containerId: 'c',
+          pid: 1,
+          exitCode: 0,
+          startedMs: 1,
         },
       })
 

@@ -241,12 +241,18 @@ function scale(world: Orchestration, replicas: number): void {
 function editSpec(world: Orchestration, part: Partial<ServiceSpec>): void {
   const { spec, meta } = world.getService('web')
   const request = {
-    ...{ id: 'web', version: meta?.version ?? 0, registryAuthFrom: 0, rollback: false },
+    id: 'web',
+    version: meta?.version ?? 0,
+    registryAuthFrom: 0,
+    rollback: false,
     spec: { ...defined(spec, 'web has a spec'), ...part },
   }
   const context: HandlerContext = {
-    ...{ now: world.now, wallMs: WALL_MS, random: world.random },
-    ...{ caller: emptyCaller, managers: [] },
+    now: world.now,
+    wallMs: WALL_MS,
+    random: world.random,
+    caller: emptyCaller,
+    managers: [],
   }
   world.write(handleServiceUpdate(world.view, request, context).changes)
 }

@@ -150,7 +150,11 @@ function describeTasks(
     keep !== undefined &&
     old.some((task) => keep.takesRoomOf === task.id || needsRoomOf(view, task, keep))
   return {
-    ...{ slot, keep, old, isOldUp, isMakingRoom },
+    slot,
+    keep,
+    old,
+    isOldUp,
+    isMakingRoom,
     made: slot.tasks.filter((task) => task.madeByUpdate && !isDirty(task)),
     // Whether the old and the new task are allowed to run at the same time. A new task that does
     // not exist yet is assumed to get the old task's node.

@@ -544,7 +544,10 @@ describe.each([
     const [again] = story.tasks('new')
     expect(story.status()).toMatchObject({ state: 'updating', failedTaskIds: [] })
     expect(again).toMatchObject({
-      ...{ replaces: made?.id, desiredState: 'running', startAfterMs: 0, madeByUpdate: true },
+      replaces: made?.id,
+      desiredState: 'running',
+      startAfterMs: 0,
+      madeByUpdate: true,
     })
     expect(story.tasks('new').length).toBe(2)
     story.report(again, 'failed', { unseen: true })

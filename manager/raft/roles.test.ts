@@ -52,7 +52,9 @@ describe.each(ROLES)('a %s', (role) => {
 
       const isLeaders = type === 'append' || type === 'heartbeat'
       expect(node.raw.basicStatus()).toMatchObject({
-        ...{ role: 'follower', term: 3, leader: isLeaders ? 2 : 0 },
+        role: 'follower',
+        term: 3,
+        leader: isLeaders ? 2 : 0,
       })
     },
   )

@@ -143,7 +143,9 @@ describe('leadership transfer (thesis 3.10)', () => {
     cluster.elect(2)
 
     expect(cluster.node(1).raw.basicStatus()).toMatchObject({
-      ...{ role: 'follower', term: 2, leadTransferee: 0 },
+      role: 'follower',
+      term: 2,
+      leadTransferee: 0,
     })
   })
 

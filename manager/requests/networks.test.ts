@@ -22,8 +22,11 @@ import { handleNetworkCreate, handleNetworkRemove, handleNetworkRotateKeys } fro
 import { checkPublished, resolveNetworks } from './validate-networks.ts'
 
 const CONTEXT: HandlerContext = {
-  ...{ now: 1_000, wallMs: 1_700_000_000_000, random: newSeededRandom(1) },
-  ...{ caller: emptyCaller, managers: [] },
+  now: 1_000,
+  wallMs: 1_700_000_000_000,
+  random: newSeededRandom(1),
+  caller: emptyCaller,
+  managers: [],
 }
 const port = (part: Partial<PortConfig>): PortConfig => ({
   ...emptyPortConfig,
@@ -123,7 +126,10 @@ const site: NetworkSpec = {
 
 test('a config-only network contains a node’s settings for a network of its site', () => {
   expect(newConfigNetwork({ ...site, driver: 'bridge' })).toEqual({
-    ...{ name: 'lan-config', labels: new Map(), options: site.options, ipam: site.ipam[0] },
+    name: 'lan-config',
+    labels: new Map(),
+    options: site.options,
+    ipam: site.ipam[0],
   })
 })
 

@@ -118,7 +118,9 @@ export const handleNetworkRotateKeys: Handle<NetworkRotateKeys> = (view, _, { no
       'failed-precondition',
     )
   const changes = rotated.map((object) => ({
-    ...({ kind: 'update', table: 'networks', object } as const),
+    kind: 'update' as const,
+    table: 'networks' as const,
+    object,
   }))
   return { changes, reply: {} }
 }

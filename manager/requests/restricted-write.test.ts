@@ -11,7 +11,9 @@ const bind = (Source: string, ReadOnly = false) => ({
 const volume = (Source: string, Options?: object) => ({
   Mounts: [
     {
-      ...{ Type: 'volume', Source, Target: '/x' },
+      Type: 'volume',
+      Source,
+      Target: '/x',
       ...(Options && { VolumeOptions: { DriverConfig: { Name: 'local', Options } } }),
     },
   ],

@@ -81,7 +81,8 @@ export function scopeView(view: View, caller: ApiCaller): View {
   // To save time, a table is not filtered if the caller may read all of its objects.
   const isWhole = !isScoped(caller) && may(caller, 'service:read')
   return {
-    ...{ index: view.index, timeMs: view.timeMs },
+    index: view.index,
+    timeMs: view.timeMs,
     clusters: new FilteredTable(view.clusters, withoutKeys),
     nodes: may(caller, 'node:read') ? view.nodes : scope('nodes', view.nodes),
     services: isWhole ? view.services : scope('services', view.services),
@@ -135,9 +136,13 @@ function showSecret(caller: ApiCaller, secret: Secret): Secret | undefined {
 function withoutKeys({ rootCa, ...cluster }: Cluster): Cluster {
   return {
     ...cluster,
-    ...{ unlockKey: emptyCluster.unlockKey, dataKeySeed: emptyCluster.dataKeySeed },
+    unlockKey: emptyCluster.unlockKey,
+    dataKeySeed: emptyCluster.dataKeySeed,
     rootCa: rootCa && {
-      ...{ ...rootCa, keyPem: '', workerToken: '', managerToken: '' },
+      ...rootCa,
+      keyPem: '',
+      workerToken: '',
+      managerToken: '',
       next: rootCa.next && { ...rootCa.next, keyPem: '' },
     },
   }

@@ -177,7 +177,8 @@ describe('handleStackDeploy()', () => {
       withTask(specOf('db', []), { container: { image } }),
       {
         ...withTask(specOf('migrate', []), { container: { image } }),
-        ...{ mode: JOB, dependencies: [on('db', { condition: 'healthy' })] },
+        mode: JOB,
+        dependencies: [on('db', { condition: 'healthy' })],
       },
     ]
     deploy(store, versionOf('v1'))
@@ -367,7 +368,9 @@ function apply(store: Store, { changes, reply }: Handled): readonly ObjectChange
 function specOf(name: string, configs: readonly string[], id = ''): ServiceSpec {
   const references = configs.map((each) => ({
     ...emptyFileReference,
-    ...{ id, name: each, target: each },
+    id,
+    name: each,
+    target: each,
   }))
   const labels = new Map([[STACK_LABEL, 'shop']])
   return specFrom({ annotations: { name, labels }, task: { container: { configs: references } } })

@@ -46,7 +46,9 @@ describe('checkServiceSpec()', () => {
     [
       'a part of a volume that is made as told',
       mounts({
-        ...{ type: 'volume', source: 'v', volumeSubpath: './a/../b/' },
+        type: 'volume',
+        source: 'v',
+        volumeSubpath: './a/../b/',
         volumeLabels: new Map([['slot', '{{.Task.Slot}}']]),
         volumeOptions: new Map([
           ['type', 'nfs'],

@@ -232,8 +232,10 @@ type Host = typeof hosts extends fc.Arbitrary<infer T> ? T : never
 const at = fc.nat(20)
 const events = fc.oneof(
   fc.record({
-    ...{ kind: fc.constant('tasks' as const), service: fc.nat(3) },
-    ...{ count: fc.integer({ min: 1, max: 7 }), version: fc.nat(1) },
+    kind: fc.constant('tasks' as const),
+    service: fc.nat(3),
+    count: fc.integer({ min: 1, max: 7 }),
+    version: fc.nat(1),
   }),
   fc.record({ kind: fc.constant('global' as const), service: fc.nat(3), at }),
   fc.record({ kind: fc.constantFrom('end' as const, 'stop' as const, 'remove' as const), at }),
@@ -399,9 +401,13 @@ class Play {
       { ...emptyPortConfig, publishedPort: port, targetPort: 1, publishMode: 'host' as const },
     ]
     const object = task({
-      ...{ id: `t${String(number).padStart(4, '0')}`, serviceId, nodeId },
-      ...{ slot: nodeId === '' ? number : 0, specVersion: event.version + 1 },
-      ...{ status: { state: 'pending' }, endpoint: { ports: port === 0 ? [] : ports } },
+      id: `t${String(number).padStart(4, '0')}`,
+      serviceId,
+      nodeId,
+      slot: nodeId === '' ? number : 0,
+      specVersion: event.version + 1,
+      status: { state: 'pending' },
+      endpoint: { ports: port === 0 ? [] : ports },
       spec: spec === undefined ? {} : specOf(spec),
     } as Part<Task>)
     return { kind: 'create', table: 'tasks', object }
@@ -435,9 +441,14 @@ class Play {
       )
     const none = new Set<string>()
     const ids: Changed['ids'] = {
-      ...{ clusters: none, services: none, secrets: none, configs: none, networks: none },
+      clusters: none,
+      services: none,
+      secrets: none,
+      configs: none,
+      networks: none,
       stacks: none,
-      ...{ nodes: of('nodes'), tasks: of('tasks') },
+      nodes: of('nodes'),
+      tasks: of('tasks'),
     }
     const view = this.store.view()
     const random = newSeededRandom(1)

@@ -15,8 +15,14 @@ const NONE: ReadonlySet<string> = new Set()
 /** Starts a scheduler run in which only these tasks have changed. */
 function begin(pools: Pools, store: Store, now: number, taskIds: readonly string[] = []): void {
   const ids = {
-    ...{ clusters: NONE, nodes: NONE, services: NONE, secrets: NONE, configs: NONE },
-    ...{ networks: NONE, stacks: NONE, tasks: new Set(taskIds) },
+    clusters: NONE,
+    nodes: NONE,
+    services: NONE,
+    secrets: NONE,
+    configs: NONE,
+    networks: NONE,
+    stacks: NONE,
+    tasks: new Set(taskIds),
   }
   pools.begin({ view: store.view(), changed: { all: false, ids }, now })
 }

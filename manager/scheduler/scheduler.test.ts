@@ -465,7 +465,11 @@ test('scheduler skips a service with an unreadable spec, and places the others',
   const store = storeWith({ nodes: [ready('n1')], tasks: [pending('a', bad), pending('t1')] })
 
   const { changes, problems } = new Scheduler().reconcile({
-    ...{ view: store.view(), changed: EVERYTHING, now: 1, wallMs: 1, random: newSeededRandom(1) },
+    view: store.view(),
+    changed: EVERYTHING,
+    now: 1,
+    wallMs: 1,
+    random: newSeededRandom(1),
   })
 
   expect(problems).toMatchObject([{ table: 'services', id: 'bad' }])

@@ -226,8 +226,12 @@ function ownedWithRoom<V>(root: Node<V>, key: Key, edit: Edit): Node<V> {
   const top = owned(root, edit)
   if (top.texts.length < WIDTH) return top
   const above: Node<V> = {
-    ...{ edit, keysEdit: edit, ranks: [key.rank], texts: [key.text] },
-    ...{ values: [], children: [top] },
+    edit,
+    keysEdit: edit,
+    ranks: [key.rank],
+    texts: [key.text],
+    values: [],
+    children: [top],
   }
   splitChild(above, 0, key)
   return above

@@ -50,7 +50,9 @@ class World {
     expect(raftId).toBe(NEW.raftId)
     const { entries, hardState, snapshot, wal } = this.open(NEW)
     expect({ entries, hardState, snapshot }).toEqual({
-      ...{ entries: [], hardState: STATE.hardState, snapshot: STATE.snapshot },
+      entries: [],
+      hardState: STATE.hardState,
+      snapshot: STATE.snapshot,
     })
     const bytes = [...wal.readSnapshot()].flatMap((chunk) => [...chunk])
     expect(bytes).toEqual(STATE.chunks.flatMap((chunk) => [...chunk]))

@@ -215,7 +215,11 @@ export class ContainerStreams {
   ): Promise<void> {
     const { taskId, hasInput, hasStdout, hasStderr, fromStart: isFromStart, size, sinceMs } = wanted
     const session = await inspection.attach(taskId, {
-      ...{ hasInput, hasStdout, hasStderr, isFromStart, isInputOnce: wanted.inputOnce },
+      hasInput,
+      hasStdout,
+      hasStderr,
+      isFromStart,
+      isInputOnce: wanted.inputOnce,
       ...(sinceMs > 0 && { sinceMs }),
     })
     if (size !== undefined) await session.resize(size)
@@ -329,7 +333,12 @@ function toExec(wanted: ContainerExec): Exec {
   const { args, env, user, directory, hasInput, hasOutput } = wanted
   const size = wanted.size ?? { width: 0, height: 0 }
   return {
-    ...{ args, env, user, directory, hasInput, hasOutput },
+    args,
+    env,
+    user,
+    directory,
+    hasInput,
+    hasOutput,
     isPrivileged: wanted.privileged,
     terminal: wanted.terminal ? size : undefined,
   }

@@ -88,7 +88,11 @@ async function reportHost(
     runtime.diagnosis?.listBarriers() ?? [],
   ])
   return {
-    ...{ warnings, stateDirectory, connections, barriers, closedPorts },
+    warnings,
+    stateDirectory,
+    connections,
+    barriers,
+    closedPorts,
     damagedFiles: listDamagedFiles(stateDirectory),
     damagedRecords: (await runtime.listDamaged?.()) ?? [],
     freeBytes: disk.bavail * disk.bsize,

@@ -24,8 +24,16 @@ async function run(objects: readonly string[], timeMs = Date.now()): Promise<rea
   const audit = new AuditFiles(directory, SETTINGS, silentLog)
   for (const name of objects)
     audit.append({
-      ...{ Time: new Date(timeMs).toISOString(), Node: 'a', User: 'ada', Role: 'admin' },
-      ...{ TokenID: '', From: 'socket', Action: 'POST', Object: name, Result: 'ok', Status: 200 },
+      Time: new Date(timeMs).toISOString(),
+      Node: 'a',
+      User: 'ada',
+      Role: 'admin',
+      TokenID: '',
+      From: 'socket',
+      Action: 'POST',
+      Object: name,
+      Result: 'ok',
+      Status: 200,
     })
   const query = { sinceMs: 0, tail: -1, follow: false, signal: new AbortController().signal }
   const text = await readText(audit.read(query))

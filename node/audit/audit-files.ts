@@ -139,8 +139,15 @@ function startShipping(directory: string, logDriver: LogDriver, log: Log): NodeL
   shipping.begin(
     { ...emptyTask, id: NAME, logDriver },
     {
-      ...{ containerId: NAME, containerName: NAME, imageId: '', imageName: '', command: '' },
-      ...{ createdMs: Date.now(), hostname: hostname(), env: [], labels: new Map() },
+      containerId: NAME,
+      containerName: NAME,
+      imageId: '',
+      imageName: '',
+      command: '',
+      createdMs: Date.now(),
+      hostname: hostname(),
+      env: [],
+      labels: new Map(),
     },
   )
   return shipping

@@ -21,10 +21,13 @@ const open = (isUsed = false): ConfigNetworks =>
   new ConfigNetworks({ stateDirectory, isUsed: () => isUsed, log: silentLog })
 
 const wanted: ConfigNetworkSpec = {
-  ...{ name: 'lan-config', labels: new Map([['of', 'office']]) },
+  name: 'lan-config',
+  labels: new Map([['of', 'office']]),
   options: new Map([['parent', 'eth0.100']]),
   ipam: {
-    ...{ subnet: '192.168.7.0/24', range: '192.168.7.64/26', gateway: '192.168.7.1' },
+    subnet: '192.168.7.0/24',
+    range: '192.168.7.64/26',
+    gateway: '192.168.7.1',
     auxiliary: new Map([['printer', '192.168.7.65']]),
   },
 }

@@ -100,8 +100,12 @@ function toJson({ ipam, labels, options, ...rest }: ConfigNetwork): unknown {
   const { subnet, range, gateway, auxiliary } = ipam
   return {
     ...rest,
-    ...{ labels: [...labels], options: [...options] },
-    ...{ subnet, range, gateway, auxiliary: [...auxiliary] },
+    labels: [...labels],
+    options: [...options],
+    subnet,
+    range,
+    gateway,
+    auxiliary: [...auxiliary],
   }
 }
 

@@ -76,7 +76,9 @@ export class HostDiagnosis implements Diagnosis {
         const find = (list: readonly NetworkTable[]): NetworkTable | undefined =>
           list.find((table) => table.network.id === id)
         return compareNetwork({
-          ...{ networkId: id, wanted: find(wanted), table: find(tables) },
+          networkId: id,
+          wanted: find(wanted),
+          table: find(tables),
           planned: partOf(
             id,
             segments,
@@ -165,11 +167,19 @@ function partOf(
 function tableOf({ vni, port, mtu, members, subnet }: OpenProbe): NetworkTable {
   const spec = { ...emptyNetworkSpec, internal: true }
   const ends = members.map(({ nodeId, nodeAddr, address }) => ({
-    ...{ ...emptyEndpoint, id: nodeId, nodeAddr, addresses: [address] },
+    ...emptyEndpoint,
+    id: nodeId,
+    nodeAddr,
+    addresses: [address],
   }))
   return {
     network: {
-      ...{ ...emptyNetwork, id: PROBE_ID, spec, vni, mtu, dataPathPort: port },
+      ...emptyNetwork,
+      id: PROBE_ID,
+      spec,
+      vni,
+      mtu,
+      dataPathPort: port,
       ipam: [{ ...emptyIpamConfig, subnet }],
     },
     endpoints: new Map(ends.map((end) => [end.id, end])),

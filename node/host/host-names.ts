@@ -69,7 +69,10 @@ export class HostNames {
       ...this.#bridges.nameServers,
     ])
     const tasks = askers.map(({ taskId, address, networkIds }) => ({
-      ...{ id: taskId, address, networkIds, nameServers: nameServers.get(taskId) ?? [] },
+      id: taskId,
+      address,
+      networkIds,
+      nameServers: nameServers.get(taskId) ?? [],
       links: this.#bridges.links?.get(taskId) ?? [],
     }))
     const table = planNames(tables, tasks)

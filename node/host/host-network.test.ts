@@ -30,14 +30,21 @@ afterEach(() => {
 })
 
 const lanConfig = (name: string, parent: string): ConfigNetwork => ({
-  ...{ name, id: name, createdMs: 0, labels: new Map(), options: new Map([['parent', parent]]) },
+  name,
+  id: name,
+  createdMs: 0,
+  labels: new Map(),
+  options: new Map([['parent', parent]]),
   ipam: { ...emptyIpamConfig, subnet: '192.168.7.0/24', range: '192.168.7.64/30' },
 })
 const CONFIGS = [lanConfig('lan-config', 'uplink.7'), lanConfig('lost-config', 'gone')]
 
 function open(kernel: SimKernel, stateDirectory: string = folder): Promise<HostNetwork> {
   return openHostNetwork({
-    ...{ kernel, hash: 'abc1234', stateDirectory, published: new Map() },
+    kernel,
+    hash: 'abc1234',
+    stateDirectory,
+    published: new Map(),
     openResolver: () => Promise.resolve(5_300),
     findConfig: (name) => CONFIGS.find((config) => config.name === name),
   })
@@ -50,7 +57,9 @@ function open(kernel: SimKernel, stateDirectory: string = folder): Promise<HostN
 function table(lasts: readonly number[], id = 'front', internal = false): NetworkTable {
   const spec = { annotations: { name: id }, internal }
   const endpoints = lasts.map((last) => ({
-    ...{ ...emptyEndpoint, id: `t${last}`, addresses: [`10.0.1.${last}`] },
+    ...emptyEndpoint,
+    id: `t${last}`,
+    addresses: [`10.0.1.${last}`],
     nodeAddr: last < 100 ? '192.0.2.1' : '192.0.2.2',
   }))
   return {
@@ -293,7 +302,9 @@ class SlowKernel extends SimKernel {
     // looks like a leftover from a crash.
     const halves = later.links.filter((link) => !links.some(({ taskId }) => taskId === link.taskId))
     const remains = halves.map(({ taskId }) => ({
-      ...({ kind: 'remove-link', link: '', namespace: `ts-abc1234-${taskId}` } as const),
+      kind: 'remove-link' as const,
+      link: '',
+      namespace: `ts-abc1234-${taskId}`,
     }))
     return { ...later, links, hostTable, remains: [...later.remains, ...remains] }
   }
@@ -331,7 +342,8 @@ test('reading the kernel during a change has no side effects', async () => {
   const task = fc.integer({ min: 1, max: 4 })
   const step = fc.record({
     kind: fc.constantFrom('attach', 'detach', 'publish', 'tell', 'look'),
-    ...{ task, pause: fc.nat(40) },
+    task,
+    pause: fc.nat(40),
   })
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 30 }), async (steps) => {
@@ -491,7 +503,8 @@ test('networks of this node are set up although a network of tasks fails', async
 
 const onSite = (id: string, configFrom = 'lan-config'): NetworkTable => ({
   network: newNetwork({ id, vni: 0, spec: { driver: 'macvlan', configFrom } }),
-  ...{ endpoints: new Map(), services: new Map() },
+  endpoints: new Map(),
+  services: new Map(),
 })
 
 test('a task on a macvlan network keeps its address after a restart, and a VLAN is removed with its last task', async () => {
@@ -524,10 +537,12 @@ test('a task on a macvlan network is refused if the node lacks the parent link o
   await network.setTables([onSite('lan', 'other'), onSite('lost', 'lost-config')], 'n1')
 
   await expect(network.attach('t1', [{ networkId: 'lan', addresses: [] }])).rejects.toMatchObject({
-    ...{ retriable: false, message: expect.stringContaining('network create --config-only') },
+    retriable: false,
+    message: expect.stringContaining('network create --config-only'),
   })
   await expect(network.attach('t1', [{ networkId: 'lost', addresses: [] }])).rejects.toMatchObject({
-    ...{ retriable: false, message: expect.stringContaining('link "gone" is not on this node') },
+    retriable: false,
+    message: expect.stringContaining('link "gone" is not on this node'),
   })
 })
 
@@ -552,7 +567,8 @@ test('the sandbox exists while a port is published through the ingress network, 
   const { endpoints, ...rest } = table([1], 'ingress')
   const published = { ...emptyPortConfig, publishedPort: 8_080, targetPort: 80 }
   const ingress = {
-    ...{ endpoints, network: { ...rest.network, spec: { ...emptyNetworkSpec, ingress: true } } },
+    endpoints,
+    network: { ...rest.network, spec: { ...emptyNetworkSpec, ingress: true } },
     services: new Map([['web', { ...emptyNetworkService, id: 'web', ports: [published] }]]),
   }
 

@@ -224,7 +224,8 @@ export class HostNetwork {
     const place = Math.max(HOTPLUG_INDEX_FIRST, ...kept.map((network) => network.place + 1))
     const link = {
       ...before,
-      ...{ isOnBridge, isConfined: this.#isInternalOnly(networks) && !isOnBridge },
+      isOnBridge,
+      isConfined: this.#isInternalOnly(networks) && !isOnBridge,
       networks: [...kept, ...added.map((network, at) => ({ ...network, place: place + at }))],
     }
     this.#links.set(taskId, link)
@@ -258,7 +259,8 @@ export class HostNetwork {
 
   #describe({ taskId, address, networks }: TaskLink): Attached {
     return {
-      ...{ address, namespace: namespaceName(this.#options.hash, taskId) },
+      address,
+      namespace: namespaceName(this.#options.hash, taskId),
       networks: networks.map(({ networkId, addresses }) => ({ networkId, addresses })),
     }
   }
@@ -421,7 +423,9 @@ export class HostNetwork {
     return [...this.#links.values()]
       .filter(({ taskId, networks }) => networks.length > 0 && !NOT_TASKS.includes(taskId))
       .map(({ taskId, address, networks }) => ({
-        ...{ taskId, address, networkIds: networks.map(({ networkId }) => networkId) },
+        taskId,
+        address,
+        networkIds: networks.map(({ networkId }) => networkId),
       }))
   }
 
@@ -531,7 +535,10 @@ export class HostNetwork {
       hostAddresses: view.addresses,
     })
     const input = {
-      ...{ ...this.#stored, hash: this.#options.hash, links, segments: this.#segments },
+      ...this.#stored,
+      hash: this.#options.hash,
+      links,
+      segments: this.#segments,
       vxlanPort,
       ports: [...this.#ports.values()].flat(),
       droppingFirewalls: view.droppingFirewalls,
@@ -581,7 +588,10 @@ export class HostNetwork {
     this.#lastAddress = address
     this.#isRemoved = false
     const link = {
-      ...{ taskId, address, mtu: this.#kernel.view.mtu, ...(settings && { settings }) },
+      taskId,
+      address,
+      mtu: this.#kernel.view.mtu,
+      ...(settings && { settings }),
       isConfined: this.#isInternalOnly(networks),
       networks: networks.map((network, place) =>
         this.#newNetworkLink(known.get(network.networkId), network, place),

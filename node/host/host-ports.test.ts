@@ -34,7 +34,10 @@ beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'keeper-'))
   kernel = new SimKernel()
   network = await openHostNetwork({
-    ...{ kernel, hash: 'abc1234', stateDirectory: folder, published: new Map() },
+    kernel,
+    hash: 'abc1234',
+    stateDirectory: folder,
+    published: new Map(),
     openResolver: () => Promise.resolve(5_300),
     findConfig: () => undefined,
   })

@@ -163,7 +163,8 @@ export class HostPorts {
     const { keeper, network } = this.#options
     const backends = ports[0]?.backends ?? []
     const held = await keeper.openPorts({
-      ...{ taskId: id, backends },
+      taskId: id,
+      backends,
       ports: ports.map(({ backends: _, ...port }) => port),
     })
     const opened = toPublished({ taskId: id, backends, ports: held })

@@ -174,7 +174,9 @@ export class KeeperHost implements Host {
     const { keeper, log } = options
     const { hash } = options.paths
     this.diagnosis = new HostDiagnosis({
-      ...{ keeper, network, hash },
+      keeper,
+      network,
+      hash,
       testFeatures: () => this.#testFeaturesForDoctor(),
       skipUnreachable: (tables) => skipUnreachable(tables, this.#probes.unreachable),
     })
@@ -189,7 +191,10 @@ export class KeeperHost implements Host {
     this.#ingressPorts = new IngressPorts({ keeper, network, ports: this.#ports, log })
     this.#log = log
     this.#probes = new DataPathProbes({
-      ...{ keeper, network, log, paths: options.paths },
+      keeper,
+      network,
+      log,
+      paths: options.paths,
       onChange: () => this.#skipUnreachable(),
     })
     if (options.isProbing ?? true)
@@ -438,8 +443,13 @@ export class KeeperHost implements Host {
   ): Promise<PublishedPort> {
     const { protocol, publishedPort, targetPort, backends } = config
     const port = {
-      ...{ protocol, publishedPort, targetPort, backends, preserveSource: false },
-      ...{ hostAddress: config.address, hostInterface: config.interface },
+      protocol,
+      publishedPort,
+      targetPort,
+      backends,
+      preserveSource: false,
+      hostAddress: config.address,
+      hostInterface: config.interface,
     }
     const known = this.#network.findOpenOn(port)
     if (known?.length !== 0) return { ...port, openOn: known }

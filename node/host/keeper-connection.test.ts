@@ -153,8 +153,13 @@ test('events reach every listener', async () => {
   const server = await serve(() => Promise.resolve(hello))
   const connection = dial()
   const process = {
-    ...{ taskId: 't', label: '', pid: 7, state: 'exited' as const },
-    ...{ exitCode: 3, error: '', exitedAtMs: 9 },
+    taskId: 't',
+    label: '',
+    pid: 7,
+    state: 'exited' as const,
+    exitCode: 3,
+    error: '',
+    exitedAtMs: 9,
   }
   const told = new Promise((resolve) => {
     connection.onProcessExit(resolve)

@@ -236,7 +236,9 @@ export class KernelCache {
     )
     const hasGateway = view.isForwarding && view.addresses.includes(this.#gateway)
     return {
-      ...{ segments: view.segments, hostTable: view.hostTable, vlanGroups: view.vlanGroups },
+      segments: view.segments,
+      hostTable: view.hostTable,
+      vlanGroups: view.vlanGroups,
       segmentTables: view.segmentTables,
       taskTables: before?.taskTables ?? new Map(),
       links: [...links, ...bare.map((link) => withBareNetworks(view, link))],

@@ -4,7 +4,8 @@ import { readJson } from './kernel-lists.ts'
 
 const WHOLE = { exitCode: 0, stdout: '[{"ifname":"lo"},{"ifname":"br0"}]', stderr: '' }
 const INTERRUPTED = {
-  ...{ exitCode: 0, stdout: '[{"ifname":"lo"}]' },
+  exitCode: 0,
+  stdout: '[{"ifname":"lo"}]',
   stderr: 'Dump was interrupted and may be inconsistent.\n',
 }
 const failure = (stderr: string): typeof WHOLE => ({ exitCode: 255, stdout: '', stderr })

@@ -36,7 +36,8 @@ test('a task’s port conflict error names the program, or is unchanged if the l
   const lacking = { run: () => Promise.reject(new SwarmError('not-found', 'no ss')) }
 
   expect(await withPortUser(keeper, error, [port])).toMatchObject({
-    ...{ code: 'already-exists', message: `${error.message}: nginx (pid 7) uses it` },
+    code: 'already-exists',
+    message: `${error.message}: nginx (pid 7) uses it`,
   })
   expect(await withPortUser(lacking, error, [port])).toBe(error)
 })

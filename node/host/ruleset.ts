@@ -36,7 +36,9 @@ export function readChains(text: string, isOwn: (table: string) => boolean): rea
     .map((chain) => {
       const [name, type] = [textAt(chain, 'name'), textAt(chain, 'type')]
       return {
-        ...{ family: textAt(chain, 'family'), table: textAt(chain, 'table'), name },
+        family: textAt(chain, 'family'),
+        table: textAt(chain, 'table'),
+        name,
         // NAT chains are ignored, because they drop no packets.
         hook: type === 'filter' ? textAt(chain, 'hook') : '',
         policy: textAt(chain, 'policy'),

@@ -32,7 +32,8 @@ beforeEach(() => {
 afterEach(() => rmSync(folder, { recursive: true, force: true }))
 
 const env = (): NodeJS.ProcessEnv => ({
-  ...{ FOLDER: folder, PATH: `${folder}:${process.env['PATH']}` },
+  FOLDER: folder,
+  PATH: `${folder}:${process.env['PATH']}`,
 })
 
 async function run(argv: readonly string[]): Promise<readonly string[]> {

@@ -50,8 +50,11 @@ async function newIdentity(issuer: KeyAndCertificate): Promise<Identity> {
   // Round the time, because certificates have one-second resolution.
   const nowMs = Math.floor(Date.now() / 1000) * 1000
   const claims = {
-    ...{ nodeId: 'node1', role: 'manager' as const, clusterId: 'cluster1' },
-    ...{ notBeforeMs: nowMs - 3_600_000, notAfterMs: nowMs + 7_776_000_000 },
+    nodeId: 'node1',
+    role: 'manager' as const,
+    clusterId: 'cluster1',
+    notBeforeMs: nowMs - 3_600_000,
+    notAfterMs: nowMs + 7_776_000_000,
   }
   const certificatePem = await signer.sign(csrPem, claims, issuer)
   return {
@@ -185,8 +188,13 @@ test('a late renewal does not bring back a root that the rotation has retired', 
   const bothRoots = root.certificatePem + retired.certificatePem
   const loop = { now: () => ({ monotonicMs: 0, wallMs: Date.now(), isOver: () => false }) }
   const own = new OwnIdentity({
-    ...{ stateDirectory: state, vault: new KeyVault(state), signer, loop, log: silentLog },
-    ...{ onSaved: () => undefined, onRenewed: () => undefined },
+    stateDirectory: state,
+    vault: new KeyVault(state),
+    signer,
+    loop,
+    log: silentLog,
+    onSaved: () => undefined,
+    onRenewed: () => undefined,
   })
   const identity = { ...first, rootPem: bothRoots }
   own.save(identity)

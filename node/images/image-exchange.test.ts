@@ -56,15 +56,23 @@ type Read = (request: ImagePartRequest) => AsyncIterable<ImagePartEvent>
  */
 async function serve(read: Read): Promise<void> {
   const server = new ImageServer({
-    ...{ clusterId: 'c1', sharing: { read }, readClaims, log: silentLog },
+    clusterId: 'c1',
+    sharing: { read },
+    readClaims,
+    log: silentLog,
     checkReader: async (nodeId, image) => ({
       allowed: nodeId === 'w2' && image === 'shop:7',
       credentials: false,
     }),
   })
   const port = new ImagePort({
-    ...{ nodeId: 'w1', clusterId: 'c1', listen: `${HOST}:${PORT}`, readClaims, server },
-    ...{ identity: () => worker, log: silentLog },
+    nodeId: 'w1',
+    clusterId: 'c1',
+    listen: `${HOST}:${PORT}`,
+    readClaims,
+    server,
+    identity: () => worker,
+    log: silentLog,
   })
   ends.push(() => port.close())
   await port.open()
@@ -97,8 +105,12 @@ async function withReader<T>(
   use: (reader: ImageReader) => Promise<T>,
 ): Promise<T> {
   const listener = new Listener({
-    ...{ nodeId: 'm1', listen: `${HOST}:${MANAGER_PORT}`, identity: () => manager, readClaims },
-    ...{ findRole: ({ role }) => role, log: silentLog },
+    nodeId: 'm1',
+    listen: `${HOST}:${MANAGER_PORT}`,
+    identity: () => manager,
+    readClaims,
+    findRole: ({ role }) => role,
+    log: silentLog,
   })
   addService(
     listener.members,
@@ -224,7 +236,9 @@ test('nodes without a task for the image and nodes of other swarms are refused',
   const foreign = await findPeer(await identityOf('w2', root)).then(async () => {
     const identity = await identityOf('w2', other)
     return new ImageReader({
-      ...{ identity: () => identity, listManagers: () => [`${HOST}:${PORT}`], log: silentLog },
+      identity: () => identity,
+      listManagers: () => [`${HOST}:${PORT}`],
+      log: silentLog,
     }).find('shop:7', signal)
   })
   expect(foreign).toEqual([])
@@ -233,11 +247,14 @@ test('nodes without a task for the image and nodes of other swarms are refused',
 
 function newExchange(): ImageExchange {
   const identity = {
-    ...{ ...worker, claims: readClaims(worker.certificatePem) },
+    ...worker,
+    claims: readClaims(worker.certificatePem),
     record: { listenAddr: `${HOST}:${PORT}` },
   }
   const options = {
-    ...{ sharing: { connect: () => undefined }, identity: () => identity, log: silentLog },
+    sharing: { connect: () => undefined },
+    identity: () => identity,
+    log: silentLog,
     listManagers: () => [],
   }
   return new ImageExchange(options as unknown as ImageExchangeOptions)

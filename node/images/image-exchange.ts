@@ -39,7 +39,10 @@ export class ImageExchange {
     const identity = (): ReturnType<typeof transportOf> => transportOf(options.identity())
     this.#options = options
     this.server = new ImageServer({
-      ...{ clusterId, sharing, readClaims, log },
+      clusterId,
+      sharing,
+      readClaims,
+      log,
       checkReader: (reader, image) =>
         askManagers(listManagers(), identity(), (channel) =>
           newClient(channel, imagePeersService).checkReader(
@@ -49,7 +52,12 @@ export class ImageExchange {
         ),
     })
     this.#port = new ImagePort({
-      ...{ nodeId, clusterId, listen: record.listenAddr, identity, readClaims, log },
+      nodeId,
+      clusterId,
+      listen: record.listenAddr,
+      identity,
+      readClaims,
+      log,
       server: this.server,
     })
     sharing.connect(new ImageReader({ identity, listManagers, log }))

@@ -53,7 +53,11 @@ export class ImagePort {
     if (isOpen || performance.now() < this.#retryAtMs) return
     const { nodeId, clusterId, listen, identity, readClaims, server, log } = this.#options
     const listener = new Listener({
-      ...{ nodeId, listen, identity, readClaims, log },
+      nodeId,
+      listen,
+      identity,
+      readClaims,
+      log,
       findRole: (claims) => (claims.clusterId === clusterId ? claims.role : undefined),
     })
     server.addTo(listener.members)

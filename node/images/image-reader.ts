@@ -117,7 +117,8 @@ export class ImageReader implements ImagePeers {
       const messages = stream[Symbol.asyncIterator]()
       const first = await this.#untilFound(nodeId, messages)
       return {
-        ...{ digest: first.digest, mediaType: first.mediaType },
+        digest: first.digest,
+        mediaType: first.mediaType,
         chunks: this.#receive(first, messages, () => channel.close()),
       }
     } catch (error) {

@@ -85,7 +85,10 @@ describe('the advertised address', () => {
     const made = Object.entries(addresses).map(([name, list]) => [
       name,
       list.map((address) => ({
-        ...{ address, internal: name === 'lo', mac: '02:00:00:00:00:00', cidr: `${address}/24` },
+        address,
+        internal: name === 'lo',
+        mac: '02:00:00:00:00:00',
+        cidr: `${address}/24`,
         ...(address.includes(':')
           ? { family: 'IPv6' as const, netmask: 'ffff::', scopeid: 0 }
           : { family: 'IPv4' as const, netmask: '255.255.255.0' }),

@@ -14,8 +14,11 @@ import { newSigner } from './signer.ts'
 const NOW_MS = Math.floor(Date.now() / 1_000) * 1_000
 const signer = newSigner()
 const claims: CertificateClaims = {
-  ...{ nodeId: 'n1', clusterId: 'c1', role: 'manager' },
-  ...{ notBeforeMs: NOW_MS - 1_000, notAfterMs: NOW_MS + 3_600_000 },
+  nodeId: 'n1',
+  clusterId: 'c1',
+  role: 'manager',
+  notBeforeMs: NOW_MS - 1_000,
+  notAfterMs: NOW_MS + 3_600_000,
 }
 let root: KeyAndCertificate
 let other: KeyAndCertificate

@@ -81,7 +81,11 @@ export class HandshakeQueue<T> {
    */
   add(connection: T, from: string, nowMs: number): { arrival: Arrival<T>; evicted: Arrival<T>[] } {
     const arrival: Arrival<T> = {
-      ...{ connection, from, stage: 'silent', sinceMs: nowMs, isNamed: false },
+      connection,
+      from,
+      stage: 'silent',
+      sinceMs: nowMs,
+      isNamed: false,
     }
     this.#stages.silent.add(arrival)
     return { arrival, evicted: this.#evictOverflow('silent', SILENT_MAX) }

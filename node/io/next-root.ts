@@ -71,8 +71,11 @@ type Trial = {
 async function testRotation(signer: Signer, { present, next, nowMs }: Trial): Promise<void> {
   const { keyPem, csrPem } = await signer.createRequest()
   const claims: CertificateClaims = {
-    ...{ nodeId: 'trial', clusterId: 'trial', role: 'manager' },
-    ...{ notBeforeMs: nowMs - BACKDATE_MS, notAfterMs: nowMs + LIFE_MS },
+    nodeId: 'trial',
+    clusterId: 'trial',
+    role: 'manager',
+    notBeforeMs: nowMs - BACKDATE_MS,
+    notAfterMs: nowMs + LIFE_MS,
   }
   const certify = async (root: KeyAndCertificate): Promise<string> =>
     withNewline(await signer.sign(csrPem, claims, root))

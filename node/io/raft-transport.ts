@@ -154,7 +154,10 @@ export class RaftTransport {
     )
     this.#server = server
     this.#gate = new TlsGate({
-      ...{ server, names: [MANAGER_SERVER_NAME], turnMs: HANDSHAKE_SLOT_MS, log: this.#config.log },
+      server,
+      names: [MANAGER_SERVER_NAME],
+      turnMs: HANDSHAKE_SLOT_MS,
+      log: this.#config.log,
     })
     const port = await this.#gate.listen(parseAddress(this.#config.listen))
     this.#pingTimer = setInterval(() => this.#ping(), PING_MS)

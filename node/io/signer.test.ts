@@ -125,8 +125,12 @@ async function speak({
   readonly ca: string
 }): Promise<string> {
   const server = createServer({
-    ...{ key: request.keyPem, cert, ca: root.certificatePem },
-    ...{ requestCert: true, rejectUnauthorized: true, minVersion: 'TLSv1.3' },
+    key: request.keyPem,
+    cert,
+    ca: root.certificatePem,
+    requestCert: true,
+    rejectUnauthorized: true,
+    minVersion: 'TLSv1.3',
   })
   const seen = new Promise<string>((resolve, reject) => {
     server.on('tlsClientError', reject)
@@ -139,8 +143,12 @@ async function speak({
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   const address = server.address()
   const client = connect({
-    ...{ host: '127.0.0.1', port: typeof address === 'object' ? (address?.port ?? 0) : 0 },
-    ...{ key: request.keyPem, cert: worker, ca, servername: 'swarm-manager' },
+    host: '127.0.0.1',
+    port: typeof address === 'object' ? (address?.port ?? 0) : 0,
+    key: request.keyPem,
+    cert: worker,
+    ca,
+    servername: 'swarm-manager',
   })
   client.on('error', () => undefined)
   const role = await seen

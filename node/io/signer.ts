@@ -120,8 +120,12 @@ async function reissueRoot({
     )
   const root = new x509.X509Certificate(certificatePem)
   const certificate = await x509.X509CertificateGenerator.create({
-    ...{ serialNumber: root.serialNumber, subject: root.subject, issuer: root.subject },
-    ...{ notBefore: root.notBefore, notAfter: root.notAfter, publicKey: root.publicKey },
+    serialNumber: root.serialNumber,
+    subject: root.subject,
+    issuer: root.subject,
+    notBefore: root.notBefore,
+    notAfter: root.notAfter,
+    publicKey: root.publicKey,
     ...(await signingParamsOf(root, keyPem)),
     extensions: root.extensions.filter(
       (extension) => !(extension instanceof x509.AuthorityKeyIdentifierExtension),

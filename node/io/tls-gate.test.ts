@@ -20,7 +20,10 @@ afterEach(async () => {
  */
 async function say(text: string): Promise<string> {
   const gate = new TlsGate({
-    ...{ server: createServer(), names: undefined, turnMs: 250, log: silentLog },
+    server: createServer(),
+    names: undefined,
+    turnMs: 250,
+    log: silentLog,
   })
   gates.push(gate)
   const port = await gate.listen({ host: '127.0.0.1', port: 0 })

@@ -21,7 +21,11 @@ afterEach(() => rmSync(folder, { recursive: true, force: true }))
 function watch(part: Partial<IdleWatchOptions> = {}): IdleWatch {
   const no = (): boolean => false
   return new IdleWatch({
-    ...{ paths, isConnected: no, hasProcess: no, hasPort: no, hasContainerd: () => true },
+    paths,
+    isConnected: no,
+    hasProcess: no,
+    hasPort: no,
+    hasContainerd: () => true,
     isUnit: false,
     onUseless: () => undefined,
     ...part,

@@ -242,8 +242,14 @@ export class LogCollector {
   #warmUp(): void {
     const file = openSync('/dev/null', constants.O_RDWR)
     const nothing: TaskLog = {
-      ...{ taskId: '', pipes: [], limits: LOG_LIMITS },
-      ...{ fileIndex: 0, file, offset: 0, isFailing: false, isClosed: false },
+      taskId: '',
+      pipes: [],
+      limits: LOG_LIMITS,
+      fileIndex: 0,
+      file,
+      offset: 0,
+      isFailing: false,
+      isClosed: false,
     }
     readAvailable(file, this.#journal.buffer)
     this.#write(nothing, this.#begin(nothing, 'stdout'), 0)
@@ -294,10 +300,16 @@ export class LogCollector {
     const offset = isClosed ? sizeOf(directory, fileIndex) : fstatSync(file).size
     const limits = this.#readLimits(taskId)
     const task: TaskLog = {
-      ...{ taskId, pipes, limits, fileIndex, file, offset },
+      taskId,
+      pipes,
+      limits,
+      fileIndex,
+      file,
+      offset,
       // If the log file could not be opened, the `#adopt` method has already reported the error.
       // Setting `isFailing` prevents a second report.
-      ...{ isFailing: isClosed, isClosed },
+      isFailing: isClosed,
+      isClosed,
     }
     for (const stream of STREAMS) pipes.push(this.#openPipe(task, stream))
     this.#tasks.set(taskId, task)

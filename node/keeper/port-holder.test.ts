@@ -46,8 +46,13 @@ function newHolder(): PortHolder {
 }
 
 const tcp = (publishedPort = 0, part: Partial<HostPort> = {}): HostPort => ({
-  ...{ protocol: 'tcp', publishedPort, targetPort: backendPort },
-  ...{ hostAddress: '', hostInterface: '', openOn: undefined, preserveSource: false },
+  protocol: 'tcp',
+  publishedPort,
+  targetPort: backendPort,
+  hostAddress: '',
+  hostInterface: '',
+  openOn: undefined,
+  preserveSource: false,
   ...part,
 })
 
@@ -61,7 +66,7 @@ const of = (taskId: string, ...ports: readonly HostPort[]): TaskPorts => ({
 function ask(port: number, host: string, localAddress?: string): Promise<string> {
   return new Promise((resolve) => {
     let answer = ''
-    const socket = connect({ ...{ port, host }, ...(localAddress && { localAddress }) })
+    const socket = connect({ port, host, ...(localAddress && { localAddress }) })
     socket.on('data', (bytes) => {
       answer += bytes.toString()
     })

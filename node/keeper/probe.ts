@@ -56,7 +56,9 @@ export async function probeHost(paths: HostPaths, commands: CommandRunner): Prom
     `overlayfs does not work in ${paths.stateDirectory} (${firstLine(overlay.stderr)}): images are ` +
     'copied instead; put the state directory on ext4 or xfs'
   return {
-    ...{ snapshotter: 'native', cgroupDriver, hasWireGuard },
+    snapshotter: 'native',
+    cgroupDriver,
+    hasWireGuard,
     warnings: [...warnings, warning],
   }
 }

@@ -163,7 +163,11 @@ test('only an ended process can be removed', async () => {
 test('a missing directory fails the start, which may be repeated', () => {
   const table = newTable()
   const request = {
-    ...{ kind: 'start-process' as const, taskId: 't1', argv: ['true'], env: [], label: '' },
+    kind: 'start-process' as const,
+    taskId: 't1',
+    argv: ['true'],
+    env: [],
+    label: '',
     directory: join(folder, 'nowhere'),
     logs: LOG_LIMITS,
   }

@@ -10,8 +10,14 @@ import { LogBroker } from './log-broker.ts'
 
 const LINE = { stream: 'stdout', timestampMs: 1, timestampNs: 0 } as const
 const REQUEST = {
-  ...{ follow: false, stdout: true, stderr: true, tail: -1, sinceMs: 0, untilMs: 0 },
-  ...{ taskIds: [], serviceId: 'web' },
+  follow: false,
+  stdout: true,
+  stderr: true,
+  tail: -1,
+  sinceMs: 0,
+  untilMs: 0,
+  taskIds: [],
+  serviceId: 'web',
 }
 
 /**
@@ -98,7 +104,9 @@ test('a follower gets each line once although the stream breaks', async () => {
   await expect.poll(() => asks.size).toBe(2)
   const first = asks.get('n1') ?? ''
   const output = (timestampMs: number, text: string, stream: 'stdout' | 'stderr' = 'stdout') => ({
-    ...{ stream, timestampMs, timestampNs: 5 },
+    stream,
+    timestampMs,
+    timestampNs: 5,
     text: Buffer.from(text),
   })
   const send = (ask: string, sent: readonly ReturnType<typeof output>[]) =>

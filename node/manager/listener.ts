@@ -100,7 +100,9 @@ export class Listener {
     )
     this.#server = server
     this.#gate = new TlsGate({
-      ...{ server, turnMs: HANDSHAKE_SLOT_MS, log: this.#options.log },
+      server,
+      turnMs: HANDSHAKE_SLOT_MS,
+      log: this.#options.log,
       // Agents and joining nodes send the shared server name. Other managers send the node id.
       names: [MANAGER_SERVER_NAME, this.#options.nodeId],
     })

@@ -28,7 +28,9 @@ export async function createCluster(
   const { addressPools, subnetSize, dataPathPort, availability } = request
   const cluster = {
     ...newCluster({ ...root, digest: digestOf(root.certificatePem) }, request.spec, systemRandom),
-    ...{ addressPools, subnetSize, dataPathPort },
+    addressPools,
+    subnetSize,
+    dataPathPort,
   }
   const nodeId = newId(systemRandom)
   const { keyPem, csrPem } = await signer.createRequest()

@@ -190,7 +190,9 @@ export class GroupMember {
   #oldMember({ claims, record }: Identity): OldMember {
     const { stateDirectory, vault } = this.#options
     return {
-      ...{ stateDirectory, clusterId: claims.clusterId, raftId: record.raftId },
+      stateDirectory,
+      clusterId: claims.clusterId,
+      raftId: record.raftId,
       keys: loadDataKeys(vault),
     }
   }

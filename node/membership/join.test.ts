@@ -123,8 +123,11 @@ test.each([
 test('a manager whose certificate has expired issues the next one itself', async () => {
   const held = claimsAt(-100, 'manager')
   const options = {
-    ...{ managers: [await managerAt(0)], identity: await identityOf(held) },
-    ...{ held, signer, wallMs: () => nowMs },
+    managers: [await managerAt(0)],
+    identity: await identityOf(held),
+    held,
+    signer,
+    wallMs: () => nowMs,
   }
   const renewOwn = async (csrPem: string): Promise<CertificateReply> => ({
     ...emptyCertificateReply,
@@ -139,20 +142,28 @@ test('a manager whose certificate has expired issues the next one itself', async
 test('a node that joins skips the address of a worker that serves images', async () => {
   const identity = await identityOf(claimsAt(0))
   const worker = new Listener({
-    ...{ nodeId: 'w1', listen: '127.0.0.1:0', identity: () => identity, readClaims },
-    ...{ findRole: ({ role }) => role, log: silentLog },
+    nodeId: 'w1',
+    listen: '127.0.0.1:0',
+    identity: () => identity,
+    readClaims,
+    findRole: ({ role }) => role,
+    log: silentLog,
   })
   open.push(worker)
   const addr = `127.0.0.1:${await worker.listen()}`
   const join = (...remoteAddrs: readonly string[]) =>
     requestCertificate({
-      ...{ remoteAddrs, availability: 'active', signer, wallMs: () => nowMs },
+      remoteAddrs,
+      availability: 'active',
+      signer,
+      wallMs: () => nowMs,
       token: newJoinToken(digestOf(root.certificatePem), newSeededRandom('join')),
     })
 
   expect((await join(addr, await managerAt(0))).reply.nodeId).toBe('n1')
   await expect(join(addr)).rejects.toMatchObject({
-    ...{ code: 'unavailable', message: expect.stringContaining(`${addr} is not a manager`) },
+    code: 'unavailable',
+    message: expect.stringContaining(`${addr} is not a manager`),
   })
 })
 

@@ -9,7 +9,10 @@ import { findRelocation } from './relocation.ts'
  * that `init` or `join` has overridden the daemon's `--advertise-addr`.
  */
 const RELEASED: NodeRecord = {
-  ...{ raftId: 1, epoch: 1, shutOutBy: 0, managers: [] },
+  raftId: 1,
+  epoch: 1,
+  shutOutBy: 0,
+  managers: [],
   listenAddr: '0.0.0.0:2377',
   raftListenAddr: '0.0.0.0:7946',
   advertiseAddr: '10.0.0.1:2377',
@@ -80,8 +83,11 @@ test('other listeners on the old address move too', () => {
   const record = { ...RECORD, ...bound, dataPathAddr: '10.0.0.1' }
 
   expect(findRelocation(record, '', links({ eth0: ['10.0.0.9'] }))).toEqual({
-    ...{ advertiseAddr: '10.0.0.9:2377', advertiseLink: 'eth0', dataPathAddr: '10.0.0.9' },
-    ...{ listenAddr: '10.0.0.9:2377', raftListenAddr: '10.0.0.9:7946' },
+    advertiseAddr: '10.0.0.9:2377',
+    advertiseLink: 'eth0',
+    dataPathAddr: '10.0.0.9',
+    listenAddr: '10.0.0.9:2377',
+    raftListenAddr: '10.0.0.9:7946',
   })
 })
 

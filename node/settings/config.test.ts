@@ -59,11 +59,18 @@ test('flags are read, lists and labels too', () => {
   ])
 
   expect(config).toMatchObject({
-    ...{ stateDirectory: '/s', api: ['unix:///a', 'unix:///b'], runtime: 'process' },
-    ...{ metrics: '127.0.0.1:9090', logLevel: 'debug', apiVersionMin: 141, wireguardPort: 40_000 },
+    stateDirectory: '/s',
+    api: ['unix:///a', 'unix:///b'],
+    runtime: 'process',
+    metrics: '127.0.0.1:9090',
+    logLevel: 'debug',
+    apiVersionMin: 141,
+    wireguardPort: 40_000,
     managerAddrs: ['10.0.0.1:2377', '[fd00::1]:99'],
-    ...{ registryMirrors: ['https://m'], insecureRegistries: ['r:5000', '10.0.0.0/8'] },
-    ...{ reserved: { nanoCpus: 5e8, memoryBytes: 2 ** 30 }, exchangesImages: false },
+    registryMirrors: ['https://m'],
+    insecureRegistries: ['r:5000', '10.0.0.0/8'],
+    reserved: { nanoCpus: 5e8, memoryBytes: 2 ** 30 },
+    exchangesImages: false,
     engineSocket: '/d.sock',
     genericResources: [
       { kind: 'GPU', name: 'a', count: 1 },
@@ -91,7 +98,9 @@ test('flags override the file, and the file overrides the defaults', () => {
   const config = parseConfig(['--config', path, '--state-dir', '/flag'])
 
   expect(config).toMatchObject({
-    ...{ stateDirectory: '/flag', listen: '10.0.0.1:1', api: ['unix:///f'] },
+    stateDirectory: '/flag',
+    listen: '10.0.0.1:1',
+    api: ['unix:///f'],
     raftListen: '0.0.0.0:7946',
     labels: new Map([['a', 'b']]),
   })

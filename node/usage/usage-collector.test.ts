@@ -25,7 +25,9 @@ function newWorld(nodes: readonly Node[]) {
   const asked: string[] = []
   const streams: ClientStream<ToContainer, FromContainer>[] = []
   const collector = new UsageCollector({
-    ...{ view: () => world.view, random: newSeededRandom('usage'), log: silentLog },
+    view: () => world.view,
+    random: newSeededRandom('usage'),
+    log: silentLog,
     open: async (nodeId) => {
       asked.push(nodeId)
       if (nodeId.startsWith('mute')) await new Promise(() => undefined)

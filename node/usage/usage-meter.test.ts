@@ -23,7 +23,8 @@ test('a service’s usage is the sum over its tasks, including newly started one
 
 test('a host is not busy while it is idle or waits for disks', () => {
   expect(parseHostTimes('cpu  1 2 3 100 50 4 5 6 7 8\ncpu0 1 1 1 1\n')).toEqual({
-    ...{ totalUs: 1_710_000, busyUs: 210_000 },
+    totalUs: 1_710_000,
+    busyUs: 210_000,
   })
 })
 

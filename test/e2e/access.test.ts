@@ -63,7 +63,9 @@ async function callNodePort(path: string, certificate: object): Promise<'refused
   const session = connect(`https://${cluster.host(1).address}:2377`, options)
   session.on('error', () => undefined)
   const call = session.request({
-    ...{ ':method': 'POST', ':path': path, 'content-type': 'application/grpc' },
+    ':method': 'POST',
+    ':path': path,
+    'content-type': 'application/grpc',
     authorization: `Bearer ${token}`,
   })
   const isReached = await new Promise<boolean>((resolve) => {

@@ -30,7 +30,8 @@ async function openPair(family: 4 | 6): Promise<Cluster> {
   }
   await cluster.call(first, 'POST', '/swarm/init', { DataPathAddr: addressOf(first) })
   await cluster.call(second, 'POST', '/swarm/join', {
-    ...{ RemoteAddrs: [first.address], DataPathAddr: addressOf(second) },
+    RemoteAddrs: [first.address],
+    DataPathAddr: addressOf(second),
     JoinToken: (await joinTokens(cluster, first)).worker,
   })
   await cluster.untilReady(first, 2)

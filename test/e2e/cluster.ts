@@ -500,7 +500,10 @@ export class Writer {
       const socket = hosts[at % hosts.length]?.socket ?? ''
       const body = { Name: name, Data: Buffer.from(name).toString('base64') }
       const answer = await callApi({
-        ...{ socket, method: 'POST', path: '/configs/create', body },
+        socket,
+        method: 'POST',
+        path: '/configs/create',
+        body,
         timeoutMs: 2_000,
       }).catch(() => undefined)
       if (answer?.status === 201) this.acknowledged.push({ name, atMs: performance.now() })

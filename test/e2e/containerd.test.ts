@@ -136,7 +136,10 @@ function newTask({ task = {}, mounts = [], ...container }: Changes = {}): Task {
   }
   const made_ = {
     ...emptyTask,
-    ...{ id, slot: 1, serviceId: 'service1', nodeId: 'node1' },
+    id,
+    slot: 1,
+    serviceId: 'service1',
+    nodeId: 'node1',
     serviceAnnotations: { name: 'web', labels: new Map() },
     spec: { ...emptyTaskSpec, ...task, container: spec },
   }
@@ -343,7 +346,8 @@ test('stop sends the image’s signal, and SIGKILL after the grace period', asyn
   const polite = await run(
     'trap "echo got int; exit 3" INT; echo ready; while :; do sleep 0.1; done',
     {
-      ...{ image: 'rich:1', stopGraceMs: 30_000 },
+      image: 'rich:1',
+      stopGraceMs: 30_000,
     },
   )
   const stubborn = await run('trap "" TERM; echo ready; (trap "" TERM; sleep 1000) & sleep 1000', {
@@ -363,7 +367,9 @@ test('stop sends the image’s signal, and SIGKILL after the grace period', asyn
 
 test('a service’s stop signal takes precedence over the image’s', async () => {
   const task = await run('trap "exit 4" USR1; echo ready; while :; do sleep 0.1; done', {
-    ...{ image: 'rich:1', stopSignal: 'SIGUSR1', stopGraceMs: 30_000 },
+    image: 'rich:1',
+    stopSignal: 'SIGUSR1',
+    stopGraceMs: 30_000,
   })
   await lineOf(task, 'ready')
 
@@ -528,7 +534,8 @@ test('a new named volume is a copy of the image’s folder, and outlives its con
 
 test('links in an image are not followed on the host', async () => {
   const task = await run('ls /x', {
-    ...{ image: 'rich:1', user: 'root' },
+    image: 'rich:1',
+    user: 'root',
     mounts: [
       { type: 'volume', source: 'outside', target: '/outside' },
       { type: 'volume', source: 'linked', target: '/linked' },
@@ -656,11 +663,14 @@ test('a subpath of a volume is mounted alone, and links do not lead out of the v
     mounts: [{ ...PARTS, target: '/v' }],
   })
   const part = (target: string, volumeSubpath: string): Partial<Mount> => ({
-    ...{ ...PARTS, target, volumeSubpath },
+    ...PARTS,
+    target,
+    volumeSubpath,
   })
 
   const shown = await outputOf('ls /b /srv/data; cat /two; echo 3 > /b/three', {
-    ...{ image: 'rich:1', user: 'root' },
+    image: 'rich:1',
+    user: 'root',
     mounts: [part('/b', 'in'), part('/two', 'a/two'), part('/srv/data', 'empty')],
   })
 
@@ -758,7 +768,9 @@ function tryLink(target: string, path: string): boolean {
 
 test('a volume’s device stays mounted until its last container exits', async () => {
   const memory: Partial<Mount> = {
-    ...{ type: 'volume', source: 'memory', target: '/m' },
+    type: 'volume',
+    source: 'memory',
+    target: '/m',
     volumeLabels: new Map([['of', '{{.Service.Name}}']]),
     volumeOptions: new Map([
       ...([
@@ -819,7 +831,8 @@ test('a volume on a host folder is filled from the image, and the folder outlive
   )
 
   const task = await run('ls /srv/data; sleep 1000', {
-    ...{ image: 'rich:1', user: 'root' },
+    image: 'rich:1',
+    user: 'root',
     mounts: [{ type: 'volume', source: 'elsewhere', target: '/srv/data' }],
   })
   await lineOf(task, 'second')
@@ -837,7 +850,8 @@ test('a volume on a host folder is filled from the image, and the folder outlive
 
 test('an anonymous volume is listed with its container, and can have options', async () => {
   const anonymous = (type: string, device: string): Partial<Mount> => ({
-    ...{ type: 'volume', target: '/x' },
+    type: 'volume',
+    target: '/x',
     volumeOptions: new Map(Object.entries({ type, device })),
   })
   const broken = newTask({ mounts: [anonymous('ext4', '/nowhere')] })
@@ -923,7 +937,9 @@ test('a container gets the hosts, DNS, groups, sysctls, limits and OOM score of 
       groups: ['4711'],
       sysctls: new Map([['net.core.somaxconn', '77']]),
       ulimits: [{ name: 'nofile', soft: 99, hard: 99 }],
-      ...{ oomScoreAdj: 500, noNewPrivileges: true, seccompUnconfined: true },
+      oomScoreAdj: 500,
+      noNewPrivileges: true,
+      seccompUnconfined: true,
     },
   )
 
@@ -1027,7 +1043,9 @@ test('devices are added by path and by CDI name with their edits', async () => {
   const byName = await tryOut('/dev/acme', { pathOnHost: 'tsswarm.e2e/acme=one' })
   const isHooked = existsSync(hooked)
   const byPath = await tryOut('/dev/log', {
-    ...{ pathOnHost: '/dev/kmsg', pathInContainer: '/dev/log', cgroupPermissions: 'r' },
+    pathOnHost: '/dev/kmsg',
+    pathInContainer: '/dev/log',
+    cgroupPermissions: 'r',
   })
 
   const name = readFileSync('/etc/hostname', 'utf8').trim()
@@ -1066,7 +1084,8 @@ test('a container can share the PID and IPC namespaces of its node, and is pinne
 
   const shared = await outputOf(facts, { pidHost: true, ipcHost: true })
   const own = await outputOf(`${facts}; grep Cpus_allowed_list /proc/self/status`, {
-    ...{ shmSizeBytes: 1 << 20, task: { resources } },
+    shmSizeBytes: 1 << 20,
+    task: { resources },
   })
   const parent = await run('sleep 1000 & sleep 1000', { pidHost: true, stopGraceMs: 100 })
   await runtime.stop(parent)
@@ -1201,7 +1220,7 @@ test.each(['service', 'swarm'])('a log is limited by the options of its %s', asy
   ])
   const logDriver = { name: 'json-file', options }
   const made = newTask({
-    ...{ command: ['seq', '200000'] },
+    command: ['seq', '200000'],
     ...(by === 'service' ? { task: { logDriver } } : {}),
   })
   const task = by === 'swarm' ? { ...made, logDriver } : made
@@ -1248,7 +1267,10 @@ test('containers are listed although their records do not fit into one message',
     await client.containers.create(
       {
         container: {
-          ...{ ...emptyContainer, id, spec, runtime: runtimeName },
+          ...emptyContainer,
+          id,
+          spec,
+          runtime: runtimeName,
           labels: new Map([[TASK_ID_LABEL, id]]),
         },
       },

@@ -117,12 +117,15 @@ test('a user watches a rollout, pauses it and rolls it back', async () => {
   const spec = serviceSpec({ name: 'api', replicas: 2 })
   const Healthcheck = {
     Test: ['CMD-SHELL', 'test -z "$BROKEN"'],
-    ...{ Interval: 600e9, StartPeriod: 600e9, StartInterval: 5e8 },
+    Interval: 600e9,
+    StartPeriod: 600e9,
+    StartInterval: 5e8,
   }
   const template = asJson(spec['TaskTemplate'])
   const ContainerSpec = { ...asJson(template['ContainerSpec']), Healthcheck }
   await create({
-    ...{ ...spec, TaskTemplate: { ...template, ContainerSpec } },
+    ...spec,
+    TaskTemplate: { ...template, ContainerSpec },
     UpdateConfig: { Parallelism: 1, Order: 'start-first' },
     RollbackConfig: { Monitor: 1e6 },
   })

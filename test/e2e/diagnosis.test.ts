@@ -70,12 +70,19 @@ function first(): TestHost {
  */
 async function probe(): Promise<readonly number[]> {
   const members = hosts.map(({ address }, at) => ({
-    ...{ nodeId: address, nodeAddr: address, address: `198.18.0.${at + 1}` },
+    nodeId: address,
+    nodeAddr: address,
+    address: `198.18.0.${at + 1}`,
   }))
   const ends = await Promise.all(
     hosts.map(({ host, address: ownId }) =>
       host.diagnosis.openProbe({
-        ...{ vni: 2 ** 24 - 1, port: PORT, mtu: MTU, subnet: '198.18.0.0/15', ownId, members },
+        vni: 2 ** 24 - 1,
+        port: PORT,
+        mtu: MTU,
+        subnet: '198.18.0.0/15',
+        ownId,
+        members,
       }),
     ),
   )
@@ -119,8 +126,12 @@ test('full-size packets pass, unless a link has a smaller MTU or VXLAN is blocke
 test('a deleted neighbour entry is reported as missing in the kernel', async () => {
   const { hash, host, address } = first()
   const endpoints = hosts.map((each, at) => ({
-    ...{ ...emptyEndpoint, id: `t${at}`, nodeAddr: each.address, addresses: [`10.9.0.${at + 2}`] },
-    ...{ serviceId: 'web', serving: true },
+    ...emptyEndpoint,
+    id: `t${at}`,
+    nodeAddr: each.address,
+    addresses: [`10.9.0.${at + 2}`],
+    serviceId: 'web',
+    serving: true,
   }))
   const web = { ...emptyNetworkService, id: 'web', name: 'web', virtualIps: ['10.9.0.200'] }
   const ipam = [{ ...emptyIpamConfig, subnet: '10.9.0.0/24' }]

@@ -30,7 +30,8 @@ let engines: Engines
 beforeAll(async () => {
   const opening = Engines.open()
   cluster = await openCluster(44, {
-    ...{ hosts: 2, managers: 1 },
+    hosts: 2,
+    managers: 1,
     prepare: async ({ flags }) => {
       const folder = flags[flags.indexOf('--images') + 1] ?? ''
       writeFileSync(join(folder, 'web.tar'), newImageArchive())

@@ -40,7 +40,9 @@ beforeAll(async () => {
   outside = createServer((_request, response) => response.end('the outside'))
   await new Promise<void>((resolve) => outside.listen(0, '0.0.0.0', resolve))
   cluster = await openCluster(8, {
-    ...{ hosts: 1, managers: 1, flags: ['--docker-engine', SOCKET] },
+    hosts: 1,
+    managers: 1,
+    flags: ['--docker-engine', SOCKET],
     prepare: async (made) => {
       host = made
       // The test needs Docker to set the FORWARD chain's policy to DROP. Docker does that only if

@@ -368,7 +368,9 @@ test('tsswarm runs a standalone container on another node, with Docker’s exit 
 
   expect(await collect(child)).toEqual({ code: 42, out: 'out in\n', err: 'err\n' })
   expect(await tsswarm(asked, ['logs', ...there, 'once'])).toEqual({
-    ...{ exitCode: 0, stdout: 'out in\n', stderr: 'err\n' },
+    exitCode: 0,
+    stdout: 'out in\n',
+    stderr: 'err\n',
   })
   const missing = await tsswarm(asked, ['run', ...there, '--rm', IMAGE, 'nothing'])
   expect(missing).toMatchObject({ exitCode: 127, stderr: expect.stringContaining('nothing') })

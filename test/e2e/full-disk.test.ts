@@ -14,7 +14,8 @@ let host: Host
 
 beforeAll(async () => {
   cluster = await openCluster(56, {
-    ...{ hosts: 1, managers: 1 },
+    hosts: 1,
+    managers: 1,
     prepare: async ({ stateDirectory }) => {
       execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2g,mode=0700', 'tmpfs', stateDirectory])
     },

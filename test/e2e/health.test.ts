@@ -73,7 +73,10 @@ describe('a check in a container', () => {
     const id = `health${process.pid.toString(36)}`.padEnd(25, 'x')
     return {
       ...emptyTask,
-      ...{ id, slot: 1, serviceId: 'service1', nodeId: 'node1' },
+      id,
+      slot: 1,
+      serviceId: 'service1',
+      nodeId: 'node1',
       spec: { ...emptyTaskSpec, container: spec },
     }
   }
@@ -184,7 +187,9 @@ describe('a check in a container', () => {
 
     expect(found?.imageCheck).toEqual({
       ...emptyHealthcheck,
-      ...{ test: ['CMD-SHELL', 'true'], intervalMs: 7_000, retries: 4 },
+      test: ['CMD-SHELL', 'true'],
+      intervalMs: 7_000,
+      retries: 4,
     })
     expect(await check('echo mine')).toEqual({ kind: 'exited', exitCode: 0, output: 'mine\n' })
     expect(listProcesses().filter((line) => line.includes('2005'))).toEqual([])

@@ -38,7 +38,8 @@ const registries: ChildProcess[] = []
 
 beforeAll(async () => {
   cluster = await openCluster(48, {
-    ...{ hosts: 3, managers: 1 },
+    hosts: 3,
+    managers: 1,
     // The test's registries have no TLS. This flag allows such registries in an address range that
     // covers the host on which they run.
     flags: ['--insecure-registry', '198.18.0.0/15'],

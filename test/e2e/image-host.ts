@@ -190,7 +190,11 @@ ${extra}
         await runtime.start(task)
         let text = ''
         const following = {
-          ...{ follow: true, stdout: true, stderr: true, tail: -1, sinceMs: 0 },
+          follow: true,
+          stdout: true,
+          stderr: true,
+          tail: -1,
+          sinceMs: 0,
           untilMs: 0,
           signal: forever,
         }

@@ -105,7 +105,11 @@ test.for([
 async function greetRaftPort(host: Host, identity: Identity): Promise<void> {
   const { certificatePem: cert, keyPem: key, rootPem: ca, claims, record } = identity
   const socket = connect({
-    ...{ host: host.address, port: 7_946, cert, key, ca },
+    host: host.address,
+    port: 7_946,
+    cert,
+    key,
+    ca,
     checkServerIdentity: () => undefined,
   })
   const hello = JSON.stringify({ cluster: claims.clusterId, from: 99, epoch: record.epoch })

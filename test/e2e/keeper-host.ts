@@ -30,13 +30,17 @@ export async function openTestHost(log: Log = silentLog): Promise<TestHost> {
   const paths = openHostPaths(join(folder, 'state'))
   const keeper = new KeeperClient({ paths, log })
   const host = await openKeeperHost({
-    ...{ paths, keeper, log },
+    paths,
+    keeper,
+    log,
     refusedPorts: new Map([['22/tcp', 'ssh']]),
   })
   const containerdPid = (): number =>
     Number(JSON.parse(readFileSync(join(paths.runDirectory, 'containerd.json'), 'utf8')).pid)
   return {
-    ...{ host, paths, keeper },
+    host,
+    paths,
+    keeper,
     restartContainerd: async () => {
       const pid = containerdPid()
       process.kill(pid, 'SIGKILL')

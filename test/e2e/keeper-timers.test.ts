@@ -103,8 +103,12 @@ test('a keeper whose state directory was deleted ends after a minute, and leaves
   const processes = await listProcesses()
   const [pid = 0] = processes
   const task = await keeper.startProcess({
-    ...{ taskId: 't1', argv: ['/bin/sleep', '600'], env: [], directory: '/' },
-    ...{ label: '', logs: LOG_LIMITS },
+    taskId: 't1',
+    argv: ['/bin/sleep', '600'],
+    env: [],
+    directory: '/',
+    label: '',
+    logs: LOG_LIMITS,
   })
   onTestFinished(() => kill(task.pid))
 

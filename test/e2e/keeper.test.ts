@@ -433,7 +433,9 @@ test.each([
     ip('-n', INTERNET, 'route', 'add', '203.0.113.0/24', 'via', HOST_ADDRESS)
     const host = await openHost()
     const { netnsPath } = await host.attachNetwork('t1', {
-      ...{ mode: 'link', hostname: 't1', networks: [] },
+      mode: 'link',
+      hostname: 't1',
+      networks: [],
     })
     const received = await listen(site, 9)
     const send = (from: string, text: string): string =>
@@ -550,13 +552,11 @@ test('processes outlive daemon and keeper, and their exits are known', async () 
  */
 function namesFor(address: string, nameServers: readonly string[]): NameTable {
   const tasks = Array.from({ length: 100 }, (_, i) => ({
-    ...{
-      names: [`web.${i}`],
-      serviceId: 'web',
-      addresses: [`10.0.1.${i + 3}`],
-      isServing: true,
-      isStarted: true,
-    },
+    names: [`web.${i}`],
+    serviceId: 'web',
+    addresses: [`10.0.1.${i + 3}`],
+    isServing: true,
+    isStarted: true,
   }))
   const services = [{ id: 'web', names: ['web'], stack: '', virtualIps: ['10.0.1.2'], ports: [] }]
   return {
@@ -579,7 +579,9 @@ async function startNamedTask(
 ): Promise<(...argv: readonly string[]) => string> {
   const host = await openHost()
   const { address = '', netnsPath = '' } = await host.attachNetwork('t1', {
-    ...{ mode: 'link', hostname: 't1', networks: [] },
+    mode: 'link',
+    hostname: 't1',
+    networks: [],
   })
   const gateway = gatewayOf(poolOf(address))
   const port = await keeper.openResolver(gateway)

@@ -16,7 +16,10 @@ test('kills, pauses, partitions, full disks and clock faults cause no lost write
   const told: Round[] = []
 
   const rounds = await runRounds({
-    ...{ rounds: FAULTS.length, faults: FAULTS, seed: SEED, number: CLUSTER },
+    rounds: FAULTS.length,
+    faults: FAULTS,
+    seed: SEED,
+    number: CLUSTER,
     tell: (_, round) => told.push(round),
   })
 

@@ -36,7 +36,10 @@ beforeAll(async () => {
   writeFileSync(join(images, 'logs.tar'), formatOciArchive([image]))
   shipping = new NodeLogShipping(world.paths.logDirectory, silentLog)
   runtime = await openContainerd({
-    ...{ host: world.host, imagesDirectory: images, log: silentLog, logShipping: shipping },
+    host: world.host,
+    imagesDirectory: images,
+    log: silentLog,
+    logShipping: shipping,
     stateDirectory: world.paths.stateDirectory,
   })
   runtime.watch(() => undefined)

@@ -34,7 +34,8 @@ const FAR_ADDRESS = '203.0.113.5'
 
 const LAN: NetworkTable = {
   network: network({ id: 'lan', vni: 0, spec: { driver: 'macvlan', configFrom: 'lan-config' } }),
-  ...{ endpoints: new Map(), services: new Map() },
+  endpoints: new Map(),
+  services: new Map(),
 }
 
 const hosts: ToldHost[] = []
@@ -46,14 +47,14 @@ beforeAll(async () => {
   ip('-n', ROUTER, 'address', 'add', `${FAR_ADDRESS}/32`, 'dev', 'lo')
   for (const [at, { host }] of hosts.entries()) {
     host.configNetworks.create({
-      ...{ name: 'lan-config', labels: new Map(), options: new Map([['parent', 'eth0']]) },
+      name: 'lan-config',
+      labels: new Map(),
+      options: new Map([['parent', 'eth0']]),
       ipam: {
         ...emptyIpamConfig,
-        ...{
-          subnet: '198.18.244.0/24',
-          gateway: ROUTER_ADDRESS,
-          range: `198.18.244.${64 + 32 * at}/27`,
-        },
+        subnet: '198.18.244.0/24',
+        gateway: ROUTER_ADDRESS,
+        range: `198.18.244.${64 + 32 * at}/27`,
       },
     })
     await host.setNetworks({ tables: [LAN], nodeId: `n${at}`, nameServers: new Map() })
@@ -110,8 +111,11 @@ test('published ports and names use the routed link', async () => {
   const { host, address } = hostAt(0)
   const task = await attach(hostAt(0), 't1')
   const ports = (['tcp', 'udp'] as const).map((protocol) => ({
-    ...{ ...emptyPortConfig, protocol, publishMode: 'host' as const },
-    ...{ publishedPort: 8_080, targetPort: 80 },
+    ...emptyPortConfig,
+    protocol,
+    publishMode: 'host' as const,
+    publishedPort: 8_080,
+    targetPort: 80,
   }))
   await host.openPorts('t1', { address: task.address ?? '', ports })
   await serveUdp(task.namespace, 80)

@@ -24,7 +24,8 @@ beforeAll(async () => {
   await cluster.join(hostAt(3), hostAt(0), 'Worker')
   await cluster.untilManagers(hostAt(0), 3).catch(() => undefined)
   const service = {
-    ...{ Name: 'sleep', Mode: { Replicated: { Replicas: 4 } } },
+    Name: 'sleep',
+    Mode: { Replicated: { Replicas: 4 } },
     TaskTemplate: { ContainerSpec: { Image: 'process', Command: ['/bin/sleep', '100000'] } },
   }
   await cluster.call(hostAt(0), 'POST', '/services/create', service)

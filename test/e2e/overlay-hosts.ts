@@ -105,8 +105,11 @@ export function useOverlayHosts(net: Net): OverlayHosts {
   async function tell(): Promise<void> {
     const { members, ports, nameServers } = told
     const web = {
-      ...{ ...emptyNetworkService, id: 'web', name: 'web' },
-      ...{ virtualIps: ['10.9.0.200'], ports },
+      ...emptyNetworkService,
+      id: 'web',
+      name: 'web',
+      virtualIps: ['10.9.0.200'],
+      ports,
     }
     const tables = [...networks.values()].map((each) => newTable(each, members, [web]))
     await Promise.all(hosts.map((host) => setTables(host, tables, nameServers)))

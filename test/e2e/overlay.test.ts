@@ -356,13 +356,15 @@ test('a task that claims another’s address gets none of its traffic', async ()
   const arrivals = await watchArrivals(attacker, ['eth0', 'eth1'])
 
   const neighbours = [4, 5].map((last) => ({
-    ...{ mac: `02:42:0a:09:00:0${last}`, addresses: [`10.9.0.${last}`, `fd09::${last}`] },
+    mac: `02:42:0a:09:00:0${last}`,
+    addresses: [`10.9.0.${last}`, `fd09::${last}`],
   }))
   const { gateway, hostMac } = routedLink(attacker)
   await Promise.all([
     lieToNeighbours(attacker, { link: 'eth0', victim: addresses, neighbours }),
     lieToNeighbours(attacker, {
-      ...{ link: 'eth1', victim: [routedLink(victim).address, 'fd09::3'] },
+      link: 'eth1',
+      victim: [routedLink(victim).address, 'fd09::3'],
       neighbours: [{ mac: hostMac, addresses: [gateway, 'fe80::1'] }],
     }),
   ])

@@ -140,7 +140,8 @@ export class ProcessCluster {
         ...['--advertise-addr', `${host.address}:${CONTROL_PORT}`, ...flags],
       ],
       {
-        ...{ detached: true, stdio: ['ignore', output, output] },
+        detached: true,
+        stdio: ['ignore', output, output],
         env: { ...process.env, ...this.#environment },
       },
     )

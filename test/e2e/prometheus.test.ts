@@ -116,7 +116,7 @@ test('services are found on each of their networks, with their ports', async () 
   const found = await untilFound('services', 2)
 
   expect(byLabel(found, 'network_name')).toMatchObject({
-    ...{ front: { network_scope: 'swarm', network_ingress: 'false' } },
+    front: { network_scope: 'swarm', network_ingress: 'false' },
     ingress: { network_ingress: 'true', service_endpoint_port_name: 'http' },
   })
   for (const labels of found)

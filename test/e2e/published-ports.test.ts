@@ -17,7 +17,9 @@ const OUTSIDE_ADDRESS = '198.18.246.1'
 const { hosts, told, addNetwork, tell, addTasks, addEnds, setServing } = useOverlayHosts(NET)
 
 const port = (part: Partial<PortConfig>): PortConfig => ({
-  ...{ ...emptyPortConfig, publishedPort: 8_080, targetPort: 80 },
+  ...emptyPortConfig,
+  publishedPort: 8_080,
+  targetPort: 80,
   ...part,
 })
 
@@ -146,7 +148,9 @@ test('a port for an address or interface is open only there, and follows changes
 test('in mode host a port is refused if the node lacks the address, and follows an interface', async () => {
   const [first] = threeHosts()
   const { netnsPath = '', address = '' } = await first.host.attachNetwork('t1', {
-    ...{ mode: 'link', hostname: 't1', networks: [] },
+    mode: 'link',
+    hostname: 't1',
+    networks: [],
   })
   await serve(netnsPath.split('/').at(-1) ?? '', 80)
   const open = (part: Partial<PortConfig>) =>

@@ -41,8 +41,11 @@ async function check(ruleset: string): Promise<string> {
 async function listRulesets(tables: readonly NetworkTable[]): Promise<readonly string[]> {
   const kernel = new SimKernel()
   const network = await openHostNetwork({
-    ...{ kernel, hash: 'abc1234', stateDirectory: mkdtempSync(join(folder, 'n')) },
-    ...{ published: new Map(), findConfig: () => undefined },
+    kernel,
+    hash: 'abc1234',
+    stateDirectory: mkdtempSync(join(folder, 'n')),
+    published: new Map(),
+    findConfig: () => undefined,
     openResolver: () => Promise.resolve(5_300),
   })
   await network.redirectProbes(40_000)
@@ -79,7 +82,8 @@ test('a real kernel accepts the commands for any state, and tasks start', async 
     for (const tables of fc.sample(strangeTables, 12)) {
       await setTables(here, tables)
       const { netnsPath } = await here.host.attachNetwork('t2', {
-        ...{ mode: 'link', hostname: 't2' },
+        mode: 'link',
+        hostname: 't2',
         networks: [{ networkId: 'front', addresses: ['10.0.1.2/24'] }],
       })
       expect(netnsPath).toContain('-t2')

@@ -176,7 +176,8 @@ test('a deployment replaces configs and secrets, creates folders, and accepts on
   const first = cluster.host(1)
   const missing = join(cluster.state.place.folder, 'not-yet')
   const cwd = write('files', {
-    ...{ 'page.txt': 'one', 'key.txt': 'one' },
+    'page.txt': 'one',
+    'key.txt': 'one',
     'docker-compose.yml': `${QUICK}
 include: [once.yml]
 services:

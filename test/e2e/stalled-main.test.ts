@@ -18,7 +18,10 @@ const WAIT_MS = 90_000
 test('a main thread that hangs forever ends the process with the reason', async () => {
   const environment = { TSSWARM_DEBUG_STALL_MS: String(10 * WAIT_MS) }
   const cluster = await openCluster(46, {
-    ...{ hosts: 1, managers: 1, runtime: 'process', environment },
+    hosts: 1,
+    managers: 1,
+    runtime: 'process',
+    environment,
   })
   try {
     const host = cluster.host(1)

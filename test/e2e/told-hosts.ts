@@ -162,7 +162,9 @@ export async function attach({ endpoint, networkId, host }: Member): Promise<str
     (address) => `${address}/${address.includes(':') ? 64 : 24}`,
   )
   const attached = await host.host.attachNetwork(id, {
-    ...{ mode: 'link', hostname: id, networks: [{ networkId, addresses }] },
+    mode: 'link',
+    hostname: id,
+    networks: [{ networkId, addresses }],
   })
   return attached.netnsPath?.split('/').at(-1) ?? ''
 }

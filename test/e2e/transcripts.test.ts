@@ -16,7 +16,8 @@ import { expectAsRecorded, listRuns, WITH_CONTAINERS } from '../docker/transcrip
 import { type Cluster, openCluster } from './cluster.ts'
 
 const OPTIONS = {
-  ...{ hosts: 1, managers: 1 },
+  hosts: 1,
+  managers: 1,
   // Turn off image exchange between nodes. With that feature, tsswarm pins a service's image to a
   // digest even if the image came from `docker load`. Docker Engine does not, so tsswarm's output
   // would differ from the Engine's recorded output.

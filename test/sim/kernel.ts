@@ -158,7 +158,11 @@ export class SimKernel implements Kernel {
     )
     return {
       links: links.map(({ taskId, address, mtu, isConfined, isOnBridge }) => ({
-        ...{ taskId, address, mtu, isConfined, ...(isOnBridge && { isOnBridge }) },
+        taskId,
+        address,
+        mtu,
+        isConfined,
+        ...(isOnBridge && { isOnBridge }),
       })),
       segmentLinks: new Map(
         [...Map.groupBy([...segmentLinks, ...marked], (link) => link.taskId)].map(

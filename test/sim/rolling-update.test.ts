@@ -31,7 +31,8 @@ const SPEC: ServiceSpec = {
   task: {
     ...emptyTaskSpec,
     container: {
-      ...{ ...emptyContainerSpec, image: 'busybox:1' },
+      ...emptyContainerSpec,
+      image: 'busybox:1',
       healthcheck: { ...emptyHealthcheck, test: ['CMD', 'true'], intervalMs: 500, retries: 2 },
     },
   },

@@ -520,14 +520,19 @@ export class Workload {
       const label = this.#world.history.newLabel()
       const spec = drawNetworkSpec(name, label, this.#networkRandom)
       this.#client.write(at, {
-        ...{ kind: 'network', name, seen: undefined, request: { kind: 'create', label } },
+        kind: 'network',
+        name,
+        seen: undefined,
+        request: { kind: 'create', label },
         body: { kind: 'networkCreate', networkCreate: { spec } },
       })
       return
     }
     const { id } = network
     this.#client.write(at, {
-      ...{ kind: 'network', name, seen: { id, version: network.meta?.version ?? 0 } },
+      kind: 'network',
+      name,
+      seen: { id, version: network.meta?.version ?? 0 },
       request: { kind: 'remove', creation: labelOf(network) },
       body: { kind: 'networkRemove', networkRemove: { id } },
     })

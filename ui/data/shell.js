@@ -55,8 +55,13 @@ export function openShell(element, options) {
  */
 async function connect(terminal, { task, command }, signal) {
   const body = {
-    ...{ AttachStdin: true, AttachStdout: true, AttachStderr: true, Tty: true },
-    ...{ Cmd: command, Env: ['TERM=xterm-256color'], ConsoleSize: [terminal.rows, terminal.cols] },
+    AttachStdin: true,
+    AttachStdout: true,
+    AttachStderr: true,
+    Tty: true,
+    Cmd: command,
+    Env: ['TERM=xterm-256color'],
+    ConsoleSize: [terminal.rows, terminal.cols],
   }
   /** @type {{ Id: string }} */
   const { Id } = await ask(`POST /containers/${task}/exec`, { body, signal })

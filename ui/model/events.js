@@ -12,22 +12,23 @@
 
 /** @type {Record<string, Tone>} */
 const TONES = {
-  ...{
-    failed: 'failed',
-    rejected: 'failed',
-    orphaned: 'failed',
-    down: 'failed',
-    unhealthy: 'failed',
-  },
-  ...{
-    running: 'running',
-    ready: 'running',
-    healthy: 'running',
-    completed: 'running',
-    create: 'running',
-  },
-  ...{ paused: 'waiting', rollback_paused: 'waiting', pending: 'waiting', disconnected: 'waiting' },
-  ...{ remove: 'stopped', shutdown: 'stopped', complete: 'stopped' },
+  failed: 'failed',
+  rejected: 'failed',
+  orphaned: 'failed',
+  down: 'failed',
+  unhealthy: 'failed',
+  running: 'running',
+  ready: 'running',
+  healthy: 'running',
+  completed: 'running',
+  create: 'running',
+  paused: 'waiting',
+  rollback_paused: 'waiting',
+  pending: 'waiting',
+  disconnected: 'waiting',
+  remove: 'stopped',
+  shutdown: 'stopped',
+  complete: 'stopped',
 }
 
 /** @type {Record<string, string>} */

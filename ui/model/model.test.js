@@ -18,20 +18,54 @@ import { listSegments, listSlots } from './timeline.js'
 
 /** @type {OverviewLine} */
 const LINE = {
-  ...{ IsComplete: false, Time: 0, Manager: 'n1', Nodes: {}, Services: {}, Tasks: {} },
-  ...{ Networks: {}, Secrets: {}, Configs: {} },
+  IsComplete: false,
+  Time: 0,
+  Manager: 'n1',
+  Nodes: {},
+  Services: {},
+  Tasks: {},
+  Networks: {},
+  Secrets: {},
+  Configs: {},
 }
 /** @type {NodeRow} */
 const NODE = {
-  ...{ Name: 'h1', Role: 'manager', Availability: 'active', State: 'ready', Raft: 'leader' },
-  ...{ Updated: 0, Message: '', Address: '', Version: '', Platform: '', Runtime: '' },
-  ...{ Cpus: 1, Memory: 1, Labels: {}, IsDiskFull: false, Warnings: [] },
+  Name: 'h1',
+  Role: 'manager',
+  Availability: 'active',
+  State: 'ready',
+  Raft: 'leader',
+  Updated: 0,
+  Message: '',
+  Address: '',
+  Version: '',
+  Platform: '',
+  Runtime: '',
+  Cpus: 1,
+  Memory: 1,
+  Labels: {},
+  IsDiskFull: false,
+  Warnings: [],
 }
 /** @type {ServiceRow} */
 const SERVICE = {
-  ...{ Name: 'web', Labels: {}, Image: '', Mode: 'replicated', Updated: 0, PreviousImage: '' },
-  ...{ Running: 2, Desired: 2, Completed: 0, Active: 2, Err: undefined, Rollout: undefined },
-  ...{ Ports: [], Networks: [], Secrets: [], Configs: [], Volumes: [] },
+  Name: 'web',
+  Labels: {},
+  Image: '',
+  Mode: 'replicated',
+  Updated: 0,
+  PreviousImage: '',
+  Running: 2,
+  Desired: 2,
+  Completed: 0,
+  Active: 2,
+  Err: undefined,
+  Rollout: undefined,
+  Ports: [],
+  Networks: [],
+  Secrets: [],
+  Configs: [],
+  Volumes: [],
 }
 const Err = { Text: 'exit 3', Since: 5 }
 const ROLLOUT = { State: 'updating', Message: '', Started: 1, Completed: 0, UpToDate: 0 }
@@ -155,7 +189,13 @@ describe('log lines', () => {
 describe('the timeline of a rollout', () => {
   /** @type {(ID: string, details: Partial<TaskDetails>, part?: Partial<Task>) => Task} */
   const task = (ID, details, part) => ({
-    ...{ ID, Service: 's', Node: 'n', Slot: 1, State: 'running', Since: 0, ...part },
+    ID,
+    Service: 's',
+    Node: 'n',
+    Slot: 1,
+    State: 'running',
+    Since: 0,
+    ...part,
     Details: { Image: '', Replaces: '', Created: 0, Started: 0, Running: 0, Ended: 0, ...details },
   })
 
@@ -210,7 +250,9 @@ test('describeEvent() shows what has changed, and leaves out small steps of task
     })
 
   expect(describe({ 'state.old': 'running', 'state.new': 'failed', error: 'exit 3' })).toEqual({
-    ...{ tone: 'failed', word: 'failed', details: 'exit 3, state: running → failed' },
+    tone: 'failed',
+    word: 'failed',
+    details: 'exit 3, state: running → failed',
   })
   expect(describe({ 'desiredstate.new': 'shutdown' })).toBeUndefined()
 })

@@ -135,8 +135,10 @@ function judgeNetworks({ networks }) {
   return sortByName(networks)
     .filter(({ Err }) => Err !== '')
     .map(({ Name, Err }) => ({
-      ...{ tone: 'failed', title: `Network ${Name} has no addresses` },
-      ...{ detail: Err, path: ['resources', 'networks'] },
+      tone: 'failed',
+      title: `Network ${Name} has no addresses`,
+      detail: Err,
+      path: ['resources', 'networks'],
     }))
 }
 

@@ -22,8 +22,10 @@ export function NewServiceDialog({ onClose }) {
     return { PublishedPort, TargetPort }
   })
   const Spec = {
-    ...{ Name: name, Mode: { Replicated: { Replicas: Number(form.replicas) } } },
-    ...{ TaskTemplate: { ContainerSpec: { Image: image, Env } }, EndpointSpec: { Ports } },
+    Name: name,
+    Mode: { Replicated: { Replicas: Number(form.replicas) } },
+    TaskTemplate: { ContainerSpec: { Image: image, Env } },
+    EndpointSpec: { Ports },
   }
   const words = [
     ...['service', 'create', '--name', name || 'NAME', '--replicas', form.replicas],

@@ -32,7 +32,10 @@ const REPLY_TIMEOUT_MS = 10_000
 const RECONNECT_MS = 2_000
 
 export const auditRoute: Route = {
-  ...{ method: 'GET', path: PATH, permission: 'audit:read', answer: showAudit },
+  method: 'GET',
+  path: PATH,
+  permission: 'audit:read',
+  answer: showAudit,
   operation: {
     id: 'showAudit',
     summary: 'The audit log of all nodes, one entry per line',
@@ -46,7 +49,9 @@ export const auditRoute: Route = {
       local: { description: 'only the entries of this node', schema: { type: 'boolean' } },
     },
     success: {
-      ...{ status: 200, description: 'the entries', contentType: 'application/json' },
+      status: 200,
+      description: 'the entries',
+      contentType: 'application/json',
       schema: { type: 'object', additionalProperties: true },
     },
     refusals: { 400: 'a parameter is invalid' },

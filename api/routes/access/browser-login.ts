@@ -33,7 +33,8 @@ export const browserLoginRoutes: readonly Route[] = [
       summary: 'Creates a single-use link to the dashboard, with the rights of the caller',
       query: { role: { description: 'a built-in role that limits the rights', schema: text } },
       success: {
-        ...{ ...created, description: 'the link is /ui/?link=CODE on this manager' },
+        ...created,
+        description: 'the link is /ui/?link=CODE on this manager',
         schema: {
           type: 'object',
           required: ['ID', 'Code', 'ExpiresAt'],
@@ -67,7 +68,8 @@ export const browserLoginRoutes: readonly Route[] = [
       id: 'signIn',
       summary: 'Exchanges the field Code of a link for a session',
       success: {
-        ...{ ...created, description: 'the session is a bearer token for this manager' },
+        ...created,
+        description: 'the session is a bearer token for this manager',
         schema: { type: 'object', required: ['Session'], properties: { Session: text } },
       },
       refusals: { 401: 'the link was already used or has expired' },

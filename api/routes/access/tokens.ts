@@ -37,8 +37,13 @@ type WantedToken = Pick<Token, 'name' | 'role' | 'stacks' | 'labels' | 'grants' 
 const ofToken = fieldsOf<WantedToken>()
 const wantedToken = object<WantedToken>(
   {
-    ...{ name: '', role: '', stacks: [], labels: new Map(), grants: [] },
-    ...{ lifetimeSeconds: 0, hasCertificate: false },
+    name: '',
+    role: '',
+    stacks: [],
+    labels: new Map(),
+    grants: [],
+    lifetimeSeconds: 0,
+    hasCertificate: false,
     quota: undefined,
   },
   {
@@ -65,7 +70,11 @@ const changedRole = object<WantedRole>(NO_ROLE, { Permissions })
 const string = { type: 'string' }
 const strings = { type: 'array', items: string }
 const TOKEN_PROPERTIES = {
-  ...{ ID: string, Name: string, Role: string, Stacks: strings, Grants: strings },
+  ID: string,
+  Name: string,
+  Role: string,
+  Stacks: strings,
+  Grants: strings,
   Labels: { type: 'object', additionalProperties: string },
   CreatedAt: string,
   ExpiresAt: { ...string, description: 'absent if the token never expires' },
@@ -76,21 +85,30 @@ const ROLE_PROPERTIES = { Name: string, BuiltIn: { type: 'boolean' }, Permission
 const ADDRESS = { ...string, description: 'where this node accepts tokens; empty if nowhere' }
 const CA_PROPERTIES = { Certificate: string, Fingerprint: string, Address: ADDRESS }
 const CREATED_PROPERTIES = {
-  ...{ ID: string, Token: string, Address: ADDRESS },
-  ...{ CACertificate: string, Certificate: string, Key: string },
+  ID: string,
+  Token: string,
+  Address: ADDRESS,
+  CACertificate: string,
+  Certificate: string,
+  Key: string,
 }
 
 function replyWith(description: string, properties: JsonObject, { isList = false } = {}) {
   const schema = { type: 'object', properties }
   return {
-    ...{ status: 200, description, contentType: 'application/json' },
+    status: 200,
+    description,
+    contentType: 'application/json',
     schema: isList ? { type: 'array', items: schema } : schema,
   }
 }
 
 export const tokenRoutes: readonly Route[] = [
   {
-    ...{ method: 'GET', path: '/tsswarm/v1/tokens', permission: 'admin', answer: listTokens },
+    method: 'GET',
+    path: '/tsswarm/v1/tokens',
+    permission: 'admin',
+    answer: listTokens,
     operation: {
       id: 'listTokens',
       summary: 'All tokens, without their secrets',
@@ -98,7 +116,10 @@ export const tokenRoutes: readonly Route[] = [
     },
   },
   {
-    ...{ method: 'POST', path: '/tsswarm/v1/tokens', permission: 'admin', answer: createToken },
+    method: 'POST',
+    path: '/tsswarm/v1/tokens',
+    permission: 'admin',
+    answer: createToken,
     operation: {
       id: 'createToken',
       summary:
@@ -108,7 +129,9 @@ export const tokenRoutes: readonly Route[] = [
     },
   },
   {
-    ...{ method: 'DELETE', path: '/tsswarm/v1/tokens/:name', permission: 'admin' },
+    method: 'DELETE',
+    path: '/tsswarm/v1/tokens/:name',
+    permission: 'admin',
     answer: removeToken,
     operation: {
       id: 'removeToken',
@@ -119,7 +142,10 @@ export const tokenRoutes: readonly Route[] = [
     },
   },
   {
-    ...{ method: 'GET', path: '/tsswarm/v1/roles', permission: 'admin', answer: listRoles },
+    method: 'GET',
+    path: '/tsswarm/v1/roles',
+    permission: 'admin',
+    answer: listRoles,
     operation: {
       id: 'listRoles',
       summary: 'The built-in and user-defined roles',
@@ -127,7 +153,10 @@ export const tokenRoutes: readonly Route[] = [
     },
   },
   {
-    ...{ method: 'POST', path: '/tsswarm/v1/roles', permission: 'admin', answer: createRole },
+    method: 'POST',
+    path: '/tsswarm/v1/roles',
+    permission: 'admin',
+    answer: createRole,
     operation: {
       id: 'createRole',
       summary: 'Creates a role from Name and Permissions',
@@ -136,7 +165,10 @@ export const tokenRoutes: readonly Route[] = [
     },
   },
   {
-    ...{ method: 'POST', path: '/tsswarm/v1/roles/:name', permission: 'admin', answer: updateRole },
+    method: 'POST',
+    path: '/tsswarm/v1/roles/:name',
+    permission: 'admin',
+    answer: updateRole,
     operation: {
       id: 'updateRole',
       summary: 'Replaces the Permissions of a role',
@@ -146,7 +178,9 @@ export const tokenRoutes: readonly Route[] = [
     },
   },
   {
-    ...{ method: 'DELETE', path: '/tsswarm/v1/roles/:name', permission: 'admin' },
+    method: 'DELETE',
+    path: '/tsswarm/v1/roles/:name',
+    permission: 'admin',
     answer: removeRole,
     operation: {
       id: 'removeRole',
@@ -157,7 +191,9 @@ export const tokenRoutes: readonly Route[] = [
     },
   },
   {
-    ...{ method: 'GET', path: '/tsswarm/v1/api-ca', permission: 'admin' },
+    method: 'GET',
+    path: '/tsswarm/v1/api-ca',
+    permission: 'admin',
     answer: async (api) => showCa(api, await getApiCa(api)),
     operation: {
       id: 'showApiCa',
@@ -166,7 +202,9 @@ export const tokenRoutes: readonly Route[] = [
     },
   },
   {
-    ...{ method: 'POST', path: '/tsswarm/v1/api-ca/rotate', permission: 'admin' },
+    method: 'POST',
+    path: '/tsswarm/v1/api-ca/rotate',
+    permission: 'admin',
     answer: async (api) => showCa(api, await putApiCa(api, { replaces: true })),
     operation: {
       id: 'rotateApiCa',
@@ -181,8 +219,12 @@ async function listTokens(api: Api, ask: ApiRequest): Promise<Answer> {
   const measure = newUsageMeter(view)
   return json(
     [...view.tokens.list()].map((token) => ({
-      ...{ ID: token.id, Name: token.name, Role: token.role, Stacks: token.stacks },
-      ...{ Labels: Object.fromEntries(token.labels), Grants: token.grants },
+      ID: token.id,
+      Name: token.name,
+      Role: token.role,
+      Stacks: token.stacks,
+      Labels: Object.fromEntries(token.labels),
+      Grants: token.grants,
       CreatedAt: formatTime(token.meta?.createdMs ?? 0),
       ExpiresAt: token.expiresMs === 0 ? undefined : formatTime(token.expiresMs),
       HasCertificate: token.certificateHash !== '',
@@ -212,15 +254,21 @@ async function createToken(api: Api, ask: ApiRequest): Promise<Answer> {
     : undefined
   const secret = randomBytes(SECRET_BYTES).toString('hex')
   const token = {
-    ...{ ...emptyToken, ...wanted, expiresMs, secretHash: sha256(Buffer.from(secret)) },
+    ...emptyToken,
+    ...wanted,
+    expiresMs,
+    secretHash: sha256(Buffer.from(secret)),
     quota: isEqual(wanted.quota, emptyQuota) ? undefined : wanted.quota,
     certificateHash: client === undefined ? '' : fingerprintOf(client),
   }
   const { id } = await api.backend.write({ kind: 'tokenCreate', tokenCreate: { token } })
   const created = {
-    ...{ ID: id, Token: formatApiToken({ fingerprint: fingerprintOf(ca), id, secret }) },
-    ...{ Address: api.findTokenAddress() ?? '', CACertificate: ca.certificatePem },
-    ...{ Certificate: client?.certificatePem, Key: client?.keyPem },
+    ID: id,
+    Token: formatApiToken({ fingerprint: fingerprintOf(ca), id, secret }),
+    Address: api.findTokenAddress() ?? '',
+    CACertificate: ca.certificatePem,
+    Certificate: client?.certificatePem,
+    Key: client?.keyPem,
   }
   return json(created, 201)
 }

@@ -20,7 +20,9 @@ export const whoamiRoute: Route = {
     id: 'showCaller',
     summary: 'The name and the rights of the caller',
     success: {
-      ...{ status: 200, description: 'the caller', contentType: 'application/json' },
+      status: 200,
+      description: 'the caller',
+      contentType: 'application/json',
       schema: {
         type: 'object',
         required: ['Name', 'Role', 'Allowed', 'Stacks', 'Labels', 'Grants'],

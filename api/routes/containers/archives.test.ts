@@ -158,7 +158,9 @@ describe('container resource usage', () => {
   test('is zero once the container has ended', async () => {
     for (const query of ['stream=0', 'stream=0&one-shot=1', 'stream=1'])
       expect((await client.ask(`GET /containers/ended/stats?${query}`)).body).toMatchObject({
-        ...{ id: 'ended', read: '0001-01-01T00:00:00Z', pids_stats: { current: 0 } },
+        id: 'ended',
+        read: '0001-01-01T00:00:00Z',
+        pids_stats: { current: 0 },
         cpu_stats: { cpu_usage: { total_usage: 0 } },
       })
   })

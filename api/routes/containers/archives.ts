@@ -89,7 +89,10 @@ async function findFile(api: Api, ask: ApiRequest): Promise<Answer> {
   const { stream, file } = await openFiles(api, ask, true)
   stream.close()
   return {
-    ...{ kind: 'text', status: 200, contentType: 'application/json', text: '' },
+    kind: 'text',
+    status: 200,
+    contentType: 'application/json',
+    text: '',
     headers: { [STAT_HEADER]: encodeStat(file) },
   }
 }

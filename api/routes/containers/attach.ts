@@ -164,8 +164,12 @@ function newTakeover(api: Api, ask: ApiRequest, task: Task, wanted: Wanted): Tak
       `container ${task.id} takes no input: its service has no ContainerSpec.OpenStdin`,
     )
   const attach = {
-    ...{ ...emptyContainerAttach, taskId: task.id },
-    ...{ hasInput, hasStdout, hasStderr, fromStart },
+    ...emptyContainerAttach,
+    taskId: task.id,
+    hasInput,
+    hasStdout,
+    hasStderr,
+    fromStart,
   }
   const hasRun = (standalone?.status?.runs ?? 0) > 0
   return {

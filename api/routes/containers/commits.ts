@@ -42,7 +42,9 @@ async function commitContainer(api: Api, ask: ApiRequest): Promise<Answer> {
   const { images, standalone } = api.backend
   const held = findStandalone(api, task)
   const request = {
-    ...{ comment, author, name: newImageName(repo, tag) },
+    comment,
+    author,
+    name: newImageName(repo, tag),
     changes: ask.query.getAll('changes').filter((change) => change !== ''),
     config: mergeSettings(pickSettings(parseJson(held?.config ?? '')), pickSettings(ask.body)),
   }

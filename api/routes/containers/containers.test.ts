@@ -23,7 +23,9 @@ const WORLD = {
   networks: [network({ id: 'net1', spec: { annotations: { name: 'front' } } })],
   tasks: [
     task({
-      ...{ id: 'web', nodeId: 'node1', meta: { createdMs: 1_000 } },
+      id: 'web',
+      nodeId: 'node1',
+      meta: { createdMs: 1_000 },
       spec: {
         container: {
           image: `nginx:alpine@sha256:${'0b'.repeat(32)}`,
@@ -33,15 +35,21 @@ const WORLD = {
       networks: [{ networkId: 'net1', addresses: ['10.0.1.3/24'] }],
       endpoint: { ports: [port] },
       status: {
-        ...{ state: 'running', hostPorts: [port], timestampMs: STARTED_MS + 5_000 },
+        state: 'running',
+        hostPorts: [port],
+        timestampMs: STARTED_MS + 5_000,
         container: { containerId: 'web', pid: 7, startedMs: STARTED_MS },
       },
     }),
     task({
-      ...{ id: 'job', nodeId: 'node1', meta: { createdMs: 2_000 } },
+      id: 'job',
+      nodeId: 'node1',
+      meta: { createdMs: 2_000 },
       spec: { container: { image: 'job:1' } },
       status: {
-        ...{ state: 'failed', hostPorts: [port], timestampMs: STARTED_MS + 9_000 },
+        state: 'failed',
+        hostPorts: [port],
+        timestampMs: STARTED_MS + 9_000,
         error: 'task: non-zero exit (137): OOM killed, limit 8 MiB',
         container: { containerId: 'job', pid: 8, exitCode: 137, startedMs: STARTED_MS },
       },
@@ -104,7 +112,9 @@ describe.each([{ isManager: true }, { isManager: false }])('containers with %j',
 
     const Gateway = client.backend.standalone.bridge?.gateway
     expect(body).toMatchObject({
-      ...{ HostsPath: '/t/hosts', HostnamePath: '/t/hostname', ResolvConfPath: '/t/resolv.conf' },
+      HostsPath: '/t/hosts',
+      HostnamePath: '/t/hostname',
+      ResolvConfPath: '/t/resolv.conf',
       NetworkSettings: {
         Networks: { bridge: { IPAddress: '172.31.0.5', Gateway, MacAddress: '02:54:ac:1f:00:05' } },
       },
@@ -114,7 +124,9 @@ describe.each([{ isManager: true }, { isManager: false }])('containers with %j',
   test('are members of their network on every node', async () => {
     for (const name of ['front', 'net1'])
       expect((await checked(`GET /networks/${name}`, 'GET /networks/{id}')).body).toMatchObject({
-        ...{ Name: 'front', Id: 'net1', Scope: 'swarm' },
+        Name: 'front',
+        Id: 'net1',
+        Scope: 'swarm',
         Containers: { web: { IPv4Address: '10.0.1.3/24' } },
       })
   })

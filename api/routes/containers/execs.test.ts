@@ -26,18 +26,27 @@ const world = {
   ...SMALL_WORLD,
   tasks: [
     task({
-      ...{ id: 'here', slot: 1, nodeId: 'node1', status: running },
+      id: 'here',
+      slot: 1,
+      nodeId: 'node1',
+      status: running,
       spec: {
         container: { mounts: [{ ...emptyMount, type: 'volume', source: 'data', target: '/srv' }] },
       },
     }),
     task({ id: 'there', slot: 2, nodeId: 'node2', status: running }),
     task({
-      ...{ id: 'shell', slot: 4, nodeId: 'node2', status: running },
+      id: 'shell',
+      slot: 4,
+      nodeId: 'node2',
+      status: running,
       spec: { container: { tty: true, openStdin: true } },
     }),
     task({
-      ...{ id: 'slow', slot: 5, nodeId: 'node2', status: running },
+      id: 'slow',
+      slot: 5,
+      nodeId: 'node2',
+      status: running,
       spec: { container: { stopGraceMs: 90_000 } },
     }),
     task({
@@ -366,8 +375,11 @@ describe('an attached client', () => {
     const [process] = containers.processes
     expect(process?.attached).toEqual([
       {
-        ...{ hasInput: true, hasStdout: true, hasStderr: true },
-        ...{ isFromStart: false, isInputOnce: false },
+        hasInput: true,
+        hasStdout: true,
+        hasStderr: true,
+        isFromStart: false,
+        isInputOnce: false,
       },
     ])
     await expect.poll(() => process?.isClosed).toBe(true)

@@ -46,9 +46,14 @@ describe('a standalone container', () => {
 
   test('has the settings of the request and of its image', async () => {
     const id = await create({
-      ...{ Image: 'hello:1', Cmd: ['date'], Env: ['A=2', 'B=3'], ExposedPorts: { '81/tcp': {} } },
+      Image: 'hello:1',
+      Cmd: ['date'],
+      Env: ['A=2', 'B=3'],
+      ExposedPorts: { '81/tcp': {} },
       HostConfig: {
-        ...{ Binds: ['/srv:/srv:ro', 'data:/named'], Memory: 2 ** 26, NanoCpus: 5e8 },
+        Binds: ['/srv:/srv:ro', 'data:/named'],
+        Memory: 2 ** 26,
+        NanoCpus: 5e8,
         PortBindings: { '80/tcp': [{ HostIp: '', HostPort: '8080' }] },
         ExtraHosts: ['here:host-gateway'],
       },
@@ -57,12 +62,20 @@ describe('a standalone container', () => {
     const { body } = await client.ask('GET /containers/web/json')
 
     expect(body).toMatchObject({
-      ...{ Id: id, Name: '/web', Path: 'date', Args: [] },
+      Id: id,
+      Name: '/web',
+      Path: 'date',
+      Args: [],
       Image: `sha256:${'a0'.repeat(32)}`,
       State: { Status: 'running', Running: true },
       Config: {
-        ...{ Cmd: ['date'], Entrypoint: null, Env: ['A=2', 'B=3'], User: 'web' },
-        ...{ WorkingDir: '/srv', Hostname: id.slice(0, 12), StopSignal: 'SIGQUIT' },
+        Cmd: ['date'],
+        Entrypoint: null,
+        Env: ['A=2', 'B=3'],
+        User: 'web',
+        WorkingDir: '/srv',
+        Hostname: id.slice(0, 12),
+        StopSignal: 'SIGQUIT',
         ExposedPorts: { '80/tcp': {}, '81/tcp': {} },
       },
       HostConfig: { NetworkMode: 'bridge', Memory: 2 ** 26, CpuShares: 0 },
@@ -80,8 +93,11 @@ describe('a standalone container', () => {
     })
     const task = client.backend.standaloneRuntime.tasks.get(id)
     expect(task?.spec?.container).toMatchObject({
-      ...{ image: 'docker.io/library/hello:1', command: ['date'], args: [] },
-      ...{ hosts: ['172.28.0.1\there'], stopSignal: 'SIGQUIT' },
+      image: 'docker.io/library/hello:1',
+      command: ['date'],
+      args: [],
+      hosts: ['172.28.0.1\there'],
+      stopSignal: 'SIGQUIT',
       mounts: [
         { type: 'bind', source: '/srv', target: '/srv', readOnly: true, bindCreateSource: true },
         { type: 'volume', source: 'data', target: '/named' },
@@ -278,12 +294,11 @@ describe('a standalone container', () => {
   test('has limits for block devices, which can change only while it does not run', async () => {
     const rate = (Rate: number) => [{ Path: '/dev/sda', Rate }]
     const HostConfig = {
-      ...{ BlkioWeightDevice: [{ Path: '/dev/sda', Weight: 10 }], BlkioDeviceReadBps: rate(1) },
-      ...{
-        BlkioDeviceWriteBps: rate(2),
-        BlkioDeviceReadIOps: rate(3),
-        BlkioDeviceWriteIOps: rate(4),
-      },
+      BlkioWeightDevice: [{ Path: '/dev/sda', Weight: 10 }],
+      BlkioDeviceReadBps: rate(1),
+      BlkioDeviceWriteBps: rate(2),
+      BlkioDeviceReadIOps: rate(3),
+      BlkioDeviceWriteIOps: rate(4),
     }
     await create({ Image: 'hello:1', HostConfig })
     const update = async (body: object) =>
@@ -297,8 +312,11 @@ describe('a standalone container', () => {
 
     const limit = (value: number) => [{ path: '/dev/sda', value }]
     expect(client.backend.standalone.list()[0]?.options?.resources?.blockLimits).toEqual({
-      ...{ weights: limit(10), readBytes: limit(5), writeBytes: limit(2) },
-      ...{ readOperations: limit(3), writeOperations: limit(4) },
+      weights: limit(10),
+      readBytes: limit(5),
+      writeBytes: limit(2),
+      readOperations: limit(3),
+      writeOperations: limit(4),
     })
   })
 
@@ -346,16 +364,22 @@ describe('a standalone container', () => {
 
   test('keeps and shows its namespaces, protected paths and annotations', async () => {
     const HostConfig = {
-      ...{ IpcMode: 'none', CgroupnsMode: 'host', Annotations: { a: 'b' } },
-      ...{ MaskedPaths: [], ReadonlyPaths: ['/proc/sys'] },
+      IpcMode: 'none',
+      CgroupnsMode: 'host',
+      Annotations: { a: 'b' },
+      MaskedPaths: [],
+      ReadonlyPaths: ['/proc/sys'],
     }
     await create({ Image: 'hello:1', HostConfig })
 
     expect((await client.ask('POST /containers/web/update', { CpuShares: 2 })).status).toBe(200)
     expect((await client.ask('GET /containers/web/json')).body).toMatchObject({ HostConfig })
     expect(client.backend.standalone.list()[0]?.options).toMatchObject({
-      ...{ ipcNone: true, cgroupnsHost: true, annotations: new Map([['a', 'b']]) },
-      ...{ maskedPaths: { paths: [] }, readonlyPaths: { paths: ['/proc/sys'] } },
+      ipcNone: true,
+      cgroupnsHost: true,
+      annotations: new Map([['a', 'b']]),
+      maskedPaths: { paths: [] },
+      readonlyPaths: { paths: ['/proc/sys'] },
     })
   })
 
@@ -421,14 +445,16 @@ describe('a standalone container', () => {
     [{ Image: 'hello:1', HostConfig: publish('9-65536') }, 400, 'invalid port specification'],
   ])('is refused for %j', async (body, status, message) => {
     expect(await client.ask('POST /containers/create', body)).toMatchObject({
-      ...{ status, body: { message: expect.stringContaining(message) } },
+      status,
+      body: { message: expect.stringContaining(message) },
     })
   })
 })
 
 describe('an interface of a container', () => {
   const on = (NetworkMode: string, endpoint: object) => ({
-    ...{ Image: 'hello:1', HostConfig: { NetworkMode } },
+    Image: 'hello:1',
+    HostConfig: { NetworkMode },
     NetworkingConfig: { EndpointsConfig: { [NetworkMode]: endpoint } },
   })
   const linkLocal = (...LinkLocalIPs: readonly string[]) => ({ IPAMConfig: { LinkLocalIPs } })
@@ -494,7 +520,8 @@ describe('an interface of a container', () => {
     await client.ask('POST /containers/old/start')
 
     expect(await client.ask('POST /containers/new/start')).toMatchObject({
-      ...{ status: 409, body: { message: expect.stringContaining('container old has it') } },
+      status: 409,
+      body: { message: expect.stringContaining('container old has it') },
     })
     await client.ask('POST /containers/old/stop')
     expect((await client.ask('POST /containers/new/start')).status).toBe(204)
@@ -520,7 +547,8 @@ describe('an interface of a container', () => {
     [on('shop', linkLocal('169.254.1.1')), 501, 'LinkLocalIPs is not supported'],
   ])('is refused for %j', async (body, status, message) => {
     expect(await client.ask('POST /containers/create', body)).toMatchObject({
-      ...{ status, body: { message: expect.stringContaining(message) } },
+      status,
+      body: { message: expect.stringContaining(message) },
     })
   })
 })
@@ -557,7 +585,8 @@ describe('a bridge network', () => {
     const body = { Name: 'app', Options: { [`${BRIDGE}.${name}`]: value } }
 
     expect(await client.ask('POST /networks/create', body)).toMatchObject({
-      ...{ status: 501, body: { message: expect.stringContaining(message) } },
+      status: 501,
+      body: { message: expect.stringContaining(message) },
     })
   })
 })

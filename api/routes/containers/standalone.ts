@@ -93,7 +93,9 @@ async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
   const networks = await listKnownNetworks(api)
   refusePlatform(ask.query.get('platform') ?? '', details.platform, reference)
   const wanted = newWantedStandalone(ask.body ?? {}, request, {
-    ...{ name: (ask.query.get('name') ?? '').replace(/^\//, ''), image, details },
+    name: (ask.query.get('name') ?? '').replace(/^\//, ''),
+    image,
+    details,
     imageName: nameOf(image, reference),
     gateway: backend.standalone.bridge.gateway,
     hostname: backend.local().hostname,
@@ -161,7 +163,9 @@ async function updateContainer(api: Api, { params, body }: ApiRequest): Promise<
     resources: newRequirements(request),
     options: {
       ...(container.options ?? emptyStandaloneOptions),
-      ...{ restart, restartsMax, resources },
+      restart,
+      restartsMax,
+      resources,
     },
   })
   const warnings = [

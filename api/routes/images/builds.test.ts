@@ -24,7 +24,8 @@ async function build(
     `POST /build?${query}`,
     Buffer.from('x'),
     {
-      ...{ ...TYPE, ...headers },
+      ...TYPE,
+      ...headers,
     },
   )
   const lines = text.split('\r\n').filter((line) => line !== '')
@@ -75,9 +76,19 @@ test('a quiet build only prints the ID, or the output of a failure', async () =>
 test('all parameters reach the builder', async () => {
   const requests: BuildRequest[] = []
   const query = new URLSearchParams({
-    ...{ dockerfile: 'a/B', target: 'two', nocache: '1', pull: '1', forcerm: '1', memory: '64' },
-    ...{ networkmode: 'host', extrahosts: 'a:1.2.3.4', shmsize: '5', platform: 'linux/amd64' },
-    ...{ buildargs: '{"A":"1","B":null}', labels: '{"l":"2"}', cachefrom: '["a"]' },
+    dockerfile: 'a/B',
+    target: 'two',
+    nocache: '1',
+    pull: '1',
+    forcerm: '1',
+    memory: '64',
+    networkmode: 'host',
+    extrahosts: 'a:1.2.3.4',
+    shmsize: '5',
+    platform: 'linux/amd64',
+    buildargs: '{"A":"1","B":null}',
+    labels: '{"l":"2"}',
+    cachefrom: '["a"]',
   })
   const config = Buffer.from('{"ghcr.io":{"username":"u"}}').toString('base64')
   await build(
@@ -91,8 +102,14 @@ test('all parameters reach the builder', async () => {
 
   expect(requests).toMatchObject([
     {
-      ...{ dockerfile: 'a/B', target: 'two', usesCache: false, pulls: true, removal: 'always' },
-      ...{ args: new Map([['A', '1']]), labels: new Map([['l', '2']]), platform: 'linux/amd64' },
+      dockerfile: 'a/B',
+      target: 'two',
+      usesCache: false,
+      pulls: true,
+      removal: 'always',
+      args: new Map([['A', '1']]),
+      labels: new Map([['l', '2']]),
+      platform: 'linux/amd64',
       cacheSources: ['a'],
       hostConfig: { Memory: 64, ShmSize: 5, NetworkMode: 'host', ExtraHosts: ['a:1.2.3.4'] },
     },

@@ -39,12 +39,19 @@ import { lineOf } from './image-transfers.ts'
 
 /** Maps each integer parameter of a build request to the field of `HostConfig` that it sets. */
 const AMOUNTS: Readonly<Record<string, string>> = {
-  ...{ memory: 'Memory', memswap: 'MemorySwap', cpushares: 'CpuShares' },
-  ...{ cpuperiod: 'CpuPeriod', cpuquota: 'CpuQuota', shmsize: 'ShmSize' },
+  memory: 'Memory',
+  memswap: 'MemorySwap',
+  cpushares: 'CpuShares',
+  cpuperiod: 'CpuPeriod',
+  cpuquota: 'CpuQuota',
+  shmsize: 'ShmSize',
 }
 const TEXTS: Readonly<Record<string, string>> = {
-  ...{ cpusetcpus: 'CpusetCpus', cpusetmems: 'CpusetMems', cgroupparent: 'CgroupParent' },
-  ...{ isolation: 'Isolation', networkmode: 'NetworkMode' },
+  cpusetcpus: 'CpusetCpus',
+  cpusetmems: 'CpusetMems',
+  cgroupparent: 'CgroupParent',
+  isolation: 'Isolation',
+  networkmode: 'NetworkMode',
 }
 /**
  * Unsupported `docker build` parameters. They either need BuildKit or are experimental in Docker.
@@ -165,7 +172,8 @@ async function withBuildKit(
     findAuth: async (image) =>
       (await request.findAuth(image)) || ((await session?.findAuth(image, signal)) ?? ''),
     buildx: {
-      ...{ dockerfileFolder: undefined, contexts: new Map() },
+      dockerfileFolder: undefined,
+      contexts: new Map(),
       findSecret: async (name) => session?.findSecret(name, signal),
     },
   }

@@ -31,7 +31,10 @@ const SEARCH_LIMIT_MAX = 100
 export const imageTransferRoutes: readonly Route[] = [
   { method: 'GET', path: '/images/search', answer: searchImages },
   {
-    ...{ method: 'POST', path: '/images/create', isPatient: true, isStreamed: true },
+    method: 'POST',
+    path: '/images/create',
+    isPatient: true,
+    isStreamed: true,
     answer: (api, ask) =>
       (ask.query.get('fromImage') ?? '') === '' ? importImage(api, ask) : pullImage(api, ask),
   },

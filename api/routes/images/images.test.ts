@@ -49,8 +49,13 @@ describe('images', () => {
 
     expect(body).toMatchObject([
       {
-        ...{ Id: ID_A, Created: 1_600_000_300, Size: 1_500, SharedSize: 1_000, Containers: -1 },
-        ...{ RepoTags: ['ghcr.io/x/web:new', 'web:1'], Labels: { of: 'web' } },
+        Id: ID_A,
+        Created: 1_600_000_300,
+        Size: 1_500,
+        SharedSize: 1_000,
+        Containers: -1,
+        RepoTags: ['ghcr.io/x/web:new', 'web:1'],
+        Labels: { of: 'web' },
         RepoDigests: [`ghcr.io/x/web@${DIGEST_A}`, `web@${DIGEST_A}`],
       },
       { RepoTags: [], RepoDigests: [`pinned@sha256:${'0b'.repeat(32)}`], SharedSize: 1_000 },
@@ -112,10 +117,19 @@ describe('images', () => {
     const { body } = await checked('GET /images/web:1/json', 'GET /images/{name}/json')
 
     expect(body).toMatchObject({
-      ...{ Architecture: 'amd64', Os: 'linux', Author: 'somebody', Size: 1_500 },
+      Architecture: 'amd64',
+      Os: 'linux',
+      Author: 'somebody',
+      Size: 1_500,
       Config: {
-        ...{ User: 'web', Env: ['A=1'], Cmd: ['sh'], Entrypoint: null, WorkingDir: '/srv' },
-        ...{ ExposedPorts: { '80/tcp': {} }, Volumes: { '/data': {} }, StopSignal: 'SIGQUIT' },
+        User: 'web',
+        Env: ['A=1'],
+        Cmd: ['sh'],
+        Entrypoint: null,
+        WorkingDir: '/srv',
+        ExposedPorts: { '80/tcp': {} },
+        Volumes: { '/data': {} },
+        StopSignal: 'SIGQUIT',
         Labels: { of: 'web' },
       },
     })
@@ -137,7 +151,10 @@ describe('images', () => {
     const created = { Created: 1_600_000_000, Comment: '' }
     expect(body).toEqual([
       {
-        ...{ ...created, Id: ID_A, CreatedBy: 'COPY web', Size: 500 },
+        ...created,
+        Id: ID_A,
+        CreatedBy: 'COPY web',
+        Size: 500,
         Tags: ['ghcr.io/x/web:new', 'web:1'],
       },
       { ...created, Id: '<missing>', CreatedBy: 'ENV A=1', Size: 0, Tags: null },
@@ -293,7 +310,8 @@ describe('images', () => {
     expect(refused).toMatchObject({ status: 404, body: { message: error.message } })
     expect(broken.status).toBe(200)
     expect(JSON.parse(broken.text.trim().split('\r\n').at(-1) ?? '')).toEqual({
-      ...{ errorDetail: { message: error.message }, error: error.message },
+      errorDetail: { message: error.message },
+      error: error.message,
     })
   })
 
@@ -369,7 +387,8 @@ describe('images', () => {
 
     expect(reply.status).toBe(200)
     expect(JSON.parse(reply.text.trim().split('\r\n').at(-1) ?? '')).toEqual({
-      ...{ errorDetail: { message }, error: message },
+      errorDetail: { message },
+      error: message,
     })
     expect(client.backend.images.pushes).toEqual([])
   })
@@ -391,11 +410,15 @@ describe('images', () => {
     ).toEqual([{ status: 'Downloading from http://127.0.0.1:1/a.tar' }, { status }])
     expect(client.backend.images.imports).toEqual([
       {
-        ...{ name: 'docker.io/library/base:2', comment: 'mine', archive: 'files' },
+        name: 'docker.io/library/base:2',
+        comment: 'mine',
+        archive: 'files',
         changes: ['CMD sh', 'ENV A=1'],
       },
       {
-        ...{ name: '', comment: 'Imported from 127.0.0.1:1/a.tar', changes: [] },
+        name: '',
+        comment: 'Imported from 127.0.0.1:1/a.tar',
+        changes: [],
         archive: 'http://127.0.0.1:1/a.tar',
       },
     ])
@@ -443,7 +466,8 @@ describe('images', () => {
       stream: 'Loaded image: new:1\n',
     })
     expect(await load('damaged')).toMatchObject({
-      ...{ status: 400, body: { message: 'this is not a tar archive' } },
+      status: 400,
+      body: { message: 'this is not a tar archive' },
     })
     expect((await client.ask('GET /images/none/get')).status).toBe(404)
   })

@@ -109,7 +109,8 @@ async function listImages({ backend, wallMs }: Api, ask: ApiRequest): Promise<An
       .toSorted((a, b) => b.createdMs - a.createdMs)
       .map((image) =>
         imageSummaryToJson(withNames(image, patterns), {
-          ...{ version: ask.version, containerCount: -1 },
+          version: ask.version,
+          containerCount: -1,
           sharedBytes:
             shared === undefined
               ? -1

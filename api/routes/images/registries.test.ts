@@ -16,7 +16,9 @@ test('a name resolves to a digest and its platforms', async () => {
   const digest = `sha256:${'0a'.repeat(32)}`
   const platform = { os: 'linux', architecture: 'arm64', variant: 'v8' }
   client.backend.images.registry.set('ghcr.io/a/b:1', {
-    ...{ mediaType: 'application/vnd.oci.image.index.v1+json', digest, sizeBytes: 7 },
+    mediaType: 'application/vnd.oci.image.index.v1+json',
+    digest,
+    sizeBytes: 7,
     platforms: [platform, { ...platform, architecture: 'amd64', variant: '' }],
   })
 
@@ -29,18 +31,22 @@ test('a name resolves to a digest and its platforms', async () => {
   })
   // This image was loaded directly onto the node, so the node does not look it up in a registry.
   expect(await client.ask('GET /distribution/ghcr.io/a/other:1/json')).toMatchObject({
-    ...{ status: 409, body: { message: expect.stringContaining('ghcr.io/a/other:1') } },
+    status: 409,
+    body: { message: expect.stringContaining('ghcr.io/a/other:1') },
   })
 })
 
 test('a name that no registry has resolves to an image that was loaded into a node', async () => {
   const loaded = {
-    ...{ name: 'docker.io/library/shop:7', digest: `sha256:${'ab'.repeat(32)}`, sizeBytes: 500 },
+    name: 'docker.io/library/shop:7',
+    digest: `sha256:${'ab'.repeat(32)}`,
+    sizeBytes: 500,
     mediaType: 'application/vnd.oci.image.manifest.v1+json',
   }
   const worker = (id: string, digest: string): Node =>
     node({
-      ...{ id, status: { state: 'ready', addr: '10.0.0.3' } },
+      id,
+      status: { state: 'ready', addr: '10.0.0.3' },
       description: { version: 3, imagePort: 2_377, loadedImages: [{ ...loaded, digest }] },
     })
   const ask = (...workers: readonly Node[]) => {
@@ -71,7 +77,8 @@ test('an image that was loaded here is not replaced by that of another node', as
     mediaType,
   }
   const other = node({
-    ...{ id: 'n3', status: { state: 'ready', addr: '10.0.0.3' } },
+    id: 'n3',
+    status: { state: 'ready', addr: '10.0.0.3' },
     description: { imagePort: 2_377, loadedImages: [{ ...loaded, sizeBytes: 500 }] },
   })
   const nodes = [...(SMALL_WORLD.nodes ?? []), other]
@@ -119,7 +126,8 @@ test.each([
   const [seen] = client.backend.images.logins
   expect(seen?.registry).toBe(registry)
   expect(JSON.parse(Buffer.from(seen?.registryAuth ?? '', 'base64url').toString())).toMatchObject({
-    ...{ username: 'user', password: 'word' },
+    username: 'user',
+    password: 'word',
   })
 })
 
@@ -136,6 +144,7 @@ test.each(['..', 'user@ghcr.io', 'registry'])(
 
 test('a login needs credentials', async () => {
   expect(await new ApiClient().ask('POST /auth', { serveraddress: 'ghcr.io' })).toMatchObject({
-    ...{ status: 400, body: { message: 'username and password must be given' } },
+    status: 400,
+    body: { message: 'username and password must be given' },
   })
 })

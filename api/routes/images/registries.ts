@@ -32,8 +32,13 @@ type Login = {
 const of = fieldsOf<Login>()
 const login: Shape<Login> = object<Login>(
   {
-    ...{ username: '', password: '', email: '', serverAddress: '', auth: '' },
-    ...{ identityToken: '', registryToken: '' },
+    username: '',
+    password: '',
+    email: '',
+    serverAddress: '',
+    auth: '',
+    identityToken: '',
+    registryToken: '',
   },
   {
     username: of.some('username', text),
@@ -126,7 +131,8 @@ async function resolveImage({ backend }: Api, ask: ApiRequest): Promise<Answer> 
   return json({
     Descriptor: { mediaType, digest, size: sizeBytes },
     Platforms: platforms.map(({ os, architecture, variant }) => ({
-      ...{ architecture, os },
+      architecture,
+      os,
       ...(variant === '' ? {} : { variant }),
     })),
   })
@@ -203,8 +209,11 @@ async function checkLogin({ backend }: Api, ask: ApiRequest): Promise<Answer> {
   )
   const registry = getRegistry(serverAddress)
   const credentials = {
-    ...{ username, password, auth },
-    ...{ identitytoken: identityToken, registrytoken: registryToken },
+    username,
+    password,
+    auth,
+    identitytoken: identityToken,
+    registrytoken: registryToken,
   }
   const registryAuth = Buffer.from(JSON.stringify(credentials)).toString('base64url')
   if (Object.values(credentials).every((value) => value === ''))

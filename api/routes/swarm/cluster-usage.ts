@@ -51,7 +51,9 @@ export const clusterUsageRoutes: readonly Route[] = [
       id: 'showUsage',
       summary: 'Returns the current CPU and memory usage of nodes and services',
       success: {
-        ...{ status: 200, description: 'the usage by id', contentType: 'application/json' },
+        status: 200,
+        description: 'the usage by id',
+        contentType: 'application/json',
         schema: USAGE_SCHEMA,
       },
     },
@@ -73,7 +75,9 @@ export const clusterUsageRoutes: readonly Route[] = [
         },
       },
       success: {
-        ...{ status: 200, description: 'up to 360 points', contentType: 'application/json' },
+        status: 200,
+        description: 'up to 360 points',
+        contentType: 'application/json',
         schema: HISTORY_SCHEMA,
       },
       refusals: {

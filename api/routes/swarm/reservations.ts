@@ -38,7 +38,10 @@ const SCHEMA: JsonObject = {
           type: 'object',
           required: ['ID', 'Name', 'Tasks', 'Reserved', 'Ports'],
           properties: {
-            ...{ ID: text, Name: text, Tasks: { type: 'integer' }, Reserved: RESOURCES_SCHEMA },
+            ID: text,
+            Name: text,
+            Tasks: { type: 'integer' },
+            Reserved: RESOURCES_SCHEMA,
             Ports: { type: 'array', items: text, description: 'in mode host, such as tcp/8080' },
           },
         },
@@ -60,7 +63,9 @@ export const reservationRoutes: readonly Route[] = [
       id: 'listReservations',
       summary: 'What is reserved on each node, by service',
       success: {
-        ...{ status: 200, description: 'all nodes', contentType: 'application/json' },
+        status: 200,
+        description: 'all nodes',
+        contentType: 'application/json',
         schema: SCHEMA,
       },
     },
@@ -75,15 +80,19 @@ function describeNode(view: View, node: Node): JsonObject {
     Total: toJson(node.description?.resources ?? emptyResources),
     Reserved: toJson(sumReservations(reservations)),
     Services: reservations.map(({ serviceId, serviceName, tasks, resources, ports }) => ({
-      ...{ ID: serviceId, Name: serviceName, Tasks: tasks },
-      ...{ Reserved: toJson(resources), Ports: ports },
+      ID: serviceId,
+      Name: serviceName,
+      Tasks: tasks,
+      Reserved: toJson(resources),
+      Ports: ports,
     })),
   }
 }
 
 function toJson({ nanoCpus, memoryBytes, generic }: Resources): JsonObject {
   return {
-    ...{ NanoCPUs: nanoCpus, MemoryBytes: memoryBytes },
+    NanoCPUs: nanoCpus,
+    MemoryBytes: memoryBytes,
     GenericResources: genericResourcesToJson(generic),
   }
 }

@@ -13,14 +13,21 @@ const withImage = (image: string) => ({ container: { image } })
 function newClient(state: 'updating' | 'rollback-started', clusterVersion = 3): ApiClient {
   const mode = { kind: 'replicated', replicated: { replicas: 2 } } as const
   const web = service({
-    ...{ id: 'web', specVersion: 2, spec: { mode, task: withImage('web:2') } },
+    id: 'web',
+    specVersion: 2,
+    spec: { mode, task: withImage('web:2') },
     previousSpec: service({ id: 'web', spec: { mode, task: withImage('web:1') } }).spec,
     updateStatus: { state, targetSpecVersion: 2 },
   })
   const tasks = [1, 2].map((slot) =>
     task({
-      ...{ id: `old${slot}`, serviceId: 'web', slot, nodeId: 'node2', specVersion: 1 },
-      ...{ spec: withImage('web:1'), status: { state: 'running' } },
+      id: `old${slot}`,
+      serviceId: 'web',
+      slot,
+      nodeId: 'node2',
+      specVersion: 1,
+      spec: withImage('web:1'),
+      status: { state: 'running' },
     }),
   )
   const clusters = [cluster({ clusterVersion })]

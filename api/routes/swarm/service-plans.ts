@@ -44,7 +44,9 @@ export const servicePlanRoutes: readonly Route[] = [
       id: 'planService',
       summary: 'What the creation or update of a service would change',
       success: {
-        ...{ status: 200, description: 'the changes', contentType: 'application/json' },
+        status: 200,
+        description: 'the changes',
+        contentType: 'application/json',
         schema: SCHEMA,
       },
       refusals: { 400: 'the spec is invalid', 404: 'there is no such service' },
@@ -65,7 +67,9 @@ async function planService(api: Api, ask: ApiRequest): Promise<Answer> {
           view,
           {
             ...emptyServiceUpdate,
-            ...{ id: service.id, version: service.meta?.version ?? 0, spec },
+            id: service.id,
+            version: service.meta?.version ?? 0,
+            spec,
           },
           context,
         )

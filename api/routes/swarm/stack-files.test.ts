@@ -98,6 +98,7 @@ test.each([
 
   for (const action of ['plan', 'deploy'])
     expect(await ask(client, `POST ${PATH}/file/${action}`, { File })).toEqual({
-      ...{ status: 400, body: { message: expect.stringContaining(cause) } },
+      status: 400,
+      body: { message: expect.stringContaining(cause) },
     })
 })

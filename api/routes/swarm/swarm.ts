@@ -45,13 +45,18 @@ export const swarmRoutes: readonly Route[] = [
   { method: 'GET', path: '/swarm/unlockkey', answer: showUnlockKey },
   { method: 'POST', path: '/swarm/unlock', answer: unlockSwarm, isPatient: true },
   {
-    ...{ method: 'POST', path: '/tsswarm/v1/reconnect', permission: 'admin', answer: reconnect },
+    method: 'POST',
+    path: '/tsswarm/v1/reconnect',
+    permission: 'admin',
+    answer: reconnect,
     operation: {
       id: 'reconnect',
       summary: 'Makes this node look for its managers at the new addresses in RemoteAddrs',
       success: {
-        ...{ status: 200, description: 'the managers that answered' },
-        ...{ contentType: 'application/json', schema: { type: 'array', items: FOUND_MANAGER } },
+        status: 200,
+        description: 'the managers that answered',
+        contentType: 'application/json',
+        schema: { type: 'array', items: FOUND_MANAGER },
       },
       refusals: {
         400: 'RemoteAddrs is empty or invalid',

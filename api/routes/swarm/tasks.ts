@@ -66,7 +66,9 @@ export const taskRoutes: readonly Route[] = [
         },
       },
       success: {
-        ...{ status: 200, description: 'its health', contentType: 'application/json' },
+        status: 200,
+        description: 'its health',
+        contentType: 'application/json',
         schema: HEALTH_SCHEMA,
       },
       refusals: {

@@ -32,7 +32,9 @@ export function parseBind(text: string): Mount {
     )
   const isBind = first.startsWith('/')
   const mount: Mount = {
-    ...{ ...emptyMount, source: first, target: second },
+    ...emptyMount,
+    source: first,
+    target: second,
     ...(isBind ? { type: 'bind', bindCreateSource: true } : { type: 'volume' }),
   }
   return modes

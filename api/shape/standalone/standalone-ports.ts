@@ -72,7 +72,10 @@ function newPort(
     throw refusal(`invalid port specification: "${port}"`)
   return {
     port: {
-      ...{ ...emptyPortConfig, ...target, publishMode: 'host', publishedPort: from },
+      ...emptyPortConfig,
+      ...target,
+      publishMode: 'host',
+      publishedPort: from,
       address: ANY_ADDRESS.includes(address) ? '' : address,
     },
     last: to > from ? to : 0,

@@ -73,10 +73,23 @@ const HOST_GATEWAY = 'host-gateway'
 const NO_LIMIT = -1
 
 const CONFIG: JsonObject = {
-  ...{ Hostname: '', Domainname: '', User: '' },
-  ...{ AttachStdin: false, AttachStdout: false, AttachStderr: false },
-  ...{ Tty: false, OpenStdin: false, StdinOnce: false, Env: null, Cmd: null, Image: '' },
-  ...{ Volumes: null, WorkingDir: '', Entrypoint: null, OnBuild: null, Labels: {} },
+  Hostname: '',
+  Domainname: '',
+  User: '',
+  AttachStdin: false,
+  AttachStdout: false,
+  AttachStderr: false,
+  Tty: false,
+  OpenStdin: false,
+  StdinOnce: false,
+  Env: null,
+  Cmd: null,
+  Image: '',
+  Volumes: null,
+  WorkingDir: '',
+  Entrypoint: null,
+  OnBuild: null,
+  Labels: {},
 }
 /** Container settings that Docker includes in its JSON only if they are set. */
 const CONFIG_OPTIONS = [
@@ -90,21 +103,66 @@ const CONFIG_OPTIONS = [
 ]
 
 const HOST_CONFIG: JsonObject = {
-  ...{ Binds: null, ContainerIDFile: '', LogConfig: { Type: 'json-file', Config: {} } },
-  ...{ NetworkMode: 'bridge', PortBindings: {} },
-  ...{ RestartPolicy: { Name: 'no', MaximumRetryCount: 0 }, AutoRemove: false, VolumeDriver: '' },
-  ...{ VolumesFrom: null, ConsoleSize: [0, 0], CapAdd: null, CapDrop: null },
-  ...{ CgroupnsMode: 'private', Dns: [], DnsOptions: [], DnsSearch: [], ExtraHosts: null },
-  ...{ GroupAdd: null, IpcMode: 'private', Cgroup: '', Links: null, OomScoreAdj: 0, PidMode: '' },
-  ...{ Privileged: false, PublishAllPorts: false, ReadonlyRootfs: false, SecurityOpt: null },
-  ...{ UTSMode: '', UsernsMode: '', ShmSize: SHM_BYTES, Runtime: 'runc', Isolation: '' },
-  ...{ CpuShares: 0, Memory: 0, NanoCpus: 0, CgroupParent: '', BlkioWeight: 0 },
-  ...{ BlkioWeightDevice: [], BlkioDeviceReadBps: [], BlkioDeviceWriteBps: [] },
-  ...{ BlkioDeviceReadIOps: [], BlkioDeviceWriteIOps: [], CpuPeriod: 0, CpuQuota: 0 },
-  ...{ CpuRealtimePeriod: 0, CpuRealtimeRuntime: 0, CpusetCpus: '', CpusetMems: '', Devices: [] },
-  ...{ DeviceCgroupRules: null, DeviceRequests: null, MemoryReservation: 0, MemorySwap: 0 },
-  ...{ OomKillDisable: false, PidsLimit: null, Ulimits: [] },
-  ...{ CpuCount: 0, CpuPercent: 0, IOMaximumIOps: 0, IOMaximumBandwidth: 0 },
+  Binds: null,
+  ContainerIDFile: '',
+  LogConfig: { Type: 'json-file', Config: {} },
+  NetworkMode: 'bridge',
+  PortBindings: {},
+  RestartPolicy: { Name: 'no', MaximumRetryCount: 0 },
+  AutoRemove: false,
+  VolumeDriver: '',
+  VolumesFrom: null,
+  ConsoleSize: [0, 0],
+  CapAdd: null,
+  CapDrop: null,
+  CgroupnsMode: 'private',
+  Dns: [],
+  DnsOptions: [],
+  DnsSearch: [],
+  ExtraHosts: null,
+  GroupAdd: null,
+  IpcMode: 'private',
+  Cgroup: '',
+  Links: null,
+  OomScoreAdj: 0,
+  PidMode: '',
+  Privileged: false,
+  PublishAllPorts: false,
+  ReadonlyRootfs: false,
+  SecurityOpt: null,
+  UTSMode: '',
+  UsernsMode: '',
+  ShmSize: SHM_BYTES,
+  Runtime: 'runc',
+  Isolation: '',
+  CpuShares: 0,
+  Memory: 0,
+  NanoCpus: 0,
+  CgroupParent: '',
+  BlkioWeight: 0,
+  BlkioWeightDevice: [],
+  BlkioDeviceReadBps: [],
+  BlkioDeviceWriteBps: [],
+  BlkioDeviceReadIOps: [],
+  BlkioDeviceWriteIOps: [],
+  CpuPeriod: 0,
+  CpuQuota: 0,
+  CpuRealtimePeriod: 0,
+  CpuRealtimeRuntime: 0,
+  CpusetCpus: '',
+  CpusetMems: '',
+  Devices: [],
+  DeviceCgroupRules: null,
+  DeviceRequests: null,
+  MemoryReservation: 0,
+  MemorySwap: 0,
+  OomKillDisable: false,
+  PidsLimit: null,
+  Ulimits: [],
+  CpuCount: 0,
+  CpuPercent: 0,
+  IOMaximumIOps: 0,
+  IOMaximumBandwidth: 0,
 }
 const HOST_CONFIG_OPTIONS = [
   'Mounts',
@@ -145,7 +203,9 @@ export function newWantedStandalone(
     ...emptyTaskSpec,
     container: {
       ...request.container,
-      ...{ image: imageName, labels, command: [...command.entrypoint, ...command.words] },
+      image: imageName,
+      labels,
+      command: [...command.entrypoint, ...command.words],
       hostname: request.container.hostname || findSharedHostname(request, network, sources),
       stopSignal: request.container.stopSignal || details.stopSignal,
       mounts: newMounts(request, sources),
@@ -166,7 +226,8 @@ export function newWantedStandalone(
   })
   const config = {
     ...pick(json, CONFIG, CONFIG_OPTIONS),
-    ...{ Env: environmentOf(request.container, details), Labels: Object.fromEntries(labels) },
+    Env: environmentOf(request.container, details),
+    Labels: Object.fromEntries(labels),
     Cmd: command.words.length === 0 ? null : command.words,
     Entrypoint: command.entrypoint.length === 0 ? null : command.entrypoint,
     User: request.container.user || details.user,
@@ -196,9 +257,15 @@ export function newWantedStandalone(
     },
   }
   return {
-    ...{ name, imageId: image.id, spec, ports },
+    name,
+    imageId: image.id,
+    spec,
+    ports,
     options: {
-      ...{ ...newOptions(request), ...network, ...shared, links: newLinks(request, sources) },
+      ...newOptions(request),
+      ...network,
+      ...shared,
+      links: newLinks(request, sources),
       interfaces: new Map(
         connections.flatMap(({ networkId, settings }) =>
           settings === undefined ? [] : [[networkId, settings]],
@@ -269,7 +336,8 @@ export function newRequirements(request: ContainerRequest): ResourceRequirements
   const hasSwap = memorySwap !== 0 && memoryBytes > 0
   return {
     ...requirements,
-    ...{ limits, reservations: isBlank(reservations) ? undefined : reservations },
+    limits,
+    reservations: isBlank(reservations) ? undefined : reservations,
     ...(hasSwap ? { swapBytes } : {}),
   }
 }
@@ -299,7 +367,8 @@ function newNetwork(
   const [, other] = /^container:(.+)$/.exec(networkMode) ?? []
   if (other === undefined)
     return {
-      ...{ ...none, network: 'bridge' },
+      ...none,
+      network: 'bridge',
       onBridge: [networkMode, ...endpoints.keys()].some((name) => BRIDGE.includes(name)),
     }
   if (bound.size > 0)

@@ -78,15 +78,23 @@ export function standaloneToJson(
     RestartCount: status.restarts,
     Driver: 'overlayfs',
     Platform: 'linux',
-    ...{ MountLabel: '', ProcessLabel: '', AppArmorProfile: '', ExecIDs: null },
+    MountLabel: '',
+    ProcessLabel: '',
+    AppArmorProfile: '',
+    ExecIDs: null,
     HostConfig: { ...parse(container.hostConfig), ...(links.length > 0 && { Links: links }) },
     GraphDriver: { Name: 'overlayfs', Data: null },
     Mounts: mounts.map((mount) => mountToJson(mount, facts)),
     Config: { ...config, Hostname: config['Hostname'] || id.slice(0, HOSTNAME_LENGTH) },
     NetworkSettings: {
-      ...{ Bridge: '', SandboxID: isOn ? id : '', SandboxKey: '', HairpinMode: false },
-      ...{ LinkLocalIPv6Address: '', LinkLocalIPv6PrefixLen: 0 },
-      ...{ SecondaryIPAddresses: null, SecondaryIPv6Addresses: null },
+      Bridge: '',
+      SandboxID: isOn ? id : '',
+      SandboxKey: '',
+      HairpinMode: false,
+      LinkLocalIPv6Address: '',
+      LinkLocalIPv6PrefixLen: 0,
+      SecondaryIPAddresses: null,
+      SecondaryIPv6Addresses: null,
       Ports: isOn ? portsToJson(config, status.ports) : {},
       ...defaultNetworkToJson(networks['bridge']),
       Networks: networks,
@@ -151,12 +159,20 @@ function networksToJson(
   const { address } = status
   const [, length = '0'] = (bridge?.subnet ?? '').split('/')
   const settings = {
-    ...{ IPAMConfig: null, Links: null, Aliases: null, DriverOpts: null, DNSNames: null },
+    IPAMConfig: null,
+    Links: null,
+    Aliases: null,
+    DriverOpts: null,
+    DNSNames: null,
     MacAddress: showMac(container, options.network, address),
-    ...{ NetworkID: options.network, EndpointID: status.pid > 0 ? id : '' },
+    NetworkID: options.network,
+    EndpointID: status.pid > 0 ? id : '',
     Gateway: address === '' ? '' : (bridge?.gateway ?? ''),
-    ...{ IPAddress: address, IPPrefixLen: address === '' ? 0 : Number(length) },
-    ...{ IPv6Gateway: '', GlobalIPv6Address: '', GlobalIPv6PrefixLen: 0 },
+    IPAddress: address,
+    IPPrefixLen: address === '' ? 0 : Number(length),
+    IPv6Gateway: '',
+    GlobalIPv6Address: '',
+    GlobalIPv6PrefixLen: 0,
   }
   return { [options.network]: settings, ...Object.fromEntries(own) }
 }
@@ -176,13 +192,19 @@ function endpointToJson(container: StandaloneContainer, network: ContainerNetwor
       ...(wanted?.address6 ? { IPv6Address: wanted.address6 } : {}),
       ...(linkLocal.length > 0 ? { LinkLocalIPs: linkLocal } : {}),
     },
-    ...{ Links: links.length === 0 ? null : links, Aliases: [...new Set([...aliases, shortId])] },
-    ...{ DriverOpts: null, DNSNames: [...new Set([...aliases, shortId])] },
+    Links: links.length === 0 ? null : links,
+    Aliases: [...new Set([...aliases, shortId])],
+    DriverOpts: null,
+    DNSNames: [...new Set([...aliases, shortId])],
     MacAddress: showMac(container, network.id, address),
-    ...{ NetworkID: network.id, EndpointID: status.pid > 0 ? id : '' },
+    NetworkID: network.id,
+    EndpointID: status.pid > 0 ? id : '',
     Gateway: address === '' ? '' : network.gateway,
-    ...{ IPAddress: address, IPPrefixLen: Number(length) },
-    ...{ IPv6Gateway: '', GlobalIPv6Address: address6, GlobalIPv6PrefixLen: Number(length6) },
+    IPAddress: address,
+    IPPrefixLen: Number(length),
+    IPv6Gateway: '',
+    GlobalIPv6Address: address6,
+    GlobalIPv6PrefixLen: Number(length6),
   }
 }
 
@@ -209,7 +231,9 @@ function defaultNetworkToJson(bridge: JsonObject | undefined): JsonObject {
   const none = { EndpointID: '', Gateway: '', IPAddress: '', IPPrefixLen: 0, MacAddress: '' }
   return {
     ...none,
-    ...{ IPv6Gateway: '', GlobalIPv6Address: '', GlobalIPv6PrefixLen: 0 },
+    IPv6Gateway: '',
+    GlobalIPv6Address: '',
+    GlobalIPv6PrefixLen: 0,
     ...Object.fromEntries(names.flatMap((name) => (bridge ? [[name, bridge[name]]] : []))),
   }
 }
@@ -236,7 +260,10 @@ function portsToJson(config: JsonObject, ports: readonly PortConfig[]): JsonObje
 function portToJson(port: PortConfig): readonly JsonObject[] {
   const { targetPort, publishedPort, protocol } = port
   return listAddresses(port).map((address) => ({
-    ...{ IP: address, PrivatePort: targetPort, PublicPort: publishedPort, Type: protocol },
+    IP: address,
+    PrivatePort: targetPort,
+    PublicPort: publishedPort,
+    Type: protocol,
   }))
 }
 

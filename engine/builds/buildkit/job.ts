@@ -127,7 +127,8 @@ export class Job {
       ...settings,
       context:
         url?.host === UPLOAD_HOST ? session.download(url, signal) : (url ?? folderOf('context')),
-      ...{ removal: 'always', cacheSources: [] },
+      removal: 'always',
+      cacheSources: [],
       findAuth: (image) => session.findAuth(image, signal),
       buildx: {
         dockerfileFolder: hasOwnDockerfile ? folderOf('dockerfile') : undefined,

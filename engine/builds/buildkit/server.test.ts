@@ -185,15 +185,21 @@ test('the options of buildx reach the containers and the image', async () => {
     hostConfig = builder.standalone.list()[0]?.hostConfig ?? ''
   }
   const options = {
-    ...{ 'build-arg:A': '1', 'label:l': '2', target: 'one', 'vcs:revision': 'abc' },
-    ...{ 'add-hosts': 'db=10.0.0.1', ulimit: 'nofile=10:20', 'force-network-mode': 'none' },
+    'build-arg:A': '1',
+    'label:l': '2',
+    target: 'one',
+    'vcs:revision': 'abc',
+    'add-hosts': 'db=10.0.0.1',
+    ulimit: 'nofile=10:20',
+    'force-network-mode': 'none',
   }
   await build('FROM base AS one\nARG A\nENV B=$A\nRUN x\nFROM other', [], { options })
 
   const config = { Env: expect.arrayContaining(['B=1']), Labels: { l: '2' } }
   expect(builder.building.steps.at(-1)?.config).toMatchObject(config)
   expect(JSON.parse(hostConfig)).toMatchObject({
-    ...{ NetworkMode: 'none', ExtraHosts: ['db:10.0.0.1'] },
+    NetworkMode: 'none',
+    ExtraHosts: ['db:10.0.0.1'],
     Ulimits: [{ Name: 'nofile', Soft: 10, Hard: 20 }],
   })
 })

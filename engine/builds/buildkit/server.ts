@@ -164,8 +164,11 @@ export function toConnection(stream: BidiStream<SessionBytes, SessionBytes>): Du
 
 function toRecord({ image, sizeBytes, isShared }: CachedStep): UsageRecord {
   return {
-    ...{ id: image.id.replace('sha256:', '').slice(0, 12), recordType: 'regular' },
-    ...{ inUse: image.users.length > 0, size: sizeBytes, shared: isShared },
+    id: image.id.replace('sha256:', '').slice(0, 12),
+    recordType: 'regular',
+    inUse: image.users.length > 0,
+    size: sizeBytes,
+    shared: isShared,
     createdAt: toTimestamp(image.createdMs),
   }
 }

@@ -15,7 +15,12 @@ export type DeviceEdits = {
 }
 
 export const NO_EDITS: DeviceEdits = {
-  ...{ devices: [], rules: [], env: [], mounts: [], hooks: {}, groups: [] },
+  devices: [],
+  rules: [],
+  env: [],
+  mounts: [],
+  hooks: {},
+  groups: [],
 }
 
 /** All permissions for a device: reading (r), writing (w) and creating its device node (m). */

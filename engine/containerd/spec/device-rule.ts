@@ -20,7 +20,8 @@ export function parseDeviceRule(text: string): DeviceRule {
       `invalid device cgroup rule format: '${text}', write it like 'c 7:* rwm'`,
     )
   return {
-    ...{ type, access },
+    type,
+    access,
     ...(major === '*' ? {} : { major: Number(major) }),
     ...(minor === '*' ? {} : { minor: Number(minor) }),
   }

@@ -183,7 +183,10 @@ function planMount(mount: Mount): PlannedMount {
         throw invalidConfig('bind', `invalid mount path: '${source}' mount path must be absolute`)
       }
       return {
-        ...{ kind: 'bind', target, source: posix.normalize(source), readOnly },
+        kind: 'bind',
+        target,
+        source: posix.normalize(source),
+        readOnly,
         propagation: mount.propagation,
         isRecursive: !mount.bindNonRecursive,
         createSource: mount.bindCreateSource,

@@ -36,7 +36,9 @@ const ARCHITECTURES: Readonly<Record<string, readonly string[]>> = {
  * names.
  */
 const DOCKER_ARCHITECTURES: Readonly<Record<string, string>> = {
-  ...{ x64: 'amd64', ia32: 'x86', ppc64: 'ppc64le' },
+  x64: 'amd64',
+  ia32: 'x86',
+  ppc64: 'ppc64le',
 }
 
 /**
@@ -72,7 +74,9 @@ export function evaluateProfile(profile: SeccompProfile, facts: SeccompFacts): O
     syscalls: profile.syscalls
       .filter((calls) => profileRuleApplies(calls, facts))
       .map(({ names, action, errnoRet, args }) => ({
-        ...{ names, action, args },
+        names,
+        action,
+        args,
         ...(errnoRet === undefined ? {} : { errnoRet }),
       })),
   }

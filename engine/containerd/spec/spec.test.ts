@@ -98,7 +98,9 @@ test('the host’s init program becomes process 1 and starts the command', () =>
 
   expect(process.args).toEqual(['/sbin/docker-init', '--', '/entry', 'serve'])
   expect(mounts.at(-1)).toEqual({
-    ...{ destination: '/sbin/docker-init', type: 'bind', source: '/usr/bin/tini-static' },
+    destination: '/sbin/docker-init',
+    type: 'bind',
+    source: '/usr/bin/tini-static',
     options: ['rbind', 'rprivate', 'ro'],
   })
 })
@@ -175,14 +177,19 @@ test('a service’s privileges, limits, sysctls and OOM score are applied', () =
   const made = spec({
     host: { ...input({}).host, apparmorProfile: 'tsswarm-default' },
     spec: {
-      ...{ noNewPrivileges: true, seccompUnconfined: true, apparmorDisabled: true },
-      ...{ oomScoreAdj: -5, sysctls: new Map([['net.ipv4.ping_group_range', '1 0']]) },
+      noNewPrivileges: true,
+      seccompUnconfined: true,
+      apparmorDisabled: true,
+      oomScoreAdj: -5,
+      sysctls: new Map([['net.ipv4.ping_group_range', '1 0']]),
       ulimits: [{ name: 'nofile', soft: 5, hard: -1 }],
     },
   })
 
   expect(made.process).toMatchObject({
-    ...{ noNewPrivileges: true, oomScoreAdj: -5, apparmorProfile: 'unconfined' },
+    noNewPrivileges: true,
+    oomScoreAdj: -5,
+    apparmorProfile: 'unconfined',
     rlimits: expect.arrayContaining([{ type: 'RLIMIT_NOFILE', soft: 5, hard: Infinity }]),
   })
   expect(made.linux).not.toHaveProperty('seccomp')
@@ -283,12 +290,17 @@ test('a CDI device’s container edits are applied', () => {
   const mount = { destination: '/etc/hosts', type: 'bind', source: '/x', options: ['rbind'] }
   const hooks = { poststop: [{ path: '/bin/x', args: [], env: [] }] }
   const deviceEdits = {
-    ...{ rules: [rule], env: ['LANG=dev'], mounts: [mount], hooks, groups: [44, 9] },
+    rules: [rule],
+    env: ['LANG=dev'],
+    mounts: [mount],
+    hooks,
+    groups: [44, 9],
     devices: [{ ...node, fileMode: 0o666, uid: 0, gid: 0 }],
   }
 
   const made = spec({
-    ...{ deviceEdits, user: { uid: 1, gid: 1, additionalGids: [9] } },
+    deviceEdits,
+    user: { uid: 1, gid: 1, additionalGids: [9] },
     spec: { env: ['LANG=de'] },
   })
 
@@ -323,8 +335,11 @@ test('a standalone container can have no /dev/shm, but keeps its own IPC namespa
 test('a standalone container chooses its cgroup namespace, protected paths and annotations', () => {
   const made = spec({
     standalone: {
-      ...{ ...emptyStandaloneOptions, cgroupnsHost: true, annotations: new Map([['a', 'b']]) },
-      ...{ maskedPaths: { paths: [] }, readonlyPaths: { paths: ['/proc/sys'] } },
+      ...emptyStandaloneOptions,
+      cgroupnsHost: true,
+      annotations: new Map([['a', 'b']]),
+      maskedPaths: { paths: [] },
+      readonlyPaths: { paths: ['/proc/sys'] },
     },
   })
 

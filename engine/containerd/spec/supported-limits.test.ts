@@ -13,11 +13,18 @@ const memory = { ...emptyResources, memoryBytes: 10 }
 const disk = [{ path: '/dev/sda', value: 10 }]
 const common = {
   ...emptyResourceRequirements,
-  ...{ limits: memory, reservations: memory, memorySwappiness: 0, pidsLimit: 5, cpusetCpus: '0' },
+  limits: memory,
+  reservations: memory,
+  memorySwappiness: 0,
+  pidsLimit: 5,
+  cpusetCpus: '0',
 }
 const own = {
   ...emptyStandaloneResources,
-  ...{ oomKillDisable: true, cpuShares: 2, cpuQuotaUs: 5_000, blkioWeight: 10 },
+  oomKillDisable: true,
+  cpuShares: 2,
+  cpuQuotaUs: 5_000,
+  blkioWeight: 10,
   blockLimits: { ...emptyBlockLimits, weights: disk, readBytes: disk },
 }
 const LOSSES: readonly (readonly [CgroupFeature, readonly string[]])[] = [

@@ -29,7 +29,9 @@ test('each limit gets the number of its device, and a limit of zero is left out'
   const plain = (value: number) => [{ path: '/test/plain', value }]
   const limits = {
     weights: [{ path: '/test/fair', value: 100 }, ...plain(0)],
-    ...{ readBytes: plain(1), writeBytes: plain(2), readOperations: plain(3) },
+    readBytes: plain(1),
+    writeBytes: plain(2),
+    readOperations: plain(3),
     writeOperations: [...plain(4), { path: '/test/fair', value: 0 }],
   }
 

@@ -26,8 +26,10 @@ const read = (...names: readonly string[]): Promise<DeviceEdits> =>
 
 /** Returns the contents of a CDI file that describes one device of kind acme.com/gpu. */
 const gpu = (containerEdits: object, common: object = {}): object => ({
-  ...{ cdiVersion: '0.6.0', kind: 'acme.com/gpu' },
-  ...{ devices: [{ name: '0', containerEdits }], containerEdits: common },
+  cdiVersion: '0.6.0',
+  kind: 'acme.com/gpu',
+  devices: [{ name: '0', containerEdits }],
+  containerEdits: common,
 })
 
 test('a YAML file defines nodes, mounts, variables, groups and hooks, and common edits apply once', async () => {
@@ -75,7 +77,9 @@ containerEdits:
     env: ['ACME=void'],
     mounts: [
       {
-        ...{ destination: '/usr/lib/acme.so', source: '/usr/lib/acme.so', type: 'bind' },
+        destination: '/usr/lib/acme.so',
+        source: '/usr/lib/acme.so',
+        type: 'bind',
         options: ['rbind', 'ro', 'nosuid'],
       },
     ],

@@ -177,7 +177,10 @@ async function readNode(
     : await findNode(hostPath, path)
   if (numbers === undefined) throw refuse(at('path'), `there is no device at ${hostPath}`)
   const device: OciDevice = {
-    ...{ path, type: numbers.type, major: numbers.major, minor: numbers.minor },
+    path,
+    type: numbers.type,
+    major: numbers.major,
+    minor: numbers.minor,
     fileMode: findCount(at('fileMode')) ?? FILE_MODE,
     uid: findCount(at('uid')) ?? owner.uid,
     gid: findCount(at('gid')) ?? owner.gid,
@@ -191,7 +194,9 @@ function parseMount(place: JsonPlace): OciMount {
   const options = listOf(at('options'), textOf)
   const isPlain = type === 'bind' && !options.some((option) => /^r?bind$/.test(option))
   return {
-    ...{ destination: textOf(at('containerPath')), type, source: textOf(at('hostPath')) },
+    destination: textOf(at('containerPath')),
+    type,
+    source: textOf(at('hostPath')),
     options: isPlain ? ['rbind', ...options] : options,
   }
 }

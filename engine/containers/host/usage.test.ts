@@ -37,7 +37,9 @@ function textsOf(version: 1 | 2, files: Readonly<Record<string, string>>): Usage
     cgroup: (hierarchy, file) => files[`${hierarchy}/${file}`] ?? '',
     host: 'cpu  1 2 3 4 5 6 7 8 100 100\ncpu0 1 2 3 4 5 6 7 8 0 0\n',
     interfaces: DEV,
-    ...{ hostMemoryBytes: 8_000, cpus: 2, nowMs: 7 },
+    hostMemoryBytes: 8_000,
+    cpus: 2,
+    nowMs: 7,
   }
 }
 
@@ -45,15 +47,31 @@ test.each([[1, FIRST] as const, [2, SECOND] as const])(
   'parses cgroup v%i usage',
   (version, files) => {
     expect(parseUsage(textsOf(version, files))).toEqual({
-      ...{ atMs: 7, hostCpuUs: 360_000, cpus: 2, unified: version === 2 },
-      ...{ cpuUs: 3e6, cpuUserUs: 2e6, cpuSystemUs: 1e6 },
-      ...{ memoryBytes: 5_000, memoryFileBytes: 2_000, memoryLimitBytes: 8_000 },
-      ...{ processes: 4, processesLimit: 0, readBytes: 11, writtenBytes: 20 },
+      atMs: 7,
+      hostCpuUs: 360_000,
+      cpus: 2,
+      unified: version === 2,
+      cpuUs: 3e6,
+      cpuUserUs: 2e6,
+      cpuSystemUs: 1e6,
+      memoryBytes: 5_000,
+      memoryFileBytes: 2_000,
+      memoryLimitBytes: 8_000,
+      processes: 4,
+      processesLimit: 0,
+      readBytes: 11,
+      writtenBytes: 20,
       interfaces: [
         {
           name: 'eth0',
-          ...{ receivedBytes: 1_000, receivedPackets: 10, receivedErrors: 1, receivedDropped: 2 },
-          ...{ sentBytes: 3_000, sentPackets: 30, sentErrors: 3, sentDropped: 4 },
+          receivedBytes: 1_000,
+          receivedPackets: 10,
+          receivedErrors: 1,
+          receivedDropped: 2,
+          sentBytes: 3_000,
+          sentPackets: 30,
+          sentErrors: 3,
+          sentDropped: 4,
         },
       ],
     })

@@ -117,9 +117,14 @@ function parseInterfaces(text: string): readonly InterfaceUsage[] {
     const at = (place: number): number => values[place] ?? 0
     return {
       name,
-      ...{ receivedBytes: at(0), receivedPackets: at(1) },
-      ...{ receivedErrors: at(2), receivedDropped: at(3) },
-      ...{ sentBytes: at(8), sentPackets: at(9), sentErrors: at(10), sentDropped: at(11) },
+      receivedBytes: at(0),
+      receivedPackets: at(1),
+      receivedErrors: at(2),
+      receivedDropped: at(3),
+      sentBytes: at(8),
+      sentPackets: at(9),
+      sentErrors: at(10),
+      sentDropped: at(11),
     }
   })
 }

@@ -81,8 +81,14 @@ test('parseImageConfig reads the settings for containers, which are all optional
   }
 
   expect(parseImageConfig(bytes(config), 'it')).toMatchObject({
-    ...{ env: ['A=1'], entrypoint: ['/e'], command: [], user: 'web', directory: '/srv' },
-    ...{ volumes: ['/a', '/b'], stopSignal: 'SIGINT', diffIds: [digest('a')] },
+    env: ['A=1'],
+    entrypoint: ['/e'],
+    command: [],
+    user: 'web',
+    directory: '/srv',
+    volumes: ['/a', '/b'],
+    stopSignal: 'SIGINT',
+    diffIds: [digest('a')],
     shell: ['/bin/ash', '-c'],
     healthcheck: { test: ['CMD', '/check'], intervalMs: 1_500, timeoutMs: 0, retries: 2 },
   })

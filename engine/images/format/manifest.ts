@@ -101,11 +101,16 @@ export function newManifest({
   layers,
 }: Manifest): Descriptor & { readonly bytes: Uint8Array } {
   const format = ({ mediaType, digest, sizeBytes: size }: Descriptor): unknown => ({
-    ...{ mediaType, digest, size },
+    mediaType,
+    digest,
+    size,
   })
   const mediaType = MEDIA_TYPES.ociManifest
   const document = {
-    ...{ schemaVersion: 2, mediaType, config: format(config), layers: layers.map(format) },
+    schemaVersion: 2,
+    mediaType,
+    config: format(config),
+    layers: layers.map(format),
   }
   const bytes = new TextEncoder().encode(JSON.stringify(document))
   return { mediaType, digest: digestOf(bytes), sizeBytes: bytes.length, bytes }

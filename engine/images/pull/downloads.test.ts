@@ -30,7 +30,8 @@ test('layers are downloaded from the registry if a peer sends corrupt data', asy
   } as unknown as Content
   const registry = {
     openBlob: async (_: unknown, digest: string) => ({
-      ...{ offset: 0, chunks: chunksOf(blobs.get(digest) ?? '') },
+      offset: 0,
+      chunks: chunksOf(blobs.get(digest) ?? ''),
     }),
   } as unknown as Registry
   const peer = {
@@ -44,7 +45,9 @@ test('layers are downloaded from the registry if a peer sends corrupt data', asy
   const fetch = { reference: parseReference('shop:7'), credentials: undefined, signal, peers }
 
   const layers = [...blobs].map(([digest, { length: sizeBytes }]) => ({
-    ...{ mediaType: MEDIA_TYPES.ociLayer, digest, sizeBytes },
+    mediaType: MEDIA_TYPES.ociLayer,
+    digest,
+    sizeBytes,
   }))
   await Promise.all(downloads.fetchLayers(layers, { fetch, leaseId: 'l1' }).fetched.values())
 

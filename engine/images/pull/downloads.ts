@@ -132,7 +132,10 @@ export class Downloads {
     this.#blobs.set(digest, blob)
     try {
       await this.#content.write({
-        ...{ descriptor, leaseId, signal: fetch.signal, labels: NO_LABELS },
+        descriptor,
+        leaseId,
+        signal: fetch.signal,
+        labels: NO_LABELS,
         open: (offset) => this.#sources.openBlob(fetch, digest, offset),
         onOffset: (offset) => blob.advance(offset),
       })

@@ -185,7 +185,8 @@ export class PeerReader {
       if (bytes === undefined) continue
       if (matchesDigest(bytes, part.digest) && (digest === '' || digest === part.digest))
         return {
-          ...{ bytes, digest: part.digest },
+          bytes,
+          digest: part.digest,
           mediaType: part.mediaType || mediaTypeOf(bytes, `the manifest of ${this.#image}`),
         }
       this.distrust()
@@ -230,7 +231,8 @@ export class PeerReader {
       if (signal.aborted) throw cause
       this.#fail(peer, cause)
       throw new SwarmError('unavailable', `the transfer from node ${peer.nodeId} was interrupted`, {
-        ...{ cause, retriable: true },
+        cause,
+        retriable: true,
       })
     }
   }

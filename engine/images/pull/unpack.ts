@@ -81,7 +81,10 @@ export class Unpacker {
     let below: Usage = { bytes: 0, files: 0 }
     for (const [at, layer] of layers.entries()) {
       const step: Step = {
-        ...{ image, layer, diffId: config.diffIds[at] ?? '', chainId: chainIds[at] ?? '' },
+        image,
+        layer,
+        diffId: config.diffIds[at] ?? '',
+        chainId: chainIds[at] ?? '',
         parent: at === 0 ? '' : (chainIds[at - 1] ?? ''),
       }
       await options.whenHere?.(layer)

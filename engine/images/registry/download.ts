@@ -27,7 +27,12 @@ export async function* downloadFile(
 /** Starts a download. The caller must read `chunks` to the end, or call `close`. */
 export async function openDownload(url: URL, signal: AbortSignal): Promise<Download> {
   const response = await fetchHttp({
-    ...{ url, method: 'GET', headers: {}, body: '', dialMs: undefined, signal },
+    url,
+    method: 'GET',
+    headers: {},
+    body: '',
+    dialMs: undefined,
+    signal,
     hostHeaders: () => ({}),
     agent: (to) => {
       const proxy = findProxy(to, process.env)

@@ -59,7 +59,8 @@ ca = "ca.pem"
   const { mirrors, server } = await readHostConfig('docker.io', [root])
 
   expect(server).toMatchObject({
-    ...{ address: 'https://real.example', certificates: { authorities: ['CA'] } },
+    address: 'https://real.example',
+    certificates: { authorities: ['CA'] },
   })
   const own = [
     { cert: 'CERT', key: 'KEY' },
@@ -67,8 +68,12 @@ ca = "ca.pem"
   ]
   expect(mirrors).toMatchObject([
     {
-      ...{ address: 'https://near', canResolve: false, canPull: true, skipsVerify: true },
-      ...{ headers: { 'x-team': 'a, b' }, certificates: { authorities: [], own } },
+      address: 'https://near',
+      canResolve: false,
+      canPull: true,
+      skipsVerify: true,
+      headers: { 'x-team': 'a, b' },
+      certificates: { authorities: [], own },
     },
     { address: 'https://far/api', canResolve: true, canPull: true, isWhole: true },
   ])

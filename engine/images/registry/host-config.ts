@@ -71,8 +71,14 @@ const MEMBERS = [
 
 const NO_CERTIFICATES: Certificates = { authorities: [], own: [] }
 const PLAIN_ENTRY: HostEntry = {
-  ...{ address: '', canResolve: true, canPull: true, skipsVerify: false, isWhole: false },
-  ...{ headers: {}, certificates: NO_CERTIFICATES, dialMs: undefined },
+  address: '',
+  canResolve: true,
+  canPull: true,
+  skipsVerify: false,
+  isWhole: false,
+  headers: {},
+  certificates: NO_CERTIFICATES,
+  dialMs: undefined,
 }
 export const NO_HOST_CONFIG: HostConfig = { mirrors: [], server: PLAIN_ENTRY }
 

@@ -111,7 +111,8 @@ async function push(
   const states = new Map<string, LayerUpload>()
   const fetch = { reference: parseReference('registry.test/app:1'), credentials: undefined, signal }
   await new Pusher(registry, { read }).push(image, fetch, {
-    ...{ mounts, onLayer: (layer) => states.set(layer.id, layer) },
+    mounts,
+    onLayer: (layer) => states.set(layer.id, layer),
   })
   return states
 }

@@ -68,7 +68,9 @@ export class Pusher {
     await this.#upload(config, own, { tell: () => undefined, from: undefined })
     const { reference } = fetch
     const response = await this.#registry.write(own, {
-      ...{ method: 'PUT', to: `manifests/${reference.tag ?? image.digest}`, body: image.bytes },
+      method: 'PUT',
+      to: `manifests/${reference.tag ?? image.digest}`,
+      body: image.bytes,
       headers: { 'content-type': image.mediaType },
     })
     await expectStatus(response, [201], 'the manifest')
@@ -86,7 +88,10 @@ export class Pusher {
     location.searchParams.set('digest', blob.digest)
     const headers = { ...BINARY, 'content-length': '0' }
     const response = await this.#registry.write(fetch, {
-      ...{ method: 'PUT', to: location, headers, body: '' },
+      method: 'PUT',
+      to: location,
+      headers,
+      body: '',
     })
     await expectStatus(response, [201, 204], `layer ${blob.digest}`)
     tell({ state: 'pushed', bytes: blob.sizeBytes })
@@ -110,7 +115,9 @@ export class Pusher {
   ): Promise<Upload | undefined> {
     const mount = from === undefined ? '' : `?${new URLSearchParams({ mount: digest, from })}`
     const response = await this.#registry.write(fetch, {
-      ...{ method: 'POST', to: `blobs/uploads/${mount}`, body: '' },
+      method: 'POST',
+      to: `blobs/uploads/${mount}`,
+      body: '',
       headers: { 'content-length': '0' },
     })
     await expectStatus(response, [201, 202], `layer ${digest}`)
@@ -128,7 +135,9 @@ export class Pusher {
       const begun = offset
       try {
         const response = await this.#registry.write(fetch, {
-          ...{ method: 'PATCH', to: location, body: () => this.#read(blob, fetch, begun, tell) },
+          method: 'PATCH',
+          to: location,
+          body: () => this.#read(blob, fetch, begun, tell),
           headers: {
             ...BINARY,
             'content-length': String(blob.sizeBytes - begun),

@@ -339,7 +339,9 @@ test('requests use the proxy of the environment', async () => {
   mkdirSync(join(folder, 'r.example'))
   writeFileSync(join(folder, 'r.example', 'hosts.toml'), 'server = "http://r.example"')
   const registry = new Registry({
-    ...{ mirrors: new Map(), insecureRegistries: [], registryFolders: [folder] },
+    mirrors: new Map(),
+    insecureRegistries: [],
+    registryFolders: [folder],
     env: { HTTP_PROXY: proxy.address },
   })
 
@@ -357,7 +359,9 @@ test('HTTPS requests use a tunnel through the proxy', async () => {
   })
   const address = await listen(proxy)
   const registry = new Registry({
-    ...{ mirrors: new Map(), insecureRegistries: [], registryFolders: [folder] },
+    mirrors: new Map(),
+    insecureRegistries: [],
+    registryFolders: [folder],
     env: { https_proxy: `http://u:hunter2@${address}` },
   })
 

@@ -193,7 +193,12 @@ export class Registry {
       const url = new URL(path, registry === 'docker.io' ? DOCKER_INDEX : endpoint.base)
       const value = credentials === undefined ? '' : basicAuthorization(credentials)
       const response = await this.#fetch(endpoint, {
-        ...{ url, method: 'GET', headers: {}, body: '', signal, limits: undefined },
+        url,
+        method: 'GET',
+        headers: {},
+        body: '',
+        signal,
+        limits: undefined,
         authorization: (to) => (isOwnHost(endpoint, to) ? value : ''),
       })
       if (response.status === 200) return readBody(response)
@@ -270,7 +275,9 @@ export class Registry {
     const ask = async (authorization: string): Promise<HttpResponse> => {
       const request = { method: 'GET', headers: {}, body: '', signal: fetch.signal } as const
       const response = await this.#fetch(endpoint, {
-        ...{ ...request, url, limits: fetch.limits },
+        ...request,
+        url,
+        limits: fetch.limits,
         authorization: (to) => (isOwnHost(endpoint, to) ? authorization : ''),
       })
       response.body.destroy()
@@ -381,7 +388,11 @@ export class Registry {
     const met = new Map<string, string>()
     for (;;) {
       const response = await this.#fetch(endpoint, {
-        ...{ url, method, headers, body, signal: fetch.signal },
+        url,
+        method,
+        headers,
+        body,
+        signal: fetch.signal,
         authorization: (to) => met.get(to.origin) ?? this.#knownAuthorization(keyOf(to)),
         limits: fetch.limits,
       })

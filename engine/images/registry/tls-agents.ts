@@ -49,7 +49,9 @@ export class TlsAgents {
         key: own.map((each) => each.key),
       })
       const agent = new Agent({
-        ...{ secureContext, keepAlive: true, rejectUnauthorized: !takesAny },
+        secureContext,
+        keepAlive: true,
+        rejectUnauthorized: !takesAny,
         ...(proxy === '' ? {} : { proxyEnv: { HTTPS_PROXY: proxy } }),
       })
       if (this.#agents.size >= AGENTS_MAX) this.#agents.clear()

@@ -117,7 +117,9 @@ export class ConnectionSender implements LogSender {
       path === '' ? undefined : decodePem(readNamedFile(path, `TLS file ${path}`))
     const [ca, cert, key] = [tls.caPath, tls.certPath, tls.keyPath].map(read)
     return connectTls({
-      ...{ host, port, rejectUnauthorized: !tls.isUnchecked },
+      host,
+      port,
+      rejectUnauthorized: !tls.isUnchecked,
       ...(ca === undefined ? {} : { ca }),
       ...(cert === undefined ? {} : { cert }),
       ...(key === undefined ? {} : { key }),

@@ -11,8 +11,13 @@ import type { ShippedLine, ShippedSource } from './shipped-line.ts'
 import { newSyslogFormat } from './syslog-format.ts'
 
 const source: ShippedSource = {
-  ...{ containerId: 'abcdefghijklmnopqrstuvwxy', containerName: 'web.1.x', createdMs: 1_000 },
-  ...{ imageId: 'sha256:01', imageName: 'nginx', command: 'nginx', hostname: 'node-1' },
+  containerId: 'abcdefghijklmnopqrstuvwxy',
+  containerName: 'web.1.x',
+  createdMs: 1_000,
+  imageId: 'sha256:01',
+  imageName: 'nginx',
+  command: 'nginx',
+  hostname: 'node-1',
   tag: 'web',
   attributes: new Map([['com.example.team', 'blue']]),
 }
@@ -63,11 +68,19 @@ describe('gelf', () => {
     const [text = ''] = textOf(newGelfFormat(protocol, source, datagrams)(line))
 
     expect(JSON.parse(text)).toEqual({
-      ...{ version: '1.1', host: 'node-1', short_message: 'hello', level: 6 },
+      version: '1.1',
+      host: 'node-1',
+      short_message: 'hello',
+      level: 6,
       timestamp: line.timestampMs / 1_000,
-      ...{ _container_id: source.containerId, _container_name: 'web.1.x', _command: 'nginx' },
-      ...{ _image_id: 'sha256:01', _image_name: 'nginx', _tag: 'web' },
-      ...{ _created: '1970-01-01T00:00:01.000Z', '_com.example.team': 'blue' },
+      _container_id: source.containerId,
+      _container_name: 'web.1.x',
+      _command: 'nginx',
+      _image_id: 'sha256:01',
+      _image_name: 'nginx',
+      _tag: 'web',
+      _created: '1970-01-01T00:00:01.000Z',
+      '_com.example.team': 'blue',
     })
   })
 

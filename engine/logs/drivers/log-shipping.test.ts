@@ -18,8 +18,15 @@ import { NodeLogShipping } from './log-shipping.ts'
 
 const WAIT = { timeout: 30_000, interval: 20 }
 const origin = {
-  ...{ containerId: 't1', containerName: 'web.1.t1', imageId: '', imageName: 'app', command: '' },
-  ...{ createdMs: 0, hostname: 'node-1', env: [], labels: new Map() },
+  containerId: 't1',
+  containerName: 'web.1.t1',
+  imageId: '',
+  imageName: 'app',
+  command: '',
+  createdMs: 0,
+  hostname: 'node-1',
+  env: [],
+  labels: new Map(),
 }
 
 let directory: string

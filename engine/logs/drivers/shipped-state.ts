@@ -21,7 +21,11 @@ export type ShippedState = {
 }
 
 const NOTHING_SHIPPED: ShippedState = {
-  ...{ index: 0, offset: 0, lines: 0, dropped: 0, isDone: false },
+  index: 0,
+  offset: 0,
+  lines: 0,
+  dropped: 0,
+  isDone: false,
 }
 const NAME = 'shipped'
 /**

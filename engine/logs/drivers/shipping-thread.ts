@@ -63,7 +63,9 @@ function ship(taskId: string, folder: string, file: DriverFile): void {
   running.add(taskId)
   const target = parseLogTarget(file.driver, 'LogDriver.Options')
   const shipment = new Shipment({
-    ...{ folder, target, signal: abort.signal },
+    folder,
+    target,
+    signal: abort.signal,
     limits: parseLogDriver(file.driver),
     format: newFormat(target, file),
     sender: newSender(target),

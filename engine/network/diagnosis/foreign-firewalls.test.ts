@@ -12,7 +12,9 @@ import {
 } from './foreign-firewalls.ts'
 
 const match = (key: string, ...values: readonly string[]): Match => ({
-  ...{ key, values, isNegated: false },
+  key,
+  values,
+  isNegated: false,
 })
 const rule = (kind: 'accept' | 'drop' | 'return', ...matches: readonly Match[]): Rule => ({
   matches,

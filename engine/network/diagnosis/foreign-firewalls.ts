@@ -91,7 +91,12 @@ export function findBarriers(
       .filter((chain) => chain.hook === packet.hook)
       .filter((chain) => follow(chains, chain, packet) === 'drop')
       .map(({ family, table, name }) => ({
-        ...{ family, table, chain: name, traffic, links: `${linkPrefix}-*`, port: vxlanPort },
+        family,
+        table,
+        chain: name,
+        traffic,
+        links: `${linkPrefix}-*`,
+        port: vxlanPort,
       })),
   )
 }

@@ -28,8 +28,12 @@ type Place = Partial<Endpoint> & Pick<Endpoint, 'nodeAddr'>
 function table(path: DataPath, places: readonly Place[], number = 1): NetworkTable {
   const ipam = [{ ...emptyIpamConfig, subnet: `10.0.${number}.0/24`, gateway: `10.0.${number}.1` }]
   const endpoints = places.map((place, at) => ({
-    ...{ ...emptyEndpoint, id: `t${at}`, serving: true, serviceId: 'web' },
-    ...{ addresses: [`10.0.${number}.${at + 2}`], path: { nodeId: place.nodeAddr, keys: [] } },
+    ...emptyEndpoint,
+    id: `t${at}`,
+    serving: true,
+    serviceId: 'web',
+    addresses: [`10.0.${number}.${at + 2}`],
+    path: { nodeId: place.nodeAddr, keys: [] },
     ...place,
   }))
   return {
@@ -42,7 +46,9 @@ function table(path: DataPath, places: readonly Place[], number = 1): NetworkTab
 /** Plans the probes of the node that runs the task `t0` on all of these networks. */
 function plan(tables: readonly NetworkTable[], hostAddresses = [OWN]): ProbePlan {
   const networks = tables.map(({ network }, place) => ({
-    ...{ networkId: network.id, place, addresses: [] },
+    networkId: network.id,
+    place,
+    addresses: [],
   }))
   const links = [{ taskId: 't0', address: '', mtu: 1_500, isConfined: false, networks }]
   const input = { tables, links, known: [], vxlanPort: 4_790, nodeId: OWN, hostAddresses }
@@ -57,11 +63,15 @@ const THREE: readonly Place[] = [
 
 test('only other nodes with a serving task are probed, each on the path of its network', () => {
   expect(plan([table('vxlan', THREE)])).toEqual({
-    ...{ ...NO_PROBES, nodeCount: 2, origin: { local: OWN, port: 4_790 } },
+    ...NO_PROBES,
+    nodeCount: 2,
+    origin: { local: OWN, port: 4_790 },
     vxlan: new Map([[FAR, [{ vni: 4_097, from: '10.0.1.2', to: '10.0.1.1' }]]]),
   })
   expect(plan([table('wireguard', THREE)])).toEqual({
-    ...{ ...NO_PROBES, nodeCount: 2, wireguard: new Map([[FAR, tunnelAddressOf(FAR)]]) },
+    ...NO_PROBES,
+    nodeCount: 2,
+    wireguard: new Map([[FAR, tunnelAddressOf(FAR)]]),
   })
   const ingress = table('vxlan', [{ id: OWN, nodeAddr: OWN, serving: false }], 2)
   expect(plan([table('lan', THREE), ingress]).lan).toEqual(new Map([[FAR, FAR]]))

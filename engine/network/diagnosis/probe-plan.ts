@@ -38,7 +38,10 @@ export type ProbePlan = {
 export type VxlanOrigin = Pick<Tunnel, 'local' | 'port'>
 
 export const NO_PROBES: ProbePlan = {
-  ...{ vxlan: new Map(), origin: undefined, wireguard: undefined, lan: new Map() },
+  vxlan: new Map(),
+  origin: undefined,
+  wireguard: undefined,
+  lan: new Map(),
   nodeCount: 0,
 }
 

@@ -94,8 +94,12 @@ export class Reachability {
       // errors in a burst.
       const dueMs = nowMs + this.#options.random.integer(Math.floor(this.#roundMs) + 1)
       this.#peers.set(address, {
-        ...{ hasAnswered: false, sent: 0, askedMs: nowMs, dueMs },
-        ...{ roundTripMs: ROUND_TRIP_MAX_MS, waitedMs: 0 },
+        hasAnswered: false,
+        sent: 0,
+        askedMs: nowMs,
+        dueMs,
+        roundTripMs: ROUND_TRIP_MAX_MS,
+        waitedMs: 0,
       })
     }
   }

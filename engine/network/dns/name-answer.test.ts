@@ -45,11 +45,18 @@ const table = (
 })
 
 const task = (id: string, serviceId: string, address: string, serving = true) => ({
-  ...{ id, serviceId, serving, name: `${serviceId}.1.${id}`, addresses: [address] },
+  id,
+  serviceId,
+  serving,
+  name: `${serviceId}.1.${id}`,
+  addresses: [address],
 })
 
 const named = (id: string, address: string, networkIds: readonly string[]) => ({
-  ...{ id, address, networkIds, nameServers: [] },
+  id,
+  address,
+  networkIds,
+  nameServers: [],
 })
 
 const http = { ...emptyPortConfig, name: 'http', protocol: 'tcp', targetPort: 8080 } as const
@@ -179,7 +186,10 @@ const stacks = newNames(
     [
       table('aa_shared', '10.0.5.0/24', {
         services: ['one', 'Two'].map((stack, at) => ({
-          ...{ id: `${stack.toLowerCase()}-db`, name: `${stack}_db`, aliases: ['db'], stack },
+          id: `${stack.toLowerCase()}-db`,
+          name: `${stack}_db`,
+          aliases: ['db'],
+          stack,
           virtualIps: [`10.0.5.${at + 2}`],
         })),
         tasks: [task('one1', 'one-db', '10.0.5.12'), task('two1', 'two-db', '10.0.5.13')],

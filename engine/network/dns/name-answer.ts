@@ -178,7 +178,9 @@ function answerService(
     kind: 'records',
     records: ends.flatMap(({ serviceId, port }) =>
       (network.serving.get(serviceId) ?? []).map((task) => ({
-        ...{ type, name: fullName(task.names, network.name), port },
+        type,
+        name: fullName(task.names, network.name),
+        port,
       })),
     ),
   }

@@ -107,7 +107,8 @@ export function planNames(tables: readonly NetworkTable[], tasks: readonly Named
   return {
     networks: tables.map((table) => toNetworkNames(table, ports)),
     askers: tasks.map(({ id, address, networkIds, nameServers, links = [] }) => ({
-      ...{ address, ...findService(tables, id) },
+      address,
+      ...findService(tables, id),
       networkIds: [
         ...networkIds.filter((id) => specs.get(id)?.ingress !== true),
         ...networkIds.filter((id) => specs.get(id)?.ingress === true),
@@ -137,7 +138,11 @@ function toNetworkNames(
     name: network.spec?.annotations?.name ?? '',
     subnets: network.ipam.map((each) => each.subnet),
     services: [...services.values()].map(({ id, name, aliases, virtualIps, stack }) => ({
-      ...{ id, names: [name, ...aliases], stack, virtualIps, ports: ports.get(id) ?? [] },
+      id,
+      names: [name, ...aliases],
+      stack,
+      virtualIps,
+      ports: ports.get(id) ?? [],
     })),
     // Each node has an endpoint on the ingress network. This endpoint is not a task and has no
     // name, so it is left out.
@@ -145,7 +150,10 @@ function toNetworkNames(
       .filter(({ name }) => name !== '')
       .map(({ id, name, serviceId, addresses, serving, starting }) => ({
         names: [name, id.slice(0, SHORT_ID_LENGTH)],
-        ...{ serviceId, addresses, isServing: serving, isStarted: serving || starting },
+        serviceId,
+        addresses,
+        isServing: serving,
+        isStarted: serving || starting,
       })),
   }
 }

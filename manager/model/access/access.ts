@@ -96,8 +96,15 @@ const NO_LABELS: Labels = new Map()
  * administrator rights.
  */
 export const ADMIN: ApiCaller = {
-  ...{ tokenId: '', narrowedTo: '', name: 'local', role: 'admin', isAdmin: true },
-  ...{ allowed: new Set(PERMISSIONS), stacks: [], labels: NO_LABELS, grants: [] },
+  tokenId: '',
+  narrowedTo: '',
+  name: 'local',
+  role: 'admin',
+  isAdmin: true,
+  allowed: new Set(PERMISSIONS),
+  stacks: [],
+  labels: NO_LABELS,
+  grants: [],
 }
 
 /**
@@ -106,7 +113,11 @@ export const ADMIN: ApiCaller = {
  */
 export const NOBODY: ApiCaller = {
   ...ADMIN,
-  ...{ tokenId: 'none', name: '', role: '', isAdmin: false, allowed: new Set() },
+  tokenId: 'none',
+  name: '',
+  role: '',
+  isAdmin: false,
+  allowed: new Set(),
 }
 
 export function isBuiltInRole(name: string): boolean {

@@ -10,7 +10,9 @@ const query = Buffer.from([0x12, 0x34])
 
 const answer = (ttl: number, sizeBytes = 10): Buffer =>
   encode({
-    ...{ type: 'response', id: 1, questions: [{ name: 'a.b', type: 'TXT' }] },
+    type: 'response',
+    id: 1,
+    questions: [{ name: 'a.b', type: 'TXT' }],
     answers: [
       {
         type: 'TXT',

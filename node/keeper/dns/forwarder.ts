@@ -86,7 +86,8 @@ export class Forwarder {
     const own = Buffer.from(query)
     own.writeUInt16BE(random.integer(0x1_00_00))
     const exchanged = exchange(own, this.#inOrder(servers), {
-      ...{ transport, port },
+      transport,
+      port,
       onSilence: (server) => this.#avoidUntilMs.set(server, nowMs() + AVOID_MS),
     }).then((answer) => {
       this.#exchanges.delete(key)

@@ -19,21 +19,26 @@ const STRANGER = '127.0.0.3'
 const UPSTREAMS = ['127.0.0.11', '127.0.0.12']
 
 const front: NetworkNames = {
-  ...{ id: 'front', name: 'front', subnets: ['10.0.1.0/24'] },
+  id: 'front',
+  name: 'front',
+  subnets: ['10.0.1.0/24'],
   services: [{ id: 'web', names: ['web'], stack: '', virtualIps: ['10.0.1.2'], ports: [] }],
   tasks: Array.from({ length: 100 }, (_, i) => ({
-    ...{
-      names: [`web.${i}`],
-      serviceId: 'web',
-      addresses: [`10.0.1.${i + 3}`],
-      isServing: true,
-      isStarted: true,
-    },
+    names: [`web.${i}`],
+    serviceId: 'web',
+    addresses: [`10.0.1.${i + 3}`],
+    isServing: true,
+    isStarted: true,
   })),
 }
 
 const asker = (address: string, isInternal: boolean): DnsClient => ({
-  ...{ address, isInternal, networkIds: ['front'], nameServers: [], serviceId: '', stack: '' },
+  address,
+  isInternal,
+  networkIds: ['front'],
+  nameServers: [],
+  serviceId: '',
+  stack: '',
 })
 
 const names = newNames({
@@ -91,7 +96,9 @@ async function startServer(...replies: readonly Reply[]): Promise<void> {
 
 const newQuery = (name: string, id = 77): Buffer =>
   encode({
-    ...{ type: 'query', id, flags: RECURSION_DESIRED },
+    type: 'query',
+    id,
+    flags: RECURSION_DESIRED,
     questions: [{ name, type: 'A' }],
   })
 
@@ -115,7 +122,10 @@ const reply =
   (data: string, flags = 0): Reply =>
   ({ id = 0, questions = [] }) => [
     encode({
-      ...{ type: 'response', id, flags, questions },
+      type: 'response',
+      id,
+      flags,
+      questions,
       answers: flags === 0 ? questions.map(({ name }) => record(name, data)) : [],
     }),
   ]

@@ -16,14 +16,23 @@ import {
 } from './packet.ts'
 
 const OPTIONS: Answer = {
-  ...{ type: 'OPT', name: '.', udpPayloadSize: 4_096, extendedRcode: 0 },
-  ...{ ednsVersion: 0, flags: 0, flag_do: false, options: [] },
+  type: 'OPT',
+  name: '.',
+  udpPayloadSize: 4_096,
+  extendedRcode: 0,
+  ednsVersion: 0,
+  flags: 0,
+  flag_do: false,
+  options: [],
 }
 
 const queryBytes = (name: string, additionals: Answer[] = []): Buffer =>
   encode({
-    ...{ type: 'query', id: 4_711, flags: RECURSION_DESIRED },
-    ...{ questions: [{ name, type: 'A' }], additionals },
+    type: 'query',
+    id: 4_711,
+    flags: RECURSION_DESIRED,
+    questions: [{ name, type: 'A' }],
+    additionals,
   })
 
 function query(name: string, additionals: Answer[] = []): Query {
@@ -108,7 +117,9 @@ test('isAnswerTo() compares the id, and the question without regard to letter ca
 
 const record = (ttl: number): Answer => ({ type: 'A', name: 'a.b', ttl, data: '192.0.2.1' })
 const zone = (ttl: number, minimum: number): Answer => ({
-  ...{ type: 'SOA', name: 'b', ttl },
+  type: 'SOA',
+  name: 'b',
+  ttl,
   data: { mname: 'ns.b', rname: 'x.b', serial: 1, refresh: 1, retry: 1, expire: 1, minimum },
 })
 
@@ -132,8 +143,10 @@ test.each([
 
 test('no input makes the parser throw, and every parsed query can be answered', () => {
   const whole = encode({
-    ...{ type: 'response', questions: [{ name: 'a.b', type: 'A' }] },
-    ...{ answers: [record(300), zone(1, 1)], additionals: [OPTIONS] },
+    type: 'response',
+    questions: [{ name: 'a.b', type: 'A' }],
+    answers: [record(300), zone(1, 1)],
+    additionals: [OPTIONS],
   })
   const changed = fc
     .tuple(

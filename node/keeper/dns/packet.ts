@@ -105,7 +105,9 @@ export function readQuery(bytes: Buffer): Query | undefined {
       .filter((record) => record.type === TYPE_OPT)
       .map((record) => bytes.readUInt16BE(record.at + 2))
     return {
-      ...{ bytes, questionEnd, hasEdns: sizes.length > 0 },
+      bytes,
+      questionEnd,
+      hasEdns: sizes.length > 0,
       question: { name: labels.join('.'), type: nameType(type) },
       udpBytes: Math.min(Math.max(sizes[0] ?? 0, UDP_BYTES), UDP_BYTES_MAX),
     }

@@ -36,7 +36,10 @@ const tableWith = (virtualIp: string): string => {
   const table: NameTable = {
     networks: [
       {
-        ...{ id: 'n', name: 'front', subnets: ['10.0.1.0/24'], tasks: [] },
+        id: 'n',
+        name: 'front',
+        subnets: ['10.0.1.0/24'],
+        tasks: [],
         services: [{ id: 'web', names: ['web'], stack: '', virtualIps: [virtualIp], ports: [] }],
       },
     ],

@@ -175,7 +175,10 @@ export class Clients {
     await delay(CREATE_MS)
     const name = `${this.#prefix}-${count}`
     const answer = await callApi({
-      ...{ socket: host.socket, method: 'POST', path: '/configs/create', timeoutMs: ANSWER_MS },
+      socket: host.socket,
+      method: 'POST',
+      path: '/configs/create',
+      timeoutMs: ANSWER_MS,
       body: { Name: name, Data: Buffer.from(name).toString('base64') },
     }).catch(() => undefined)
     if (answer?.status !== 201) return undefined

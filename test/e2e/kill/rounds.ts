@@ -85,7 +85,9 @@ export async function runRounds(plan: Plan): Promise<readonly Round[]> {
 
 async function openManagers(number: number): Promise<Cluster> {
   return openCluster(number, {
-    ...{ hosts: MANAGERS, managers: MANAGERS, runtime: 'process' },
+    hosts: MANAGERS,
+    managers: MANAGERS,
+    runtime: 'process',
     environment: CLOCK_ENVIRONMENT,
     prepare: async ({ stateDirectory }) => {
       const options = `size=${DISK_MIB}m,mode=0700`
@@ -140,7 +142,12 @@ async function runRound(setting: Setting): Promise<Round> {
   const lost = isWhole ? [...judgement.lost, ...(await listMissing(cluster, created))] : []
   const gapMs = longestGap(clients.acknowledgedMs)
   return {
-    ...{ fault: fault.name, what, gapMs, lost, reads: judgement.reads, writes: clients.writes },
+    fault: fault.name,
+    what,
+    gapMs,
+    lost,
+    reads: judgement.reads,
+    writes: clients.writes,
     violations: [...violations, ...judgement.violations],
     isEnd: !isWhole,
   }

@@ -15,7 +15,10 @@ type Entry = { readonly atMs: number; readonly tasks: readonly Task[] }
 
 const lost = (part: Part<Task> = {}, lostAfterMs = 20_000): Task =>
   task({
-    ...{ id: 'old', serviceId: 'web', nodeId: 'n1', status: { state: 'running' } },
+    id: 'old',
+    serviceId: 'web',
+    nodeId: 'n1',
+    status: { state: 'running' },
     spec: { disconnect: { lostAfterMs } },
     ...part,
   } as Part<Task>)

@@ -45,7 +45,10 @@ function inspect(
   { seconds, part }: Inspection = { seconds: 20, part: () => ({}) },
 ): readonly string[] {
   const host = (id: string, running: readonly Task[]): FencedHost => ({
-    ...{ id, isAble: true, isCloned: false, running },
+    id,
+    isAble: true,
+    isCloned: false,
+    running,
   })
   return Array.from({ length: seconds }, (_, at) => [
     ...checker.inspect([{ ...host('n1', [first]), ...part(at) }, host('n2', [second])], at * 1_000),

@@ -122,7 +122,11 @@ export class FenceChecker {
       const lastMs = before?.instance === process.instance ? before.lastMs : undefined
       const { instance } = process
       this.#contacts.set(process.id, {
-        ...{ instance, sent: new Map(), isTold: false, pendingMs: nowMs, lastMs },
+        instance,
+        sent: new Map(),
+        isTold: false,
+        pendingMs: nowMs,
+        lastMs,
       })
     }
     if (body?.kind === 'heartbeat')

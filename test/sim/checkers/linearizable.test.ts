@@ -165,7 +165,9 @@ function hasOrder(left: readonly Operation<string>[], state: string): boolean {
 
 test('forty overlapping reads need no search through their orders', () => {
   const reads = Array.from({ length: 40 }, (_, at) => ({
-    ...{ invokedAt: at, answeredAt: 100 + at, isReadOnly: true },
+    invokedAt: at,
+    answeredAt: 100 + at,
+    isReadOnly: true,
     next: (state: string) => (state === 'a' ? [state] : []),
   }))
   const stale = { invokedAt: 50, answeredAt: 200, isReadOnly: true, next: () => [] }

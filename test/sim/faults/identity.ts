@@ -148,7 +148,9 @@ function updateCluster(
   const { spec, meta } = cluster
   const clusterUpdate = {
     ...emptyClusterUpdate,
-    ...{ version: meta?.version ?? 0, spec, ...change(spec) },
+    version: meta?.version ?? 0,
+    spec,
+    ...change(spec),
   }
   world
     .anyManager()

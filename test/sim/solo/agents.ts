@@ -152,8 +152,12 @@ export class SoloAgent {
     this.#outgoing = []
     this.#session = undefined
     const agent = new Agent({
-      ...{ nodeId: this.nodeId, bootId: `boot ${this.#bootedMs}`, instance: this.instance },
-      ...{ random: this.#random.split(this.instance), log: silentLog, state: this.#saved },
+      nodeId: this.nodeId,
+      bootId: `boot ${this.#bootedMs}`,
+      instance: this.instance,
+      random: this.#random.split(this.instance),
+      log: silentLog,
+      state: this.#saved,
       now: { ...now, bootMs: now.nowMs - this.#bootedMs },
     })
     agent.step({ kind: 'managers', managers: [{ nodeId: 'm1', addr: 'm1' }] })
@@ -241,8 +245,12 @@ export class SoloAgent {
       case 'prepare': {
         if (isCancelled || this.#chance(moods.rejected)) return failure('no such image')
         const container: Container = {
-          ...{ taskId: task.id, containerId: `c-${task.id}`, state: 'created', pid: 0 },
-          ...{ exit: undefined, hostPorts: [] },
+          taskId: task.id,
+          containerId: `c-${task.id}`,
+          state: 'created',
+          pid: 0,
+          exit: undefined,
+          hostPorts: [],
         }
         this.#containers.set(task.id, { container, task })
         return { kind: 'done' }
@@ -318,7 +326,11 @@ export class SoloAgent {
     this.#submit(link, {
       kind: 'nodeRegister',
       nodeRegister: {
-        ...{ nodeId, instance, bootId: '', description: this.#description, addr: nodeId },
+        nodeId,
+        instance,
+        bootId: '',
+        description: this.#description,
+        addr: nodeId,
         holder: 1,
       },
     })

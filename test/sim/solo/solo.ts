@@ -198,9 +198,14 @@ class Solo {
     this.#term++
     this.#tickedMs = this.#nowMs
     return new Leadership({
-      ...{ store: this.#store, term: this.#term, electedMs: this.#nowMs, members: () => [] },
-      ...{ random: this.#random.split(`term ${this.#term}`), log: this.#log },
-      ...{ handle: handleWrite, loops: newLoops },
+      store: this.#store,
+      term: this.#term,
+      electedMs: this.#nowMs,
+      members: () => [],
+      random: this.#random.split(`term ${this.#term}`),
+      log: this.#log,
+      handle: handleWrite,
+      loops: newLoops,
     })
   }
 
@@ -336,7 +341,9 @@ class Solo {
       this.#commit(isCalm ? Number.POSITIVE_INFINITY : this.#random.integer(4))
     }
     const hosts = this.#agents.map((agent) => ({
-      ...{ id: agent.nodeId, isAble: true, isCloned: false },
+      id: agent.nodeId,
+      isAble: true,
+      isCloned: false,
       running: agent.listRunning(),
     }))
     for (const problem of this.#fences.inspect(hosts, this.#nowMs)) this.#violate(problem)
@@ -349,7 +356,8 @@ class Solo {
   #link(): Link {
     const view = this.#view
     return {
-      ...{ term: this.#term, view },
+      term: this.#term,
+      view,
       isIdle: () => this.#unanswered === 0,
       submit: (request) => this.#submit(request),
       beat: (nodeId, instance) => {

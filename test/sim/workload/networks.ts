@@ -43,8 +43,11 @@ export function withNetworks(spec: ServiceSpec, view: View, random: SeededRandom
     .map(({ id }) => ({ ...emptyNetworkAttachment, target: id, aliases: draw([], ['alias']) }))
   const own = spec.endpoint?.ports.filter((port) => port.publishMode === 'host') ?? []
   const port: PortConfig = {
-    ...{ ...emptyPortConfig, protocol: draw('tcp', 'udp'), targetPort: draw(90, 91) },
-    ...{ publishedPort: draw(...PORTS), publishMode: 'ingress' },
+    ...emptyPortConfig,
+    protocol: draw('tcp', 'udp'),
+    targetPort: draw(90, 91),
+    publishedPort: draw(...PORTS),
+    publishMode: 'ingress',
   }
   const isPublished = random.integer(3) === 0
   const mode = isPublished ? 'vip' : draw<EndpointSpec['mode']>('vip', 'vip', 'dnsrr')
