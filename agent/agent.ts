@@ -3,7 +3,7 @@
  * (`session.ts`), the tasks (`worker.ts`), the unreported task statuses (`reporter.ts`) and the
  * time since the last manager contact (`manager-contact.ts`). The agent does no I/O itself. Its
  * caller connects to managers, sends messages, calls the container runtime, saves the state to
- * disk, and passes the results to `step()`. See docs/sessions.md.
+ * disk, and passes the results to `step()`. See docs/contributing/sessions.md.
  */
 
 import type { Now, ProbeResult } from '../engine/runtime/health.ts'

@@ -258,7 +258,7 @@ if has_systemd; then
     # shellcheck disable=SC2086
     systemctl enable $units >/dev/null 2>&1
     # Containers continue during the restart, because the new keeper takes over their pipes and
-    # ports (docs/keeper.md).
+    # ports (docs/contributing/keeper.md).
     # shellcheck disable=SC2086
     systemctl restart $units ||
       fail "systemd cannot start the units: see 'systemctl status $units'"

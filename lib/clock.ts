@@ -3,7 +3,7 @@
  * the time once per iteration and passes it down as an argument.
  *
  * Code that changes the replicated store does not use this clock. Such code uses cluster time, a
- * timestamp that the leader writes into each log entry (docs/design.md).
+ * timestamp that the leader writes into each log entry (docs/contributing/design.md).
  */
 
 export interface Clock {

@@ -38,7 +38,9 @@ test('docs/metrics.md has every metric', () => {
 })
 
 test('docs/README.md lists every page', () => {
-  const pages = readdirSync(join(ROOT, 'docs')).filter((name) => name !== 'README.md')
+  const pages = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).filter(
+    (name) => name.endsWith('.md') && name !== 'README.md',
+  )
   const text = read('docs/README.md')
 
   expect(pages.filter((name) => !text.includes(`(${name})`))).toEqual([])

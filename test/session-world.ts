@@ -6,8 +6,8 @@
  * - Managers lag, restart from an old copy or are cut off, and the leader changes.
  * - Agents crash, and container runtimes fail.
  *
- * The rules of docs/sessions.md are checked during the run. `settle` ends all faults and checks
- * that the cluster converges to a correct state.
+ * The rules of docs/contributing/sessions.md are checked during the run. `settle` ends all faults
+ * and checks that the cluster converges to a correct state.
  */
 
 import { Agent, type AgentNow, type AgentOutput } from '../agent/agent.ts'

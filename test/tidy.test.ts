@@ -138,6 +138,7 @@ const ENTRY =
 
 describe('house rules', () => {
   const sources = listSources()
+  const pages = listPages()
 
   test('the source files are found', () => {
     expect(sources.length).toBeGreaterThan(10)
@@ -162,10 +163,6 @@ describe('house rules', () => {
     for (const name of ['swarm-mode', 'host', 'peers', 'models'])
       expect(outside.test(`see ${name}.md 3`)).toBe(true)
 
-    const pages = readdirSync(join(ROOT, 'docs')).map((name) => ({
-      path: `docs/${name}`,
-      text: readFileSync(join(ROOT, 'docs', name), 'utf8'),
-    }))
     const found = [...sources, ...pages].filter(({ path, text }) => {
       return path !== 'test/tidy.test.ts' && outside.test(text)
     })
@@ -175,17 +172,7 @@ describe('house rules', () => {
   test('every link between pages has a target', () => {
     expect(linkErrors('docs/x.md', 'see [y](nowhere.md)')).toHaveLength(1)
 
-    const pages = [
-      ...readdirSync(ROOT).filter((name) => name.endsWith('.md')),
-      ...['docs', 'deploy'].flatMap((folder) =>
-        readdirSync(join(ROOT, folder))
-          .filter((name) => name.endsWith('.md'))
-          .map((name) => `${folder}/${name}`),
-      ),
-    ]
-    expect(
-      pages.flatMap((path) => linkErrors(path, readFileSync(join(ROOT, path), 'utf8'))),
-    ).toEqual([])
+    expect(pages.flatMap(({ path, text }) => linkErrors(path, text))).toEqual([])
   })
 
   test('library imports follow the allowlist', () => {
@@ -258,6 +245,15 @@ function listSources(): readonly Source[] {
   }
   for (const folder of TOP) walk(folder)
   return found
+}
+
+function listPages(): readonly Source[] {
+  const nested = ['docs', 'deploy'].flatMap((folder) =>
+    readdirSync(join(ROOT, folder), { recursive: true }).map((name) => `${folder}/${name}`),
+  )
+  return [...readdirSync(ROOT), ...nested]
+    .filter((path) => path.endsWith('.md'))
+    .map((path) => ({ path, text: readFileSync(join(ROOT, path), 'utf8') }))
 }
 
 /** Returns a file's imports. Relative imports are resolved to paths from the repository root. */

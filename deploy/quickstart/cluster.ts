@@ -281,7 +281,7 @@ function locateLeftovers(host: Host): {
 
 /**
  * Returns the hash of the host's state directory. It appears in the names of the host's cgroups,
- * network namespaces and links (docs/keeper.md).
+ * network namespaces and links (docs/contributing/keeper.md).
  */
 function hashOf(path: string): string {
   return hashNumber(path).toString(36).padStart(7, '0')

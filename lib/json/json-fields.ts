@@ -1,7 +1,7 @@
 /**
  * Reads typed fields from unvalidated JSON objects. Each method returns a field with the requested
  * type, or throws an error that names the field. The keeper (the node's small helper process) uses
- * this class, because a schema library would take too much memory (`docs/keeper.md`).
+ * this class, because a schema library would take too much memory (`docs/contributing/keeper.md`).
  */
 import { SwarmError } from '../errors.ts'
 import { isObject } from './json.ts'

@@ -13,7 +13,7 @@ const CHUNK_BYTES = 256 * 1024
 
 /**
  * Writes `Persist` requests to the log. If the disk is full, the requests stay queued in memory and
- * are retried (see docs/log.md).
+ * are retried (see docs/contributing/log.md).
  */
 export class Persister {
   readonly #wal: Wal

@@ -1,6 +1,7 @@
 /**
- * Detects that this member's log directory was restored from an older copy (docs/log.md). The disk
- * then looks valid, but the member has forgotten votes and acknowledgements.
+ * Detects that this member's log directory was restored from an older copy
+ * (docs/contributing/log.md). The disk then looks valid, but the member has forgotten votes and
+ * acknowledgements.
  *
  * The commit index in a leader's heartbeat never exceeds the last entry that this member
  * acknowledged. If the log ends before that index, entries have been lost. The member then stops,

@@ -1,8 +1,8 @@
 /**
- * AssignmentSet computes the messages that tell one agent its tasks (docs/sessions.md). A session's
- * first message contains all of the node's tasks, and later ones only the differences. The agent
- * recognizes outdated messages by their log index and epoch. `--force-new-cluster` increases the
- * epoch.
+ * AssignmentSet computes the messages that tell one agent its tasks
+ * (docs/contributing/sessions.md). A session's first message contains all of the node's tasks, and
+ * later ones only the differences. The agent recognizes outdated messages by their log index and
+ * epoch. `--force-new-cluster` increases the epoch.
  *
  * The agent gets a task once the task is `assigned`, and keeps it until the task is deleted. A task
  * is not resent for a status change, because the status comes from the agent. Nor is it resent for

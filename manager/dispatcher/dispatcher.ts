@@ -1,6 +1,6 @@
 /**
- * Dispatcher is the state machine for the agent sessions on one manager (docs/sessions.md). It runs
- * on every manager, not just the leader.
+ * Dispatcher is the state machine for the agent sessions on one manager
+ * (docs/contributing/sessions.md). It runs on every manager, not just the leader.
  *
  * Before a session starts, the local store must catch up with the latest committed state, and the
  * leader must register the node. The dispatcher then keeps the agent informed of its tasks, its

@@ -1,7 +1,8 @@
 /**
  * The state of an agent's session in the dispatcher. This file also builds the messages that give
- * the agent its heartbeat period, its own node object and the managers' addresses. docs/sessions.md
- * describes the phases of a session, and `dispatcher.ts` moves sessions between them.
+ * the agent its heartbeat period, its own node object and the managers' addresses.
+ * docs/contributing/sessions.md describes the phases of a session, and `dispatcher.ts` moves
+ * sessions between them.
  */
 import type {
   Hello,

@@ -92,7 +92,8 @@ export function newTask(
 
 /**
  * Returns a new task id that starts with the last characters of the service id. This keeps a
- * service's tasks close together in the store, which speeds up bulk changes (see docs/store.md).
+ * service's tasks close together in the store, which speeds up bulk changes (see
+ * docs/contributing/store.md).
  */
 export function newTaskId(serviceId: string, random: Random): string {
   const shared = serviceId.slice(-SHARED_LENGTH)

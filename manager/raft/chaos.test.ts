@@ -206,8 +206,8 @@ class Chaos {
     const changes = Array.from({ length: count }, () => ({
       type: types[this.#random.integer(3)] ?? 'add-voter',
       // Add and remove only nodes 4 and 5, so that nodes 1 to 3 can always form a quorum. Otherwise
-      // an election could deadlock (docs/raft.md): a candidate might need the vote of a removed
-      // leader, which rejects candidates with shorter logs.
+      // an election could deadlock (docs/contributing/raft.md): a candidate might need the vote of
+      // a removed leader, which rejects candidates with shorter logs.
       nodeId: 4 + this.#random.integer(2),
     }))
     node.raw.proposeConfChange({ transition: 'auto', changes, context: NO_BYTES })

@@ -3,8 +3,8 @@
  * dispatch on the message's term and type and the node's role, to functions in the other files of
  * this folder. The state is in `state.ts`, and `role.ts` changes the role.
  *
- * The behaviour follows the Raft thesis as implemented by etcd-io/raft. docs/raft.md lists the
- * differences.
+ * The behaviour follows the Raft thesis as implemented by etcd-io/raft. docs/contributing/raft.md
+ * lists the differences.
  */
 import { appliedTo, leaveJointIfDue } from './conf-change.ts'
 import {

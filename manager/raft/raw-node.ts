@@ -3,7 +3,8 @@
  * `ready` returns the resulting work. The core itself does not write to disk, send messages or
  * apply entries, and it has no clock. It is deterministic, except for the random election timeouts.
  *
- * The interface behaves like RawNode in etcd-io/raft. docs/raft.md describes how to use it.
+ * The interface behaves like RawNode in etcd-io/raft. docs/contributing/raft.md describes how to
+ * use it.
  */
 import { assert } from '../../lib/assert.ts'
 import { applyConfChange } from './conf-change.ts'

@@ -2,7 +2,7 @@
  * A secondary index of the store, which maps each key to the ids of the objects with that key. An
  * eager index is updated on every change. A lazy index (`LazyIndex`) buffers changes in a list and
  * applies them on the next read. Lazy updates are faster for indexes that change often and are
- * rarely read, such as tasks by node (see docs/store.md).
+ * rarely read, such as tasks by node (see docs/contributing/store.md).
  *
  * The store keeps old versions of an index for its readers, so a change must never affect an old
  * version (see `tree.ts`). So each new version of a lazy index starts its own list of changes, and

@@ -1,6 +1,7 @@
 /**
  * A persistent B+tree, used as a sorted map or a sorted set. Each change produces a new root and
- * leaves the old version intact, so old versions can be kept without copying (see docs/store.md).
+ * leaves the old version intact, so old versions can be kept without copying (see
+ * docs/contributing/store.md).
  *
  * Functions that modify the tree take a root and a token (`Edit`), and return the new root. Each
  * tree node remembers the token that it was created with. A change with that token modifies the

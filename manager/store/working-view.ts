@@ -5,8 +5,8 @@
  * commit. `writer.ts` proposes the changes to Raft and replies to clients.
  *
  * An object with a pending change has `meta.version` 0. It gets its real version when the store
- * applies the change (docs/store.md). If the manager loses leadership, the view is closed and the
- * pending changes are discarded.
+ * applies the change (docs/contributing/store.md). If the manager loses leadership, the view is
+ * closed and the pending changes are discarded.
  */
 import { assert } from '../../lib/assert.ts'
 import { type Change, changedId, type Put } from './change.ts'

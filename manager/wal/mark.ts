@@ -6,7 +6,7 @@
  *
  * The mark is written after every log sync, but synced only when a new segment starts. After a
  * crash it may lag behind the log, but it is never ahead. It is not encrypted, because it guards
- * against accidents, not attackers. docs/log.md describes the format.
+ * against accidents, not attackers. docs/contributing/log.md describes the format.
  */
 import { crc32c } from '../../lib/crc32c.ts'
 import { type Disk, isDiskError } from '../../lib/disk.ts'

@@ -1,4 +1,7 @@
-/** Compares the bytes of records and file headers with the format that docs/log.md describes. */
+/**
+ * Compares the bytes of records and file headers with the format that docs/contributing/log.md
+ * describes.
+ */
 import { expect, test } from 'vitest'
 import { crc32c } from '../../lib/crc32c.ts'
 import { SwarmError } from '../../lib/errors.ts'

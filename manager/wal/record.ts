@@ -5,7 +5,7 @@
  * if the body was only partly written. A complete record never contains an all-zero sector.
  *
  * This file only tells valid bytes from invalid ones. `segment.ts` decides whether invalid bytes
- * are a torn write or corruption. docs/log.md describes the format.
+ * are a torn write or corruption. docs/contributing/log.md describes the format.
  */
 import { assert } from '../../lib/assert.ts'
 import { crc32c } from '../../lib/crc32c.ts'

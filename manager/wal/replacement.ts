@@ -1,7 +1,7 @@
 /**
  * Replaces this node's Raft log with a new log that belongs to a new Raft id. `--force-new-cluster`
  * uses this to recover a cluster that has lost quorum. The caller derives the new log's initial
- * state from the old log, and changes the node's Raft id (see docs/log.md).
+ * state from the old log, and changes the node's Raft id (see docs/contributing/log.md).
  *
  * The new snapshot is written first. Then the new log's first segment file is written to the same
  * directory, with the old Raft id in its metadata. Renaming that file to its final name switches

@@ -5,7 +5,8 @@
  * with the same key.
  *
  * The header also holds the data key's id, so old files stay readable after a key rotation.
- * `node/identity/data-keys.ts` manages the data keys. docs/log.md describes the format.
+ * `node/identity/data-keys.ts` manages the data keys. docs/contributing/log.md describes the
+ * format.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import { crc32c } from '../../lib/crc32c.ts'

@@ -3,7 +3,7 @@
  * log entries and the snapshots. The log consists of several files, called segments. This file
  * decides when a new segment starts, when data is synced, and which files can be removed.
  * `replay.ts` reads the log. `segment.ts`, `record.ts`, `seal.ts` and `snapshot-file.ts` define the
- * file formats, and docs/log.md explains the reasons for them.
+ * file formats, and docs/contributing/log.md explains the reasons for them.
  *
  * Invariant: at most one record has been written and not synced, and it is the last record of the
  * last segment. So a crash can leave only this record incomplete, and invalid bytes anywhere else

@@ -6,7 +6,7 @@
  * dropped, and Raft resends them. The transport also reports when a peer connects or disconnects.
  *
  * It runs in the consensus thread. It does not use gRPC, because a second copy of grpc-js in that
- * thread would cost 10 MB and double the time per message (docs/raft.md).
+ * thread would cost 10 MB and double the time per message (docs/contributing/raft.md).
  */
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
 import { Fields } from '../../lib/json/json-fields.ts'

@@ -29,7 +29,7 @@ export const LOCKED_STATUS = 75
  *
  * A keeper crash loses output that was read but not yet saved. To save output quickly, the keeper's
  * main thread gets real-time priority if it runs as root. A nice value is not enough, because it
- * has no effect across Unix sessions or cgroups (`docs/keeper.md`).
+ * has no effect across Unix sessions or cgroups (`docs/contributing/keeper.md`).
  */
 export const SUPERVISOR: string = `
 ulimit -n "$(ulimit -Hn)" 2>/dev/null
@@ -63,8 +63,8 @@ const NODE_FLAGS = ['--max-semi-space-size=1', '--max-old-space-size=96', '--v8-
 
 /**
  * Node.js flags that turn off the JIT compiler and the startup snapshot. The flags save memory, but
- * log collection uses more CPU (`docs/keeper.md`). Only release builds use the flags, because
- * running TypeScript directly needs the JIT compiler.
+ * log collection uses more CPU (`docs/contributing/keeper.md`). Only release builds use the flags,
+ * because running TypeScript directly needs the JIT compiler.
  */
 const STRIPPED_FLAGS = ['--jitless', '--no-node-snapshot']
 

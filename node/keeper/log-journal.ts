@@ -3,8 +3,9 @@
  * consumes the bytes, so each read is first saved to this journal, an in-memory file. After a
  * crash, the next keeper copies the saved bytes to their recorded position in the log file. Output
  * is still lost if the crash comes in the microseconds between the read and the journal write.
- * Avoiding that would require peeking into the pipe, which Node.js cannot do (`docs/keeper.md`).
- * Each read reaches the log file before the next begins, so the journal holds only one block:
+ * Avoiding that would require peeking into the pipe, which Node.js cannot do
+ * (`docs/contributing/keeper.md`). Each read reaches the log file before the next begins, so the
+ * journal holds only one block:
  *
  *   number f64 · timestamp f64 · offset f64 · file u32 · size u32 · stream u8 · length of id u8 · id
  *   … data, from byte 128 · number f64 (little endian)

@@ -2,8 +2,8 @@
  * The keeper is a small helper process, one per host, that stays up while the daemon restarts. It
  * leaves all decisions to the daemon. It supervises the node's containerd, collects container
  * output, reserves published ports and answers DNS queries. It also starts plain-process tasks and
- * runs host commands. It keeps its state in files, so it can be restarted too (`docs/keeper.md`).
- * `launch.ts` or systemd starts it.
+ * runs host commands. It keeps its state in files, so it can be restarted too
+ * (`docs/contributing/keeper.md`). `launch.ts` or systemd starts it.
  */
 import { rmdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'

@@ -3,7 +3,8 @@
  * and `serveForwards` is the leader's end.
  *
  * All requests share one streaming gRPC call, and answers may arrive in any order. Opening a call
- * for each request would cost several times as much as handling it (docs/performance.md).
+ * for each request would cost several times as much as handling it
+ * (docs/contributing/performance.md).
  *
  * If a request gets no answer, its outcome is unknown, because the leader may have received it.
  * `manager/forwarded-writes.ts` decides whether a retry is safe.

@@ -1,8 +1,8 @@
 /**
  * Kills a keeper, the helper process that stores container output, without losing any output. The
  * keeper needs a few microseconds to store a chunk after reading it. A kill during that time would
- * lose the chunk (docs/keeper.md). This module therefore pauses the keeper first, and kills it only
- * if its current system call shows that it holds no unstored chunk.
+ * lose the chunk (docs/contributing/keeper.md). This module therefore pauses the keeper first, and
+ * kills it only if its current system call shows that it holds no unstored chunk.
  *
  * `npm run bench -- keeper` measures how often a kill at a random moment loses output.
  */

@@ -44,7 +44,7 @@ function findLastRecord(host: ProcessHost): { readonly path: string; readonly at
   const bytes = readFileSync(path)
   let [at, lastAt] = [512, 0]
   // A Raft log file has a 512-byte header, followed by records. A record stores its ciphertext
-  // length at byte 16 (docs/log.md).
+  // length at byte 16 (docs/contributing/log.md).
   for (; bytes.subarray(at, at + 512).some((byte) => byte !== 0); lastAt = at, at += roundUp(at));
   function roundUp(start: number): number {
     return Math.ceil((24 + bytes.readUInt32BE(start + 16)) / 512) * 512

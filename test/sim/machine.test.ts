@@ -1,7 +1,7 @@
 /**
  * Tests that a simulator run depends only on its seed, and not on the machine's time zone, locale,
- * working directory or thread count, or on how Node compiles the code. docs/simulator.md describes
- * how to compare runs across processors.
+ * working directory or thread count, or on how Node compiles the code.
+ * docs/contributing/simulator.md describes how to compare runs across processors.
  */
 import { execFile } from 'node:child_process'
 import { tmpdir } from 'node:os'

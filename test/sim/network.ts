@@ -21,8 +21,8 @@ export type NetworkRates = {
 }
 
 /**
- * The codes of the random message faults (docs/simulator.md): loss, duplication, reordering and
- * very long delays.
+ * The codes of the random message faults (docs/contributing/simulator.md): loss, duplication,
+ * reordering and very long delays.
  */
 export type NetworkEvent = 'N5' | 'N6' | 'N7' | 'N8'
 

@@ -1,6 +1,7 @@
 /**
  * `npm run test:vm` installs what the tests in virtual machines need, and runs all of them
- * (docs/testing.md). Further arguments go to vitest, for example a part of a file's name.
+ * (docs/contributing/testing.md). Further arguments go to vitest, for example a part of a file's
+ * name.
  */
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'

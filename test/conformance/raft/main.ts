@@ -1,8 +1,8 @@
 /**
  * The conformance command: `npm run -s conformance:raft -- [--behaviour] FILE…` runs data files of
- * etcd-io/raft against tsswarm's Raft core and prints every difference (docs/raft.md). The last
- * line of the output is `N passed, N failed`, which counts the files. The exit code is 1 if a file
- * failed and 2 after a usage error.
+ * etcd-io/raft against tsswarm's Raft core and prints every difference (docs/contributing/raft.md).
+ * The last line of the output is `N passed, N failed`, which counts the files. The exit code is 1
+ * if a file failed and 2 after a usage error.
  */
 import { readFileSync } from 'node:fs'
 import { decodeText } from '../../../lib/text-file.ts'

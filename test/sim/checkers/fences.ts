@@ -73,8 +73,8 @@ export class FenceChecker {
 
   /**
    * Checks that no newer task runs in the slot of a fenced task that is still running (rule D3 in
-   * docs/simulator.md). A task is fenced if its agent must stop it after losing contact with the
-   * managers.
+   * docs/contributing/simulator.md). A task is fenced if its agent must stop it after losing
+   * contact with the managers.
    */
   *inspect(hosts: readonly FencedHost[], nowMs: number): Iterable<string> {
     const slots = new Map<string, { readonly host: FencedHost; readonly task: Task }[]>()

@@ -1,11 +1,11 @@
 /**
  * Checks that a leader marks a node as down only after ten seconds without a heartbeat (rule L6 in
- * docs/simulator.md).
+ * docs/contributing/simulator.md).
  *
  * Managers forward heartbeats to the leader, and some get lost. So a violation requires that
  * healthy managers received at least three heartbeats in those ten seconds. The checker ignores:
  * - an agent process that sent just one heartbeat, which might never have been forwarded
- * - a refused second host with the same identity (docs/sessions.md)
+ * - a refused second host with the same identity (docs/contributing/sessions.md)
  *
  * The checker reads the leader's decision from its diagnostic output, because the Raft commit can
  * come later.

@@ -1,5 +1,6 @@
 /**
- * Checks affinities between services (rule T7 in docs/simulator.md; docs/scheduler.md).
+ * Checks affinities between services (rule T7 in docs/contributing/simulator.md;
+ * docs/scheduler.md).
  * - Affinity: a task is placed only on a node that has a task of the other service. If a service
  *   has an affinity for itself, its first task may start anywhere.
  * - Anti-affinity: tasks of the two services are never placed on the same node.

@@ -3,9 +3,9 @@
  * Otherwise, anyone with two copies of the disk from different times could recover both records.
  *
  * The key is derived from the salt in a file's first sector. The nonce is derived from the record's
- * sequence number (docs/log.md). The checker parses both values from the written bytes, without
- * using the production code. A nonce counts as used once it is written, even if a crash undoes the
- * write.
+ * sequence number (docs/contributing/log.md). The checker parses both values from the written
+ * bytes, without using the production code. A nonce counts as used once it is written, even if a
+ * crash undoes the write.
  */
 const HEADER_BYTES = 512
 const MAGIC_BYTES = 8

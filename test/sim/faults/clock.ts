@@ -1,6 +1,6 @@
 /**
- * Clock faults (class C in docs/simulator.md). A node's wall clock jumps forward or back by seconds
- * to days, once or repeatedly, and node clocks run at different speeds.
+ * Clock faults (class C in docs/contributing/simulator.md). A node's wall clock jumps forward or
+ * back by seconds to days, once or repeatedly, and node clocks run at different speeds.
  */
 import { DAY_MS } from '../../../lib/clock.ts'
 import type { SimNode } from '../sim-node.ts'

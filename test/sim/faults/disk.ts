@@ -1,7 +1,7 @@
 /**
- * Injects disk faults (class D in docs/simulator.md). Any simulated crash can leave a torn record
- * at the end of the Raft log or lose unsynced data. The faults that corrupt a Raft log run only if
- * the cluster can recover from the damage, which `atlas.ts` decides.
+ * Injects disk faults (class D in docs/contributing/simulator.md). Any simulated crash can leave a
+ * torn record at the end of the Raft log or lose unsynced data. The faults that corrupt a Raft log
+ * run only if the cluster can recover from the damage, which `atlas.ts` decides.
  */
 import { newSeededRandom } from '../../../lib/random.ts'
 import { openWal } from '../../../manager/wal/wal.ts'
@@ -161,7 +161,7 @@ function cutOff(context: FaultContext, node: SimNode): boolean {
 /**
  * Simulates a misdirected write by copying one block of the Raft log over another. An all-zero
  * block is never copied: at the end of the log, it would look like a harmless torn write, not
- * damage (docs/log.md).
+ * damage (docs/contributing/log.md).
  */
 function misdirect(context: FaultContext, node: SimNode): boolean {
   return damageLog(context, node, (path, bytes) => {

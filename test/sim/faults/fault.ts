@@ -2,9 +2,9 @@
  * Defines a simulator fault, which has an action and a relative frequency. `chaos.ts` decides which
  * faults occur in a run, and when.
  *
- * Also defines the fault classes: the kinds of trouble that docs/simulator.md lists. The simulator
- * counts their occurrences to show what a run has covered. Cases that arise on their own, such as
- * overlapping updates, are counted with `World.reached`.
+ * Also defines the fault classes: the kinds of trouble that docs/contributing/simulator.md lists.
+ * The simulator counts their occurrences to show what a run has covered. Cases that arise on their
+ * own, such as overlapping updates, are counted with `World.reached`.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import type { SimNode } from '../sim-node.ts'
@@ -51,7 +51,7 @@ export type FaultContext = {
 export type Fault = {
   /** Name of the fault in the trace and in the summary. */
   readonly name: string
-  /** The fault's categories from docs/simulator.md, for the coverage statistics. */
+  /** The fault's categories from docs/contributing/simulator.md, for the coverage statistics. */
   readonly classes: readonly FaultClass[]
   /** The relative frequency of this fault. Each seed varies it. */
   readonly weight: number

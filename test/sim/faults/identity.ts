@@ -1,7 +1,7 @@
 /**
- * Identity faults (class I in docs/simulator.md): certificates that expire while their node is
- * away, join tokens that are rotated during a join, root rotation, and cloned hosts. Autolock (I4)
- * is tested with real daemons instead (`test/e2e/autolock.test.ts`).
+ * Identity faults (class I in docs/contributing/simulator.md): certificates that expire while their
+ * node is away, join tokens that are rotated during a join, root rotation, and cloned hosts.
+ * Autolock (I4) is tested with real daemons instead (`test/e2e/autolock.test.ts`).
  */
 import { DAY_MS } from '../../../lib/clock.ts'
 import { SwarmError } from '../../../lib/errors.ts'

@@ -1,6 +1,6 @@
 /**
- * Membership faults (class M in docs/simulator.md): managers join and leave at the worst moments,
- * including while a new manager is receiving a snapshot.
+ * Membership faults (class M in docs/contributing/simulator.md): managers join and leave at the
+ * worst moments, including while a new manager is receiving a snapshot.
  *
  * Some of these faults destroy a manager's Raft log. They do so only while all other managers are
  * up and have undamaged logs.

@@ -1,7 +1,7 @@
 /**
- * Network faults (class N in docs/simulator.md). In every run, messages are lost, duplicated,
- * reordered and delayed at rates set by the seed (N5 to N8). This file temporarily raises those
- * rates and cuts links. `SimNetwork` counts the effects.
+ * Network faults (class N in docs/contributing/simulator.md). In every run, messages are lost,
+ * duplicated, reordered and delayed at rates set by the seed (N5 to N8). This file temporarily
+ * raises those rates and cuts links. `SimNetwork` counts the effects.
  */
 import type { SimNode } from '../sim-node.ts'
 import type { Fault, FaultContext } from './fault.ts'

@@ -1,7 +1,8 @@
 /**
- * Orchestration faults (class O in docs/simulator.md): user actions and failures that happen while
- * the orchestrator is busy. An example is a drain during a rolling update. Most happen by chance,
- * and `checkers/happenings.ts` counts them. This file injects the ones that need precise timing.
+ * Orchestration faults (class O in docs/contributing/simulator.md): user actions and failures that
+ * happen while the orchestrator is busy. An example is a drain during a rolling update. Most happen
+ * by chance, and `checkers/happenings.ts` counts them. This file injects the ones that need precise
+ * timing.
  */
 import { emptyServiceUpdate, type WriteReply } from '../../../proto/gen/control.ts'
 import type { Node, Service } from '../../../proto/gen/objects.ts'

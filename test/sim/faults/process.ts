@@ -1,7 +1,7 @@
 /**
- * Process faults (class P in docs/simulator.md). A daemon is killed at a random or critical moment,
- * is paused, or has its main thread stalled. All managers may fail together, and nodes may run
- * different versions.
+ * Process faults (class P in docs/contributing/simulator.md). A daemon is killed at a random or
+ * critical moment, is paused, or has its main thread stalled. All managers may fail together, and
+ * nodes may run different versions.
  */
 import { CLUSTER_VERSION } from '../../../manager/model/cluster-version.ts'
 import { CRASH_POINTS, type SimNode } from '../sim-node.ts'

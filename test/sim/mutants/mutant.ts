@@ -19,8 +19,8 @@ export type Mutant = Edit & {
   /** Additional replacements in the same file, for bugs that need more than one. */
   readonly also?: readonly Edit[]
   /**
-   * The check that should catch the bug: a rule code from docs/simulator.md, or an assertion in the
-   * production code.
+   * The check that should catch the bug: a rule code from docs/contributing/simulator.md, or an
+   * assertion in the production code.
    */
   readonly caughtBy: string
   /** The harm that the bug does to a cluster. */
