@@ -11,7 +11,7 @@ import {
   type Matcher,
   PatternBudget,
 } from '../lib/pattern-budget.ts'
-import type { ApiRequest } from './route.ts'
+import type { ApiRequest } from './request.ts'
 import { OWN } from './shape/shape.ts'
 
 /**

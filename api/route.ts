@@ -8,7 +8,7 @@
 import type { Duplex } from 'node:stream'
 import { refusal } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
-import type { ApiCaller, Permission } from '../manager/model/access/access.ts'
+import type { Permission } from '../manager/model/access/access.ts'
 import type { View } from '../manager/store/view.ts'
 import type { ApiSigner } from './access/api-signer.ts'
 import type { AuditLog } from './access/audit-log.ts'
@@ -17,7 +17,8 @@ import type { ExecTable } from './containers/exec-table.ts'
 import type { BrowserSessions } from './dashboard/browser-sessions.ts'
 import type { EventLog } from './events/event-log.ts'
 import type { LocalEvents } from './events/local-events.ts'
-import type { JsonObject } from './shape/objects.ts'
+import type { ApiRequest } from './request.ts'
+import type { JsonObject } from './shape/shape.ts'
 import type { SpecHistory } from './swarm/spec-history.ts'
 
 export type Api = {
@@ -47,17 +48,6 @@ export type Api = {
   readonly versionMin: number
   /** Headers that every reply contains, as in Docker. */
   readonly headers: Readonly<Record<string, string>>
-}
-
-export type ApiRequest = {
-  readonly caller: ApiCaller
-  readonly params: Readonly<Record<string, string>>
-  readonly query: URLSearchParams
-  readonly headers: Readonly<Record<string, string | readonly string[] | undefined>>
-  /** The body of the request as parsed JSON. Undefined if the body is empty. */
-  readonly body: unknown
-  /** The API version that the client uses. 141 stands for 1.41. */
-  readonly version: number
 }
 
 export type Answer =

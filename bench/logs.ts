@@ -28,7 +28,7 @@ import {
 } from '../deploy/quickstart/cluster.ts'
 import { findProcesses } from '../deploy/quickstart/processes.ts'
 import { silentLog } from '../lib/log.ts'
-import { KeeperClient } from '../node/host/keeper-client.ts'
+import { KeeperClient } from '../node/keeper/client/keeper-client.ts'
 import { openHostPaths } from '../node/keeper/host-paths.ts'
 import { form, newBenchFolder } from './cluster/loopback.ts'
 import { raisePriority } from './cluster/priority.ts'

@@ -8,8 +8,8 @@ import type { Runtime } from '../engine/runtime/runtime.ts'
 import { raceTimeout } from '../lib/io/timeout.ts'
 import type { Log } from '../lib/log.ts'
 import type { Task } from '../proto/gen/objects.ts'
-import type { KeeperClient } from './host/keeper-client.ts'
 import { hasSystemd } from './keeper/cgroup.ts'
+import type { KeeperClient } from './keeper/client/keeper-client.ts'
 
 const ANSWER_MS = 2_000
 /** Docker's default grace period, for services that define none. */

@@ -5,7 +5,7 @@
 import { KeyObject, webcrypto } from 'node:crypto'
 import 'reflect-metadata'
 import * as x509 from '@peculiar/x509'
-import type { KeyAndCertificate } from '../manager/ca/signer.ts'
+import type { KeyAndCertificate } from '../node/io/signing.ts'
 
 const DAY_MS = 86_400_000
 type Algorithm = webcrypto.EcKeyGenParams & { readonly hash: string }

@@ -6,7 +6,7 @@
 import { hash, randomBytes } from 'node:crypto'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Identity } from '../../manager/model/access/access.ts'
-import type { ApiRequest } from '../route.ts'
+import type { ApiRequest } from '../request.ts'
 
 export const LINK_LIFE_MS: number = 5 * 60_000
 export const SESSION_LIFE_MS: number = 12 * 3_600_000

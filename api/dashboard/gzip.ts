@@ -1,7 +1,7 @@
 /** Compresses replies for clients that accept gzip, such as browsers. */
 import { pipeline } from 'node:stream'
 import { constants, createGzip } from 'node:zlib'
-import type { ApiRequest } from '../route.ts'
+import type { ApiRequest } from '../request.ts'
 
 export function acceptsGzip({ headers }: ApiRequest): boolean {
   return String(headers['accept-encoding'] ?? '')

@@ -12,7 +12,7 @@ import type { Node } from '../../proto/gen/objects.ts'
 import { nextMessage } from '../containers/container-messages.ts'
 import { type Timeouts, withNodeStream } from '../containers/node-stream.ts'
 import type { Api } from '../route.ts'
-import type { JsonObject } from '../shape/objects.ts'
+import type { JsonObject } from '../shape/shape.ts'
 import { formatDifference } from './findings.ts'
 
 /**

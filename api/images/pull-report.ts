@@ -9,7 +9,7 @@ import {
   parseReference,
   referenceTarget,
 } from '../../lib/docker/image-reference.ts'
-import type { JsonObject } from '../shape/objects.ts'
+import type { JsonObject } from '../shape/shape.ts'
 
 const ID_LENGTH = 12
 const COMPLETE = 'Pull complete'

@@ -5,7 +5,7 @@
 
 import type { LayerUpload, PushEvent } from '../../engine/runtime/node-image.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
-import type { JsonObject } from '../shape/objects.ts'
+import type { JsonObject } from '../shape/shape.ts'
 
 const ID_LENGTH = 12
 

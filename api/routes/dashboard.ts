@@ -2,12 +2,14 @@
  * Serves the web dashboard under `/ui/` (docs/dashboard.md). Its files contain no cluster data. The
  * page fetches all data through the API, with the permissions of its user.
  */
+
 import { randomBytes } from 'node:crypto'
 import { Readable } from 'node:stream'
 import { SwarmError } from '../../lib/errors.ts'
 import { findDashboardFile, readDashboardPage } from '../dashboard/dashboard-files.ts'
 import { acceptsGzip } from '../dashboard/gzip.ts'
-import type { Answer, Api, ApiRequest, Route } from '../route.ts'
+import type { ApiRequest } from '../request.ts'
+import type { Answer, Api, Route } from '../route.ts'
 
 const NONCE_BYTES = 18
 const HEADERS = {

@@ -15,8 +15,9 @@ import type { Attributes } from '../events/event.ts'
 import { compareEventIds, type EventId, type LoggedEvent } from '../events/event-log.ts'
 import { formatLocalEvent, isLocalWanted } from '../events/local-events.ts'
 import { type Filters, getFilters, passes, passesLabels } from '../query.ts'
-import type { Answer, Api, ApiRequest, Route } from '../route.ts'
-import type { JsonObject } from '../shape/objects.ts'
+import type { ApiRequest } from '../request.ts'
+import type { Answer, Api, Route } from '../route.ts'
+import type { JsonObject } from '../shape/shape.ts'
 import { parseTime, setTimer } from '../time.ts'
 
 const OBJECT_FILTERS = ['service', 'node', 'secret', 'config', 'container'] as const

@@ -34,9 +34,8 @@ import { checkPorts } from '../doctor/port-findings.ts'
 import { checkQuotas } from '../doctor/quota-findings.ts'
 import { checkServices } from '../doctor/service-findings.ts'
 import { checkSubnets } from '../doctor/subnet-findings.ts'
-import type { Answer, Api, Route } from '../route.ts'
-import { encodeJsonLine } from '../route.ts'
-import type { JsonObject } from '../shape/objects.ts'
+import { type Answer, type Api, encodeJsonLine, type Route } from '../route.ts'
+import type { JsonObject } from '../shape/shape.ts'
 
 const HOST_TIMEOUT_MS = 8_000
 /**

@@ -34,18 +34,12 @@ import {
   passesPattern,
   passesPruneLabels,
 } from '../query.ts'
-import {
-  type Answer,
-  type Api,
-  type ApiRequest,
-  done,
-  json,
-  type Route,
-  readView,
-} from '../route.ts'
+import type { ApiRequest } from '../request.ts'
+import { type Answer, type Api, done, json, type Route, readView } from '../route.ts'
 import { checkBridgeOptions } from '../shape/bridge-options.ts'
 import { configNetworkToJson, networkToJson, wantedNetwork } from '../shape/network.ts'
-import { type JsonObject, ZERO_TIME } from '../shape/objects.ts'
+import { ZERO_TIME } from '../shape/objects.ts'
+import type { JsonObject } from '../shape/shape.ts'
 import { showMac } from '../shape/standalone/standalone.ts'
 import { newConfigNetwork } from '../swarm/config-networks.ts'
 import { untilTasksLeave } from '../swarm/network-removal-wait.ts'

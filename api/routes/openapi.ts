@@ -6,7 +6,7 @@
  */
 import { assert } from '../../lib/assert.ts'
 import { json, type Operation, type Route } from '../route.ts'
-import type { JsonObject } from '../shape/objects.ts'
+import type { JsonObject } from '../shape/shape.ts'
 
 const OWN_PATH = '/tsswarm/'
 const JSON_TYPE = 'application/json'

@@ -8,7 +8,8 @@ import type { View } from '../../manager/store/view.ts'
 import { acceptsGzip, gzipLive } from '../dashboard/gzip.ts'
 import { OverviewFeed } from '../dashboard/overview-feed.ts'
 import { isSet } from '../query.ts'
-import type { Answer, Api, ApiRequest, Route } from '../route.ts'
+import type { ApiRequest } from '../request.ts'
+import type { Answer, Api, Route } from '../route.ts'
 import { newTaskErrors } from './swarm/tasks.ts'
 
 const PAUSE_MS_MIN = 200

@@ -13,7 +13,8 @@ import { findStandalone } from '../containers/standalone-task.ts'
 import { NO_CACHE } from '../errors.ts'
 import { type Answer, type Api, json, type Route } from '../route.ts'
 import { containerState } from '../shape/container.ts'
-import { clusterToJson, type JsonObject } from '../shape/objects.ts'
+import { clusterToJson } from '../shape/objects.ts'
+import type { JsonObject } from '../shape/shape.ts'
 import { listOwn } from './containers/containers.ts'
 
 export const systemRoutes: readonly Route[] = [

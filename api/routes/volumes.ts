@@ -18,7 +18,8 @@ import {
   passesPattern,
   passesPruneLabels,
 } from '../query.ts'
-import { type Answer, type Api, type ApiRequest, done, json, type Route } from '../route.ts'
+import type { ApiRequest } from '../request.ts'
+import { type Answer, type Api, done, json, type Route } from '../route.ts'
 import { fieldsOf, labels, object, type Shape, text, unsupported } from '../shape/shape.ts'
 import { volumeToJson } from '../shape/volume.ts'
 import { volumeDriver } from '../shape/volume-driver.ts'

@@ -3,7 +3,8 @@
  * image that one build step produced (docs/builds.md).
  */
 import type { CachedStep } from '../../engine/builds/build-cache.ts'
-import { formatTime, type JsonObject } from './objects.ts'
+import { formatTime } from './objects.ts'
+import type { JsonObject } from './shape.ts'
 
 export function sizeOfCache(steps: readonly CachedStep[]): number {
   return steps.reduce((sum, { sizeBytes, isShared }) => sum + (isShared ? 0 : sizeBytes), 0)

@@ -18,7 +18,8 @@ import type { StandaloneContainers } from '../backend.ts'
 import { healthcheck, healthToJson } from './healthcheck.ts'
 import { hostSettingsToJson } from './host-config.ts'
 import { setOf } from './image.ts'
-import { formatTime, type JsonObject, ZERO_TIME } from './objects.ts'
+import { formatTime, ZERO_TIME } from './objects.ts'
+import type { JsonObject } from './shape.ts'
 
 export const HOSTNAME_LENGTH = 12
 const STEPS = [

@@ -6,8 +6,17 @@
 import { SwarmError } from '../../lib/errors.ts'
 import type { Health } from '../../proto/gen/objects.ts'
 import { emptyHealthcheck, type Healthcheck } from '../../proto/gen/specs.ts'
-import type { JsonObject } from './objects.ts'
-import { durationMs, fieldsOf, integer, list, object, type Shape, since, text } from './shape.ts'
+import {
+  durationMs,
+  fieldsOf,
+  integer,
+  type JsonObject,
+  list,
+  object,
+  type Shape,
+  since,
+  text,
+} from './shape.ts'
 
 const NANOSECONDS_MIN = 1e6
 const RETRIES_MAX = 2 ** 32 - 1

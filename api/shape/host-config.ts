@@ -11,7 +11,7 @@ import {
   type Mount,
 } from '../../proto/gen/specs.ts'
 import { emptyResources } from '../../proto/gen/types.ts'
-import type { JsonObject } from './objects.ts'
+import type { JsonObject } from './shape.ts'
 
 export const SHM_BYTES: number = 64 * 1024 * 1024
 /** The log driver shown to clients if neither the service nor the swarm sets one (docs/logs.md). */

@@ -12,7 +12,8 @@ import {
 } from '../../engine/runtime/node-image.ts'
 import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
 import { healthcheck } from './healthcheck.ts'
-import { formatTime, type JsonObject } from './objects.ts'
+import { formatTime } from './objects.ts'
+import type { JsonObject } from './shape.ts'
 
 /**
  * The first API version (1.44) whose images lack `VirtualSize`, an obsolete duplicate of `Size`.

@@ -11,12 +11,13 @@ import {
   type IpamConfig,
   type NetworkSpec,
 } from '../../proto/gen/specs.ts'
-import { formatTime, headOf, type JsonObject } from './objects.ts'
+import { formatTime, headOf } from './objects.ts'
 import { annotationFields } from './service-spec.ts'
 import {
   fieldsOf,
   flag,
   group,
+  type JsonObject,
   labels,
   list,
   object,

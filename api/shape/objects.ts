@@ -42,11 +42,9 @@ import {
   taskSpec,
   writeWithDefaults,
 } from './service-spec.ts'
-import { list } from './shape.ts'
+import { type JsonObject, list } from './shape.ts'
 import { clusterSpec, configSpec, nodeSpec, secretSpec } from './specs.ts'
 import { tlsInfo } from './tls-info.ts'
-
-export type JsonObject = Readonly<Record<string, unknown>>
 
 const ports = list(portConfig)
 

@@ -1,8 +1,7 @@
 /** Reads a token's quota from a request, and describes it for the API's schema and the audit log. */
 import { emptyQuota, type Quota } from '../../proto/gen/access.ts'
 import { formatQuota } from '../../rules/quota.ts'
-import type { JsonObject } from './objects.ts'
-import { count, fieldsOf, findMember, object, type Shape } from './shape.ts'
+import { count, fieldsOf, findMember, type JsonObject, object, type Shape } from './shape.ts'
 
 const of = fieldsOf<Quota>()
 export const quota: Shape<Quota> = object<Quota>(emptyQuota, {

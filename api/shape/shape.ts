@@ -443,3 +443,5 @@ function isSameJson(left: unknown, right: unknown): boolean {
 function join(path: string, name: string): string {
   return path === '' ? name : `${path}.${name}`
 }
+
+export type JsonObject = Readonly<Record<string, unknown>>

@@ -6,7 +6,8 @@
 import { formatTaskName } from '../../manager/model/naming.ts'
 import type { ContainerUsage, InterfaceUsage } from '../../proto/gen/container-streams.ts'
 import type { Task } from '../../proto/gen/objects.ts'
-import { formatTime, type JsonObject, ZERO_TIME } from './objects.ts'
+import { formatTime, ZERO_TIME } from './objects.ts'
+import type { JsonObject } from './shape.ts'
 
 const NS_PER_US = 1_000
 

@@ -1,6 +1,7 @@
 /** Converts a node's volume to Docker's JSON. Its size is included only for `docker system df`. */
 import type { Volume } from '../../rules/volume-options.ts'
-import { formatTime, type JsonObject } from './objects.ts'
+import { formatTime } from './objects.ts'
+import type { JsonObject } from './shape.ts'
 
 export function volumeToJson(volume: Volume): JsonObject {
   return {

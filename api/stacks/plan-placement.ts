@@ -6,7 +6,7 @@
 import { nameOfNode } from '../../manager/model/node.ts'
 import type { View } from '../../manager/store/view.ts'
 import { isWanted } from '../../proto/task-state.ts'
-import type { JsonObject } from '../shape/objects.ts'
+import type { JsonObject } from '../shape/shape.ts'
 import { PendingTasks } from '../swarm/pending.ts'
 
 /**

@@ -16,9 +16,18 @@ import type { ObjectChange, StackDeploy, WriteReply } from '../../proto/gen/cont
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
 import type { Api } from '../route.ts'
 import { wantedNetwork } from '../shape/network.ts'
-import type { JsonObject } from '../shape/objects.ts'
 import { serviceSpec } from '../shape/service-spec.ts'
-import { fieldsOf, flag, integer, list, maybe, object, type Shape, text } from '../shape/shape.ts'
+import {
+  fieldsOf,
+  flag,
+  integer,
+  type JsonObject,
+  list,
+  maybe,
+  object,
+  type Shape,
+  text,
+} from '../shape/shape.ts'
 import { configSpec, secretSpec } from '../shape/specs.ts'
 import { newPlanContext } from './plan-context.ts'
 import { describePlan } from './stack-plan.ts'

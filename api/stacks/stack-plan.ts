@@ -11,8 +11,8 @@ import type { Service } from '../../proto/gen/objects.ts'
 import { emptyServiceSpec } from '../../proto/gen/specs.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import type { Backend } from '../backend.ts'
-import type { JsonObject } from '../shape/objects.ts'
 import { serviceSpec } from '../shape/service-spec.ts'
+import type { JsonObject } from '../shape/shape.ts'
 import { describePlacement } from './plan-placement.ts'
 
 export type Difference = {

@@ -14,7 +14,7 @@ import {
 import { nameOfNode } from '../../manager/model/node.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
-import type { JsonObject } from '../shape/objects.ts'
+import type { JsonObject } from '../shape/shape.ts'
 
 /**
  * Returns a function that builds the `ClosedPorts` field of a service's JSON. The field is omitted

@@ -5,7 +5,7 @@
  * The cache needs no invalidation, because stored objects are immutable. A cached text is
  * garbage-collected together with its object.
  */
-import type { JsonObject } from '../shape/objects.ts'
+import type { JsonObject } from '../shape/shape.ts'
 
 export class JsonCache<T extends object> {
   readonly #toJson: (object: T) => JsonObject

@@ -8,7 +8,7 @@ import type { View } from '../../manager/store/view.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { TaskState } from '../../proto/gen/types.ts'
 import { isWanted } from '../../proto/task-state.ts'
-import type { JsonObject } from '../shape/objects.ts'
+import type { JsonObject } from '../shape/shape.ts'
 
 export function serviceStatusToJson(view: View, service: Service): JsonObject {
   const { running, desired, completed } = countTasks(view, service)

@@ -5,18 +5,7 @@
  */
 import { type CommandSpec, type FlagSpec, JSON_FLAG, type Loaded } from '../command.ts'
 import { HOST_OPTIONS, isHostFlag } from '../host-options.ts'
-import { FILE_PLACEHOLDERS, FLAG_NAMES, FLAG_VALUES } from './values.ts'
-
-/** The kinds of objects whose names can be fetched from the daemon. */
-export type Kind =
-  | 'service'
-  | 'task'
-  | 'node'
-  | 'network'
-  | 'config'
-  | 'secret'
-  | 'volume'
-  | 'container'
+import { FILE_PLACEHOLDERS, FLAG_NAMES, FLAG_VALUES, type Kind } from './values.ts'
 
 export type Candidate = { readonly text: string; readonly help: string }
 export type Completion = {

@@ -3,7 +3,6 @@
  * of a fixed set of words or an object name, such as a service name, which is fetched from the
  * daemon. `complete.test.ts` checks the fixed words against the help text.
  */
-import type { Kind } from './complete.ts'
 
 export const FLAG_VALUES: Readonly<Record<string, readonly string[]>> = {
   availability: ['active', 'pause', 'drain'],
@@ -39,3 +38,14 @@ export const FLAG_NAMES: Readonly<Record<string, Kind>> = {
 }
 
 export const FILE_PLACEHOLDERS: readonly string[] = ['<FILE>', '<DIR>']
+
+/** The kinds of objects whose names can be fetched from the daemon. */
+export type Kind =
+  | 'service'
+  | 'task'
+  | 'node'
+  | 'network'
+  | 'config'
+  | 'secret'
+  | 'volume'
+  | 'container'

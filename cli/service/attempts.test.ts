@@ -6,7 +6,8 @@ import { describe, expect, test } from 'vitest'
 import type { Json } from '../../lib/json/json.ts'
 import { ScriptedDaemon } from '../../test/cli-world.ts'
 import { findLastError } from './attempts.ts'
-import { newWatch, type Progress, progressOf } from './progress.ts'
+import { newWatch, progressOf } from './progress.ts'
+import type { Progress } from './watch-state.ts'
 
 type Part = {
   readonly id?: string

@@ -5,7 +5,7 @@
  * `progress.ts` formats the messages.
  */
 import { at, type Json, numberAt, textAt } from '../../lib/json/json.ts'
-import type { PollResult } from './progress.ts'
+import type { PollResult } from './poll.ts'
 import { desiredOf, LIVE_STATES, labelOfNode, stateOf } from './task-progress.ts'
 
 /** The command stops waiting for the service if a slot's tasks keep failing for this long. */

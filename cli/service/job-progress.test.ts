@@ -4,7 +4,8 @@
  */
 import { describe, expect, test } from 'vitest'
 import type { Json } from '../../lib/json/json.ts'
-import { newWatch, type Progress, progressOf } from './progress.ts'
+import { newWatch, progressOf } from './progress.ts'
+import type { Progress } from './watch-state.ts'
 
 const REPLICATED = { ReplicatedJob: { MaxConcurrent: 2, TotalCompletions: 3 } }
 

@@ -6,7 +6,7 @@
  * has failed and will not be retried.
  */
 import { at, type Json, numberAt, textAt } from '../../lib/json/json.ts'
-import type { PollResult, Progress, WatchState } from './progress.ts'
+import type { PollResult } from './poll.ts'
 import {
   BARS_MAX,
   describeTask,
@@ -16,6 +16,7 @@ import {
   labelOfNode,
   stateOf,
 } from './task-progress.ts'
+import type { Progress, WatchState } from './watch-state.ts'
 
 /**
  * If an incomplete job has no active task for this many milliseconds, the command assumes that no

@@ -4,7 +4,8 @@
  */
 import { describe, expect, test } from 'vitest'
 import type { Json } from '../../lib/json/json.ts'
-import { newWatch, type Progress, progressOf, type WatchState } from './progress.ts'
+import { newWatch, progressOf } from './progress.ts'
+import type { Progress, WatchState } from './watch-state.ts'
 
 const NODES: readonly Json[] = [
   { ID: 'n1', Status: { State: 'ready' }, Description: { Hostname: 'h1' } },

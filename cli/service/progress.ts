@@ -15,6 +15,7 @@ import {
   observeAttempts,
 } from './attempts.ts'
 import { jobProgressOf } from './job-progress.ts'
+import type { PollResult } from './poll.ts'
 import {
   BARS_MAX,
   describeTask as describe,
@@ -25,6 +26,7 @@ import {
   stateOf as state,
 } from './task-progress.ts'
 import { describeWaits } from './waits.ts'
+import type { Progress, WatchState } from './watch-state.ts'
 
 const DEFAULT_MONITOR_MS = 5_000
 
@@ -33,46 +35,6 @@ const ROLLED_BACK = 'service update failed: the service was rolled back to its p
 const END_STATES = ['complete', 'shutdown', 'failed', 'rejected']
 /** All task states in lifecycle order, ending with the terminal states. */
 const STATES = [...LIVE_STATES, ...END_STATES]
-
-export type PollResult = {
-  readonly service: Json
-  /** The tasks that were created from the service's current spec. */
-  readonly tasks: readonly Json[]
-  readonly nodes: readonly Json[]
-  readonly nowMs: number
-}
-
-/** The state that the command keeps between two polls of the service. */
-export type WatchState = {
-  /**
-   * The time at which the CLI saw all of the service's tasks running. Undefined while any task is
-   * not running.
-   */
-  readonly convergedAtMs: number | undefined
-  /**
-   * The display position of each slot or node. Positions are assigned in order of first appearance.
-   */
-  readonly places: ReadonlyMap<string, number>
-  /**
-   * True if the CLI is waiting for a rollback that the user requested. If false, any rollback is an
-   * automatic one, which means that the update failed.
-   */
-  readonly wantsRollback: boolean
-  readonly attempts: Attempts
-}
-
-export type Progress = {
-  readonly watch: WatchState
-  /**
-   * The lines to show, in display order. Each line has a key, so that a changed line replaces its
-   * earlier version.
-   */
-  readonly lines: ReadonlyMap<string, string>
-  readonly end:
-    | { readonly kind: 'converged' }
-    | { readonly kind: 'failed'; readonly message: string }
-    | undefined
-}
 
 export const newWatch: WatchState = {
   convergedAtMs: undefined,

@@ -12,8 +12,10 @@ import { canRedraw, newPaint } from '../text/colour.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { findLastError } from './attempts.ts'
 import { listClosedWarnings } from './closed-ports.ts'
-import { newWatch, type PollResult, progressOf, type WatchState } from './progress.ts'
+import type { PollResult } from './poll.ts'
+import { newWatch, progressOf } from './progress.ts'
 import { colourOfState } from './task-progress.ts'
+import type { WatchState } from './watch-state.ts'
 
 const POLL_INTERVAL_MS = 200
 /**

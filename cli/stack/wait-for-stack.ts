@@ -7,9 +7,10 @@ import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
-import { newWatch, type WatchState } from '../service/progress.ts'
+import { newWatch } from '../service/progress.ts'
 import { newDisplay, watchService } from '../service/wait.ts'
 import { listAwaitedNames } from '../service/waits.ts'
+import type { WatchState } from '../service/watch-state.ts'
 import { readLastLines } from './last-lines.ts'
 
 type Options = {

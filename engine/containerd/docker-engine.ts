@@ -7,7 +7,7 @@
 import { get, type IncomingMessage } from 'node:http'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { type Json, labelsAt, parseJson, textAt } from '../../lib/json/json.ts'
-import { readDocument } from '../images/format/document.ts'
+import { readDocument } from '../files/document.ts'
 
 export type EngineVolume = {
   readonly labels: ReadonlyMap<string, string>

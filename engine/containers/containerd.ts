@@ -37,6 +37,7 @@ import { Unpacker } from '../images/pull/unpack.ts'
 import { Registry } from '../images/registry/registry.ts'
 import { SharedImages } from '../images/shared-images.ts'
 import type { LogPiece } from '../logs/log-file.ts'
+import type { LogOptions } from '../logs/log-files.ts'
 import type { LogShipping } from '../logs/log-shipping.ts'
 import { readLogs } from '../logs/logs.ts'
 import type { Host } from '../runtime/host.ts'
@@ -50,7 +51,6 @@ import type {
   Diagnosis,
   Exec,
   Exit,
-  LogOptions,
   Networks,
   Probe,
   ProbeOutcome,

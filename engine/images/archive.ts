@@ -13,7 +13,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { parseJson, textAt, textsAt } from '../../lib/json/json.ts'
 import { NO_LABELS } from '../containerd/labels.ts'
 import { type DecompressOptions, decompress } from '../files/compression.ts'
-import { DOCUMENT_BYTES_MAX } from './format/document.ts'
+import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import {
   type Descriptor,
   digestOf,

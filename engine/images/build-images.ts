@@ -14,12 +14,11 @@ import { type ContainerdClient, ignoreNotFound, inNamespace } from '../container
 import { removeMountTraces } from '../containerd/mount-traces.ts'
 import { findUpperDir, type Rootfs } from '../containerd/rootfs.ts'
 import { decodeSpec } from '../containerd/spec/oci.ts'
-import type { Lifecycle } from '../containers/lifecycle.ts'
+import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import type { Host } from '../runtime/host.ts'
 import type { BuildImage, BuildStep, ImageBuild, ImageBuilding } from '../runtime/image-building.ts'
 import { type ImagePlatform, UNNAMED } from '../runtime/node-image.ts'
 import { compareWithParent } from './commit.ts'
-import { DOCUMENT_BYTES_MAX } from './format/document.ts'
 import {
   type Descriptor,
   digestOf,
@@ -37,7 +36,7 @@ export type BuildImagesOptions = {
   readonly images: Images
   readonly rootfs: Rootfs
   readonly host: Pick<Host, 'run'>
-  readonly lifecycle: Pick<Lifecycle, 'settle'>
+  readonly lifecycle: { settle(containerId: string): Promise<void> }
   readonly snapshotter: string
   readonly limits: ImageLimits
   /** The scratch folder for packing layers. None of its files is needed after a restart. */

@@ -10,9 +10,9 @@ import { SwarmError } from '../../lib/errors.ts'
 import { type JsonObject, objectAt, parseJsonObject } from '../../lib/json/json.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
 import { toReadOnly } from '../containerd/rootfs.ts'
+import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import type { CommitRequest } from '../runtime/node-image.ts'
 import { applyChanges } from './format/config-changes.ts'
-import { DOCUMENT_BYTES_MAX } from './format/document.ts'
 import {
   type Descriptor,
   listChainIds,

@@ -32,6 +32,7 @@ import {
   PUBLIC_LABEL,
   PUSHED_LABEL,
 } from '../containerd/labels.ts'
+import { DOCUMENT_BYTES_MAX, readDocument } from '../files/document.ts'
 import type { ImagePeers } from '../runtime/image-sharing.ts'
 import {
   type ImageConfig,
@@ -42,7 +43,6 @@ import {
   UNNAMED,
 } from '../runtime/node-image.ts'
 import type { PullProgress } from '../runtime/runtime.ts'
-import { DOCUMENT_BYTES_MAX, readDocument } from './format/document.ts'
 import {
   type Descriptor,
   digestOf,

@@ -1,5 +1,5 @@
 /**
- * Pushes one of this node's images to a registry. `registry/push.ts` does the upload, and this file
+ * Pushes one of this node's images to a registry. `push.ts` does the upload, and this file
  * gathers its inputs:
  * - The manifest.
  * - The compressed layers.
@@ -13,8 +13,8 @@ import { formatFamiliar, parseReference } from '../../lib/docker/image-reference
 import { parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
+import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import type { LayerUpload, PullRequest, PushEvent } from '../runtime/node-image.ts'
-import { DOCUMENT_BYTES_MAX } from './format/document.ts'
 import {
   type Descriptor,
   digestOf,
@@ -25,7 +25,7 @@ import {
   parseManifest,
 } from './format/manifest.ts'
 import type { Images } from './images.ts'
-import { type PushedImage, Pusher } from './registry/push.ts'
+import { type PushedImage, Pusher } from './push.ts'
 import type { Registry } from './registry/registry.ts'
 
 type PushContext = { readonly leaseId: string; readonly signal: AbortSignal }

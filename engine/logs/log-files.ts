@@ -13,7 +13,6 @@ import { createGunzip } from 'node:zlib'
 import { SwarmError } from '../../lib/errors.ts'
 import { NEWLINE } from '../../lib/lines.ts'
 import { ignoreMissing } from '../../lib/system-error.ts'
-import type { LogOptions } from '../runtime/runtime.ts'
 import {
   COMPRESSED_SUFFIX,
   type LogPiece,
@@ -301,4 +300,28 @@ async function readAt(file: FileHandle, offset: number, length: number): Promise
   if (bytes.length === 0) return bytes
   const { bytesRead } = await file.read(bytes, 0, bytes.length, offset)
   return bytes.subarray(0, bytesRead)
+}
+
+export type LogOptions = {
+  readonly follow: boolean
+  readonly stdout: boolean
+  readonly stderr: boolean
+  /** The number of lines to return, counted from the end of the log. -1 returns all lines. */
+  readonly tail: number
+  /**
+   * Only lines written at or after this wall-clock time (in milliseconds) are returned. 0 means no
+   * limit.
+   */
+  readonly sinceMs: number
+  /**
+   * Only lines written up to this wall-clock time (in ms) are returned. 0 means no limit. With
+   * `follow`, later lines are skipped, but the stream stays open.
+   */
+  readonly untilMs: number
+  /**
+   * True if the container was ever started. A started container should have log files, so missing
+   * files are reported as an error instead of as an empty log.
+   */
+  readonly isStarted?: boolean
+  readonly signal: AbortSignal
 }

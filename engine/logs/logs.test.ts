@@ -6,8 +6,8 @@ import { appendFileSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
-import type { LogOptions } from '../runtime/runtime.ts'
 import { encodeLogPiece, logFileName } from './log-file.ts'
+import type { LogOptions } from './log-files.ts'
 import { followPieces, readLogs } from './logs.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'tsswarm-logs-'))

@@ -5,10 +5,9 @@
  * missing time range.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Attach, LogOptions } from '../runtime/runtime.ts'
 import { LineJoiner } from './line-joiner.ts'
 import type { LogPiece } from './log-file.ts'
-import { findStart, isWanted, LogFiles, newRemovedError } from './log-files.ts'
+import { findStart, isWanted, LogFiles, type LogOptions, newRemovedError } from './log-files.ts'
 
 export type LogSource = {
   /** The folder with the task's log files. It may not exist yet. */
@@ -53,7 +52,12 @@ export async function* readLogs(
  */
 export async function* followPieces(
   source: LogSource,
-  given: Attach & Pick<LogOptions, 'signal'>,
+  given: Pick<LogOptions, 'signal'> & {
+    readonly hasStdout: boolean
+    readonly hasStderr: boolean
+    readonly isFromStart: boolean
+    readonly sinceMs?: number
+  },
 ): AsyncGenerator<LogPiece, void> {
   const { hasStdout: stdout, hasStderr: stderr, isFromStart, sinceMs = 0, signal } = given
   const tail = isFromStart || sinceMs > 0 ? -1 : 0

@@ -3,15 +3,15 @@
  * `ip` commands, and how these addresses are stored in the interface alias (ifalias).
  */
 import { expect, test } from 'vitest'
-import { formatChange, formatHostSides, formatMark, parseMark } from './commands.ts'
-import type { LinkChange, SegmentLinkChange } from './diff.ts'
-import type { LanLink } from './lan.ts'
+import type { LinkChange, SegmentLinkChange } from './change.ts'
+import { formatChange, formatHostSides, formatMark, parseMark } from './commands/commands.ts'
 import {
   findSegmentMark,
   formatSegmentLinks,
   formatSegmentSide,
   formatSegmentTaskSide,
-} from './segment-commands.ts'
+} from './commands/segment-commands.ts'
+import type { LanLink } from './lan.ts'
 
 const MAC = '02:00:00:00:00:0a'
 const settings = { macAddress: MAC, linkLocalAddresses: ['169.254.1.1', 'fe80::1'] }

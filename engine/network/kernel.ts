@@ -4,10 +4,10 @@
  * should exist, and `diff.ts` decides which changes are needed.
  */
 import type { SwarmError } from '../../lib/errors.ts'
-import type { NetworkChange } from './diff.ts'
+import type { NetworkChange } from './change.ts'
 import type { FirewallView } from './other-firewalls.ts'
-import type { SegmentLink, TaskLink } from './plan.ts'
 import type { Segment } from './segment.ts'
+import type { SegmentLink, TaskLink } from './task-link.ts'
 
 export interface Kernel {
   /**

@@ -6,10 +6,9 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { emptyIpamConfig, type IpamConfig } from '../../proto/gen/specs.ts'
-import { formatChange, formatMark, parseMark } from './commands.ts'
+import { formatChange, formatMark, parseMark } from './commands/commands.ts'
 import type { ConfigNetwork } from './config-network.ts'
-import { findVlan, type LanLink, newLanLink } from './lan.ts'
-import { vlanGroup } from './lan-commands.ts'
+import { findVlan, type LanLink, newLanLink, vlanGroup } from './lan.ts'
 
 const PLACE = { networkId: 'lan', place: 0 }
 

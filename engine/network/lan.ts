@@ -13,13 +13,10 @@ import {
   type Subnet,
   withoutPrefixLength,
 } from '../../lib/cidr.ts'
+import { sha256 } from '../../lib/crypto.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { type ConfigNetwork, type MacvlanOptions, parseMacvlanOptions } from './config-network.ts'
-import type { SegmentLink, TaskLink } from './plan.ts'
-
-export type Lan = MacvlanOptions & {
-  readonly gateway: string
-}
+import { type ConfigNetwork, parseMacvlanOptions } from './config-network.ts'
+import type { Lan, SegmentLink, TaskLink } from './task-link.ts'
 
 export type LanLink = SegmentLink & { readonly lan: Lan }
 
@@ -127,4 +124,15 @@ function findFree(
 
 function offsetIn({ address }: Subnet, value: bigint): number {
   return Number(value - address.value)
+}
+
+/**
+ * Returns the group id (`ip link … group`) that marks a VLAN interface as created by this daemon.
+ * The id is derived from the interface name and from `hash`, which identifies the daemon.
+ */
+export function vlanGroup(hash: string, name: string): number {
+  const digest = sha256(new TextEncoder().encode(`${hash} ${name}`))
+  // Use only 31 bits of the hash, because some programs read the interface group id as a signed
+  // number. Avoid 0, which is the kernel's default group.
+  return (new DataView(digest.buffer, digest.byteOffset).getUint32(0) >>> 1) + 1
 }

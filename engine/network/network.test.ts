@@ -7,18 +7,13 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { publishedPort } from '../../test/build.ts'
 import { findClosedLinks, formatClosedLinks, NONE_CLOSED } from './blocked-forwarding.ts'
-import { formatChange, formatHostSides, formatMarks, formatTaskSide } from './commands.ts'
-import {
-  diffNetwork,
-  type KnownNetwork,
-  type LinkChange,
-  type NetworkChange,
-  removeNetwork,
-  type SegmentLinkChange,
-  toKnownNetwork,
-} from './diff.ts'
-import { type NetworkInput, type NetworkPlan, planNetwork, type TaskLink } from './plan.ts'
+import type { LinkChange, NetworkChange, SegmentLinkChange } from './change.ts'
+import { formatChange, formatHostSides, formatMarks, formatTaskSide } from './commands/commands.ts'
+import type { NetworkInput, NetworkPlan } from './desired-network.ts'
+import { diffNetwork, type KnownNetwork, removeNetwork, toKnownNetwork } from './diff.ts'
+import { planNetwork } from './plan.ts'
 import type { PublishedPort } from './published.ts'
+import type { TaskLink } from './task-link.ts'
 
 const link = (taskId: string, last: number): TaskLink => ({
   taskId,

@@ -1,7 +1,7 @@
 /**
  * Generates the nftables table that load-balances virtual IPs in a segment (one network's namespace
  * on this host). All traffic of the network's local tasks passes through this table
- * (`segment-commands.ts`).
+ * (`commands/segment-commands.ts`).
  *
  * The table translates a service's virtual IP to the address of a backend (a task that accepts
  * connections), and preserves the client's address. If a virtual IP has no backends, connections to

@@ -5,15 +5,17 @@
  * needed, because the network table gives the MAC and node for each address. The segment also acts
  * as a router, and its nftables rules translate virtual IPs (`segment-table.ts`).
  */
+
+import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { macOf } from '../../lib/mac.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { Network } from '../../proto/gen/objects.ts'
 import { isEncrypted, tunnelAddressOf } from '../../rules/encryption.ts'
-import { withInterfaceSettings } from './interface-settings.ts'
+import { listLinkLocal } from './interface-settings.ts'
 import { isOnLan } from './lan.ts'
-import type { TaskLink } from './plan.ts'
 import { findSetupVersion, SEGMENT_MAC, type SegmentSubnet } from './segment-setup.ts'
 import type { NetworkTable } from './swarm/network-table.ts'
+import type { TaskLink } from './task-link.ts'
 
 /**
  * The desired or actual state of a segment. A segment is the Linux namespace that holds one
@@ -210,3 +212,30 @@ function findMac(addresses: Endpoint['addresses']): string | undefined {
 function isIpv6(address: string): boolean {
   return address.includes(':')
 }
+
+/**
+ * Adds support for containers with custom MAC or link-local addresses to a network's configuration
+ * (`segment`). Each such address gets a neighbor (ARP) entry, and the link-local subnet gets a
+ * route if needed. `links` describes the local containers' interfaces.
+ */
+export function withInterfaceSettings(segment: Segment, links: readonly TaskLink[]): Segment {
+  const own = links.flatMap(({ networks }) =>
+    networks.filter(({ networkId, settings }) => settings && networkId === segment.networkId),
+  )
+  if (own.length === 0) return segment
+  const neighbours = new Map(segment.neighbours)
+  for (const { addresses, settings } of own) {
+    const plain = addresses.map(withoutPrefixLength)
+    const mac = settings?.macAddress || (macOf(plain[0] ?? '') ?? '')
+    for (const address of [...plain, ...(settings?.linkLocalAddresses ?? [])])
+      neighbours.set(address, mac)
+  }
+  const hasLinkLocal = own.some(({ settings }) => listLinkLocal(settings).length > 0)
+  const subnets = hasLinkLocal ? [...segment.subnets, LINK_LOCAL] : segment.subnets
+  // Drop `source`, or later calls would reuse this result even after the containers' custom
+  // addresses have changed.
+  const { source: _, ...planned } = segment
+  return { ...planned, neighbours, subnets, setup: findSetupVersion(subnets) }
+}
+
+const LINK_LOCAL = { subnet: '169.254.0.0/16', gateway: '' } as const

@@ -10,6 +10,7 @@
  * This table cannot override other programs' tables: packets that they drop stay dropped.
  */
 import { formatClosedLinks } from './blocked-forwarding.ts'
+import type { NetworkInput } from './desired-network.ts'
 import { isOnLan } from './lan.ts'
 import { linkPrefix, tableName } from './names.ts'
 import {
@@ -20,7 +21,6 @@ import {
   newNftTable,
   REFUSE,
 } from './nft-table.ts'
-import type { NetworkInput } from './plan.ts'
 import { formatProbeRedirect } from './probe-packet.ts'
 import { formatDnatRules, formatPublishedMap, formatRejectRules } from './published.ts'
 

@@ -22,12 +22,12 @@ import type { LogOrigin } from '../../rules/log-attributes.ts'
 import { type LogLimits, parseLogDriver } from '../../rules/log-driver.ts'
 import { parseSignal } from '../../rules/signal.ts'
 import type { LogPiece } from '../logs/log-file.ts'
+import type { LogOptions } from '../logs/log-files.ts'
 import type { LogShipping } from '../logs/log-shipping.ts'
 import { readLogs } from '../logs/logs.ts'
 import type {
   Container,
   Exit,
-  LogOptions,
   Probe,
   ProbeOutcome,
   Runtime,
@@ -48,7 +48,7 @@ const PATH_DEFAULT = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/b
 
 /**
  * The keeper methods that this runtime uses. The keeper is the helper process that starts and
- * monitors task processes. `node/host/keeper-client.ts` implements this interface.
+ * monitors task processes. `node/keeper/client/keeper-client.ts` implements this interface.
  */
 export interface ProcessKeeper {
   /** Starts a task's process. Does nothing if it was already started. */

@@ -24,6 +24,7 @@ import type { StandaloneOptions } from '../../proto/gen/standalone.ts'
 import type { Platform, PortConfig, Resources } from '../../proto/gen/types.ts'
 import type { LinkOptions } from '../../rules/link-options.ts'
 import type { LogPiece } from '../logs/log-file.ts'
+import type { LogOptions } from '../logs/log-files.ts'
 import type { NetworkTable } from '../network/swarm/network-table.ts'
 import type { ImageBuilding } from './image-building.ts'
 import type { ImageSharing } from './image-sharing.ts'
@@ -518,28 +519,4 @@ export type Exit = {
   /** Why the exit code is unknown, such as `runtime lost`. Empty if the exit code is known. */
   readonly error: string
   readonly atMs: number
-}
-
-export type LogOptions = {
-  readonly follow: boolean
-  readonly stdout: boolean
-  readonly stderr: boolean
-  /** The number of lines to return, counted from the end of the log. -1 returns all lines. */
-  readonly tail: number
-  /**
-   * Only lines written at or after this wall-clock time (in milliseconds) are returned. 0 means no
-   * limit.
-   */
-  readonly sinceMs: number
-  /**
-   * Only lines written up to this wall-clock time (in ms) are returned. 0 means no limit. With
-   * `follow`, later lines are skipped, but the stream stays open.
-   */
-  readonly untilMs: number
-  /**
-   * True if the container was ever started. A started container should have log files, so missing
-   * files are reported as an error instead of as an empty log.
-   */
-  readonly isStarted?: boolean
-  readonly signal: AbortSignal
 }

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest'
 import { cluster, node, storeWith } from '../../test/build.ts'
 import { authorize, barredUntilMs } from './authorize.ts'
-import type { CertificateClaims } from './signer.ts'
+import type { CertificateClaims } from './claims.ts'
 
 const NOW_MS = 1_700_000_000_000
 const MINUTE_MS = 60_000

@@ -7,7 +7,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import type { Caller } from '../../proto/gen/control.ts'
 import type { NodeRole } from '../../proto/gen/types.ts'
 import type { View } from '../store/view.ts'
-import type { CertificateClaims } from './signer.ts'
+import type { CertificateClaims } from './claims.ts'
 
 const REMOVED = 'was removed from the cluster'
 
@@ -26,7 +26,7 @@ export function isRemovalRefusal(error: unknown): boolean {
  *
  * Expiry is deliberately not checked here, so that a jump of the manager's clock does not lock out
  * connected nodes. Instead, a timer set at connect time closes the connection at expiry
- * (`node/manager/listener.ts`).
+ * (`node/io/listener.ts`).
  */
 export function authorize(
   view: View,

@@ -13,7 +13,7 @@ import {
   renewalMs,
   type Validity,
 } from './certificate-life.ts'
-import type { CertificateClaims } from './signer.ts'
+import type { CertificateClaims } from './claims.ts'
 
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS

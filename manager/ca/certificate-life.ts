@@ -10,7 +10,7 @@
 import { DAY_MS } from '../../lib/clock.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Cluster } from '../../proto/gen/objects.ts'
-import type { CertificateClaims } from './signer.ts'
+import type { CertificateClaims } from './claims.ts'
 
 export const NODE_CERT_EXPIRY_MS: number = 90 * DAY_MS
 /**

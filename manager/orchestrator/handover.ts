@@ -21,8 +21,8 @@ import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { listClaims, listOthers, needsRoomOf } from './overlap.ts'
+import type { SlotWork } from './slot-work.ts'
 import { endTasks, isUnplaced, updateTask } from './slots.ts'
-import type { SlotWork } from './update-slot.ts'
 
 /**
  * The cluster version that introduced `Task.takesRoomOf`. That field makes a new task wait until an

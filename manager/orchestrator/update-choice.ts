@@ -9,8 +9,9 @@ import type { Task } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { getMaxAttempts } from './restart-policy.ts'
+import type { SlotWork } from './slot-work.ts'
 import { type FailureBudget, isOldServing } from './update-failures.ts'
-import { hasFailed, type SlotWork } from './update-slot.ts'
+import { hasFailed } from './update-slot.ts'
 
 /**
  * The maximum number of successive attempts to start a new task in a slot while the old task keeps

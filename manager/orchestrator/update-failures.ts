@@ -16,9 +16,9 @@ import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
 import { FAILED_TASKS_MAX } from '../model/object-size.ts'
 import { getState, isExcusedFailure, wasEnforced } from '../model/task.ts'
+import type { SlotWork } from './slot-work.ts'
 import { listWanted } from './slots.ts'
 import { earlier } from './timers.ts'
-import type { SlotWork } from './update-slot.ts'
 
 /**
  * An update monitors each new task for the `monitor` period. If the update's `delay` is at least

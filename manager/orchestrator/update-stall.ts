@@ -15,9 +15,9 @@ import { getState } from '../model/task.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { waitsForRoom } from './overlap.ts'
+import type { SlotWork } from './slot-work.ts'
 import { getStopWaitMs, isUnplaced, PLACE_WAIT_MS } from './slots.ts'
 import type { Update } from './update-failures.ts'
-import type { SlotWork } from './update-slot.ts'
 
 /**
  * How long an update waits for unavailable replicas to recover, or for the service's dependencies

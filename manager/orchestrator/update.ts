@@ -41,6 +41,7 @@ import { countDisruptionsLeft } from './disruption.ts'
 import { mayStart } from './global.ts'
 import { Handovers, needsHandover } from './handover.ts'
 import { type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
+import type { SlotWork } from './slot-work.ts'
 import { endTasks, isFilled, listSlots } from './slots.ts'
 import { listAffected } from './start-order.ts'
 import { earlier } from './timers.ts'
@@ -54,7 +55,7 @@ import {
   getMonitorMs,
   type Update,
 } from './update-failures.ts'
-import { assessSlot, replaceInSlot, type SlotWork } from './update-slot.ts'
+import { assessSlot, replaceInSlot } from './update-slot.ts'
 import { findStall, findStuckStop } from './update-stall.ts'
 
 /** The default update config, the same as in Docker Swarm. */

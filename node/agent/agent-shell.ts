@@ -29,8 +29,12 @@ import type { ClientStream } from '../../proto/rpc.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
 import { isNoSpace } from '../io/disk-space.ts'
 import type { LoopPart, MainLoop, RoundTime } from '../io/main-loop.ts'
-import { credentialsOf, MANAGER_SERVER_NAME, type TlsCredentials } from '../io/node-tls.ts'
-import type { TransportIdentity } from '../io/raft-transport.ts'
+import {
+  credentialsOf,
+  MANAGER_SERVER_NAME,
+  type TlsCredentials,
+  type TransportIdentity,
+} from '../io/node-tls.ts'
 import type { StateFile } from '../io/state-file.ts'
 import { LogPublisher } from '../logs/log-publisher.ts'
 import { ContainerStreams } from './container-streams.ts'

@@ -6,12 +6,16 @@
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { inNamespace, runSysctls } from '../../engine/network/command.ts'
-import { compareNetwork, type KernelPart, readVirtualIps } from '../../engine/network/comparison.ts'
+import {
+  compareNetwork,
+  type KernelPart,
+  readVirtualIps,
+} from '../../engine/network/diagnosis/comparison.ts'
 import { findBarriers } from '../../engine/network/diagnosis/foreign-firewalls.ts'
 import { linkPrefix, NAMESPACE_TABLE, segmentName, tableName } from '../../engine/network/names.ts'
-import type { TaskLink } from '../../engine/network/plan.ts'
 import type { Segment } from '../../engine/network/segment.ts'
 import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
+import type { TaskLink } from '../../engine/network/task-link.ts'
 import type { Diagnosis, ProbeEnd } from '../../engine/runtime/runtime.ts'
 import type {
   Barrier,
@@ -22,9 +26,9 @@ import type {
 import { emptyEndpoint } from '../../proto/gen/dispatcher.ts'
 import { emptyNetwork } from '../../proto/gen/objects.ts'
 import { emptyIpamConfig, emptyNetworkSpec } from '../../proto/gen/specs.ts'
-import { runOrThrow } from './command-failure.ts'
+import { runOrThrow } from '../keeper/client/command-failure.ts'
+import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 import { getVxlanPort, type HostNetwork } from './host-network.ts'
-import type { KeeperClient } from './keeper-client.ts'
 import { applyCommands } from './kernel.ts'
 import { readChains } from './ruleset.ts'
 

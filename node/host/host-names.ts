@@ -6,8 +6,8 @@
 import { planNames } from '../../engine/network/dns/name-table.ts'
 import type { BridgeNetworks, DesiredNetworks } from '../../engine/runtime/runtime.ts'
 import { KeyedLock } from '../../lib/io/keyed-lock.ts'
+import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 import type { HostNetwork } from './host-network.ts'
-import type { KeeperClient } from './keeper-client.ts'
 
 export type HostNamesOptions = {
   readonly keeper: Pick<KeeperClient, 'openResolver' | 'setNames'>

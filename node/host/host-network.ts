@@ -8,8 +8,10 @@
  * ports from the keeper (the daemon's helper process). Tasks might have exited in the meantime.
  * `retain()` removes the interfaces and ports of those tasks.
  */
-import { formatMark } from '../../engine/network/commands.ts'
+import { formatMark } from '../../engine/network/commands/commands.ts'
+import { MARK_LENGTH_MAX } from '../../engine/network/commands/lan-commands.ts'
 import { type ConfigNetwork, parseMacvlanOptions } from '../../engine/network/config-network.ts'
+import type { NetworkPlan } from '../../engine/network/desired-network.ts'
 import { listSiteRoutes } from '../../engine/network/diagnosis/site-routes.ts'
 import {
   type Ingress,
@@ -20,20 +22,15 @@ import {
 } from '../../engine/network/ingress.ts'
 import type { FailedChange, Kernel, KernelView } from '../../engine/network/kernel.ts'
 import { isOnLan, listLans, matchesConfig } from '../../engine/network/lan.ts'
-import { MARK_LENGTH_MAX } from '../../engine/network/lan-commands.ts'
 import { namespaceName, segmentName } from '../../engine/network/names.ts'
-import {
-  type NetworkPlan,
-  planNetwork,
-  type SegmentLink,
-  type TaskLink,
-} from '../../engine/network/plan.ts'
+import { planNetwork } from '../../engine/network/plan.ts'
 import { findFreeAddress, gatewayOf } from '../../engine/network/pool.ts'
 import { findListenAddresses, type PublishedPort } from '../../engine/network/published.ts'
 import { planSegments, type Segment } from '../../engine/network/segment.ts'
 import { planVirtualIps, type VirtualIp } from '../../engine/network/segment-table.ts'
 import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import { sanitizeTable } from '../../engine/network/swarm/sanitize-table.ts'
+import type { SegmentLink, TaskLink } from '../../engine/network/task-link.ts'
 import {
   type ContainerInterface,
   DEFAULT_NETWORK,

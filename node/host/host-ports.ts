@@ -13,9 +13,9 @@ import type { PublishedPort } from '../../engine/network/published.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { Log } from '../../lib/log.ts'
+import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 import type { TaskPorts } from '../keeper/protocol.ts'
 import type { HostNetwork } from './host-network.ts'
-import type { KeeperClient } from './keeper-client.ts'
 
 /**
  * This file exists if the kernel supports SCTP connection tracking, which is required to publish an

@@ -6,18 +6,24 @@
  * Changes are applied in batches called rounds, one round at a time. `host-network.ts` starts the
  * rounds and holds the desired state.
  */
-import { isTouched, listTouched, mergeKnown } from '../../engine/network/concurrent-changes.ts'
+
+import type { NetworkChange } from '../../engine/network/change.ts'
+import {
+  isTouched,
+  listTouched,
+  mergeKnown,
+} from '../../engine/network/commands/concurrent-changes.ts'
+import type { NetworkPlan } from '../../engine/network/desired-network.ts'
 import {
   diffNetwork,
   type KnownNetwork,
-  type NetworkChange,
   removeNetwork,
   toKnownNetwork,
 } from '../../engine/network/diff.ts'
 import type { FailedChange, Kernel, KernelView } from '../../engine/network/kernel.ts'
 import { hasParent, isOnLan } from '../../engine/network/lan.ts'
 import { namespaceName } from '../../engine/network/names.ts'
-import type { NetworkPlan, SegmentLink, TaskLink } from '../../engine/network/plan.ts'
+import type { SegmentLink, TaskLink } from '../../engine/network/task-link.ts'
 
 /**
  * The number of reads of the kernel's state needed to cover all tasks. Each read fetches the

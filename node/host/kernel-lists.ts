@@ -4,8 +4,8 @@
  * partial one would make it tear down working interfaces and namespaces.
  */
 import { Fields } from '../../lib/json/json-fields.ts'
-import { newCommandFailure } from './command-failure.ts'
-import type { KeeperClient } from './keeper-client.ts'
+import { newCommandFailure } from '../keeper/client/command-failure.ts'
+import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 
 /**
  * Matches the errors that `ip -n` prints if a namespace does not exist or its file is not mounted.

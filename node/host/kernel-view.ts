@@ -3,15 +3,20 @@
  * and overlay networks. It parses the JSON output of `ip`, `bridge` and `nft`, and changes nothing.
  *
  * This file also finds setups that a crash interrupted. It recognizes them by an interface without
- * an alias, because the daemon sets the alias last (`engine/network/commands.ts`,
+ * an alias, because the daemon sets the alias last (`engine/network/commands/commands.ts`,
  * `segment-commands.ts`).
  */
+
+import type { NetworkChange } from '../../engine/network/change.ts'
 import { inNamespace } from '../../engine/network/command.ts'
-import { parseMark } from '../../engine/network/commands.ts'
-import type { NetworkChange } from '../../engine/network/diff.ts'
+import { parseMark } from '../../engine/network/commands/commands.ts'
+import {
+  findSegmentMark,
+  findTunnelMark,
+  NEIGHBOUR_LINKS,
+} from '../../engine/network/commands/segment-commands.ts'
 import type { KernelView } from '../../engine/network/kernel.ts'
-import { isOnLan } from '../../engine/network/lan.ts'
-import { vlanGroup } from '../../engine/network/lan-commands.ts'
+import { isOnLan, vlanGroup } from '../../engine/network/lan.ts'
 import {
   findNetworkOfNamespace,
   findTaskOfNamespace,
@@ -28,17 +33,12 @@ import {
   type FirewallView,
   readFirewalls,
 } from '../../engine/network/other-firewalls.ts'
-import type { SegmentLink } from '../../engine/network/plan.ts'
 import type { Segment } from '../../engine/network/segment.ts'
-import {
-  findSegmentMark,
-  findTunnelMark,
-  NEIGHBOUR_LINKS,
-} from '../../engine/network/segment-commands.ts'
 import { BRIDGE, TUNNEL } from '../../engine/network/segment-setup.ts'
+import type { SegmentLink } from '../../engine/network/task-link.ts'
 import type { Fields } from '../../lib/json/json-fields.ts'
-import { runOrThrow } from './command-failure.ts'
-import type { KeeperClient } from './keeper-client.ts'
+import { runOrThrow } from '../keeper/client/command-failure.ts'
+import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 import { parseList, readJson } from './kernel-lists.ts'
 
 const NAMESPACES = '/run/netns'

@@ -1,26 +1,27 @@
 /**
  * Implements `Kernel`, which changes the host's network by running commands through the daemon's
  * helper process (the keeper). Independent changes run in parallel, and the failed ones are
- * returned. `engine/network/commands.ts` builds the commands, and `kernel-view.ts` reads the
- * current state.
+ * returned. `engine/network/commands/commands.ts` builds the commands, and `kernel-view.ts` reads
+ * the current state.
  */
+
+import type { LinkChange, NetworkChange, SegmentLinkChange } from '../../engine/network/change.ts'
 import type { NetworkCommand } from '../../engine/network/command.ts'
 import {
   formatChange,
   formatHostSides,
   formatMarks,
   formatTaskSide,
-} from '../../engine/network/commands.ts'
-import type { LinkChange, NetworkChange, SegmentLinkChange } from '../../engine/network/diff.ts'
-import type { FailedChange, Kernel } from '../../engine/network/kernel.ts'
+} from '../../engine/network/commands/commands.ts'
 import {
   formatSegmentLinks,
   formatSegmentSide,
   formatSegmentTaskSide,
-} from '../../engine/network/segment-commands.ts'
+} from '../../engine/network/commands/segment-commands.ts'
+import type { FailedChange, Kernel } from '../../engine/network/kernel.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { newCommandFailure, runOrThrow } from './command-failure.ts'
-import type { HostCommands } from './keeper-client.ts'
+import { newCommandFailure, runOrThrow } from '../keeper/client/command-failure.ts'
+import type { HostCommands } from '../keeper/client/keeper-client.ts'
 import { readKernel, readSiteRoutes, readTaskTables } from './kernel-view.ts'
 
 export function newKernel(keeper: HostCommands, hash: string): Kernel {

@@ -6,7 +6,7 @@
 import type { PublishedPort } from '../../engine/network/published.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { ClosedPort } from '../../proto/gen/objects.ts'
-import type { KeeperClient } from './keeper-client.ts'
+import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 
 type Port = Pick<PublishedPort, 'protocol' | 'publishedPort'>
 

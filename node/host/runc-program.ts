@@ -8,8 +8,8 @@ import { chmodSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { readText } from '../../lib/io/read-text.ts'
 import { isNoSpace } from '../io/disk-space.ts'
+import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 import type { HostPaths } from '../keeper/host-paths.ts'
-import type { KeeperClient } from './keeper-client.ts'
 
 /**
  * The runc wrapper script. For `runc create`, it redirects stdout and stderr to the task's pipes.

@@ -13,11 +13,11 @@ import { emptyEndpoint, emptyNetworkService } from '../../proto/gen/dispatcher.t
 import { emptyNetwork } from '../../proto/gen/objects.ts'
 import { emptyIpamConfig, emptyNetworkSpec } from '../../proto/gen/specs.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
+import { runOrThrow } from '../keeper/client/command-failure.ts'
+import type { HostCommands } from '../keeper/client/keeper-client.ts'
 import { CommandRunner } from '../keeper/command-runner.ts'
 import { writeSysctl } from '../keeper/sysctl.ts'
-import { runOrThrow } from './command-failure.ts'
 import { openHostNetwork } from './host-network.ts'
-import type { HostCommands } from './keeper-client.ts'
 import { newKernel } from './kernel.ts'
 
 const HASH = 'test'

@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
 import { removeFileSafely, writeFileSafely } from '../../lib/io/safe-file.ts'
 import { Fields } from '../../lib/json/json-fields.ts'
-import type { CertificateClaims } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { isIssuedBy, isKeyOf, readClaims } from '../io/certificate.ts'
 import { IDENTITY_FOLDER, type KeyVault } from './key-vault.ts'
 

@@ -6,11 +6,12 @@
  */
 
 import type { Log } from '../../lib/log.ts'
-import type { CertificateClaims, Signer } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { isIssuedBy, readClaims } from '../io/certificate.ts'
 import { isNoSpace } from '../io/disk-space.ts'
 import type { MainLoop } from '../io/main-loop.ts'
-import { renewCertificate } from '../membership/join.ts'
+import type { Signer } from '../io/signing.ts'
+import { renewCertificate } from './certificate-requests.ts'
 import {
   type Identity,
   loadIdentity,

@@ -8,9 +8,9 @@
  */
 import { messageOf } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import type { CertificateClaims } from '../../manager/ca/signer.ts'
-import type { TransportIdentity } from '../io/raft-transport.ts'
-import { Listener } from '../manager/listener.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
+import { Listener } from '../io/listener.ts'
+import type { TransportIdentity } from '../io/node-tls.ts'
 import type { ImageServer } from './image-server.ts'
 
 export type ImagePortOptions = {

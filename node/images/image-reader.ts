@@ -19,9 +19,8 @@ import {
   imagePeersService,
 } from '../../proto/gen/images.ts'
 import { newChannel, newClient } from '../../proto/grpc.ts'
-import { credentialsOf } from '../io/node-tls.ts'
-import type { TransportIdentity } from '../io/raft-transport.ts'
-import { askManagers } from '../membership/join.ts'
+import { askManagers } from '../io/ask-managers.ts'
+import { credentialsOf, type TransportIdentity } from '../io/node-tls.ts'
 
 export type ImageReaderOptions = {
   readonly identity: () => TransportIdentity

@@ -6,7 +6,7 @@
 import type { ImagePartEvent, ImageSharing } from '../../engine/runtime/image-sharing.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import type { CertificateClaims } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import {
   emptyImagePart,
   type ImagePart,

@@ -5,7 +5,7 @@
  */
 import { createHash, createPublicKey, X509Certificate } from 'node:crypto'
 import { SwarmError } from '../../lib/errors.ts'
-import type { CertificateClaims } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 
 const DIGEST_LENGTH = 50
 

@@ -6,10 +6,11 @@ import { once } from 'node:events'
 import { createServer, type Server } from 'node:https'
 import { text } from 'node:stream/consumers'
 import { afterEach, beforeAll, expect, test } from 'vitest'
-import type { CertificateClaims, KeyAndCertificate } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { readClaims } from './certificate.ts'
 import { newExternalSigner } from './external-ca.ts'
 import { newSigner } from './signer.ts'
+import type { KeyAndCertificate } from './signing.ts'
 
 const NOW_MS = Math.floor(Date.now() / 1_000) * 1_000
 const signer = newSigner()

@@ -6,9 +6,10 @@
 import { request } from 'node:https'
 import { SwarmError } from '../../lib/errors.ts'
 import { parseJson } from '../../lib/json/json.ts'
-import type { CertificateClaims, ExternalSigner } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { isIssuedBy, namesOf, readClaims, unitOf } from './certificate.ts'
-import type { TransportIdentity } from './raft-transport.ts'
+import type { TransportIdentity } from './node-tls.ts'
+import type { ExternalSigner } from './signing.ts'
 
 const ANSWER_MS = 5_000
 const ANSWER_BYTES_MAX = 64 * 1024

@@ -3,11 +3,10 @@
  * certificate.
  */
 import { connect, type TLSSocket } from 'node:tls'
-import type { CertificateClaims } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { parseAddress } from './address.ts'
 import { readClaims } from './certificate.ts'
-import { MANAGER_SERVER_NAME, tlsOptionsOf } from './node-tls.ts'
-import type { TransportIdentity } from './raft-transport.ts'
+import { MANAGER_SERVER_NAME, type TransportIdentity, tlsOptionsOf } from './node-tls.ts'
 
 const ANSWER_MS = 3_000
 

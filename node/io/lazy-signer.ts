@@ -4,7 +4,7 @@
  * startup would cost memory even on idle nodes.
  */
 import type { ApiSigner } from '../../api/access/api-signer.ts'
-import type { Signer } from '../../manager/ca/signer.ts'
+import type { Signer } from './signing.ts'
 
 export const lazySigner: Signer = {
   createRoot: async (nowMs) => (await load()).createRoot(nowMs),

@@ -3,11 +3,11 @@
  * on all nodes or be refused before the rotation starts.
  */
 import { beforeAll, expect, test } from 'vitest'
-import type { KeyAndCertificate } from '../../manager/ca/signer.ts'
 import { type Made, makeRoot, namesOfRoot, OWN_KEY_ID, P384, RSA } from '../../test/make-root.ts'
 import { isKeyOf } from './certificate.ts'
 import { planNextRoot } from './next-root.ts'
 import { newSigner } from './signer.ts'
+import type { KeyAndCertificate } from './signing.ts'
 
 const signer = newSigner()
 let present: KeyAndCertificate

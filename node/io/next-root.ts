@@ -11,9 +11,10 @@ import { duplexPair } from 'node:stream'
 import { connect, createServer } from 'node:tls'
 import { SwarmError } from '../../lib/errors.ts'
 import { BACKDATE_MS } from '../../manager/ca/certificate-life.ts'
-import type { CertificateClaims, KeyAndCertificate, Signer } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import type { NextRoot } from '../../proto/gen/objects.ts'
 import { digestOf, withNewline } from './certificate.ts'
+import type { KeyAndCertificate, Signer } from './signing.ts'
 
 const HANDSHAKE_MS = 5_000
 const LIFE_MS = 24 * 3_600_000

@@ -3,7 +3,6 @@
  * nodes. `identity/identity.ts` stores them on disk.
  */
 import type { ChannelCredentials } from '../../proto/grpc.ts'
-import type { TransportIdentity } from './raft-transport.ts'
 
 /**
  * The TLS server name (SNI) that every manager's certificate contains. A client that accepts any
@@ -29,4 +28,10 @@ export function tlsOptionsOf({ certificatePem, keyPem, rootPem }: TransportIdent
   minVersion: 'TLSv1.3'
 } {
   return { cert: certificatePem, key: keyPem, ca: rootPem, minVersion: 'TLSv1.3' }
+}
+
+export type TransportIdentity = {
+  readonly certificatePem: string
+  readonly keyPem: string
+  readonly rootPem: string
 }

@@ -7,13 +7,14 @@ import { connect as connectTcp, createServer, type Socket } from 'node:net'
 import { connect, type TLSSocket } from 'node:tls'
 import { afterEach, expect, test, vi } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
-import type { KeyAndCertificate } from '../../manager/ca/signer.ts'
 import { emptyMessage, type Message } from '../../manager/raft/message.ts'
 import { encodeMessage } from '../../proto/gen/raft.ts'
 import type { Member } from '../../proto/gen/types.ts'
 import { readClaims } from './certificate.ts'
-import { RaftTransport, type TransportIdentity } from './raft-transport.ts'
+import type { TransportIdentity } from './node-tls.ts'
+import { RaftTransport } from './raft-transport.ts'
 import { newSigner } from './signer.ts'
+import type { KeyAndCertificate } from './signing.ts'
 
 const signer = newSigner()
 const root: KeyAndCertificate = await signer.createRoot(Date.now())

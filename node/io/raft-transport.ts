@@ -11,12 +11,12 @@
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
 import { Fields } from '../../lib/json/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
-import type { CertificateClaims } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import type { Message } from '../../manager/raft/message.ts'
 import { decodeMessage, encodeMessage } from '../../proto/gen/raft.ts'
 import type { Member } from '../../proto/gen/types.ts'
 import { formatAddress, parseAddress } from './address.ts'
-import { MANAGER_SERVER_NAME, tlsOptionsOf } from './node-tls.ts'
+import { MANAGER_SERVER_NAME, type TransportIdentity, tlsOptionsOf } from './node-tls.ts'
 import { TlsGate } from './tls-gate.ts'
 
 /** The maximum length of a frame, except for snapshots. A longer frame ends the connection. */
@@ -48,12 +48,6 @@ const REMOVAL_GRACE_MS = 500
  * snapshot connections, and stale ones left over from a network failure.
  */
 const CONNECTIONS_PER_NODE_MAX = 8
-
-export type TransportIdentity = {
-  readonly certificatePem: string
-  readonly keyPem: string
-  readonly rootPem: string
-}
 
 export type TransportConfig = {
   readonly raftId: number

@@ -6,9 +6,10 @@
 import { createPublicKey, X509Certificate } from 'node:crypto'
 import { connect, createServer } from 'node:tls'
 import { beforeAll, describe, expect, test } from 'vitest'
-import type { CertificateClaims, KeyAndCertificate } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { digestOf, isIssuedBy, isKeyOf, issuerFirst, readClaims } from './certificate.ts'
 import { newSigner } from './signer.ts'
+import type { KeyAndCertificate } from './signing.ts'
 
 const NOW_MS = Date.parse('2026-11-21T12:00:00Z')
 const claims: CertificateClaims = {

@@ -15,13 +15,14 @@ import {
   X509Certificate,
 } from 'node:crypto'
 import { isIP } from 'node:net'
-import 'reflect-metadata'
-import * as x509 from '@peculiar/x509'
 import type { ApiSigner, WantedCertificate } from '../../api/access/api-signer.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { BACKDATE_MS } from '../../manager/ca/certificate-life.ts'
-import type { CertificateClaims, KeyAndCertificate, Signer } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { isKeyOf, namesOf, splitCertificates, unitOf } from './certificate.ts'
+import type { KeyAndCertificate, Signer } from './signing.ts'
+import 'reflect-metadata'
+import * as x509 from '@peculiar/x509'
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
 const ROOT_LIFE_MS = 20 * 365 * 24 * 3_600_000

@@ -5,7 +5,7 @@
 
 /**
  * How many streams share one connection. It is far below the number of calls that a manager accepts
- * on a connection (`node/manager/listener.ts`).
+ * on a connection (`node/io/listener.ts`).
  */
 const USERS_MAX = 100
 

@@ -12,7 +12,7 @@ import { AppliedNotifier } from '../../manager/consensus/applied-notifier.ts'
 import type { ConsensusInput, MainEvent } from '../../manager/consensus/consensus-interface.ts'
 import type { DataKeys } from '../../manager/wal/seal.ts'
 import type { RoundTime } from '../io/main-loop.ts'
-import type { TransportIdentity } from '../io/raft-transport.ts'
+import type { TransportIdentity } from '../io/node-tls.ts'
 import { findDamage } from './log-damage.ts'
 
 export type ConsensusStart = {

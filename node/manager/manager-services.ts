@@ -10,7 +10,7 @@ import type { Random } from '../../lib/random.ts'
 import { authorize } from '../../manager/ca/authorize.ts'
 import { getCluster, getRootCa, planJoin, planRenewal } from '../../manager/ca/ca.ts'
 import { certificateLife } from '../../manager/ca/certificate-life.ts'
-import type { CertificateClaims, ExternalSigner, Signer } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { findImageReader, listImagePeers } from '../../manager/model/image-peers.ts'
 import { listSigners, signingRoot, trustedRoots } from '../../manager/model/keys/root-ca.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -43,6 +43,7 @@ import { type Cluster, emptyRootCa } from '../../proto/gen/objects.ts'
 import type { Member, NodeRole } from '../../proto/gen/types.ts'
 import { addService, type RpcServer } from '../../proto/grpc.ts'
 import type { BidiStream, CallContext } from '../../proto/rpc.ts'
+import type { ExternalSigner, Signer } from '../io/signing.ts'
 
 /** The daemon functions that the gRPC services call. */
 export type RpcHost = {

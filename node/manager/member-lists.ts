@@ -8,8 +8,7 @@ import type { Log } from '../../lib/log.ts'
 import type { ConsensusInput } from '../../manager/consensus/consensus-interface.ts'
 import { controlService, type RaftMembers } from '../../proto/gen/control.ts'
 import { newChannel, newClient } from '../../proto/grpc.ts'
-import { credentialsOf, MANAGER_SERVER_NAME } from '../io/node-tls.ts'
-import type { TransportIdentity } from '../io/raft-transport.ts'
+import { credentialsOf, MANAGER_SERVER_NAME, type TransportIdentity } from '../io/node-tls.ts'
 
 const DEADLINE_MS = 2_000
 

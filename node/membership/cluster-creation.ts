@@ -8,10 +8,10 @@ import { newId } from '../../lib/id.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import { newCluster, newNode } from '../../manager/ca/ca.ts'
 import { certificateLife } from '../../manager/ca/certificate-life.ts'
-import type { Signer } from '../../manager/ca/signer.ts'
 import type { Cluster, Node } from '../../proto/gen/objects.ts'
 import type { Identity } from '../identity/identity.ts'
 import { digestOf } from '../io/certificate.ts'
+import type { Signer } from '../io/signing.ts'
 
 export type CreatedCluster = {
   readonly cluster: Cluster

@@ -9,7 +9,7 @@
 import { SwarmError } from '../../lib/errors.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
-import type { CertificateClaims } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import type { NodeChange } from '../../proto/gen/dispatcher.ts'
 import type { Identity } from '../identity/identity.ts'
 import type { OwnIdentity } from '../identity/own-identity.ts'

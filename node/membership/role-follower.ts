@@ -13,7 +13,7 @@
  */
 import type { Code } from '../../lib/errors.ts'
 import { renewalMs, type Validity } from '../../manager/ca/certificate-life.ts'
-import type { CertificateClaims } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import type { NodeChange } from '../../proto/gen/dispatcher.ts'
 
 const RENEW_RETRY_MS = 5_000

@@ -10,7 +10,7 @@ import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
 import { callApi } from '../../deploy/quickstart/api.ts'
 import { type Host, mustTsswarm, TSSWARM, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { silentLog } from '../../lib/log.ts'
-import { KeeperClient } from '../../node/host/keeper-client.ts'
+import { KeeperClient } from '../../node/keeper/client/keeper-client.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { readLogPieces, textOf } from '../log-pieces.ts'
 import {

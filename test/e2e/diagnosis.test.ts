@@ -11,7 +11,7 @@ import { addressOf, makeHosts, netnsOf, removeHosts } from '../../deploy/quickst
 import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import { silentLog } from '../../lib/log.ts'
 import { type KeeperHost, openKeeperHost } from '../../node/host/host.ts'
-import type { KeeperClient } from '../../node/host/keeper-client.ts'
+import type { KeeperClient } from '../../node/keeper/client/keeper-client.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { emptyEndpoint, emptyNetworkService } from '../../proto/gen/dispatcher.ts'
 import { emptyIpamConfig } from '../../proto/gen/specs.ts'

@@ -6,7 +6,7 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { silentLog } from '../../lib/log.ts'
-import { KeeperClient } from '../../node/host/keeper-client.ts'
+import { KeeperClient } from '../../node/keeper/client/keeper-client.ts'
 import type { HostPaths } from '../../node/keeper/host-paths.ts'
 
 const LAUNCH = fileURLToPath(new URL('../../node/keeper/launch.ts', import.meta.url))

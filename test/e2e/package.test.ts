@@ -16,7 +16,7 @@ import {
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
-import { KeeperClient } from '../../node/host/keeper-client.ts'
+import { KeeperClient } from '../../node/keeper/client/keeper-client.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 
 const CHECKOUT = join(import.meta.dirname, '../..')

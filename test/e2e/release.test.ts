@@ -14,7 +14,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { makeRelease } from '../../deploy/release.ts'
 import { silentLog } from '../../lib/log.ts'
-import { KeeperClient } from '../../node/host/keeper-client.ts'
+import { KeeperClient } from '../../node/keeper/client/keeper-client.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import manifest from '../../package.json' with { type: 'json' }
 

@@ -16,7 +16,7 @@ import {
 import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import { type Log, silentLog } from '../../lib/log.ts'
 import { type KeeperHost, openKeeperHost } from '../../node/host/host.ts'
-import type { KeeperClient } from '../../node/host/keeper-client.ts'
+import type { KeeperClient } from '../../node/keeper/client/keeper-client.ts'
 import { type HostPaths, openHostPaths } from '../../node/keeper/host-paths.ts'
 import { type Endpoint, emptyEndpoint, type NetworkService } from '../../proto/gen/dispatcher.ts'
 import type { Network } from '../../proto/gen/objects.ts'

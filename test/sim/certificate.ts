@@ -3,7 +3,7 @@
  * lists the names of the root CAs that signed it. As with TLS, a node refuses a peer's certificate
  * unless it trusts one of these roots.
  */
-import type { CertificateClaims } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { signingRoot, trustedRoots } from '../../manager/model/keys/root-ca.ts'
 import { emptyRootCa, type RootCa } from '../../proto/gen/objects.ts'
 

@@ -4,28 +4,29 @@
  * rulesets that the real tools could not parse. Tests can make the next change of a given kind fail
  * (`failNext`), or remove state as other programs on the host might (`flush`, `dropLink`).
  */
+
+import type {
+  LanLinkChange,
+  LinkChange,
+  NetworkChange,
+  SegmentLinkChange,
+} from '../../engine/network/change.ts'
 import type { NetworkCommand } from '../../engine/network/command.ts'
 import {
   formatChange,
   formatHostSides,
   formatMarks,
   formatTaskSide,
-} from '../../engine/network/commands.ts'
-import type {
-  LanLinkChange,
-  LinkChange,
-  NetworkChange,
-  SegmentLinkChange,
-} from '../../engine/network/diff.ts'
-import type { FailedChange, Kernel, KernelView } from '../../engine/network/kernel.ts'
-import { findVlan } from '../../engine/network/lan.ts'
-import { NO_FIREWALLS } from '../../engine/network/other-firewalls.ts'
-import type { Tunnel } from '../../engine/network/segment.ts'
+} from '../../engine/network/commands/commands.ts'
 import {
   formatSegmentLinks,
   formatSegmentSide,
   formatSegmentTaskSide,
-} from '../../engine/network/segment-commands.ts'
+} from '../../engine/network/commands/segment-commands.ts'
+import type { FailedChange, Kernel, KernelView } from '../../engine/network/kernel.ts'
+import { findVlan } from '../../engine/network/lan.ts'
+import { NO_FIREWALLS } from '../../engine/network/other-firewalls.ts'
+import type { Tunnel } from '../../engine/network/segment.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { findCommandFault } from './command-grammar.ts'
 

@@ -15,7 +15,7 @@ import {
   newClockRefusal,
   Offers,
 } from '../../manager/ca/certificate-life.ts'
-import type { CertificateClaims } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { checkMembership } from '../../node/membership/membership.ts'
 import { RoleFollower, type RoleStep } from '../../node/membership/role-follower.ts'
 import type { Caller as Asker, WriteReply } from '../../proto/gen/control.ts'

@@ -4,15 +4,15 @@
  */
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
+import type { NetworkChange } from '../../engine/network/change.ts'
 import { inNamespace } from '../../engine/network/command.ts'
-import type { NetworkChange } from '../../engine/network/diff.ts'
 import type { Kernel } from '../../engine/network/kernel.ts'
 import { silentLog } from '../../lib/log.ts'
-import { runOrThrow } from '../../node/host/command-failure.ts'
 import { Encryption } from '../../node/host/encryption.ts'
 import { type HostNetwork, openHostNetwork } from '../../node/host/host-network.ts'
-import type { HostCommands } from '../../node/host/keeper-client.ts'
 import { newKernel } from '../../node/host/kernel.ts'
+import { runOrThrow } from '../../node/keeper/client/command-failure.ts'
+import type { HostCommands } from '../../node/keeper/client/keeper-client.ts'
 import type { Machine } from './machine.ts'
 
 export const DNS_PORT = 5_353

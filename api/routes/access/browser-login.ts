@@ -8,10 +8,10 @@ import { refusal } from '../../../lib/errors.ts'
 import { isObject, textAt } from '../../../lib/json/json.ts'
 import { narrow } from '../../../manager/model/access/access.ts'
 import { findSessionSecret } from '../../dashboard/browser-sessions.ts'
+import type { ApiRequest } from '../../request.ts'
 import {
   type Answer,
   type Api,
-  type ApiRequest,
   done,
   json,
   type Route,

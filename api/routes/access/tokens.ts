@@ -13,18 +13,21 @@ import { type ApiCa, emptyQuota, emptyToken, type Token } from '../../../proto/g
 import { quotaToJson } from '../../../rules/quota.ts'
 import { fingerprintOf, getApiCa, putApiCa } from '../../access/api-ca.ts'
 import { findObject } from '../../query.ts'
-import {
-  type Answer,
-  type Api,
-  type ApiRequest,
-  done,
-  json,
-  type Route,
-  readView,
-} from '../../route.ts'
-import { formatTime, type JsonObject } from '../../shape/objects.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, done, json, type Route, readView } from '../../route.ts'
+import { formatTime } from '../../shape/objects.ts'
 import { QUOTA_PROPERTIES, quota } from '../../shape/quota.ts'
-import { count, fieldsOf, flag, labels, list, maybe, object, text } from '../../shape/shape.ts'
+import {
+  count,
+  fieldsOf,
+  flag,
+  type JsonObject,
+  labels,
+  list,
+  maybe,
+  object,
+  text,
+} from '../../shape/shape.ts'
 
 const SECRET_BYTES = 24
 const LIFETIME_SECONDS_MAX = 20 * 365 * 86_400

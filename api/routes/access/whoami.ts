@@ -6,7 +6,8 @@
 import { may, VERBS } from '../../../manager/model/access/access.ts'
 import { newUsageMeter } from '../../../manager/model/access/quota.ts'
 import { quotaToJson } from '../../../rules/quota.ts'
-import { type Answer, type Api, type ApiRequest, json, type Route } from '../../route.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, json, type Route } from '../../route.ts'
 import { QUOTA_PROPERTIES } from '../../shape/quota.ts'
 
 const texts = { type: 'array', items: { type: 'string' } }

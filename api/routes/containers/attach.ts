@@ -21,10 +21,10 @@ import { streamType } from '../../containers/frame.ts'
 import { findStandalone } from '../../containers/standalone-task.ts'
 import { ignoreNotFound, toHttpError } from '../../errors.ts'
 import { getSize, isSet } from '../../query.ts'
+import type { ApiRequest } from '../../request.ts'
 import {
   type Answer,
   type Api,
-  type ApiRequest,
   done,
   encodeJsonLine,
   type Route,

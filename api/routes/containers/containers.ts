@@ -22,14 +22,15 @@ import { asTask } from '../../containers/standalone-task.ts'
 import { ignoreNotFound } from '../../errors.ts'
 import { getFromNode } from '../../node-connection.ts'
 import { findObject, getFilters, isSet } from '../../query.ts'
-import { type Answer, type Api, type ApiRequest, json, type Route } from '../../route.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, json, type Route } from '../../route.ts'
 import {
   type ContainerFacts,
   containerState,
   containerSummaryToJson,
   containerToJson,
 } from '../../shape/container.ts'
-import type { JsonObject } from '../../shape/objects.ts'
+import type { JsonObject } from '../../shape/shape.ts'
 import { standaloneSummaryToJson, standaloneToJson } from '../../shape/standalone/standalone.ts'
 
 /** How long another node can take to report a container's disk usage, in milliseconds. */

@@ -20,10 +20,10 @@ import type { ExecInstance } from '../../containers/exec-table.ts'
 import { streamType } from '../../containers/frame.ts'
 import { toHttpError } from '../../errors.ts'
 import { getSize } from '../../query.ts'
+import type { ApiRequest } from '../../request.ts'
 import {
   type Answer,
   type Api,
-  type ApiRequest,
   done,
   json,
   type Route,

@@ -3,7 +3,8 @@ import { buffer } from 'node:stream/consumers'
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { ApiClient, filters, member } from '../../../test/api-client.ts'
 import { newNodeImage } from '../../../test/images.ts'
-import type { Api, ApiRequest } from '../../route.ts'
+import type { ApiRequest } from '../../request.ts'
+import type { Api } from '../../route.ts'
 import { attachRoutes } from './attach.ts'
 
 const REMOVED_AND_RESTARTED = { AutoRemove: true, RestartPolicy: { Name: 'always' } }

@@ -11,14 +11,8 @@ import type { Task } from '../../../proto/gen/objects.ts'
 import { nextMessage, requestOnce } from '../../containers/container-messages.ts'
 import { emitContainerEvent } from '../../containers/emit-event.ts'
 import { isSet } from '../../query.ts'
-import {
-  type Answer,
-  type Api,
-  type ApiRequest,
-  encodeJsonLine,
-  json,
-  type Route,
-} from '../../route.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, encodeJsonLine, json, type Route } from '../../route.ts'
 import { containerState } from '../../shape/container.ts'
 import { usageToJson } from '../../shape/usage.ts'
 import { findContainer, getRunning } from './containers.ts'

@@ -24,10 +24,10 @@ import { isBytes } from '../../body.ts'
 import { toHttpError } from '../../errors.ts'
 import { PullReport } from '../../images/pull-report.ts'
 import { getFilters, isSet } from '../../query.ts'
+import type { ApiRequest } from '../../request.ts'
 import {
   type Answer,
   type Api,
-  type ApiRequest,
   json,
   type Route,
   streamed,

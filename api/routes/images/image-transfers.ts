@@ -16,8 +16,9 @@ import { toHttpError } from '../../errors.ts'
 import { PullReport } from '../../images/pull-report.ts'
 import { beginPush, PushReport } from '../../images/push-report.ts'
 import { findFlag, getFilters } from '../../query.ts'
-import { type Answer, type Api, type ApiRequest, json, type Route, streamed } from '../../route.ts'
-import type { JsonObject } from '../../shape/objects.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, json, type Route, streamed } from '../../route.ts'
+import type { JsonObject } from '../../shape/shape.ts'
 import { goArchitecture } from '../system.ts'
 
 /**

@@ -33,17 +33,10 @@ import {
   passesLabels,
   passesPruneLabels,
 } from '../../query.ts'
-import {
-  type Answer,
-  type Api,
-  type ApiRequest,
-  done,
-  json,
-  type Route,
-  streamed,
-} from '../../route.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, done, json, type Route, streamed } from '../../route.ts'
 import { historyToJson, imageSummaryToJson, imageToJson, listTags } from '../../shape/image.ts'
-import type { JsonObject } from '../../shape/objects.ts'
+import type { JsonObject } from '../../shape/shape.ts'
 import { newUntilTest } from '../../time.ts'
 import { lineOf, pushImage, withTag } from './image-transfers.ts'
 

@@ -4,8 +4,9 @@
  */
 import { refusal } from '../../../lib/errors.ts'
 import type { View } from '../../../manager/store/view.ts'
-import { type Answer, type Api, type ApiRequest, json, type Route } from '../../route.ts'
-import type { JsonObject } from '../../shape/objects.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, json, type Route } from '../../route.ts'
+import type { JsonObject } from '../../shape/shape.ts'
 import { HISTORY_MS, type Load, type Subject, toLoad } from '../../usage-history.ts'
 import { findNode } from './nodes.ts'
 import { findService } from './services.ts'

@@ -16,16 +16,10 @@ import {
   passes,
   passesLabels,
 } from '../../query.ts'
-import {
-  type Answer,
-  type Api,
-  type ApiRequest,
-  done,
-  jsonText,
-  type Route,
-  readView,
-} from '../../route.ts'
-import { type JsonObject, managerStatusToJson, nodeToJson } from '../../shape/objects.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, done, jsonText, type Route, readView } from '../../route.ts'
+import { managerStatusToJson, nodeToJson } from '../../shape/objects.ts'
+import type { JsonObject } from '../../shape/shape.ts'
 import { nodeSpec } from '../../shape/specs.ts'
 import { JsonCache } from '../../swarm/json-cache.ts'
 import { vacateNode } from '../../swarm/vacate-node.ts'

@@ -8,9 +8,10 @@ import { listReservations, sumReservations } from '../../../manager/model/reserv
 import type { View } from '../../../manager/store/view.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import { emptyResources, type Resources } from '../../../proto/gen/types.ts'
-import { type Answer, type Api, type ApiRequest, json, type Route, readView } from '../../route.ts'
-import type { JsonObject } from '../../shape/objects.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, json, type Route, readView } from '../../route.ts'
 import { genericResourcesToJson } from '../../shape/objects.ts'
+import type { JsonObject } from '../../shape/shape.ts'
 
 const text = { type: 'string' }
 const RESOURCES_SCHEMA: JsonObject = {

@@ -18,16 +18,8 @@ import {
   passes,
   passesLabels,
 } from '../../query.ts'
-import {
-  type Answer,
-  type Api,
-  type ApiRequest,
-  done,
-  json,
-  jsonText,
-  type Route,
-  readView,
-} from '../../route.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, done, json, jsonText, type Route, readView } from '../../route.ts'
 import { configToJson, secretToJson } from '../../shape/objects.ts'
 import type { Shape } from '../../shape/shape.ts'
 import { configSpec, secretSpec } from '../../shape/specs.ts'

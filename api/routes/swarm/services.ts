@@ -26,16 +26,8 @@ import {
   passes,
   passesLabels,
 } from '../../query.ts'
-import {
-  type Answer,
-  type Api,
-  type ApiRequest,
-  done,
-  json,
-  jsonText,
-  type Route,
-  readView,
-} from '../../route.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, done, json, jsonText, type Route, readView } from '../../route.ts'
 import { serviceToJson, serviceToJsonWithDefaults } from '../../shape/objects.ts'
 import { serviceSpec } from '../../shape/service-spec.ts'
 import { listLabelWarnings } from '../../shape/standalone/standalone-security.ts'

@@ -11,9 +11,18 @@ import { type Json, listAt } from '../../../lib/json/json.ts'
 import { listRevisions, listStackServices } from '../../../manager/model/stacks.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
-import { type Answer, type Api, type ApiRequest, json, type Route, readView } from '../../route.ts'
-import type { JsonObject } from '../../shape/objects.ts'
-import { fieldsOf, flag, integer, maybe, object, type Shape, text } from '../../shape/shape.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, json, type Route, readView } from '../../route.ts'
+import {
+  fieldsOf,
+  flag,
+  integer,
+  type JsonObject,
+  maybe,
+  object,
+  type Shape,
+  text,
+} from '../../shape/shape.ts'
 import {
   applyDeployment,
   CHANGES_SCHEMA,

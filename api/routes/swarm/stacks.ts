@@ -8,8 +8,10 @@ import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { findStackName, listRevisions, STACK_LABEL } from '../../../manager/model/stacks.ts'
 import type { ObjectChange } from '../../../proto/gen/control.ts'
 import { isSet } from '../../query.ts'
-import { type Answer, type Api, type ApiRequest, json, type Route, readView } from '../../route.ts'
-import { formatTime, type JsonObject } from '../../shape/objects.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, json, type Route, readView } from '../../route.ts'
+import { formatTime } from '../../shape/objects.ts'
+import type { JsonObject } from '../../shape/shape.ts'
 import {
   applyDeployment,
   CHANGES_SCHEMA,

@@ -11,15 +11,8 @@ import type { NextRoot } from '../../../proto/gen/objects.ts'
 import type { ClusterSpec } from '../../../proto/gen/specs.ts'
 import type { LocalNode } from '../../backend.ts'
 import { getVersion, isSet } from '../../query.ts'
-import {
-  type Answer,
-  type Api,
-  type ApiRequest,
-  done,
-  json,
-  type Route,
-  readView,
-} from '../../route.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, done, json, type Route, readView } from '../../route.ts'
 import { swarmToJson } from '../../shape/objects.ts'
 import {
   clusterSpec,

@@ -12,18 +12,12 @@ import type { NetworkAddress, Task } from '../../../proto/gen/objects.ts'
 import { TaskStateNumber } from '../../../proto/gen/types.ts'
 import { isTerminal } from '../../../proto/task-state.ts'
 import { type Filters, findObject, getFilters, passes, passesLabels } from '../../query.ts'
-import {
-  type Answer,
-  type Api,
-  type ApiRequest,
-  json,
-  jsonText,
-  type Route,
-  readView,
-} from '../../route.ts'
+import type { ApiRequest } from '../../request.ts'
+import { type Answer, type Api, json, jsonText, type Route, readView } from '../../route.ts'
 import { HEALTH_SCHEMA, healthToJson } from '../../shape/healthcheck.ts'
 import { attachmentToJson } from '../../shape/network.ts'
-import { type JsonObject, shownDesiredState, taskToJson } from '../../shape/objects.ts'
+import { shownDesiredState, taskToJson } from '../../shape/objects.ts'
+import type { JsonObject } from '../../shape/shape.ts'
 import { newPortErrors } from '../../swarm/closed-ports.ts'
 import { JsonCache } from '../../swarm/json-cache.ts'
 import { PendingTasks } from '../../swarm/pending.ts'

@@ -27,8 +27,7 @@ import { environmentOf } from '../container.ts'
 import { healthcheck } from '../healthcheck.ts'
 import { SHM_BYTES } from '../host-config.ts'
 import { setOf } from '../image.ts'
-import type { JsonObject } from '../objects.ts'
-import { findMember, isBlank } from '../shape.ts'
+import { findMember, isBlank, type JsonObject } from '../shape.ts'
 import {
   findTmpfsOwner,
   joinMounts,

@@ -25,7 +25,8 @@ import {
   quote,
 } from '../container.ts'
 import { healthToJson } from '../healthcheck.ts'
-import { formatTime, type JsonObject, ZERO_TIME } from '../objects.ts'
+import { formatTime, ZERO_TIME } from '../objects.ts'
+import type { JsonObject } from '../shape.ts'
 
 export function standaloneSummaryToJson(
   container: StandaloneContainer,

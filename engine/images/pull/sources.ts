@@ -14,8 +14,8 @@
 import { referenceTarget } from '../../../lib/docker/image-reference.ts'
 import { isCode, SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
+import { readDocument } from '../../files/document.ts'
 import type { ImagePartStream, ImagePeer, ImagePeers } from '../../runtime/image-sharing.ts'
-import { readDocument } from '../format/document.ts'
 import { matchesDigest, mediaTypeOf } from '../format/manifest.ts'
 import type { BlobStream, Fetch, FetchedManifest, Registry } from '../registry/registry.ts'
 

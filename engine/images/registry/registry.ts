@@ -2,7 +2,7 @@
  * A registry client (OCI distribution specification). It fetches manifests and blobs, obtains
  * tokens, uses mirrors, and resumes interrupted downloads. This file decides which endpoint to try
  * and when to retry a request. `engine/images/pull/content.ts` and containerd store the blobs and
- * verify their digests, and `push.ts` uploads images.
+ * verify their digests, and `engine/images/push.ts` uploads images.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import {

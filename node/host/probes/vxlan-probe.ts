@@ -14,7 +14,6 @@ import {
 } from '../../../engine/network/diagnosis/probe-plan.ts'
 import { decodeAnswer, encodeProbe } from '../../../engine/network/probe-packet.ts'
 import type { Log } from '../../../lib/log.ts'
-import type { HostNetwork } from '../host-network.ts'
 import { PeerProbe } from './peer-probe.ts'
 
 /** The shortest interval between two tests of the firewall rules. */
@@ -25,7 +24,7 @@ const LOOPBACKS: ReadonlyMap<string, string> = new Map([
 ])
 
 export type VxlanProbeOptions = {
-  readonly network: Pick<HostNetwork, 'redirectProbes'>
+  readonly network: { redirectProbes(port: number): Promise<void> }
   readonly log: Log
   readonly onChange: () => void
 }

@@ -16,9 +16,9 @@ import { inNamespace } from '../../../engine/network/command.ts'
 import { NO_PROBES, type ProbePlan } from '../../../engine/network/diagnosis/probe-plan.ts'
 import { pathsName } from '../../../engine/network/names.ts'
 import type { Log } from '../../../lib/log.ts'
+import { runOrThrow } from '../../keeper/client/command-failure.ts'
+import type { KeeperClient } from '../../keeper/client/keeper-client.ts'
 import type { HostPaths } from '../../keeper/host-paths.ts'
-import { runOrThrow } from '../command-failure.ts'
-import type { KeeperClient } from '../keeper-client.ts'
 
 /** The worker has the same extension as this file: `.ts` in a checkout, `.js` in a release. */
 const WORKER = fileURLToPath(

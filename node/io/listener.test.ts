@@ -7,12 +7,12 @@ import { connect as connectTcp } from 'node:net'
 import { connect, type TLSSocket } from 'node:tls'
 import { afterEach, expect, test, vi } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
-import type { KeyAndCertificate } from '../../manager/ca/signer.ts'
 import type { NodeRole } from '../../proto/gen/types.ts'
-import { readClaims } from '../io/certificate.ts'
-import type { TransportIdentity } from '../io/raft-transport.ts'
-import { newSigner } from '../io/signer.ts'
+import { readClaims } from './certificate.ts'
 import { Listener } from './listener.ts'
+import type { TransportIdentity } from './node-tls.ts'
+import { newSigner } from './signer.ts'
+import type { KeyAndCertificate } from './signing.ts'
 
 const signer = newSigner()
 const root: KeyAndCertificate = await signer.createRoot(Date.now())

@@ -1,5 +1,5 @@
 /** Runs host commands that must succeed, and builds the error for those that fail. */
-import { SwarmError } from '../../lib/errors.ts'
+import { SwarmError } from '../../../lib/errors.ts'
 import type { CommandOptions, KeeperClient } from './keeper-client.ts'
 
 /** Matches the number of a failed input line, as `ip`, `bridge` and `nft` report it. */

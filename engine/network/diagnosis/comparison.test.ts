@@ -3,13 +3,13 @@
  * Each difference must be detected and attributed to the side that is out of date.
  */
 import { expect, test } from 'vitest'
-import { emptyEndpoint, emptyNetworkService } from '../../proto/gen/dispatcher.ts'
-import { emptyIpamConfig } from '../../proto/gen/specs.ts'
-import { network } from '../../test/build.ts'
+import { emptyEndpoint, emptyNetworkService } from '../../../proto/gen/dispatcher.ts'
+import { emptyIpamConfig } from '../../../proto/gen/specs.ts'
+import { network } from '../../../test/build.ts'
+import type { Segment } from '../segment.ts'
+import { newSegmentTable } from '../segment-table.ts'
+import type { NetworkTable } from '../swarm/network-table.ts'
 import { compareNetwork, type NetworkState, readVirtualIps } from './comparison.ts'
-import type { Segment } from './segment.ts'
-import { newSegmentTable } from './segment-table.ts'
-import type { NetworkTable } from './swarm/network-table.ts'
 
 /**
  * Returns the endpoint table of a network with two tasks. One task is on this node. The other task

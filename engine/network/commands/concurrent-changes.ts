@@ -3,8 +3,10 @@
  * scan. Scans are slow on hosts with many networks, so changes do not wait for them. If an object
  * changed during the scan, its new state wins. For all other objects, the scan result wins.
  */
-import type { KnownNetwork, NetworkChange } from './diff.ts'
-import { namespaceName, segmentName } from './names.ts'
+
+import type { NetworkChange } from '../change.ts'
+import type { KnownNetwork } from '../diff.ts'
+import { namespaceName, segmentName } from '../names.ts'
 
 /**
  * Returns the names of the network namespaces and interfaces that `changes` affect. The host's

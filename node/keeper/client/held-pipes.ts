@@ -8,7 +8,7 @@
  */
 import { closeSync, constants, existsSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { systemCodeOf } from '../../lib/system-error.ts'
+import { systemCodeOf } from '../../../lib/system-error.ts'
 
 export class HeldPipes {
   readonly #files = new Map<string, readonly number[]>()

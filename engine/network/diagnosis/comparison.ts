@@ -8,19 +8,19 @@
  *
  * `node/host/diagnosis.ts` reads the kernel's configuration.
  */
-import { withoutPrefixLength } from '../../lib/cidr.ts'
-import { macOf } from '../../lib/mac.ts'
+import { withoutPrefixLength } from '../../../lib/cidr.ts'
+import { macOf } from '../../../lib/mac.ts'
 import type {
   HeldEndpoint,
   HeldNetwork,
   HeldVirtualIp,
   TableDifference,
-} from '../../proto/gen/container-streams.ts'
-import type { SegmentLink } from './plan.ts'
-import { findNodeAddr, type Segment } from './segment.ts'
-import { SEGMENT_MAC } from './segment-setup.ts'
-import { planVirtualIps } from './segment-table.ts'
-import type { NetworkTable } from './swarm/network-table.ts'
+} from '../../../proto/gen/container-streams.ts'
+import { findNodeAddr, type Segment } from '../segment.ts'
+import { SEGMENT_MAC } from '../segment-setup.ts'
+import { planVirtualIps } from '../segment-table.ts'
+import type { NetworkTable } from '../swarm/network-table.ts'
+import type { SegmentLink } from '../task-link.ts'
 
 /** The kernel configuration of one network, either actual or planned. */
 export type KernelPart = {

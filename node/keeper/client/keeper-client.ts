@@ -4,11 +4,11 @@
  * if the keeper is unreachable (`keeper-connection.ts`).
  */
 
-import type { NameTable } from '../../engine/network/dns/name-table.ts'
-import type { ProcessProbe, ProcessStatus } from '../../engine/process/process.ts'
-import type { ProbeOutcome } from '../../engine/runtime/runtime.ts'
-import type { LogLimits } from '../../rules/log-driver.ts'
-import type { LogStream } from '../keeper/log-journal.ts'
+import type { NameTable } from '../../../engine/network/dns/name-table.ts'
+import type { ProcessProbe, ProcessStatus } from '../../../engine/process/process.ts'
+import type { ProbeOutcome } from '../../../engine/runtime/runtime.ts'
+import type { LogLimits } from '../../../rules/log-driver.ts'
+import type { LogStream } from '../log-journal.ts'
 import {
   type CommandResult,
   type HostPort,
@@ -19,8 +19,8 @@ import {
   readTaskPorts,
   type StartProcessRequest,
   type TaskPorts,
-} from '../keeper/protocol.ts'
-import { reportWait } from '../keeper/waiting.ts'
+} from '../protocol.ts'
+import { reportWait } from '../waiting.ts'
 import { HeldPipes } from './held-pipes.ts'
 import { type ConnectionOptions, KeeperConnection } from './keeper-connection.ts'
 

@@ -9,13 +9,13 @@
  * while they are in flight. They can be retried, because all requests are idempotent.
  */
 import type { Socket } from 'node:net'
-import type { ProcessStatus } from '../../engine/process/process.ts'
-import { SwarmError } from '../../lib/errors.ts'
-import type { Fields } from '../../lib/json/json-fields.ts'
-import type { Log } from '../../lib/log.ts'
-import { tryConnect } from '../io/try-connect.ts'
-import type { HostPaths } from '../keeper/host-paths.ts'
-import { findKeeperPid, launchKeeper } from '../keeper/launch.ts'
+import type { ProcessStatus } from '../../../engine/process/process.ts'
+import { SwarmError } from '../../../lib/errors.ts'
+import type { Fields } from '../../../lib/json/json-fields.ts'
+import type { Log } from '../../../lib/log.ts'
+import { tryConnect } from '../../io/try-connect.ts'
+import type { HostPaths } from '../host-paths.ts'
+import { findKeeperPid, launchKeeper } from '../launch.ts'
 import {
   decodeError,
   encodeFrame,
@@ -23,8 +23,8 @@ import {
   type KeeperRequest,
   PROTOCOL_VERSION,
   readProcessStatus,
-} from '../keeper/protocol.ts'
-import { pauseSince } from '../keeper/waiting.ts'
+} from '../protocol.ts'
+import { pauseSince } from '../waiting.ts'
 
 /**
  * How long the daemon waits for the keeper (its helper process) to respond before starting a new

@@ -2,7 +2,7 @@
  * Reads the JSON documents of an image (its manifests and its config) into memory, up to a size
  * limit.
  */
-import { SwarmError } from '../../../lib/errors.ts'
+import { SwarmError } from '../../lib/errors.ts'
 
 /** The maximum size of an image's manifest or config, in bytes. */
 export const DOCUMENT_BYTES_MAX: number = 4 * 1024 * 1024

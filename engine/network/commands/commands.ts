@@ -10,8 +10,9 @@
  * - IPv6 is off, because IPv6 packets would bypass the firewall rules.
  * Links are created in batches, which cuts the time for twenty from 600 ms to 150 ms.
  */
-import { bridgeMacOf } from '../../lib/mac.ts'
-import { isStandaloneId } from '../../rules/standalone-id.ts'
+import { bridgeMacOf } from '../../../lib/mac.ts'
+import { isStandaloneId } from '../../../rules/standalone-id.ts'
+import type { LinkChange, MarkChange, NetworkChange, SegmentLinkChange } from '../change.ts'
 import {
   formatLinkAdd,
   inNamespace,
@@ -21,16 +22,15 @@ import {
   run,
   runBatch,
   tryRun,
-} from './command.ts'
-import type { LinkChange, MarkChange, NetworkChange, SegmentLinkChange } from './diff.ts'
-import { openSandbox } from './ingress.ts'
-import { formatSettingsMark, parseSettingsMark } from './interface-settings.ts'
-import type { LanLink } from './lan.ts'
+} from '../command.ts'
+import { openSandbox } from '../ingress.ts'
+import { formatSettingsMark, parseSettingsMark } from '../interface-settings.ts'
+import type { LanLink } from '../lan.ts'
+import { taskLinkName } from '../names.ts'
+import { formatFirewallRules } from '../other-firewalls.ts'
+import { RESOLVER_ADDRESS } from '../resolver.ts'
+import type { TaskLink } from '../task-link.ts'
 import { addLanLink, findLanMark, formatLanMark, removeVlan } from './lan-commands.ts'
-import { taskLinkName } from './names.ts'
-import { formatFirewallRules } from './other-firewalls.ts'
-import type { TaskLink } from './plan.ts'
-import { RESOLVER_ADDRESS } from './resolver.ts'
 import { formatSegmentChange } from './segment-commands.ts'
 
 /**

@@ -1,17 +1,18 @@
 /**
  * Generates the `ip` and `bridge` commands that configure segments. A segment is one network's
  * Linux namespace on this host. It contains a bridge `br0`, a VXLAN device `vx0` and NAT rules for
- * load balancing (`segment-table.ts`). NAT must see both requests and replies, so unicast packets
- * are routed instead of bridged. Broadcasts and multicasts never leave the host.
+ * load balancing (`engine/network/segment-table.ts`). NAT must see both requests and replies, so
+ * unicast packets are routed instead of bridged. Broadcasts and multicasts never leave the host.
  *
  * The VXLAN device answers ARP and neighbor requests itself (`nolearning proxy`). It uses only
  * address data from the managers, so no task can hijack another task's traffic. The VXLAN socket is
  * normally in the host's namespace. For an encrypted network, the socket is in a namespace that
  * only WireGuard can reach, so that unencrypted packets cannot enter.
  */
-import { defined } from '../../lib/assert.ts'
-import { withoutPrefixLength } from '../../lib/cidr.ts'
-import { macOf } from '../../lib/mac.ts'
+import { defined } from '../../../lib/assert.ts'
+import { withoutPrefixLength } from '../../../lib/cidr.ts'
+import { macOf } from '../../../lib/mac.ts'
+import type { EndpointsChange, NetworkChange, SegmentLinkChange } from '../change.ts'
 import {
   formatLinkAdd,
   joinLines,
@@ -21,18 +22,17 @@ import {
   runBatch,
   runSysctls,
   tryRun,
-} from './command.ts'
-import type { EndpointsChange, NetworkChange, SegmentLinkChange } from './diff.ts'
+} from '../command.ts'
 import {
   formatSettingsMark,
   isSettingsMark,
   listLinkLocal,
   parseSettingsMark,
-} from './interface-settings.ts'
-import { taskLinkName } from './names.ts'
-import type { SegmentLink } from './plan.ts'
-import type { Tunnel } from './segment.ts'
-import { BRIDGE, SEGMENT_MAC, setUpSegment, TUNNEL } from './segment-setup.ts'
+} from '../interface-settings.ts'
+import { taskLinkName } from '../names.ts'
+import type { Tunnel } from '../segment.ts'
+import { BRIDGE, SEGMENT_MAC, setUpSegment, TUNNEL } from '../segment-setup.ts'
+import type { SegmentLink } from '../task-link.ts'
 
 /**
  * The two interfaces in a network's namespace that need neighbor (ARP) entries. The VXLAN device

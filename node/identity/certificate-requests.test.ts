@@ -8,8 +8,8 @@ import { SwarmError } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
 import { newSeededRandom } from '../../lib/random.ts'
 import { certificateLife, NODE_CERT_EXPIRY_MS } from '../../manager/ca/certificate-life.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { newJoinToken } from '../../manager/ca/join-token.ts'
-import type { CertificateClaims, KeyAndCertificate } from '../../manager/ca/signer.ts'
 import {
   bootstrapService,
   type CertificateReply,
@@ -19,10 +19,11 @@ import {
 import { addService } from '../../proto/grpc.ts'
 import { cluster } from '../../test/build.ts'
 import { digestOf, readClaims } from '../io/certificate.ts'
-import type { TransportIdentity } from '../io/raft-transport.ts'
+import { Listener } from '../io/listener.ts'
+import type { TransportIdentity } from '../io/node-tls.ts'
 import { newSigner } from '../io/signer.ts'
-import { Listener } from '../manager/listener.ts'
-import { renewCertificate, requestCertificate } from './join.ts'
+import type { KeyAndCertificate } from '../io/signing.ts'
+import { renewCertificate, requestCertificate } from './certificate-requests.ts'
 
 const DAY_MS = 24 * 3_600_000
 /** The time is rounded, because certificates contain only whole seconds. */

@@ -10,15 +10,15 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { SwarmError } from '../../lib/errors.ts'
-import { silentLog } from '../../lib/log.ts'
-import { type HostPaths, openHostPaths } from '../keeper/host-paths.ts'
-import { PROTOCOL_VERSION } from '../keeper/protocol.ts'
-import { type Handler, KeeperServer } from '../keeper/server.ts'
+import { SwarmError } from '../../../lib/errors.ts'
+import { silentLog } from '../../../lib/log.ts'
+import { type HostPaths, openHostPaths } from '../host-paths.ts'
+import { PROTOCOL_VERSION } from '../protocol.ts'
+import { type Handler, KeeperServer } from '../server.ts'
 import { KeeperConnection } from './keeper-connection.ts'
 
 // Each pause between two attempts to connect lets a minute pass on a fake clock.
-vi.mock('../keeper/waiting.ts', () => ({
+vi.mock('../waiting.ts', () => ({
   pauseSince: () => {
     if (vi.isFakeTimers()) vi.advanceTimersByTime(60_000)
     return delay(5)

@@ -4,14 +4,14 @@
  * where it left off. The manifest is sent last, so a tag never refers to an incomplete image.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { SwarmError } from '../../../lib/errors.ts'
-import { objectsAt, parseJsonObject, textAt } from '../../../lib/json/json.ts'
-import type { LayerUpload } from '../../runtime/node-image.ts'
-import type { Descriptor, Manifest } from '../format/manifest.ts'
-import type { Content } from '../pull/content.ts'
-import type { HttpResponse } from './http.ts'
-import { readBody } from './http.ts'
-import type { Fetch, Registry } from './registry.ts'
+import { SwarmError } from '../../lib/errors.ts'
+import { objectsAt, parseJsonObject, textAt } from '../../lib/json/json.ts'
+import type { LayerUpload } from '../runtime/node-image.ts'
+import type { Descriptor, Manifest } from './format/manifest.ts'
+import type { Content } from './pull/content.ts'
+import type { HttpResponse } from './registry/http.ts'
+import { readBody } from './registry/http.ts'
+import type { Fetch, Registry } from './registry/registry.ts'
 
 export type PushedImage = {
   readonly manifest: Manifest

@@ -1,23 +1,10 @@
 /**
  * Signer is the interface for creating keys, certificate signing requests and certificates. These
  * operations are slow and need random numbers, so they are separate from the code that decides
- * which certificates are issued (`ca.ts`). `node/io/signer.ts` implements the interface, and
- * `node/io/certificate.ts` reads certificates.
+ * which certificates are issued (`manager/ca/ca.ts`). `node/io/signer.ts` implements the interface,
+ * and `node/io/certificate.ts` reads certificates.
  */
-import type { NodeRole } from '../../proto/gen/types.ts'
-
-/**
- * The contents of a node's certificate. As in Docker Swarm, the certificate's subject contains the
- * node id as CN, the role as OU and the cluster id as O.
- */
-export type CertificateClaims = {
-  readonly nodeId: string
-  readonly role: NodeRole
-  readonly clusterId: string
-  /** The start of the certificate's validity period, in wall-clock milliseconds. */
-  readonly notBeforeMs: number
-  readonly notAfterMs: number
-}
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 
 /**
  * An external server that signs node certificates for the managers. `node/io/external-ca.ts`

@@ -5,18 +5,17 @@
  * total and 4 per address, and each connection gets 5 s and 64 KiB.
  *
  * When a manager fails, thousands of agents reconnect at once. If all their TLS handshakes ran
- * concurrently, every one would time out. So only a few run at a time (`io/tls-gate.ts`).
+ * concurrently, every one would time out. So only a few run at a time (`tls-gate.ts`).
  */
 import type { X509Certificate } from 'node:crypto'
 import { createServer, type Server, type TLSSocket } from 'node:tls'
 import type { Log } from '../../lib/log.ts'
-import type { CertificateClaims } from '../../manager/ca/signer.ts'
+import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import type { NodeRole } from '../../proto/gen/types.ts'
 import { newInjectedServer, type RpcServer } from '../../proto/grpc.ts'
-import { parseAddress } from '../io/address.ts'
-import { MANAGER_SERVER_NAME, tlsOptionsOf } from '../io/node-tls.ts'
-import type { TransportIdentity } from '../io/raft-transport.ts'
-import { TlsGate } from '../io/tls-gate.ts'
+import { parseAddress } from './address.ts'
+import { MANAGER_SERVER_NAME, type TransportIdentity, tlsOptionsOf } from './node-tls.ts'
+import { TlsGate } from './tls-gate.ts'
 
 const GUESTS_MAX = 64
 const GUESTS_PER_ADDRESS_MAX = 4

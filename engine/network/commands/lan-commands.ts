@@ -8,10 +8,10 @@
  * the parent, tsswarm marks it as safe to remove by assigning an interface group (`ip link …
  * group`).
  */
-import { defined } from '../../lib/assert.ts'
-import { withoutPrefixLength } from '../../lib/cidr.ts'
-import { sha256 } from '../../lib/crypto.ts'
-import { macOf } from '../../lib/mac.ts'
+import { defined } from '../../../lib/assert.ts'
+import { withoutPrefixLength } from '../../../lib/cidr.ts'
+import { macOf } from '../../../lib/mac.ts'
+import type { LanLinkChange } from '../change.ts'
 import {
   formatLinkAdd,
   joinLines,
@@ -19,25 +19,13 @@ import {
   run,
   runSysctls,
   tryRun,
-} from './command.ts'
-import type { LanLinkChange } from './diff.ts'
-import { formatSettingsMark, listLinkLocal, parseSettingsMark } from './interface-settings.ts'
-import { findVlan, type LanLink } from './lan.ts'
-import { taskLinkName } from './names.ts'
+} from '../command.ts'
+import { formatSettingsMark, listLinkLocal, parseSettingsMark } from '../interface-settings.ts'
+import { findVlan, type LanLink } from '../lan.ts'
+import { taskLinkName } from '../names.ts'
 
 /** The kernel's length limit for an interface alias. */
 export const MARK_LENGTH_MAX = 255
-
-/**
- * Returns the group id (`ip link … group`) that marks a VLAN interface as created by this daemon.
- * The id is derived from the interface name and from `hash`, which identifies the daemon.
- */
-export function vlanGroup(hash: string, name: string): number {
-  const digest = sha256(new TextEncoder().encode(`${hash} ${name}`))
-  // Use only 31 bits of the hash, because some programs read the interface group id as a signed
-  // number. Avoid 0, which is the kernel's default group.
-  return (new DataView(digest.buffer, digest.byteOffset).getUint32(0) >>> 1) + 1
-}
 
 export function addLanLink(change: LanLinkChange): readonly NetworkCommand[] {
   const { namespace, network, group, isWayOut } = change
