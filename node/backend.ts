@@ -14,11 +14,11 @@ import type {
   LocalNode,
   LogEvent,
   LogsRequest,
-  StandaloneContainers,
 } from '../api/backend.ts'
 import type { LocalBuilds } from '../engine/builds/local-builds.ts'
 import type { ContainerHostInfo, LocalImages, LocalVolumes } from '../engine/runtime/node-stores.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
+import type { StandaloneContainers } from '../engine/standalone/local-containers.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { systemClock } from '../lib/io/clock.ts'
 import { readText } from '../lib/io/read-text.ts'

@@ -1,10 +1,13 @@
 /** Creates this node's image builder, which requires the `containerd` runtime. */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import type { StandaloneContainers } from '../api/backend.ts'
+import { newStepContainer } from '../api/shape/standalone/standalone-step.ts'
+import type { BuildKitApi } from '../engine/builds/buildkit-api.ts'
 import type { HostPrograms } from '../engine/builds/context.ts'
+import type { LocalBuilds } from '../engine/builds/local-builds.ts'
 import { NodeBuilds } from '../engine/builds/node-builds.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
+import type { StandaloneContainers } from '../engine/standalone/local-containers.ts'
 import { KeyedLock } from '../lib/io/keyed-lock.ts'
 import type { Log } from '../lib/log.ts'
 import { openHostPaths } from './keeper/host-paths.ts'
@@ -23,7 +26,7 @@ export function openBuilds({
   readonly host: HostPrograms
   readonly config: Pick<Config, 'stateDirectory'>
   readonly log: Log
-}): NodeBuilds | undefined {
+}): LocalBuilds | undefined {
   const { building, images, inspection, volumes } = runtime
   if (building === undefined || images === undefined || inspection === undefined) return undefined
   if (standalone === undefined || volumes === undefined) return undefined
@@ -31,16 +34,30 @@ export function openBuilds({
   const secretDirectory = join(openHostPaths(config.stateDirectory).runDirectory, 'build-secrets')
   // Remove any build secrets left behind by a daemon that was killed during a build.
   rmSync(secretDirectory, { recursive: true, force: true })
-  return new NodeBuilds({
+  const builds = new NodeBuilds({
     building,
     images,
     inspection,
     volumes,
     standalone,
+    newStepContainer,
     host,
-    log,
     directory,
     secretDirectory,
     locks: new KeyedLock(),
   })
+  const build: LocalBuilds['build'] = (...call) => builds.build(...call)
+  let buildKit: Promise<BuildKitApi> | undefined
+  return {
+    build,
+    // The buildx support code is loaded on first use, so that the daemon starts faster.
+    openBuildKit: () => {
+      const { platform } = building
+      const { gateway } = standalone.bridge
+      buildKit ??= import('../engine/builds/buildkit/server.ts').then(
+        ({ BuildKitServer }) => new BuildKitServer({ images, log, platform, gateway, build }),
+      )
+      return buildKit
+    },
+  }
 }

@@ -8,6 +8,7 @@ import { newContainerFiles, newNetworkFiles } from '../engine/standalone/record-
 import { NodeStandalone } from '../engine/standalone/standalone-containers.ts'
 import { SwarmAttachments } from '../engine/standalone/swarm-attachments.ts'
 import type { Log } from '../lib/log.ts'
+import { checkDescription } from '../manager/dispatcher/node-description.ts'
 import type { Config } from './settings/config.ts'
 
 /**
@@ -25,7 +26,9 @@ export async function openStandalone({
 }): Promise<NodeStandalone | undefined> {
   const { standalone, inspection, volumes } = runtime
   if (standalone === undefined || inspection === undefined) return undefined
-  const places = new SwarmAttachments(standalone)
+  const places = new SwarmAttachments(standalone, (description) =>
+    checkDescription('', description, []),
+  )
   const ownLog = log.child({ component: 'standalone' })
   const containers = new NodeStandalone({
     places,

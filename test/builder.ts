@@ -5,6 +5,7 @@
 import { execFile } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { join } from 'node:path'
+import { newStepContainer } from '../api/shape/standalone/standalone-step.ts'
 import type { HostPrograms } from '../engine/builds/context.ts'
 import { NodeBuilds } from '../engine/builds/node-builds.ts'
 import { newestSteps, STEP_LABEL } from '../engine/images/build-images.ts'
@@ -18,7 +19,6 @@ import type { ImagePlatform } from '../engine/runtime/node-image.ts'
 import type { NodeStandalone } from '../engine/standalone/standalone-containers.ts'
 import { KeyedLock } from '../lib/io/keyed-lock.ts'
 import type { JsonObject } from '../lib/json/json.ts'
-import { silentLog } from '../lib/log.ts'
 import { TestImages } from './images.ts'
 import { newTestStandalone, TestStandaloneRuntime } from './standalone-runtime.ts'
 import { TestVolumes } from './volumes.ts'
@@ -130,7 +130,7 @@ export async function openTestBuilder(
     host,
     volumes: new TestVolumes(),
     locks: new KeyedLock(),
-    log: silentLog,
+    newStepContainer,
     directory: join(folder, 'loading'),
     secretDirectory: join(folder, 'secrets'),
     inspection: {

@@ -18,6 +18,7 @@ import {
 import { SwarmAttachments } from '../engine/standalone/swarm-attachments.ts'
 import type { SwarmError } from '../lib/errors.ts'
 import { silentLog } from '../lib/log.ts'
+import { checkDescription } from '../manager/dispatcher/node-description.ts'
 import {
   decodeNetwork,
   encodeNetwork,
@@ -169,7 +170,7 @@ export function newTestStandalone(
     runtime: runtime.calls(),
     files,
     log: silentLog,
-    places: new SwarmAttachments(runtime),
+    places: new SwarmAttachments(runtime, (description) => checkDescription('', description, [])),
     removeVolume: async () => undefined,
     bridges: new Bridges({ runtime, files: networkFiles }),
   })

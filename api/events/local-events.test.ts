@@ -3,12 +3,12 @@
  * kept in memory.
  */
 import { expect, test } from 'vitest'
+import type { StandaloneEvent } from '../../engine/standalone/local-containers.ts'
 import { emptyTask } from '../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec } from '../../proto/gen/specs.ts'
 import { emptyStandaloneContainer } from '../../proto/gen/standalone.ts'
 import { WALL_MS } from '../../test/backend.ts'
 import { EngineDefinition } from '../../test/engine-definition.ts'
-import type { StandaloneEvent } from '../backend.ts'
 import { formatLocalEvent, isLocalWanted, LocalEvents } from './local-events.ts'
 
 const KEPT = 256

@@ -3,9 +3,13 @@
  * `GET /events`. As in Docker, clients can also request past events. Unlike swarm events, these are
  * local to this node.
  */
+
+import type {
+  StandaloneContainers,
+  StandaloneEvent,
+} from '../../engine/standalone/local-containers.ts'
 import { isObject } from '../../lib/json/json.ts'
 import { emptyContainerSpec } from '../../proto/gen/specs.ts'
-import type { StandaloneContainers, StandaloneEvent } from '../backend.ts'
 import { type Filters, passes, passesLabels } from '../query.ts'
 
 /** The maximum number of events kept in memory. Docker uses the same limit. */

@@ -4,9 +4,7 @@
  * `buildkit` lets Docker's buildx plugin use the same builder.
  */
 import { parseDockerfile } from '../../lib/dockerfile/parse.ts'
-import type { Log } from '../../lib/log.ts'
 import { Build, type BuildParts, type BuildTools } from './build.ts'
-import type { BuildKitApi } from './buildkit-api.ts'
 import { ClientFiles, type Files } from './client-files.ts'
 import { Context, checkDockerfile } from './context.ts'
 import type { BuildEvent, BuildRequest, ClientFolder, LocalBuilds } from './local-builds.ts'
@@ -15,12 +13,10 @@ import { planStages } from './plan.ts'
 export type NodeBuildsOptions = BuildTools & {
   /** The folder for the temporary files of builds in progress. */
   readonly directory: string
-  readonly log: Log
 }
 
 export class NodeBuilds implements LocalBuilds {
   readonly #options: NodeBuildsOptions
-  #buildKit: Promise<BuildKitApi> | undefined
 
   constructor(options: NodeBuildsOptions) {
     this.#options = options
@@ -55,22 +51,6 @@ export class NodeBuilds implements LocalBuilds {
     } finally {
       await context.close()
     }
-  }
-
-  /** Loads the buildx support code on first use, so that the daemon starts faster. */
-  openBuildKit(): Promise<BuildKitApi> {
-    const { images, building, standalone, log } = this.#options
-    this.#buildKit ??= import('./buildkit/server.ts').then(
-      ({ BuildKitServer }) =>
-        new BuildKitServer({
-          images,
-          log,
-          platform: building.platform,
-          gateway: standalone.bridge.gateway,
-          build: (...call) => this.build(...call),
-        }),
-    )
-    return this.#buildKit
   }
 }
 

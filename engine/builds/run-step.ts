@@ -3,17 +3,22 @@
  * result. While it runs, the container appears in `docker ps` like any other.
  */
 
-import type { StandaloneContainers, StandaloneExit } from '../../api/backend.ts'
-import { containerRequest } from '../../api/shape/standalone/standalone-request.ts'
-import { newWantedStandalone } from '../../api/shape/standalone/standalone-spec.ts'
-import { SwarmError } from '../../lib/errors.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
-import { parseImageDetails } from '../images/format/details.ts'
 import type { BuildImage } from '../runtime/image-building.ts'
 import type { Attach, Session } from '../runtime/runtime.ts'
+import type {
+  StandaloneContainers,
+  StandaloneExit,
+  WantedStandalone,
+} from '../standalone/local-containers.ts'
 
 export type RunTools = {
   readonly standalone: StandaloneContainers
+  /** Describes a step's container. Throws a SwarmError if the step's settings are invalid. */
+  readonly newStepContainer: (
+    request: RunRequest,
+    standalone: StandaloneContainers,
+  ) => WantedStandalone
   readonly inspection: {
     attach(taskId: string, attach: Attach): Promise<Pick<Session, 'copyOutput' | 'close'>>
   }
@@ -39,50 +44,13 @@ export type RunReport = {
  * aborted while the command runs.
  */
 export async function runStep(
-  { standalone, inspection }: RunTools,
-  { image, document, command, env, hostConfig }: RunRequest,
+  { standalone, inspection, newStepContainer }: RunTools,
+  request: RunRequest,
   report: RunReport,
   signal: AbortSignal,
 ): Promise<StandaloneExit & { readonly containerId: string }> {
   signal.throwIfAborted()
-  const bytes = new TextEncoder().encode(JSON.stringify(document))
-  const details = parseImageDetails(bytes, `the config of ${image.name}`)
-  const json = {
-    Image: image.id,
-    Cmd: command,
-    Entrypoint: [''],
-    Env: env,
-    Healthcheck: { Test: ['NONE'] },
-    HostConfig: hostConfig,
-  }
-  const networks = standalone.listNetworks()
-  const wanted = newWantedStandalone(json, containerRequest.read(json, ''), {
-    name: '',
-    details,
-    imageName: image.name,
-    hostname: '',
-    image: {
-      id: image.id,
-      names: [],
-      layers: [],
-      users: [],
-      ...details,
-      isKept: false,
-      parentId: '',
-    },
-    gateway: standalone.bridge.gateway,
-    findContainer: (name) => {
-      const found = standalone.list().find((each) => each.name === name || each.id === name)
-      if (found !== undefined) return { id: found.id, hostname: '', mounts: [] }
-      throw new SwarmError('invalid-argument', `No such container: ${name}`)
-    },
-    findNetwork: (name) => {
-      const found = networks.find(({ id, spec }) => id === name || spec?.annotations?.name === name)
-      if (found !== undefined) return { id: found.id, ofSwarm: false }
-      throw new SwarmError('invalid-argument', `network ${name} not found`)
-    },
-  })
-  const { id } = await standalone.create(wanted)
+  const { id } = await standalone.create(newStepContainer(request, standalone))
   await report.begun(id)
   const kill = (): void => {
     standalone.remove(id, { isForced: true, hasVolumes: true }).catch(() => undefined)

@@ -3,7 +3,6 @@
  * of a standalone container. `engine/network/interface-settings.ts` applies them on the host.
  */
 
-import type { WantedEndpoint } from '../../api/backend.ts'
 import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { findMacOwner, macOf } from '../../lib/mac.ts'
@@ -18,6 +17,7 @@ import { SEGMENT_MAC } from '../network/segment-setup.ts'
 import { DEFAULT_NETWORK } from '../runtime/container-interface.ts'
 import { newBridgeAddresses } from './bridge-rules.ts'
 import { isAlive, statusOf } from './container-state.ts'
+import type { WantedEndpoint } from './local-containers.ts'
 
 /** A request to connect a container to a network, with the settings for the new interface. */
 export type WantedConnection = WantedEndpoint & { readonly settings?: InterfaceSettings }

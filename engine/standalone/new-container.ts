@@ -4,13 +4,13 @@
  * service.
  */
 
-import type { WantedStandalone } from '../../api/backend.ts'
 import type { Random } from '../../lib/random.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
 import { emptyEndpointSpec, type Mount } from '../../proto/gen/specs.ts'
 import { emptyStandaloneContainer, type StandaloneContainer } from '../../proto/gen/standalone.ts'
 import { STANDALONE_ID_BYTES } from '../../rules/standalone-id.ts'
 import { ANONYMOUS_LABEL } from '../../rules/volume-options.ts'
+import type { WantedStandalone } from './local-containers.ts'
 
 export function newContainer(
   wanted: WantedStandalone,

@@ -3,7 +3,6 @@
  * daemon restarts.
  */
 import { beforeEach, expect, test, vi } from 'vitest'
-import type { StandaloneEvent, WantedStandalone } from '../../api/backend.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import {
   emptyAnnotations,
@@ -24,6 +23,7 @@ import {
   newTestStandalone,
   TestStandaloneRuntime,
 } from '../../test/standalone-runtime.ts'
+import type { StandaloneEvent, WantedStandalone } from './local-containers.ts'
 import type { NodeStandalone } from './standalone-containers.ts'
 
 let runtime: TestStandaloneRuntime

@@ -5,17 +5,6 @@
  * daemon is down, and the daemon adopts them when it restarts.
  */
 
-import type {
-  StandaloneContainers,
-  StandaloneEvent,
-  StandaloneExit,
-  StandaloneRun,
-  StandaloneStop,
-  StandaloneUpdate,
-  StandaloneWait,
-  WantedEndpoint,
-  WantedStandalone,
-} from '../../api/backend.ts'
 import { newRandomName } from '../../lib/docker/random-name.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError, withErrorContext } from '../../lib/errors.ts'
@@ -76,6 +65,17 @@ import {
   withSettings,
 } from './interfaces.ts'
 import { inStartOrder, withLinks, withLiveLinks, withoutLinkVariables } from './links.ts'
+import type {
+  StandaloneContainers,
+  StandaloneEvent,
+  StandaloneExit,
+  StandaloneRun,
+  StandaloneStop,
+  StandaloneUpdate,
+  StandaloneWait,
+  WantedEndpoint,
+  WantedStandalone,
+} from './local-containers.ts'
 import { newContainer } from './new-container.ts'
 import type { RecordFiles } from './record-files.ts'
 import { newStartFailure } from './start-failure.ts'

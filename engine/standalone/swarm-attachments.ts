@@ -7,11 +7,11 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { checkDescription } from '../../manager/dispatcher/node-description.ts'
 import {
   type Attachment,
   emptyNodeDescription,
   type NetworkAddress,
+  type NodeDescription,
 } from '../../proto/gen/objects.ts'
 import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
 import type { StandaloneRuntime } from '../runtime/runtime.ts'
@@ -26,10 +26,16 @@ const POLL_MS = 20
 
 export class SwarmAttachments {
   readonly #runtime: Pick<StandaloneRuntime, 'findAddress'>
+  readonly #checkDescription: (description: NodeDescription) => void
   readonly #wanted: Map<string, readonly Attachment[]> = new Map()
   #onChange: () => void = () => undefined
 
-  constructor(runtime: Pick<StandaloneRuntime, 'findAddress'>) {
+  /** `checkDescription` throws a SwarmError for a description that the managers would reject. */
+  constructor(
+    runtime: Pick<StandaloneRuntime, 'findAddress'>,
+    checkDescription: (description: NodeDescription) => void,
+  ) {
+    this.#checkDescription = checkDescription
     this.#runtime = runtime
   }
 
@@ -54,7 +60,7 @@ export class SwarmAttachments {
     const others = [...this.#wanted].flatMap(([id, own]) => (id === container.id ? [] : own))
     const attachments = [...others, ...listAttachments(container)]
     try {
-      checkDescription('', { ...emptyNodeDescription, attachments }, [])
+      this.#checkDescription({ ...emptyNodeDescription, attachments })
     } catch (cause) {
       if (!(cause instanceof SwarmError)) throw cause
       const message = `container ${container.name} cannot be on a network of the swarm: ${cause.message}`

@@ -3,9 +3,10 @@
  * service containers on any node, and for standalone containers on this node. As in Docker, if the
  * signal ends a task, the service's restart policy decides whether the task is replaced.
  */
+
+import type { StandaloneStop } from '../../../engine/standalone/local-containers.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { parseSignal } from '../../../rules/signal.ts'
-import type { StandaloneStop } from '../../backend.ts'
 import { requestOnce } from '../../containers/container-messages.ts'
 import { findStandalone } from '../../containers/standalone-task.ts'
 import type { ApiRequest } from '../../request.ts'

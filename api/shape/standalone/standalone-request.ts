@@ -3,6 +3,8 @@
  * field that the Engine API defines up to version 1.50. Fields that tsswarm does not support are
  * refused with an error that names them. `standalone-spec.ts` then adds the settings of the image.
  */
+
+import type { WantedEndpoint } from '../../../engine/standalone/local-containers.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/json/json.ts'
 import {
@@ -29,7 +31,6 @@ import {
   type StandaloneResources,
 } from '../../../proto/gen/standalone.ts'
 import { emptyResources, type Resources } from '../../../proto/gen/types.ts'
-import type { WantedEndpoint } from '../../backend.ts'
 import { deviceRequests } from '../device-requests.ts'
 import { healthcheck } from '../healthcheck.ts'
 import { device, mount, size, swappiness, ulimit } from '../service-spec.ts'

@@ -7,6 +7,10 @@
 import { parseDeviceRule } from '../../../engine/containerd/spec/device-rule.ts'
 import { DEFAULT_NETWORK } from '../../../engine/runtime/container-interface.ts'
 import type { ImageDetails, NodeImage } from '../../../engine/runtime/node-image.ts'
+import type {
+  WantedEndpoint,
+  WantedStandalone,
+} from '../../../engine/standalone/local-containers.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/json/json.ts'
 import { checkTask } from '../../../manager/requests/validate.ts'
@@ -22,7 +26,6 @@ import type {
   StandaloneLink,
   StandaloneOptions,
 } from '../../../proto/gen/standalone.ts'
-import type { WantedEndpoint, WantedStandalone } from '../../backend.ts'
 import { environmentOf } from '../container.ts'
 import { healthcheck } from '../healthcheck.ts'
 import { SHM_BYTES } from '../host-config.ts'

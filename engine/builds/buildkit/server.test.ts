@@ -17,6 +17,7 @@ import { openTestBuilder, type TestBuilder } from '../../../test/builder.ts'
 import { type BuildxBuild, BuildxClient, type ClientFile } from '../../../test/buildx-client.ts'
 import { newNodeImage } from '../../../test/images.ts'
 import { SESSION_HEADER } from '../buildkit-api.ts'
+import { BuildKitServer } from './server.ts'
 
 /** The folder and symlink bits of Go's FileMode. */
 const FOLDER = 2 ** 31
@@ -38,7 +39,14 @@ beforeEach(async () => {
   onRun = () => undefined
   builder = await openTestBuilder(folder, (id) => onRun(id))
   const backend = new TestBackend()
-  backend.builds.openBuildKit = () => builder.builds.openBuildKit()
+  const buildKit = new BuildKitServer({
+    images: builder.images,
+    log: silentLog,
+    platform: builder.building.platform,
+    gateway: builder.standalone.bridge.gateway,
+    build: (...call) => builder.builds.build(...call),
+  })
+  backend.builds.openBuildKit = async () => buildKit
   backend.build = (...call) => builder.builds.build(...call)
   api = newApi({ backend, log: silentLog })
   const path = join(folder, 'api.sock')
