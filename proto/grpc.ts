@@ -3,7 +3,7 @@
  * streams in promises and async iterables, and converts between gRPC statuses and SwarmErrors. The
  * `admit` callback authorizes each call before its messages are decoded, and message sizes are
  * limited. The details of any error other than a SwarmError are hidden from the caller. Only this
- * file and `node/io/listener.ts` use grpc-js.
+ * file uses grpc-js.
  */
 import { Buffer } from 'node:buffer'
 import type { Socket } from 'node:net'

@@ -1,43 +1,20 @@
 /**
- * Enforces the rules in STYLE.md: allowed imports, restrictions on pure code, file headers, unused
- * files and file names. Each rule is first tested on a small example that it must reject. Files are
- * read as plain text, which works because all imports are static, relative and end in `.ts`.
+ * Enforces the rules in STYLE.md: the homes of libraries, restrictions on pure code, file headers,
+ * unused files and file names. Each rule is first tested on a small example that it must reject.
+ * `tidy-imports.test.ts` checks the imports between files.
  */
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { join, posix } from 'node:path'
 import { describe, expect, test } from 'vitest'
-
-const ROOT = join(import.meta.dirname, '..')
-const TOP = [
-  'lib',
-  'proto',
-  'rules',
-  'manager',
-  'engine',
-  'agent',
-  'api',
-  'node',
-  'cli',
-  'test',
-  'bench',
-  'deploy',
-]
-
-type Source = { readonly path: string; readonly text: string }
-
-/**
- * Maps each folder to the other folders and files that it is allowed to import. In keys and values,
- * `a` covers subfolders too, and `a/` only the files directly in `a`. The longest matching key
- * applies. The table is in STYLE.md.
- */
-const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = Object.fromEntries(
-  [...readFileSync(join(ROOT, 'STYLE.md'), 'utf8').matchAll(/^\| `(.+?)` \| (.*) \|$/gm)].map(
-    ([, folder = '', text = '']) => [
-      folder,
-      text === 'anything' ? TOP : [...text.matchAll(/`(.+?)`/g)].map(([, name = '']) => name),
-    ],
-  ),
-)
+import {
+  importsOf,
+  isUnder,
+  listPages,
+  listSources,
+  ROOT,
+  type Source,
+  TOP,
+} from './source-files.ts'
 
 /** Maps each restricted library to the files and folders that may import it. */
 const HOMES: Readonly<Record<string, readonly string[]>> = {
@@ -102,6 +79,7 @@ const BANNED_IN_PURE: readonly (readonly [RegExp, string])[] = [
   // Do not match `async` when it is part of a hyphenated name.
   [/(?<!-)\basync\b|\bawait\b|\bPromise\b/, 'async'],
   [/from 'node:/, 'node:*'],
+  [/from '[./]+(?:lib\/)?io\//, 'lib/io'],
   [/\.localeCompare\(|\bIntl\.|\.toLocale[A-Z]/, 'locale'],
   [/\bWeakRef\b|\bFinalizationRegistry\b/, 'weak references'],
 ]
@@ -115,7 +93,6 @@ const IMPURE = [
   'proto/grpc.ts',
   'proto/rpc.ts',
   'proto/rpc-stream.ts',
-  'manager/ca/signer.ts',
   'engine/network/kernel.ts',
 ]
 
@@ -144,19 +121,6 @@ describe('house rules', () => {
     expect(sources.length).toBeGreaterThan(10)
   })
 
-  test('every import is allowed', () => {
-    expect(
-      directionErrors([{ path: 'agent/x.ts', text: "import { a } from '../manager/y.ts'" }]),
-    ).toHaveLength(1)
-    expect(
-      directionErrors([
-        { path: 'manager/scheduler/x.ts', text: "import { a } from '../allocator/y.ts'" },
-      ]),
-    ).toHaveLength(1)
-
-    expect(directionErrors(sources)).toEqual([])
-  })
-
   test('nothing refers to papers outside the repository', () => {
     const outside =
       /\bDESIGN(?:\.md)? section|\b(?:swarm-mode|host|peers|models)\.md\b|STYLE(?:\.md)? section/
@@ -173,6 +137,16 @@ describe('house rules', () => {
     expect(linkErrors('docs/x.md', 'see [y](nowhere.md)')).toHaveLength(1)
 
     expect(pages.flatMap(({ path, text }) => linkErrors(path, text))).toEqual([])
+  })
+
+  test('every file that a comment or a page names exists', () => {
+    const paths = [...sources.map(({ path }) => path), 'vitest.config.ts']
+    expect(
+      mentionErrors([{ path: 'x.md', text: '`raft/log.ts`, `raft/y.ts`' }], paths),
+    ).toHaveLength(1)
+
+    const others = sources.filter(({ path }) => !path.startsWith('test/tidy'))
+    expect(mentionErrors([...others, ...pages], paths)).toEqual([])
   })
 
   test('library imports follow the allowlist', () => {
@@ -223,88 +197,15 @@ describe('house rules', () => {
       expect([real, paths.has(real), paths.has(twin)]).toEqual([real, true, true])
   })
 
-  test('no test is disabled, and there are no TODO comments', () => {
+  test('there are no disabled checks, TODO comments or spreads of literals', () => {
     const marker = ['TO', 'DO'].join('')
     expect(leftoverErrors([{ path: 'lib/x.ts', text: `// ${marker}: later` }])).toHaveLength(1)
     expect(leftoverErrors([{ path: 'lib/x.test.ts', text: "test.skip('x')" }])).toHaveLength(1)
+    expect(leftoverErrors([{ path: 'lib/x.ts', text: 'f({ ...{ a } })' }])).toHaveLength(1)
 
     expect(leftoverErrors(sources)).toEqual([])
   })
 })
-
-function listSources(): readonly Source[] {
-  const found: Source[] = []
-  const walk = (folder: string): void => {
-    for (const name of readdirSync(join(ROOT, folder)).sort()) {
-      const path = posix.join(folder, name)
-      if (path === 'proto/gen' || name === 'node_modules') continue
-      if (statSync(join(ROOT, path)).isDirectory()) walk(path)
-      else if (name.endsWith('.ts'))
-        found.push({ path, text: readFileSync(join(ROOT, path), 'utf8') })
-    }
-  }
-  for (const folder of TOP) walk(folder)
-  return found
-}
-
-function listPages(): readonly Source[] {
-  const nested = ['docs', 'deploy'].flatMap((folder) =>
-    readdirSync(join(ROOT, folder), { recursive: true }).map((name) => `${folder}/${name}`),
-  )
-  return [...readdirSync(ROOT), ...nested]
-    .filter((path) => path.endsWith('.md'))
-    .map((path) => ({ path, text: readFileSync(join(ROOT, path), 'utf8') }))
-}
-
-/** Returns a file's imports. Relative imports are resolved to paths from the repository root. */
-function importsOf(source: Source): readonly string[] {
-  const found: string[] = []
-  for (const match of source.text.matchAll(
-    /^(?:import|export)\b[^;'"]*?from '([^']+)'|^import '([^']+)'|import\('([^']+)'\)/gm,
-  )) {
-    const target = match[1] ?? match[2] ?? match[3]
-    if (target === undefined) continue
-    found.push(target.startsWith('.') ? posix.join(posix.dirname(source.path), target) : target)
-  }
-  return found
-}
-
-function isUnder(path: string, prefix: string): boolean {
-  if (prefix.startsWith('*')) return path.endsWith(prefix.slice(1))
-  return path === prefix || path.startsWith(prefix.endsWith('/') ? prefix : `${prefix}/`)
-}
-
-/**
- * Returns whether `path` lies in `folder`. If `folder` ends in `/`, only the files directly inside
- * it match.
- */
-function isCovered(path: string, folder: string): boolean {
-  return folder.endsWith('/') ? posix.dirname(path) === folder.slice(0, -1) : isUnder(path, folder)
-}
-
-/**
- * Returns the most specific key of `MAY_IMPORT` that matches `path`, or undefined if no key
- * matches.
- */
-function folderOf(path: string): string | undefined {
-  return Object.keys(MAY_IMPORT)
-    .filter((folder) => isCovered(path, folder))
-    .sort((a, b) => b.length - a.length)[0]
-}
-
-function directionErrors(sources: readonly Source[]): readonly string[] {
-  return sources.flatMap((source) => {
-    const folder = folderOf(source.path)
-    if (folder === undefined) return [`${source.path}: its folder is missing in MAY_IMPORT`]
-    if (source.path.endsWith('.test.ts')) return []
-    const own = folder.endsWith('/') ? folder.slice(0, -1) : folder
-    const allowed = [own, ...(MAY_IMPORT[folder] ?? [])]
-    return importsOf(source)
-      .filter((target) => TOP.some((top) => isUnder(target, top)))
-      .filter((target) => !allowed.some((prefix) => isCovered(target, prefix)))
-      .map((target) => `${source.path} may not import ${target}`)
-  })
-}
 
 function homeErrors(sources: readonly Source[]): readonly string[] {
   return sources.flatMap((source) =>
@@ -388,6 +289,17 @@ function linkErrors(path: string, text: string): readonly string[] {
     .map((target) => `${path} links to ${target}, which does not exist`)
 }
 
+function mentionErrors(texts: readonly Source[], paths: readonly string[]): readonly string[] {
+  const endings = new Set(
+    paths.flatMap((path) => path.split('/').map((_, at, parts) => parts.slice(at).join('/'))),
+  )
+  return texts.flatMap(({ path, text }) =>
+    [...text.matchAll(/`(?:\.\.\/)*([a-z][a-z\d./-]*\.ts)`/g)]
+      .filter(([, name = '']) => !endings.has(name) && !name.includes('gen/'))
+      .map(([, name]) => `${path} names ${name}, which does not exist`),
+  )
+}
+
 function leftoverErrors(sources: readonly Source[]): readonly string[] {
   return sources
     .filter((source) => source.path !== 'test/tidy.test.ts' || source.text.length < 100)
@@ -395,6 +307,7 @@ function leftoverErrors(sources: readonly Source[]): readonly string[] {
       [
         [/\b(?:TODO|FIXME|XXX|HACK)\b/, 'a note about unfinished work'],
         [/\b(?:test|describe|it)\.(?:skip|only|todo|fails)\b/, 'a disabled test'],
+        [/\.\.\.\(?\{/, 'a spread of an object literal'],
         [/@ts-ignore|@ts-expect-error|@ts-nocheck/, 'a disabled type check'],
       ].flatMap(([pattern, what]) =>
         pattern instanceof RegExp && pattern.test(source.text)
