@@ -1,6 +1,6 @@
 /**
  * The Node class manages a node's life cycle: starting, creating or joining a cluster, unlocking,
- * leaving and stopping. It always runs the agent. It also runs a manager while the node's
+ * leaving and stopping. In a cluster, it runs the agent. It also runs a manager while the node's
  * certificate has the manager role, and changes roles without a restart. The node's identity is
  * saved on disk before other nodes can rely on it (`identity/own-identity.ts`).
  * `membership/local-manager.ts` starts and stops the manager. `membership/role-changes.ts` carries

@@ -2,7 +2,7 @@
  * Inspects a container's files, resource usage and processes. The files of a running container are
  * accessed through `/proc/PID/root`, which includes the container's mounts. For an exited
  * container, the root file system, volumes and bind mounts can be read, but tmpfs mounts cannot.
- * The code in `files/` resolves paths safely.
+ * The code in `engine/files` resolves paths safely.
  */
 import { constants, existsSync, readFileSync, readlinkSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'

@@ -1,7 +1,4 @@
-/**
- * Reads files that a host may lack, such as those in /proc and /sys. The code in `node/` uses this
- * file too. It is here because the runtime may not import from `node/`.
- */
+/** Reads files that a host may lack, such as those in /proc and /sys. */
 import { readFileSync } from 'node:fs'
 
 /** Returns the text of a file, or an empty string if the file cannot be read for any reason. */
