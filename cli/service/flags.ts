@@ -240,7 +240,7 @@ export const CREATE_FLAGS: readonly FlagSpec[] = [
   },
   {
     flags: '-p, --publish <PORT>',
-    help: 'Publish a port: target=80,published=8080[,mode=host][,address=…]',
+    help: 'Publish a port: target=80,published=8080[,mode=host][,preserve-source][,address=…]',
     isList: true,
   },
   {
