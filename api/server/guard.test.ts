@@ -37,7 +37,7 @@ import { getMethod } from './takeover.ts'
 
 type Headers = Readonly<Record<string, string>>
 
-const PAGE = '../../../../docs/access-table.md'
+const PAGE = '../../docs/access-table.md'
 const UPGRADES = TAKEOVERS.map((route) => ({ ...route, method: getMethod(route) }))
 const folder = mkdtempSync(join(tmpdir(), 'tsswarm-guard-'))
 const socketPath = join(folder, 'api.sock')
@@ -197,7 +197,7 @@ test('docs/access-table.md shows who may call each operation', async () => {
 
   await expect(`# Who may call what
 
-This page lists the result of each operation for each kind of caller ([access control](access.md)). \`api/server/guard.test.ts\` generates it.
+This page lists the result of each operation for each kind of caller ([access control](access.md)).
 
 ## HTTP
 
