@@ -1,8 +1,8 @@
 /**
  * A minimal HTTP/1.1 client that makes one request per connection. It exists because loading Node's
- * HTTP client takes longer than running a whole command (see docs/cli.md for numbers). It supports
- * only the necessary parts of RFC 9112: bodies with a Content-Length, chunked bodies, and bodies
- * that end when the connection closes.
+ * HTTP client takes longer than running a whole command (docs/contributing/performance.md). It
+ * supports only the necessary parts of RFC 9112: bodies with a Content-Length, chunked bodies, and
+ * bodies that end when the connection closes.
  */
 import type { Duplex } from 'node:stream'
 

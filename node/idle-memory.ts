@@ -3,7 +3,7 @@
  * generation, which speeds up a busy manager. V8 never shrinks that space on its own, so an idle
  * daemon would waste about 40 MB.
  *
- * Only a full garbage collection (`--expose-gc`, docs/cli.md) frees this memory. The collection
+ * Only a full garbage collection (`--expose-gc` in `cli/tsswarm`) frees this memory. The collection
  * blocks the main thread for 60 to 120 ms, so it runs rarely. It is skipped if the live heap is
  * large, because it would then take longer and save relatively little.
  */

@@ -240,7 +240,7 @@ export const CREATE_FLAGS: readonly FlagSpec[] = [
   },
   {
     flags: '-p, --publish <PORT>',
-    help: 'Publish a port: target=80,published=8080[,mode=host][,preserve-source][,address=…]',
+    help: 'Publish a port, such as target=80,published=8080; other fields are protocol=udp, mode=host, preserve-source, address=… and interface=…',
     isList: true,
   },
   {

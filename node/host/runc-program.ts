@@ -1,8 +1,8 @@
 /**
  * Installs a wrapper script that containerd's shim runs instead of runc. The script makes new
  * containers write their output directly to the named pipes that the log collector reads
- * (`docs/logs.md`). Without it, the shim would copy all output in small blocks, slowing down
- * containers that log heavily.
+ * (docs/contributing/containers.md). Without it, the shim would copy all output in small blocks,
+ * slowing down containers that log heavily.
  */
 import { chmodSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

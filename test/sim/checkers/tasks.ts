@@ -6,8 +6,9 @@
  * - T3: a task never changes its node.
  * - T6: a task keeps its ports.
  *
- * The `OWNER` table lists the responsible side for each state, as given in docs/task-model.md. To
- * verify that a state came from an agent, the checker records all agent reports.
+ * The `OWNER` table lists the responsible side for each state, as given in
+ * docs/contributing/control-loops.md. To verify that a state came from an agent, the checker
+ * records all agent reports.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
