@@ -234,6 +234,16 @@ volumes:
   await expectText(page.getByRole('table', { name: 'Volumes' }), /shop_data\s+h\d\s+shop_cart/)
 })
 
+test('an administrator sees how much of its quota a token uses', async () => {
+  const token = { Name: 'ci', Role: 'deploy', Stacks: ['shop'], Quota: { Tasks: 20 } }
+  await cluster.call(cluster.host(1), 'POST', '/tsswarm/v1/tokens', token)
+
+  await visit('resources/tokens')
+
+  const row = /ci\s+deploy\s+stack shop\s+1\/20 tasks/
+  await expectText(page.getByRole('table', { name: 'Tokens' }), row)
+})
+
 test('a user creates, scales and removes a service', async () => {
   await visit('services')
   await button('New service').click()
@@ -289,6 +299,7 @@ test('the "view" role sees no actions, and the server refuses its changes', asyn
     for (const role of ['button', 'link'] as const)
       expect(await viewer.getByRole(role, { name: actions }).allInnerTexts()).toEqual([])
   }
+  expect(await viewer.getByRole('link', { name: 'Tokens' }).count()).toBe(0)
   const requests = [
     'DELETE /services/web',
     `POST /nodes/${id}/update`,

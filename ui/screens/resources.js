@@ -1,7 +1,7 @@
-/** Lists secrets, configs, networks and volumes, each with the services that use it. */
+/** Lists secrets, configs, networks and volumes with the services that use them, and tokens. */
 import { useState } from 'preact/hooks'
 import { ask, send } from '../data/api.js'
-import { may } from '../data/caller.js'
+import { caller, may } from '../data/caller.js'
 import { html } from '../html.js'
 import { sortByName } from '../model/cluster-state.js'
 import { Ago, Empty, ErrorBox, Heading, Loading } from '../widgets/basics.js'
@@ -12,6 +12,7 @@ import { useLoaded } from '../widgets/loading.js'
 import { notify } from '../widgets/notices.js'
 import { table } from '../widgets/table.js'
 import { removeButton, usersColumn } from './resource-columns.js'
+import { Tokens } from './tokens.js'
 import { Volumes } from './volumes.js'
 
 /** @import { ClusterState, File } from '../model/cluster-state.js' */
@@ -22,11 +23,14 @@ const KINDS = [
   { kind: 'config', title: 'Configs', list: Files },
   { kind: 'network', title: 'Networks', list: Networks },
   { kind: 'volume', title: 'Volumes', list: Volumes },
+  { kind: 'token', title: 'Tokens', list: Tokens },
 ]
 
 /** @param {{ state: ClusterState, name: string }} props */
 export function ResourcesScreen({ state, name }) {
-  const readable = KINDS.filter(({ kind }) => may(`${kind}:read`))
+  const readable = KINDS.filter(({ kind }) =>
+    kind === 'token' ? caller.value?.Role === 'admin' : may(`${kind}:read`),
+  )
   const current = readable.find(({ kind }) => `${kind}s` === name) ?? readable[0]
   if (current === undefined) return html`<${Empty} title="Your role may not read any resources" />`
   const { kind, title, list } = current
