@@ -3,7 +3,7 @@
  * kept in memory.
  */
 import { expect, test } from 'vitest'
-import type { StandaloneEvent } from '../../engine/standalone/local-containers.ts'
+import type { StandaloneEvent } from '../../engine/standalone/model/requests.ts'
 import { emptyTask } from '../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec } from '../../proto/gen/specs.ts'
 import { emptyStandaloneContainer } from '../../proto/gen/standalone.ts'

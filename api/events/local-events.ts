@@ -4,10 +4,8 @@
  * local to this node.
  */
 
-import type {
-  StandaloneContainers,
-  StandaloneEvent,
-} from '../../engine/standalone/local-containers.ts'
+import type { StandaloneContainers } from '../../engine/standalone/local-containers.ts'
+import type { StandaloneEvent } from '../../engine/standalone/model/requests.ts'
 import { isObject } from '../../lib/json/json.ts'
 import { emptyContainerSpec } from '../../proto/gen/specs.ts'
 import { type Filters, passes, passesLabels } from '../query.ts'

@@ -6,11 +6,8 @@
 import type { JsonObject } from '../../lib/json/json.ts'
 import type { BuildImage } from '../runtime/image-building.ts'
 import type { Attach, Session } from '../runtime/runtime.ts'
-import type {
-  StandaloneContainers,
-  StandaloneExit,
-  WantedStandalone,
-} from '../standalone/local-containers.ts'
+import type { StandaloneContainers } from '../standalone/local-containers.ts'
+import type { StandaloneExit, WantedStandalone } from '../standalone/model/requests.ts'
 
 export type RunTools = {
   readonly standalone: StandaloneContainers

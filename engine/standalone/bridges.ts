@@ -1,7 +1,7 @@
 /**
  * Manages the node-local networks that users create with `docker network create`. They use the
  * `bridge` or `macvlan` driver, and only `docker run` containers can join them.
- * `engine/standalone/bridge-rules.ts` defines the rules for their addresses and names.
+ * `engine/standalone/model/bridge-rules.ts` defines the rules for their addresses and names.
  */
 
 import { SwarmError } from '../../lib/errors.ts'
@@ -11,7 +11,7 @@ import type { NetworkSpec } from '../../proto/gen/specs.ts'
 import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
 import type { StandaloneRuntime } from '../runtime/runtime.ts'
-import { newBridgeIpams, planBridgeTables } from './bridge-rules.ts'
+import { newBridgeIpams, planBridgeTables } from './model/bridge-rules.ts'
 import { newHexId } from './new-container.ts'
 import type { RecordFiles } from './record-files.ts'
 

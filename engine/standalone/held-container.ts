@@ -5,8 +5,8 @@
  */
 
 import type { StandaloneContainer, StandaloneStatus } from '../../proto/gen/standalone.ts'
-import { statusOf } from './container-state.ts'
 import type { HealthChecks } from './health-checks.ts'
+import { statusOf } from './model/container-state.ts'
 
 export class HeldContainer {
   container: StandaloneContainer

@@ -10,7 +10,7 @@ import { emptyEndpointSpec, type Mount } from '../../proto/gen/specs.ts'
 import { emptyStandaloneContainer, type StandaloneContainer } from '../../proto/gen/standalone.ts'
 import { STANDALONE_ID_BYTES } from '../../rules/standalone-id.ts'
 import { ANONYMOUS_LABEL } from '../../rules/volume-options.ts'
-import type { WantedStandalone } from './local-containers.ts'
+import type { WantedStandalone } from './model/requests.ts'
 
 export function newContainer(
   wanted: WantedStandalone,

@@ -23,7 +23,7 @@ import {
   newTestStandalone,
   TestStandaloneRuntime,
 } from '../../test/standalone-runtime.ts'
-import type { StandaloneEvent, WantedStandalone } from './local-containers.ts'
+import type { StandaloneEvent, WantedStandalone } from './model/requests.ts'
 import type { NodeStandalone } from './standalone-containers.ts'
 
 let runtime: TestStandaloneRuntime

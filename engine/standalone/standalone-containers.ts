@@ -1,7 +1,7 @@
 /**
  * Runs this node's `docker run` containers, using the same runtime as service tasks. It stores the
  * containers on disk, carries out user requests, and applies restart policies.
- * `engine/standalone/container-state.ts` defines the rules. Containers keep running while the
+ * `engine/standalone/model/container-state.ts` defines the rules. Containers keep running while the
  * daemon is down, and the daemon adopts them when it restarts.
  */
 
@@ -39,9 +39,12 @@ import type {
   Runtime,
   StandaloneRuntime,
 } from '../runtime/runtime.ts'
-import { withAddresses, withJoinedNetworks, withoutAddresses } from './attachments.ts'
-import { holdsAddress, newAddressConflict, withBridgeAddresses } from './bridge-rules.ts'
 import type { Bridges } from './bridges.ts'
+import { HealthChecks } from './health-checks.ts'
+import { HeldContainer } from './held-container.ts'
+import type { StandaloneContainers, StandaloneRun } from './local-containers.ts'
+import { withAddresses, withJoinedNetworks, withoutAddresses } from './model/attachments.ts'
+import { holdsAddress, newAddressConflict, withBridgeAddresses } from './model/bridge-rules.ts'
 import {
   afterExit,
   afterFailure,
@@ -54,31 +57,27 @@ import {
   statusOf,
   toRestart,
   withHealth,
-} from './container-state.ts'
-import { HealthChecks } from './health-checks.ts'
-import { HeldContainer } from './held-container.ts'
+} from './model/container-state.ts'
 import {
   checkSettings,
   newAddresses,
   refuseUsedMac,
   type WantedConnection,
   withSettings,
-} from './interfaces.ts'
-import { inStartOrder, withLinks, withLiveLinks, withoutLinkVariables } from './links.ts'
+} from './model/interfaces.ts'
+import { inStartOrder, withLinks, withLiveLinks, withoutLinkVariables } from './model/links.ts'
 import type {
-  StandaloneContainers,
   StandaloneEvent,
   StandaloneExit,
-  StandaloneRun,
   StandaloneStop,
   StandaloneUpdate,
   StandaloneWait,
   WantedEndpoint,
   WantedStandalone,
-} from './local-containers.ts'
+} from './model/requests.ts'
+import { newStartFailure } from './model/start-failure.ts'
 import { newContainer } from './new-container.ts'
 import type { RecordFiles } from './record-files.ts'
-import { newStartFailure } from './start-failure.ts'
 import type { SwarmAttachments } from './swarm-attachments.ts'
 
 export type StandaloneContainersOptions = {

@@ -15,7 +15,7 @@ import {
 } from '../../proto/gen/objects.ts'
 import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
 import type { StandaloneRuntime } from '../runtime/runtime.ts'
-import { listAttachments } from './attachments.ts'
+import { listAttachments } from './model/attachments.ts'
 
 /**
  * How long a container waits for the managers to assign its address on a swarm network. Docker has

@@ -23,7 +23,7 @@ import type {
   RunResult,
 } from '../../engine/runtime/host.ts'
 import type { BridgeNetworks, DesiredNetworks } from '../../engine/runtime/runtime.ts'
-import { findAssignedAddress } from '../../engine/standalone/attachments.ts'
+import { findAssignedAddress } from '../../engine/standalone/model/attachments.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { CoalescedRuns } from '../../lib/io/coalesced-runs.ts'
 import { readText } from '../../lib/io/read-text.ts'

@@ -7,7 +7,7 @@
 import { addAbortListener } from 'node:events'
 import { PassThrough } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { StandaloneWait } from '../../../engine/standalone/local-containers.ts'
+import type { StandaloneWait } from '../../../engine/standalone/model/requests.ts'
 import { checkDetachKeys, DetachKeys } from '../../../lib/docker/detach-keys.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { type ContainerAttach, emptyContainerAttach } from '../../../proto/gen/container-streams.ts'

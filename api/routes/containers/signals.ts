@@ -4,7 +4,7 @@
  * signal ends a task, the service's restart policy decides whether the task is replaced.
  */
 
-import type { StandaloneStop } from '../../../engine/standalone/local-containers.ts'
+import type { StandaloneStop } from '../../../engine/standalone/model/requests.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { parseSignal } from '../../../rules/signal.ts'
 import { requestOnce } from '../../containers/container-messages.ts'

@@ -4,7 +4,7 @@
  * refused with an error that names them. `standalone-spec.ts` then adds the settings of the image.
  */
 
-import type { WantedEndpoint } from '../../../engine/standalone/local-containers.ts'
+import type { WantedEndpoint } from '../../../engine/standalone/model/requests.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/json/json.ts'
 import {

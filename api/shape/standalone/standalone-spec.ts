@@ -7,10 +7,7 @@
 import { parseDeviceRule } from '../../../engine/containerd/spec/device-rule.ts'
 import { DEFAULT_NETWORK } from '../../../engine/runtime/container-interface.ts'
 import type { ImageDetails, NodeImage } from '../../../engine/runtime/node-image.ts'
-import type {
-  WantedEndpoint,
-  WantedStandalone,
-} from '../../../engine/standalone/local-containers.ts'
+import type { WantedEndpoint, WantedStandalone } from '../../../engine/standalone/model/requests.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/json/json.ts'
 import { checkTask } from '../../../manager/requests/validate.ts'

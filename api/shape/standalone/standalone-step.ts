@@ -6,10 +6,8 @@
 
 import type { RunRequest } from '../../../engine/builds/run-step.ts'
 import { parseImageDetails } from '../../../engine/images/format/details.ts'
-import type {
-  StandaloneContainers,
-  WantedStandalone,
-} from '../../../engine/standalone/local-containers.ts'
+import type { StandaloneContainers } from '../../../engine/standalone/local-containers.ts'
+import type { WantedStandalone } from '../../../engine/standalone/model/requests.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { containerRequest } from './standalone-request.ts'
 import { newWantedStandalone } from './standalone-spec.ts'

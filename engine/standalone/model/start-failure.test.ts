@@ -1,12 +1,12 @@
 /** Tests the error messages for a `docker run` container that cannot be started. */
 import { expect, test } from 'vitest'
-import { SwarmError } from '../../lib/errors.ts'
+import { SwarmError } from '../../../lib/errors.ts'
 import {
   emptyStandaloneContainer,
   emptyStandaloneStatus,
   type StandaloneContainer,
-} from '../../proto/gen/standalone.ts'
-import { emptyPortConfig, type PortConfig } from '../../proto/gen/types.ts'
+} from '../../../proto/gen/standalone.ts'
+import { emptyPortConfig, type PortConfig } from '../../../proto/gen/types.ts'
 import { newStartFailure } from './start-failure.ts'
 
 function newContainer(name: string, protocol: PortConfig['protocol']): StandaloneContainer {

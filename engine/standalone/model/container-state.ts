@@ -9,15 +9,15 @@
  *                       ├──────────────────────────────┘
  *                       └──▶ exited ──start──▶ running
  */
-import { SECOND_MS } from '../../lib/clock.ts'
-import { emptyHealth, type Health } from '../../proto/gen/objects.ts'
+import { SECOND_MS } from '../../../lib/clock.ts'
+import { emptyHealth, type Health } from '../../../proto/gen/objects.ts'
 import {
   emptyStandaloneOptions,
   emptyStandaloneStatus,
   type StandaloneContainer,
   type StandaloneStatus,
-} from '../../proto/gen/standalone.ts'
-import type { Exit, StandaloneStarted } from '../runtime/runtime.ts'
+} from '../../../proto/gen/standalone.ts'
+import type { Exit, StandaloneStarted } from '../../runtime/runtime.ts'
 
 /** The delay before a container's first restart, in milliseconds. It doubles with each restart. */
 const DELAY_MIN_MS = 100

@@ -3,21 +3,21 @@
  * of a standalone container. `engine/network/interface-settings.ts` applies them on the host.
  */
 
-import { withoutPrefixLength } from '../../lib/cidr.ts'
-import { SwarmError } from '../../lib/errors.ts'
-import { findMacOwner, macOf } from '../../lib/mac.ts'
-import { emptyTask, type Network, type NetworkAddress } from '../../proto/gen/objects.ts'
+import { withoutPrefixLength } from '../../../lib/cidr.ts'
+import { SwarmError } from '../../../lib/errors.ts'
+import { findMacOwner, macOf } from '../../../lib/mac.ts'
+import { emptyTask, type Network, type NetworkAddress } from '../../../proto/gen/objects.ts'
 import {
   emptyStandaloneContainer,
   emptyStandaloneOptions,
   type InterfaceSettings,
   type StandaloneContainer,
-} from '../../proto/gen/standalone.ts'
-import { SEGMENT_MAC } from '../network/segment-setup.ts'
-import { DEFAULT_NETWORK } from '../runtime/container-interface.ts'
+} from '../../../proto/gen/standalone.ts'
+import { SEGMENT_MAC } from '../../network/segment-setup.ts'
+import { DEFAULT_NETWORK } from '../../runtime/container-interface.ts'
 import { newBridgeAddresses } from './bridge-rules.ts'
 import { isAlive, statusOf } from './container-state.ts'
-import type { WantedEndpoint } from './local-containers.ts'
+import type { WantedEndpoint } from './requests.ts'
 
 /** A request to connect a container to a network, with the settings for the new interface. */
 export type WantedConnection = WantedEndpoint & { readonly settings?: InterfaceSettings }

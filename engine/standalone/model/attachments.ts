@@ -4,10 +4,10 @@
  * managers. The managers allocate an address for each container and return it in the network's
  * endpoint table.
  */
-import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
-import type { Attachment, Network, NetworkAddress, Task } from '../../proto/gen/objects.ts'
-import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
-import type { NetworkTable } from '../network/swarm/network-table.ts'
+import { findAddress, findSubnet, isInSubnet } from '../../../lib/cidr.ts'
+import type { Attachment, Network, NetworkAddress, Task } from '../../../proto/gen/objects.ts'
+import type { StandaloneContainer } from '../../../proto/gen/standalone.ts'
+import type { NetworkTable } from '../../network/swarm/network-table.ts'
 
 /**
  * Returns the container's name, aliases and address on each swarm network that the container uses.

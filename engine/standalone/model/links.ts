@@ -4,14 +4,14 @@
  * When the daemon restarts containers, it therefore starts the linked ones first.
  */
 
-import { SwarmError } from '../../lib/errors.ts'
-import { objectAt, parseJson, textsAt } from '../../lib/json/json.ts'
-import { emptyTask, type Task } from '../../proto/gen/objects.ts'
+import { SwarmError } from '../../../lib/errors.ts'
+import { objectAt, parseJson, textsAt } from '../../../lib/json/json.ts'
+import { emptyTask, type Task } from '../../../proto/gen/objects.ts'
 import {
   emptyStandaloneOptions,
   type StandaloneContainer,
   type StandaloneLink,
-} from '../../proto/gen/standalone.ts'
+} from '../../../proto/gen/standalone.ts'
 import { isAlive, statusOf } from './container-state.ts'
 
 const SHORT_ID_LENGTH = 12

@@ -3,17 +3,17 @@
  * node.
  */
 import { expect, test } from 'vitest'
-import type { Network } from '../../proto/gen/objects.ts'
-import { emptyTask } from '../../proto/gen/objects.ts'
-import { emptyIpamConfig, type IpamConfig } from '../../proto/gen/specs.ts'
+import type { Network } from '../../../proto/gen/objects.ts'
+import { emptyTask } from '../../../proto/gen/objects.ts'
+import { emptyIpamConfig, type IpamConfig } from '../../../proto/gen/specs.ts'
 import {
   emptyStandaloneContainer,
   emptyStandaloneEndpoint,
   emptyStandaloneStatus,
   type StandaloneContainer,
   type StandaloneState,
-} from '../../proto/gen/standalone.ts'
-import { network } from '../../test/build.ts'
+} from '../../../proto/gen/standalone.ts'
+import { network } from '../../../test/build.ts'
 import { newBridgeAddresses, newBridgeIpams, planBridgeTables } from './bridge-rules.ts'
 
 const ipam = { ...emptyIpamConfig, subnet: '172.20.0.0/29', gateway: '172.20.0.1' }

@@ -1,14 +1,14 @@
 /** Tests the host names that `docker run --link` makes resolvable inside a container. */
 import { expect, test } from 'vitest'
-import { emptyTask } from '../../proto/gen/objects.ts'
-import { emptyContainerSpec, emptyTaskSpec } from '../../proto/gen/specs.ts'
+import { emptyTask } from '../../../proto/gen/objects.ts'
+import { emptyContainerSpec, emptyTaskSpec } from '../../../proto/gen/specs.ts'
 import {
   emptyStandaloneContainer,
   emptyStandaloneOptions,
   emptyStandaloneStatus,
   type StandaloneContainer,
   type StandaloneState,
-} from '../../proto/gen/standalone.ts'
+} from '../../../proto/gen/standalone.ts'
 import { inStartOrder, withLinks, withLiveLinks, withoutLinkVariables } from './links.ts'
 
 const ID = 'ab'.repeat(32)

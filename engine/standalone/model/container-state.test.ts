@@ -7,7 +7,7 @@ import {
   type StandaloneContainer,
   type StandaloneOptions,
   type StandaloneStatus,
-} from '../../proto/gen/standalone.ts'
+} from '../../../proto/gen/standalone.ts'
 import {
   afterExit,
   afterFailure,

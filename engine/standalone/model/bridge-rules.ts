@@ -15,13 +15,13 @@ import {
   overlaps,
   type Subnet,
   withoutPrefixLength,
-} from '../../lib/cidr.ts'
-import { refusal, SwarmError } from '../../lib/errors.ts'
-import type { Endpoint, NetworkService } from '../../proto/gen/dispatcher.ts'
-import { emptyTask, type Network, type NetworkAddress } from '../../proto/gen/objects.ts'
-import { emptyIpamConfig, type IpamConfig, type NetworkSpec } from '../../proto/gen/specs.ts'
-import type { StandaloneContainer, StandaloneEndpoint } from '../../proto/gen/standalone.ts'
-import type { NetworkTable } from '../network/swarm/network-table.ts'
+} from '../../../lib/cidr.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
+import type { Endpoint, NetworkService } from '../../../proto/gen/dispatcher.ts'
+import { emptyTask, type Network, type NetworkAddress } from '../../../proto/gen/objects.ts'
+import { emptyIpamConfig, type IpamConfig, type NetworkSpec } from '../../../proto/gen/specs.ts'
+import type { StandaloneContainer, StandaloneEndpoint } from '../../../proto/gen/standalone.ts'
+import type { NetworkTable } from '../../network/swarm/network-table.ts'
 import { isAlive, statusOf } from './container-state.ts'
 
 /**

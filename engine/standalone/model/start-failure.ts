@@ -4,8 +4,8 @@
  * missing, and 126 if it cannot be executed.
  */
 
-import { messageOf, SwarmError } from '../../lib/errors.ts'
-import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
+import { messageOf, SwarmError } from '../../../lib/errors.ts'
+import type { StandaloneContainer } from '../../../proto/gen/standalone.ts'
 import { statusOf } from './container-state.ts'
 
 const MISSING = /executable file not found|no such file or directory/i
