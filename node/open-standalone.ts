@@ -6,7 +6,6 @@ import type { Runtime } from '../engine/runtime/runtime.ts'
 import { Bridges } from '../engine/standalone/bridges.ts'
 import { newContainerFiles, newNetworkFiles } from '../engine/standalone/record-files.ts'
 import { NodeStandalone } from '../engine/standalone/standalone-containers.ts'
-import { SwarmAttachments } from '../engine/standalone/swarm-attachments.ts'
 import type { Log } from '../lib/log.ts'
 import { checkDescription } from '../manager/dispatcher/node-description.ts'
 import type { Config } from './settings/config.ts'
@@ -26,12 +25,9 @@ export async function openStandalone({
 }): Promise<NodeStandalone | undefined> {
   const { standalone, inspection, volumes } = runtime
   if (standalone === undefined || inspection === undefined) return undefined
-  const places = new SwarmAttachments(standalone, (description) =>
-    checkDescription('', description, []),
-  )
   const ownLog = log.child({ component: 'standalone' })
   const containers = new NodeStandalone({
-    places,
+    checkDescription: (description) => checkDescription('', description, []),
     runtime: {
       standalone,
       inspection,

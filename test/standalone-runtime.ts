@@ -15,7 +15,6 @@ import {
   NodeStandalone,
   type StandaloneContainersOptions,
 } from '../engine/standalone/standalone-containers.ts'
-import { SwarmAttachments } from '../engine/standalone/swarm-attachments.ts'
 import type { SwarmError } from '../lib/errors.ts'
 import { silentLog } from '../lib/log.ts'
 import { checkDescription } from '../manager/dispatcher/node-description.ts'
@@ -170,7 +169,7 @@ export function newTestStandalone(
     runtime: runtime.calls(),
     files,
     log: silentLog,
-    places: new SwarmAttachments(runtime, (description) => checkDescription('', description, [])),
+    checkDescription: (description) => checkDescription('', description, []),
     removeVolume: async () => undefined,
     bridges: new Bridges({ runtime, files: networkFiles }),
   })

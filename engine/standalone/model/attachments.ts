@@ -9,6 +9,10 @@ import type { Attachment, Network, NetworkAddress, Task } from '../../../proto/g
 import type { StandaloneContainer } from '../../../proto/gen/standalone.ts'
 import type { NetworkTable } from '../../network/swarm/network-table.ts'
 
+export function isOnSwarm({ endpoints }: StandaloneContainer): boolean {
+  return endpoints.some(({ ofSwarm }) => ofSwarm)
+}
+
 /**
  * Returns the container's name, aliases and address on each swarm network that the container uses.
  * The node reports this data to the managers.

@@ -1,7 +1,7 @@
 /**
  * The lifecycle of a standalone container (created by `docker run`): its status after it starts or
  * exits, and whether the node restarts it. Restart policies and delays match Docker's. These
- * functions are pure. The code in `engine/standalone/` starts and stops the containers.
+ * functions are pure. The state machine in `engine/standalone/lifecycle/` applies them.
  *
  *   created ──start──▶ running ◀──▶ paused
  *                       │   ▲
@@ -10,7 +10,7 @@
  *                       └──▶ exited ──start──▶ running
  */
 import { SECOND_MS } from '../../../lib/clock.ts'
-import { emptyHealth, type Health } from '../../../proto/gen/objects.ts'
+import { emptyHealth } from '../../../proto/gen/objects.ts'
 import {
   emptyStandaloneOptions,
   emptyStandaloneStatus,
@@ -99,10 +99,6 @@ export function afterExit(status: StandaloneStatus, exit: Exit): StandaloneStatu
 /** Returns the `restarting` status for a container that has exited and is about to be restarted. */
 export function toRestart(status: StandaloneStatus): StandaloneStatus {
   return { ...status, state: 'restarting', restarts: status.restarts + 1 }
-}
-
-export function withHealth(status: StandaloneStatus, health: Health): StandaloneStatus {
-  return { ...status, health }
 }
 
 /**

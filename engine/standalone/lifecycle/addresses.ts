@@ -1,0 +1,59 @@
+/** Chooses a container's addresses on local networks, so that no other container has them. */
+
+import { emptyTask } from '../../../proto/gen/objects.ts'
+import { emptyStandaloneOptions, type StandaloneContainer } from '../../../proto/gen/standalone.ts'
+import { DEFAULT_NETWORK } from '../../runtime/container-interface.ts'
+import { newAddressConflict, withBridgeAddresses } from '../model/bridge-rules.ts'
+import { checkSettings, newAddresses, refuseUsedMac } from '../model/interfaces.ts'
+import type { WantedEndpoint } from '../model/requests.ts'
+import type { Table } from './table.ts'
+
+/**
+ * Allocates addresses on each local network where the container has none. Throws if a static
+ * address is taken.
+ */
+export function withAllAddresses(
+  table: Table,
+  container: StandaloneContainer,
+): StandaloneContainer {
+  const others = table.listPlanned().filter(({ id }) => id !== container.id)
+  const placed = container.endpoints.reduce((known, { networkId, ofSwarm, ...wanted }) => {
+    const own = known.task?.networks.find((each) => each.networkId === networkId)
+    if (ofSwarm || own === undefined || own.addresses.length > 0) return known
+    const addresses = newAddresses(table.getNetwork(networkId), others, wanted)
+    if (addresses.length === 0) throw newAddressConflict()
+    return withBridgeAddresses(known, { networkId, addresses })
+  }, container)
+  refuseUsedMac(placed, table.list())
+  return placed
+}
+
+/**
+ * Allocates the container's addresses on the networks in `endpoints`. A requested static address
+ * that is in use stays unallocated for now. It is tried again when the container starts.
+ */
+export function withEndpoints(
+  table: Table,
+  container: StandaloneContainer,
+  endpoints: readonly WantedEndpoint[],
+): StandaloneContainer {
+  const others = table.listPlanned().filter(({ id }) => id !== container.id)
+  const { task = emptyTask, options = emptyStandaloneOptions } = container
+  const own = endpoints.filter(({ networkId }) => networkId !== DEFAULT_NETWORK)
+  const networks = own.map(({ networkId, ofSwarm, ...wanted }) => {
+    // No address is allocated locally for a swarm network. The managers assign one each time the
+    // container starts.
+    if (ofSwarm) return { networkId, addresses: [] }
+    const network = table.getNetwork(networkId)
+    checkSettings(network, options.interfaces.get(networkId))
+    return { networkId, addresses: newAddresses(network, others, wanted) }
+  })
+  const onBridge = options.onBridge || own.length < endpoints.length
+  const joined = new Set(own.map(({ networkId }) => networkId))
+  return {
+    ...container,
+    options: { ...options, onBridge },
+    task: { ...task, networks: [...task.networks, ...networks] },
+    endpoints: [...container.endpoints.filter(({ networkId }) => !joined.has(networkId)), ...own],
+  }
+}

@@ -1,0 +1,129 @@
+/** The rules for starting a container, at a user's request or under its restart policy. */
+
+import { assert } from '../../../lib/assert.ts'
+import { isOnSwarm, withJoinedNetworks } from '../model/attachments.ts'
+import { afterFailure, afterStart } from '../model/container-state.ts'
+import { withLinks } from '../model/links.ts'
+import type { StandaloneStop } from '../model/requests.ts'
+import { newStartFailure } from '../model/start-failure.ts'
+import { withAllAddresses } from './addresses.ts'
+import { type Entry, getOptions, getStatus, newConflict, refuseRemoved } from './entry.ts'
+import { findCheckOf, watchHealth } from './health-checks.ts'
+import { act, attempt, call, decide, fail, inTurn, type Plan, type Step } from './job.ts'
+import { reclaimAddresses, setNetworks, updateNames } from './networks.ts'
+import { destroy } from './removal.ts'
+import { scheduleRestart, stop } from './stop.ts'
+import { join, unlink } from './swarm-networks.ts'
+import type { Table } from './table.ts'
+
+export function start(table: Table, entry: Entry): Plan {
+  refuseRemoved(entry)
+  if (table.isBeingRemoved(entry))
+    throw newConflict('container is marked for removal and cannot be started')
+  const starting = inTurn(entry, () => {
+    refuseRemoved(entry)
+    const { state } = getStatus(entry)
+    if (state === 'paused')
+      throw newConflict('cannot start a paused container, try unpause instead')
+    if (state === 'running') return [{ kind: 'unchanged' }]
+    entry.delayMs = 0
+    return begin(table, entry, true)
+  })
+  return [...reclaimAddresses(table, entry, entry.container.endpoints), starting]
+}
+
+export function restart(table: Table, entry: Entry, wanted: StandaloneStop): Plan {
+  return [
+    ...stop(table, entry, wanted),
+    decide(() => start(table, entry)),
+    act(() => table.emit(entry, 'restart')),
+  ]
+}
+
+export function restartIfDue(table: Table, entry: Entry): void {
+  if (entry.restartMs === undefined || table.now.nowMs < entry.restartMs) return
+  entry.restartMs = undefined
+  table.addJob('policy', entry, [
+    attempt([startAgain(table, entry)], (error) => retry(table, entry, error)),
+  ])
+}
+
+/** Starts a container under its restart policy, unless a user has stopped it in the meantime. */
+export function startAgain(table: Table, entry: Entry): Step {
+  return inTurn(entry, () =>
+    getStatus(entry).state === 'restarting' && !table.isClosed ? begin(table, entry, false) : [],
+  )
+}
+
+function begin(table: Table, entry: Entry, isByUser: boolean): Plan {
+  entry.isEnding = false
+  entry.restartMs = undefined
+  const run = { wallMs: table.now.wallMs, isByUser }
+  const placing = decide(() => {
+    const placed = withAllAddresses(table, entry.container)
+    const isMoved = placed !== entry.container
+    if (isMoved) table.change(entry, placed)
+    return [
+      ...(isMoved ? [setNetworks(table)] : []),
+      decide(() => join(table, entry)),
+      decide(() => launch(table, entry, run, isMoved || isOnSwarm(placed))),
+    ]
+  })
+  return [attempt([placing], (cause) => giveUp(table, entry, cause))]
+}
+
+/** Starts a container that has an address on each of its networks. */
+function launch(
+  table: Table,
+  entry: Entry,
+  run: { readonly wallMs: number; readonly isByUser: boolean },
+  hasNewAddresses: boolean,
+): Plan {
+  const container = entry.draft ?? entry.container
+  const task = withJoinedNetworks(withLinks(container, table.list()))
+  const options = getOptions(entry)
+  if (hasNewAddresses) table.commit(entry, container)
+  return [
+    ...(hasNewAddresses ? [call({ kind: 'connect', task, options })] : []),
+    call({ kind: 'start', task, options }, (result) => {
+      assert(result.kind === 'started', 'a start has a result')
+      entry.imageCheck = result.started.imageCheck
+      const hasCheck = findCheckOf(entry) !== undefined
+      table.changeStatus(entry, afterStart(getStatus(entry), result.started, { ...run, hasCheck }))
+      return updateNames(table, entry)
+    }),
+    act(() => watchHealth(table, entry)),
+    act(() => table.emit(entry, 'start')),
+  ]
+}
+
+/**
+ * Records a failed start, unless a user interrupted it. A user can stop or remove a container that
+ * is still waiting for the managers to assign its address on a swarm network.
+ */
+function giveUp(table: Table, entry: Entry, cause: unknown): Plan {
+  entry.draft = undefined
+  const failure = newStartFailure(cause, entry.container, table.list())
+  if (!entry.isEnding) table.changeStatus(entry, afterFailure(getStatus(entry), failure))
+  const refusing = decide(() => {
+    if (entry.isEnding) return []
+    const removal = getOptions(entry).autoRemove ? destroy(table, entry, true) : []
+    return [...removal, fail(failure.refusal)]
+  })
+  return [...unlink(table, entry), refusing]
+}
+
+/**
+ * Schedules another attempt after a container on a swarm network has failed to start. The container
+ * needs an address from the managers, and they may be unreachable for a while.
+ */
+function retry(table: Table, entry: Entry, error: unknown): Plan {
+  table.options.log.warn({ container: entry.id, error }, 'could not restart a container')
+  const isOver = table.isClosed || entry.presence === 'removed' || getStatus(entry).stopped
+  if (isOver || !isOnSwarm(entry.container)) return []
+  table.changeStatus(entry, { state: 'restarting' })
+  // The restart backoff depends on how long the container ran. A failed start counts as zero run
+  // time.
+  scheduleRestart(table, entry, { startedMs: 0, finishedMs: 0 })
+  return []
+}
