@@ -20,6 +20,7 @@ import type {
   ManagerAddress,
   SessionMessage,
 } from '../proto/gen/dispatcher.ts'
+import { HEARTBEAT_PERIOD_MS } from '../rules/node-reports.ts'
 import type { Managers } from './managers.ts'
 
 /**
@@ -53,8 +54,6 @@ const DIAL_DOUBLINGS_MAX = 2
  * enough even when many agents connect at once.
  */
 const START_TIMEOUT_MS = 30_000
-/** The default heartbeat period, in milliseconds, used until a manager sends a different one. */
-const HEARTBEAT_PERIOD_MS = 2_000
 /**
  * The agent disconnects from a manager that has not responded to its heartbeats for this many
  * heartbeat periods.

@@ -5,9 +5,9 @@
  * bodies that end when the connection closes.
  */
 import type { Duplex } from 'node:stream'
+import { NEWLINE } from '../lib/lines.ts'
 
 const HEAD_BYTES_MAX = 65_536
-const NEWLINE = 10
 
 export type HttpRequest = {
   readonly method: string

@@ -4,8 +4,13 @@
  * reports the error.
  */
 
+export const MIB: number = 2 ** 20
+/** Docker counts CPUs in billionths. */
+export const NANO_CPUS_PER_CPU = 1_000_000_000
+
 const SIZE = /^(\d+(?:\.\d+)?)\s?([kmgtp]?)(?:i?b)?$/i
-const SIZE_UNITS = ['', 'k', 'm', 'g', 't', 'p']
+/** The letters of the size units, from the smallest to the largest. */
+export const SIZE_UNITS: readonly string[] = ['', 'k', 'm', 'g', 't', 'p']
 const CPUS = /^\d+(?:\.\d+)?$|^\.\d+$/
 
 /**
@@ -23,7 +28,7 @@ export function findBytes(text: string): number | undefined {
  * undefined if the string is invalid.
  */
 export function findNanoCpus(text: string): number | undefined {
-  return CPUS.test(text) ? Number(text) * 1e9 : undefined
+  return CPUS.test(text) ? Number(text) * NANO_CPUS_PER_CPU : undefined
 }
 
 /** The length of each Go duration unit, in nanoseconds. */

@@ -20,3 +20,9 @@ export const SECOND_MS: number = 1_000
 export const MINUTE_MS: number = 60 * SECOND_MS
 export const HOUR_MS: number = 60 * MINUTE_MS
 export const DAY_MS: number = 24 * HOUR_MS
+
+export const MILLISECOND_NS: number = 1_000_000
+export const SECOND_NS: number = SECOND_MS * MILLISECOND_NS
+
+/** The longest delay of a Node.js timer, about 24 days. A longer timer fires immediately. */
+export const TIMER_MS_MAX: number = 2 ** 31 - 1

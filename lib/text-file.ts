@@ -5,9 +5,9 @@
  * passes its bytes, along with a `name` for error messages.
  */
 import { messageOf, refusal } from './errors.ts'
+import { NEWLINE } from './lines.ts'
 import { systemCodeOf } from './system-error.ts'
 
-const NEWLINE = 10
 const LINE_END = /\r\n?/g
 
 /** Returns the text. The byte-order mark is removed, and all line endings are converted to `\n`. */

@@ -5,6 +5,7 @@
  * systemd from stopping the containers before the daemon does.
  */
 import type { Runtime } from '../engine/runtime/runtime.ts'
+import { STOP_GRACE_MS } from '../lib/docker/defaults.ts'
 import { raceTimeout } from '../lib/io/timeout.ts'
 import type { Log } from '../lib/log.ts'
 import type { Task } from '../proto/gen/objects.ts'
@@ -12,8 +13,6 @@ import { hasSystemd } from './keeper/cgroup.ts'
 import type { KeeperClient } from './keeper/client/keeper-client.ts'
 
 const ANSWER_MS = 2_000
-/** Docker's default grace period, for services that define none. */
-const STOP_GRACE_MS = 10_000
 /** Extra time on top of the grace period, because the kernel may take a while to kill processes. */
 const STOP_MARGIN_MS = 10_000
 /**

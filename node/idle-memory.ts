@@ -7,9 +7,10 @@
  * blocks the main thread for 60 to 120 ms, so it runs rarely. It is skipped if the live heap is
  * large, because it would then take longer and save relatively little.
  */
+
+import { MIB } from '../lib/amount.ts'
 import { systemClock } from '../lib/io/clock.ts'
 
-const MIB = 2 ** 20
 const CHECK_INTERVAL_MS = 5_000
 /**
  * The daemon counts as idle if it used less than this fraction of a CPU since the last check. A

@@ -5,9 +5,9 @@
 
 import { countTasks } from '../api/swarm/service-status.ts'
 import { toLoad, type UsageHistory } from '../api/usage-history.ts'
+import { STACK_LABEL } from '../lib/docker/labels.ts'
 import { getLifetimeMs, type Validity } from '../manager/ca/certificate-life.ts'
 import { nameOfNode } from '../manager/model/node.ts'
-import { STACK_LABEL } from '../manager/model/stacks.ts'
 import type { View } from '../manager/store/view.ts'
 import type { NodeUsage } from '../proto/gen/container-streams.ts'
 import type { Node, Service } from '../proto/gen/objects.ts'

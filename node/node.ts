@@ -19,6 +19,7 @@ import { newRaftId } from '../manager/member-join.ts'
 import type { ManagerAddress } from '../proto/gen/dispatcher.ts'
 import type { NextRoot, NodeDescription, RootCa, Task } from '../proto/gen/objects.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
+import { CONTROL_PORT } from '../rules/swarm-ports.ts'
 import { AgentShell } from './agent/agent-shell.ts'
 import { stopContainers } from './host-shutdown.ts'
 import { requestCertificate } from './identity/certificate-requests.ts'
@@ -71,7 +72,7 @@ const EXPECTED_DOWNTIME_MS = 60_000
  */
 const CHECK_INTERVAL_MS = 1_000
 /** The listen address that Docker clients send when the user specifies none. */
-const LISTEN_DEFAULT = '0.0.0.0:2377'
+const LISTEN_DEFAULT = `0.0.0.0:${CONTROL_PORT}`
 /** How long `init` and `join` wait for the agent to connect to a manager. */
 const SESSION_MS = 3_000
 const POLL_MS = 20

@@ -15,6 +15,7 @@ import type { Log } from '../lib/log.ts'
 import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
 import { emptyNodeDescription, type NodeDescription } from '../proto/gen/objects.ts'
 import type { Resources } from '../proto/gen/types.ts'
+import { LOADED_IMAGES_MAX } from '../rules/node-reports.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { openKeeperHost } from './host/host.ts'
 import { startRepairLoop } from './host/repair-loop.ts'
@@ -42,9 +43,6 @@ export type OpenedRuntime = {
   /** Removes the networks of all tasks from the host after the node has left its cluster. */
   readonly clean: () => Promise<void>
 }
-
-/** The node reports at most this many imported images (`docker load`) to the managers. */
-const LOADED_IMAGES_MAX = 64
 
 /**
  * Opens the container runtime of this node and starts the keeper, the daemon's helper process.

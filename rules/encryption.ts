@@ -4,6 +4,7 @@
  * the node's id, so managers do not have to assign it.
  */
 import { sha256 } from '../lib/crypto.ts'
+import { PORT_MAX } from '../lib/port.ts'
 import type { Network, PathKey } from '../proto/gen/objects.ts'
 
 /** The network option that enables encryption. Its value is empty or `true`. */
@@ -19,7 +20,6 @@ export function isEncrypted({ spec }: Pick<Network, 'spec'>): boolean {
 
 /** Matches a WireGuard key: 32 bytes in base64, as WireGuard's own tools print them. */
 const PUBLIC_KEY = /^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/
-const PORT_MAX = 65_535
 
 /** Whether the key is in a format that WireGuard accepts. */
 export function isPathKey({ publicKey, port, generation }: PathKey): boolean {

@@ -6,6 +6,8 @@
  * Managers validate the options when a service is created or changed. Nodes validate them again
  * when they create the interface.
  */
+
+import { INTERFACE_NAME_OPTION } from '../lib/docker/network-options.ts'
 import { SwarmError } from '../lib/errors.ts'
 
 /**
@@ -13,7 +15,6 @@ import { SwarmError } from '../lib/errors.ts'
  * and ignored otherwise.
  */
 const DOCKER_OPTIONS = 'com.docker.network.'
-const NAME_OPTION = 'com.docker.network.endpoint.ifname'
 const SYSCTLS_OPTION = 'com.docker.network.endpoint.sysctls'
 /**
  * Matches the names that a user can give to a container's network interface. `lo` and `ethN` are
@@ -49,7 +50,7 @@ export function parseLinkOptions(options: ReadonlyMap<string, string>): LinkOpti
   let name = ''
   let sysctls: readonly LinkSysctl[] = []
   for (const [option, value] of options) {
-    if (option === NAME_OPTION) {
+    if (option === INTERFACE_NAME_OPTION) {
       if (!NAME.test(value) || new TextEncoder().encode(value).length > NAME_BYTES_MAX)
         throw refusal(
           `${option}: "${value}" is not a name for a link: use up to 15 letters, digits or dashes, and not eth0`,
@@ -58,7 +59,7 @@ export function parseLinkOptions(options: ReadonlyMap<string, string>): LinkOpti
     } else if (option === SYSCTLS_OPTION) sysctls = value.split(',').map(parseSysctl)
     else if (option.startsWith(DOCKER_OPTIONS))
       throw refusal(
-        `option "${option}" is not supported, only ${NAME_OPTION} and ${SYSCTLS_OPTION}`,
+        `option "${option}" is not supported, only ${INTERFACE_NAME_OPTION} and ${SYSCTLS_OPTION}`,
       )
   }
   return { name, sysctls }

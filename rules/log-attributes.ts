@@ -3,6 +3,8 @@
  * labels and environment variables. The `labels`, `labels-regex`, `env` and `env-regex` options
  * control the selection. The rules and the tag template's variables match Docker's.
  */
+
+import { SHORT_ID_LENGTH } from '../lib/docker/short-id.ts'
 import { refusal, SwarmError, withErrorContext } from '../lib/errors.ts'
 import { type Matcher, newLinearMatcher, PatternBudget } from '../lib/pattern-budget.ts'
 import { compileTemplate, type TemplateObject } from '../lib/template/template.ts'
@@ -24,7 +26,6 @@ export type LogOrigin = {
 
 type Options = ReadonlyMap<string, string>
 
-const SHORT_ID_LENGTH = 12
 /**
  * The work limit for expanding a log tag's template. Each evaluation step and each processed
  * character counts as work.

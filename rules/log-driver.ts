@@ -4,6 +4,8 @@
  * `none` keep log files on the node, which `service logs` reads. Some drivers also send the lines
  * to a server, and `log-target.ts` parses their options.
  */
+
+import { SIZE_UNITS } from '../lib/amount.ts'
 import { refusal, SwarmError } from '../lib/errors.ts'
 import type { LogDriver } from '../proto/gen/specs.ts'
 import { checkAttributes } from './log-attributes.ts'
@@ -69,7 +71,6 @@ const LEGACY_OPTIONS = ['max-size', 'max-file']
  */
 const SIZE_MIN = 150_000
 const FILES_MAX = 1_000
-const UNITS = ['', 'k', 'm', 'g', 't', 'p']
 
 /**
  * Returns the limits for a container's log files on the node. If a log driver setting is invalid,
@@ -198,7 +199,7 @@ function readLimits(
  */
 function readBytes(text: string): number {
   const match = /^(\d+(?:\.\d+)?) ?([kmgtp]?)(?:i?b)?$/.exec(text.toLowerCase())
-  return Math.floor(Number(match?.[1]) * 1_000 ** UNITS.indexOf(match?.[2] ?? ''))
+  return Math.floor(Number(match?.[1]) * 1_000 ** SIZE_UNITS.indexOf(match?.[2] ?? ''))
 }
 
 function parseSize(text: string, field: string): number {

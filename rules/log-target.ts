@@ -5,6 +5,7 @@
  */
 import { findBytes, findDuration } from '../lib/amount.ts'
 import { SwarmError } from '../lib/errors.ts'
+import { PORT_MAX } from '../lib/port.ts'
 import type { LogDriver } from '../proto/gen/specs.ts'
 
 export type LogAddress =
@@ -321,7 +322,7 @@ class Reader {
     const found = /^(?:\[([0-9a-fA-F:.]+)\]|([^\s:/?#@[\]]+))(?::(\d{1,5}))?\/?$/.exec(rest)
     const host = found?.[1] ?? found?.[2]
     const port = Number(found?.[3] ?? defaultPort)
-    if (kind === undefined || host === undefined || port > 65_535)
+    if (kind === undefined || host === undefined || port > PORT_MAX)
       throw this.refusal(option, `"${text}" is not a valid address, use one like tcp://HOST:PORT`)
     return { kind, host, port }
   }

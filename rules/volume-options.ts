@@ -8,6 +8,8 @@ import { refusal, SwarmError } from '../lib/errors.ts'
 
 /** The label that Docker puts on anonymous volumes. */
 export const ANONYMOUS_LABEL = 'com.docker.volume.anonymous'
+/** The network file system types. */
+export const SHARE_TYPES: readonly string[] = ['nfs', 'nfs4', 'cifs']
 export const VOLUME_NAME: RegExp = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/
 
 export type VolumeRequest = {

@@ -8,10 +8,11 @@ import { once } from 'node:events'
 import type { Duplex } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { DetachKeys } from '../../lib/docker/detach-keys.ts'
+import { STREAMS } from '../../lib/docker/frames.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { ContainerStream } from '../backend.ts'
 import { newRefusal } from './container-messages.ts'
-import { frame, STREAMS } from './frame.ts'
+import { frame } from './frame.ts'
 
 /**
  * How often the server checks that a client with a half-closed connection is still connected, in

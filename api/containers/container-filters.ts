@@ -3,6 +3,7 @@
 import { getNodeImage, type NodeImage } from '../../engine/runtime/node-image.ts'
 import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
+import { PORT_MAX, PORT_RANGE } from '../../lib/port.ts'
 import { formatTaskName } from '../../manager/model/naming.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
@@ -27,9 +28,6 @@ export const CONTAINER_FILTERS: readonly string[] = [
   ...['id', 'name', 'label', 'status', 'ancestor', 'health', 'exited', 'volume', 'is-task'],
   ...['network', 'before', 'since', 'publish', 'expose', 'isolation'],
 ]
-
-const PORT_MAX = 65_535
-const PORTS = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp))?$/
 
 const STATES = ['created', 'restarting', 'running', 'removing', 'paused', 'exited', 'dead']
 const HEALTH_STATES = ['starting', 'healthy', 'unhealthy', 'none']
@@ -145,7 +143,7 @@ function isPort(
   filter: string,
   port: { readonly number: number; readonly protocol: string },
 ): boolean {
-  const [, first = '', last = first, protocol = 'tcp'] = PORTS.exec(value) ?? []
+  const [, first = '', last = first, protocol = 'tcp'] = PORT_RANGE.exec(value) ?? []
   if (first === '' || Number(last) > PORT_MAX || Number(first) > Number(last))
     throw refusal(`invalid filter '${filter}=${value}'`)
   return port.protocol === protocol && port.number >= Number(first) && port.number <= Number(last)

@@ -3,10 +3,7 @@
  * on one connection. Each frame consists of one byte for the stream, three zero bytes, four bytes
  * for the length, and the data. The output of a terminal is sent without frames.
  */
-
-export const STREAMS = { stdout: 1, stderr: 2, error: 3 } as const
-
-export const HEADER_BYTES = 8
+import { FRAME_HEADER_BYTES } from '../../lib/docker/frames.ts'
 
 /**
  * The first API version (1.42) whose Content-Type header indicates whether stdout and stderr are
@@ -15,9 +12,9 @@ export const HEADER_BYTES = 8
 const MULTIPLEXED_VERSION = 142
 
 export function frame(stream: number, payload: Uint8Array): Uint8Array {
-  const framed = Buffer.alloc(HEADER_BYTES + payload.length)
+  const framed = Buffer.alloc(FRAME_HEADER_BYTES + payload.length)
   writeHeader(framed, 0, { stream, length: payload.length })
-  framed.set(payload, HEADER_BYTES)
+  framed.set(payload, FRAME_HEADER_BYTES)
   return framed
 }
 

@@ -3,6 +3,7 @@
  * (`api/dashboard/overview.ts`). `overview-feed.ts` decides which rows a client gets.
  */
 
+import { NANO_CPUS_PER_CPU } from '../../lib/amount.ts'
 import { listAttachments, listPorts } from '../../manager/model/networks.ts'
 import { nameOfNode } from '../../manager/model/node.ts'
 import { newDirtyTest } from '../../manager/model/outdated-task.ts'
@@ -38,7 +39,6 @@ const MODES = {
   replicatedJob: 'replicated job',
   globalJob: 'global job',
 } as const
-const NANO = 1e9
 
 export function nodeToRow(node: Node, manager: KnownManager | undefined): NodeRow {
   const { spec, status, description, meta } = node
@@ -56,7 +56,7 @@ export function nodeToRow(node: Node, manager: KnownManager | undefined): NodeRo
     Version: description?.engineVersion ?? '',
     Platform: platform === undefined ? '' : `${platform.os}/${platform.architecture}`,
     Runtime: description?.runtime ?? '',
-    Cpus: (resources?.nanoCpus ?? 0) / NANO,
+    Cpus: (resources?.nanoCpus ?? 0) / NANO_CPUS_PER_CPU,
     Memory: resources?.memoryBytes ?? 0,
     Labels: labelsOf(spec),
     IsDiskFull: description?.diskFull ?? false,
@@ -176,7 +176,7 @@ export function taskToRow(
     ...(desiredState !== 'running' && { Desired: desiredState }),
     ...(status !== undefined && status.error !== '' && { Err: status.error }),
     ...(status?.health !== undefined && { Health: status.health.state }),
-    ...(nanoCpus > 0 && { Cpus: nanoCpus / NANO }),
+    ...(nanoCpus > 0 && { Cpus: nanoCpus / NANO_CPUS_PER_CPU }),
     ...(memoryBytes > 0 && { Memory: memoryBytes }),
     ...(isOld && { IsOld: true }),
     ...(hasDetails && { Details: detailsOf(task) }),

@@ -5,7 +5,6 @@
 
 import { NO_TASK_NETWORK } from '../../engine/network/test-network-warning.ts'
 import type { SwarmError } from '../../lib/errors.ts'
-import { VXLAN_BYTES } from '../../manager/model/node.ts'
 import type {
   Barrier,
   Connection,
@@ -14,6 +13,7 @@ import type {
   ProbedPeer,
   TableDifference,
 } from '../../proto/gen/container-streams.ts'
+import { VXLAN_BYTES } from '../../rules/vxlan.ts'
 
 export type Check =
   | 'node'

@@ -6,6 +6,13 @@
  * task produces about three events, and most are never read.
  */
 
+import {
+  NODE_ID_LABEL,
+  SERVICE_ID_LABEL,
+  SERVICE_NAME_LABEL,
+  TASK_ID_LABEL,
+  TASK_NAME_LABEL,
+} from '../../lib/docker/labels.ts'
 import { joinTaskName } from '../../manager/model/naming.ts'
 import { getState } from '../../manager/model/task.ts'
 import { type HealthState, HealthStateNumber, type Task } from '../../proto/gen/objects.ts'
@@ -152,11 +159,11 @@ export function expandTaskEvent(news: CompactTaskEvent): SwarmEvent {
     attributes: {
       name,
       image,
-      'com.docker.swarm.node.id': news.nodeId,
-      'com.docker.swarm.service.id': origin.serviceId,
-      'com.docker.swarm.service.name': service,
-      'com.docker.swarm.task.id': id,
-      'com.docker.swarm.task.name': name,
+      [NODE_ID_LABEL]: news.nodeId,
+      [SERVICE_ID_LABEL]: origin.serviceId,
+      [SERVICE_NAME_LABEL]: service,
+      [TASK_ID_LABEL]: id,
+      [TASK_NAME_LABEL]: name,
       ...(exitCode !== undefined && { exitCode: String(exitCode) }),
       ...(error !== '' && { error: error.slice(0, ERROR_LENGTH_MAX) }),
       ...listChanged(toAttributes(was), toAttributes(is)),

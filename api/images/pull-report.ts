@@ -4,14 +4,10 @@
  */
 
 import type { LayerProgress, PullEvent } from '../../engine/runtime/node-image.ts'
-import {
-  formatFamiliar,
-  parseReference,
-  referenceTarget,
-} from '../../lib/docker/image-reference.ts'
+import { formatFamiliar, parseReference, referenceTarget } from '../../lib/docker/image-reference.ts'
 import type { JsonObject } from '../shape/shape.ts'
+import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
 
-const ID_LENGTH = 12
 const COMPLETE = 'Pull complete'
 
 export class PullReport {
@@ -49,7 +45,7 @@ export class PullReport {
   }
 
   #layerToLines(layer: LayerProgress): readonly JsonObject[] {
-    const id = layer.digest.replace(/^.*:/, '').slice(0, ID_LENGTH)
+    const id = layer.digest.replace(/^.*:/, '').slice(0, SHORT_ID_LENGTH)
     const line = { ...describe(layer), id }
     const said = line.status === 'Downloading' ? `${line.status} ${layer.bytes}` : line.status
     if (this.#lastReported.get(id) === said) return []

@@ -6,8 +6,7 @@
 import type { LayerUpload, PushEvent } from '../../engine/runtime/node-image.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
 import type { JsonObject } from '../shape/shape.ts'
-
-const ID_LENGTH = 12
+import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
 
 export class PushReport {
   readonly #tag: string
@@ -31,7 +30,7 @@ export class PushReport {
   }
 
   #layerToLines(layer: LayerUpload): readonly JsonObject[] {
-    const id = layer.id.replace(/^.*:/, '').slice(0, ID_LENGTH)
+    const id = layer.id.replace(/^.*:/, '').slice(0, SHORT_ID_LENGTH)
     const line = { ...describe(layer), id }
     const text = JSON.stringify(line)
     if (this.#lastReported.get(id) === text) return []

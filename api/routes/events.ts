@@ -12,6 +12,7 @@
 import { SwarmError } from '../../lib/errors.ts'
 import { type ApiCaller, isScoped, may } from '../../manager/model/access/access.ts'
 import type { Attributes } from '../events/event.ts'
+import { NO_LABELS } from '../events/event.ts'
 import { compareEventIds, type EventId, type LoggedEvent } from '../events/event-log.ts'
 import { formatLocalEvent, isLocalWanted } from '../events/local-events.ts'
 import { type Filters, getFilters, passes, passesLabels } from '../query.ts'
@@ -28,7 +29,6 @@ const FILTERS = ['type', 'event', 'scope', 'label', ...OBJECT_FILTERS, ...OTHER_
  * a batch takes one or two milliseconds.
  */
 const CHUNK_EVENTS_MAX = 250
-const NO_LABELS: ReadonlyMap<string, string> = new Map()
 const EVENT_ID = /^(\d+)\.(\d+)\.(\d+)$/
 
 export const eventRoutes: readonly Route[] = [

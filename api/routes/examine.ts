@@ -8,11 +8,11 @@
 
 import { SwarmError } from '../../lib/errors.ts'
 import { checkUnscoped } from '../../manager/model/access/access.ts'
-import { DATA_PATH_PORT } from '../../manager/model/networks.ts'
 import { getDataPathAddr, hasNetworkDriver, nameOfNode } from '../../manager/model/node.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { HostReport, ProbedPeer, ProbeMember } from '../../proto/gen/container-streams.ts'
 import type { Node } from '../../proto/gen/objects.ts'
+import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
 import { nextMessage } from '../containers/container-messages.ts'
 import { type Timeouts, withNodeStream } from '../containers/node-stream.ts'
 import {

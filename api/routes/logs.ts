@@ -2,6 +2,9 @@
  * Streams service, task and container logs to clients. The lines come from the nodes that run the
  * tasks. This file encodes them in Docker's format, adding timestamps and other details on request.
  */
+
+import { FRAME_HEADER_BYTES, STREAMS } from '../../lib/docker/frames.ts'
+import { NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL } from '../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { type Line, NEWLINE, splitLines } from '../../lib/lines.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -13,7 +16,7 @@ import {
 } from '../../rules/log-attributes.ts'
 import { isUnreadable } from '../../rules/log-driver.ts'
 import type { LogEvent, LogsRequest } from '../backend.ts'
-import { frame, HEADER_BYTES, STREAMS, streamType, writeHeader } from '../containers/frame.ts'
+import { frame, streamType, writeHeader } from '../containers/frame.ts'
 import { isSet } from '../query.ts'
 import type { ApiRequest } from '../request.ts'
 import { type Answer, type Api, type Route, readView } from '../route.ts'
@@ -205,9 +208,9 @@ function* formatLines(
     format.ownerId === undefined
       ? []
       : [
-          `com.docker.swarm.node.id=${nodeId}`,
-          `com.docker.swarm.service.id=${format.ownerId}`,
-          `com.docker.swarm.task.id=${taskId}`,
+          `${NODE_ID_LABEL}=${nodeId}`,
+          `${SERVICE_ID_LABEL}=${format.ownerId}`,
+          `${TASK_ID_LABEL}=${taskId}`,
         ]
   const texts = [...attributes, ...ids].sort()
   const details = format.hasDetails ? `${texts.join(',')} ` : ''
@@ -226,7 +229,7 @@ function encodeLines(
   stream: (typeof STREAMS)[keyof typeof STREAMS] | undefined,
 ): Uint8Array {
   const sumBytes = lines.reduce((sum, { data }) => sum + data.length, 0)
-  const headBytes = stream === undefined ? 0 : HEADER_BYTES
+  const headBytes = stream === undefined ? 0 : FRAME_HEADER_BYTES
   const frames = Buffer.alloc(sumBytes + lines.length * (headBytes + prefix.length + 1))
   let at = 0
   for (const { data, partial } of lines) {

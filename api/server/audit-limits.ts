@@ -4,6 +4,8 @@
  * counts the rest. All other entries are always written. A caller who has caused too many of them
  * has further requests refused, so a flood cannot hide an action.
  */
+
+import { HOUR_MS } from '../../lib/clock.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { AuditEntry } from '../access/audit-log.ts'
 import type { Api } from '../route.ts'
@@ -13,7 +15,6 @@ const PERIOD_MS = 60_000
 /** This is enough for about 30,000 entries at once, and then for 6,000 each hour. */
 const BURST_BYTES_MAX = 8_000_000
 const HOURLY_BYTES_MAX = 1_600_000
-const HOUR_MS = 3_600_000
 
 type Period = {
   startMs: number

@@ -3,10 +3,10 @@
  * callers share (docs/limits.md). A dashboard session counts against the token that created it.
  * Callers without credentials share one budget per address.
  */
+
+import { MIB } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type ApiCaller, NOBODY } from '../../manager/model/access/access.ts'
-
-const MIB = 2 ** 20
 
 export type Resource = 'requests' | 'containerStreams' | 'connections' | 'bytes'
 type Limit = { readonly max: number; readonly adminMax: number; readonly name: string }

@@ -3,8 +3,9 @@
  * configurable. Each of the other supported options has a fixed value in tsswarm, and any other
  * value is refused.
  */
+
+import { MTU_OPTION } from '../../lib/docker/network-options.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { MTU_OPTION } from '../../manager/model/networks.ts'
 import type { NetworkSpec } from '../../proto/gen/specs.ts'
 
 const BRIDGE = 'com.docker.network.bridge'

@@ -6,6 +6,8 @@
 import type { ImageDetails } from '../../engine/runtime/node-image.ts'
 import type { ContainerHostInfo } from '../../engine/runtime/node-stores.ts'
 import type { StandaloneContainers } from '../../engine/standalone/local-containers.ts'
+import { NODE_ID_LABEL, SERVICE_ID_LABEL, SERVICE_NAME_LABEL, TASK_ID_LABEL, TASK_LABEL, TASK_NAME_LABEL } from '../../lib/docker/labels.ts'
+import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
 import { bridgeMacOf, macOf } from '../../lib/mac.ts'
 import { formatTaskName } from '../../manager/model/naming.ts'
 import type { Health, Task } from '../../proto/gen/objects.ts'
@@ -21,7 +23,6 @@ import { setOf } from './image.ts'
 import { formatTime, ZERO_TIME } from './objects.ts'
 import type { JsonObject } from './shape.ts'
 
-export const HOSTNAME_LENGTH = 12
 const STEPS = [
   ['second', 1_000],
   ['minute', 60_000],
@@ -96,12 +97,12 @@ export function listContainerLabels(
   return new Map([
     ...imageLabels,
     ...(task.spec?.container?.labels ?? []),
-    ['com.docker.swarm.node.id', task.nodeId],
-    ['com.docker.swarm.service.id', task.serviceId],
-    ['com.docker.swarm.service.name', task.serviceAnnotations?.name ?? ''],
-    ['com.docker.swarm.task', ''],
-    ['com.docker.swarm.task.id', task.id],
-    ['com.docker.swarm.task.name', formatTaskName(task)],
+    [NODE_ID_LABEL, task.nodeId],
+    [SERVICE_ID_LABEL, task.serviceId],
+    [SERVICE_NAME_LABEL, task.serviceAnnotations?.name ?? ''],
+    [TASK_LABEL, ''],
+    [TASK_ID_LABEL, task.id],
+    [TASK_NAME_LABEL, formatTaskName(task)],
   ])
 }
 
@@ -203,7 +204,7 @@ export function containerToJson(
     },
     Mounts: spec.mounts.map((mount) => mountToJson(mount, facts)),
     Config: {
-      Hostname: spec.hostname === '' ? task.id.slice(0, HOSTNAME_LENGTH) : spec.hostname,
+      Hostname: spec.hostname === '' ? task.id.slice(0, SHORT_ID_LENGTH) : spec.hostname,
       User: spec.user || (imageConfig?.user ?? ''),
       AttachStdin: false,
       AttachStdout: false,

@@ -3,6 +3,8 @@
  * (`--gpus`) and other devices. Each requested device must be described by a CDI file on the node
  * (docs/containers.md).
  */
+
+import { GPU } from '../../lib/docker/gpu.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type Device, emptyDevice } from '../../proto/gen/specs.ts'
 import { fieldsOf, integer, list, object, type Shape, text, unsupported } from './shape.ts'
@@ -18,9 +20,6 @@ type DeviceRequest = {
    */
   readonly capabilities: readonly (readonly string[])[]
 }
-
-/** The CDI device kind for NVIDIA GPUs, as written by `nvidia-ctk` to a node's CDI files. */
-const GPU = 'nvidia.com/gpu'
 
 const of = fieldsOf<DeviceRequest>()
 const requests: Shape<readonly DeviceRequest[]> = list(

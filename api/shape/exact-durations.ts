@@ -4,6 +4,8 @@
  * the one they sent. Durations with sub-millisecond precision are therefore also stored separately,
  * and restored in replies.
  */
+
+import { MILLISECOND_NS } from '../../lib/clock.ts'
 import { isObject } from '../../lib/json/json.ts'
 import { findMember } from './shape.ts'
 
@@ -20,7 +22,6 @@ const PATHS = [
  * does. All other durations of 0 are omitted.
  */
 const SHOWN_ZERO = 'TaskTemplate.RestartPolicy.Window'
-const MS_NANOSECONDS = 1e6
 
 /**
  * Returns the spec's durations that API replies would lose, in nanoseconds, keyed by field path:
@@ -32,7 +33,7 @@ export function readExactDurations(json: unknown): ReadonlyMap<string, number> {
   for (const path of PATHS) {
     const value = path.split('.').reduce<unknown>(findMember, json)
     if (typeof value !== 'number') continue
-    if (value % MS_NANOSECONDS !== 0 || (value === 0 && path === SHOWN_ZERO)) exact.set(path, value)
+    if (value % MILLISECOND_NS !== 0 || (value === 0 && path === SHOWN_ZERO)) exact.set(path, value)
   }
   return exact
 }

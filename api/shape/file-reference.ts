@@ -4,17 +4,17 @@
  * For configs, the field names start with `Config` instead of `Secret`. User and group IDs are
  * numeric strings.
  */
+
+import { OWNER_ID_MAX } from '../../lib/docker/limits.ts'
 import { refusal } from '../../lib/errors.ts'
 import { emptyFileReference, type FileReference } from '../../proto/gen/specs.ts'
 import { count32, fieldsOf, group, object, type Shape, text, unsupported } from './shape.ts'
-
-const UID_MAX = 2 ** 32 - 2
 
 const owner: Shape<number> = {
   read: (json, path) => {
     const written = text.read(json, path)
     const id = /^\d{1,10}$/.test(written) ? Number(written) : Number.NaN
-    if (id <= UID_MAX) return id
+    if (id <= OWNER_ID_MAX) return id
     if (written === '') return 0
     throw refusal(`${path}: "${written}" is not a numeric user or group ID`)
   },

@@ -3,6 +3,8 @@
  * results in a container's details. Durations that are too short are rejected with Docker Swarm's
  * error messages. `manager/requests/validate-health.ts` validates the health check command.
  */
+
+import { HEALTH_RETRIES_MAX } from '../../lib/docker/limits.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Health } from '../../proto/gen/objects.ts'
 import { emptyHealthcheck, type Healthcheck } from '../../proto/gen/specs.ts'
@@ -19,7 +21,6 @@ import {
 } from './shape.ts'
 
 const NANOSECONDS_MIN = 1e6
-const RETRIES_MAX = 2 ** 32 - 1
 
 const of = fieldsOf<Healthcheck>()
 export const healthcheck: Shape<Healthcheck> = object(emptyHealthcheck, {
@@ -33,7 +34,8 @@ export const healthcheck: Shape<Healthcheck> = object(emptyHealthcheck, {
     read: (json, path) => {
       const retries = integer.read(json, path)
       if (retries < 0) throw refusal('Retries in HealthConfig cannot be negative')
-      if (retries > RETRIES_MAX) throw refusal(`Retries in HealthConfig: ${retries} is too large`)
+      if (retries > HEALTH_RETRIES_MAX)
+        throw refusal(`Retries in HealthConfig: ${retries} is too large`)
       return retries
     },
   }),

@@ -5,12 +5,7 @@
  */
 
 import { signingRoot } from '../../manager/model/keys/root-ca.ts'
-import {
-  DATA_PATH_PORT,
-  DEFAULT_POOLS,
-  DEFAULT_SUBNET_SIZE,
-  listPorts,
-} from '../../manager/model/networks.ts'
+import { DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, listPorts } from '../../manager/model/networks.ts'
 import { isWaiting, listAwaited } from '../../manager/model/start-order.ts'
 import { isJobTask } from '../../manager/model/task.ts'
 import type {
@@ -33,6 +28,7 @@ import {
   type ServiceDependency,
 } from '../../proto/gen/specs.ts'
 import { emptyResources, type GenericResource, type TaskState } from '../../proto/gen/types.ts'
+import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
 import type { KnownManager } from '../backend.ts'
 import { genericResources } from './placement.ts'
 import {

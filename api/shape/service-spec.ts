@@ -6,7 +6,10 @@
  */
 
 import { findBytes } from '../../lib/amount.ts'
+import { DEFAULT_MONITOR_MS, STOP_GRACE_MS } from '../../lib/docker/defaults.ts'
+import { PROPAGATIONS } from '../../lib/docker/propagation.ts'
 import { refusal } from '../../lib/errors.ts'
+import { PORT_PROTOCOLS } from '../../lib/port.ts'
 import { RESTART_DELAY_MS } from '../../manager/model/restart-delay.ts'
 import {
   type Annotations,
@@ -59,6 +62,7 @@ import {
   type PortConfig,
   type Resources,
 } from '../../proto/gen/types.ts'
+import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import { readExactDurations, withExactDurations } from './exact-durations.ts'
 import { configReference, secretReference } from './file-reference.ts'
 import { healthcheck } from './healthcheck.ts'
@@ -91,16 +95,6 @@ import {
   unsupported,
 } from './shape.ts'
 import { volumeDriver } from './volume-driver.ts'
-
-const DEFAULT_MONITOR_MS = 5_000
-const DEFAULT_STOP_GRACE_MS = 10_000
-
-/** The default settings for updates and rollbacks, as in Docker Swarm. */
-const DEFAULT_UPDATE: UpdateConfig = {
-  ...emptyUpdateConfig,
-  parallelism: 1,
-  monitorMs: DEFAULT_MONITOR_MS,
-}
 
 type Annotated = { readonly annotations: Annotations | undefined }
 
@@ -166,12 +160,7 @@ export const mount: Shape<Mount> = object(
     // macOS.
     Consistency: unsupported('default', 'consistent', 'cached', 'delegated'),
     BindOptions: group({
-      Propagation: ofMount.some(
-        'propagation',
-        choice(['rprivate', 'private', 'rshared', 'shared', 'rslave', 'slave'], {
-          fallback: 'rprivate',
-        }),
-      ),
+      Propagation: ofMount.some('propagation', choice(PROPAGATIONS, { fallback: 'rprivate' })),
       NonRecursive: since(140, ofMount.some('bindNonRecursive', flag)),
       CreateMountpoint: since(142, ofMount.some('bindCreateSource', flag)),
       ReadOnlyNonRecursive: since(144, ofMount.some('readOnlyNonRecursive', flag)),
@@ -415,7 +404,7 @@ const update: Shape<UpdateConfig> = object(
 const ofPort = fieldsOf<PortConfig>()
 export const portConfig: Shape<PortConfig> = object(emptyPortConfig, {
   Name: ofPort.some('name', text),
-  Protocol: ofPort.always('protocol', choice(['tcp', 'udp', 'sctp'], { fallback: 'tcp' })),
+  Protocol: ofPort.always('protocol', choice(PORT_PROTOCOLS, { fallback: 'tcp' })),
   TargetPort: ofPort.some('targetPort', count32),
   PublishedPort: ofPort.some('publishedPort', count32),
   PublishMode: ofPort.always('publishMode', choice(['ingress', 'host'], { fallback: 'ingress' })),
@@ -596,7 +585,7 @@ export function writeWithDefaults(spec: ServiceSpec): unknown {
       ...task,
       container: task.container && {
         ...task.container,
-        stopGraceMs: task.container.stopGraceMs ?? DEFAULT_STOP_GRACE_MS,
+        stopGraceMs: task.container.stopGraceMs ?? STOP_GRACE_MS,
         dns: task.container.dns ?? emptyDnsConfig,
       },
       resources: task.resources ?? {

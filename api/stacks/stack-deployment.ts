@@ -2,14 +2,11 @@
  * Converts a stack deployment to and from JSON, and either applies it or plans it as a dry run.
  * These functions are shared by `api/routes/swarm/stacks.ts` and `api/routes/swarm/stack-files.ts`.
  */
+
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { listVersions } from '../../manager/model/references.ts'
-import {
-  listChangedSince,
-  listRevisions,
-  listStackServices,
-  STACK_LABEL,
-} from '../../manager/model/stacks.ts'
+import { listChangedSince, listRevisions, listStackServices } from '../../manager/model/stacks.ts'
 import { planDeployment } from '../../manager/requests/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { ObjectChange, StackDeploy, WriteReply } from '../../proto/gen/control.ts'

@@ -2,10 +2,10 @@
  * Waits until the cluster's state meets a condition. This is for routes that must not answer before
  * a request has taken full effect.
  */
+
+import { TIMER_MS_MAX } from '../../lib/clock.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Backend } from '../backend.ts'
-
-const TIMER_MAX_MS = 2 ** 31 - 1
 
 /** Waits up to `maxMs` milliseconds for the cluster state to meet the condition. */
 export async function untilState(
@@ -18,7 +18,7 @@ export async function untilState(
     if (holds(view)) resolve()
   }
   const stopWatching = backend.watch((_deliveries, view) => look(view))
-  const timer = setTimeout(resolve, Math.min(maxMs, TIMER_MAX_MS))
+  const timer = setTimeout(resolve, Math.min(maxMs, TIMER_MS_MAX))
   try {
     look(await backend.read('stale'))
     await promise

@@ -2,6 +2,8 @@
  * The `tsswarm stack …` commands. A stack is an application described by a Compose file.
  * `lib/compose` reads the files, and `lib/stack` converts them to cluster objects.
  */
+
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { encodeFilters } from '../client.ts'
 import { type CommandSpec, type FlagSpec, type Flags, forEachArgument } from '../command.ts'
@@ -18,8 +20,6 @@ import {
   sortByName,
 } from '../text/list.ts'
 import { usageError } from '../usage-error.ts'
-
-const LABEL = 'com.docker.stack.namespace'
 
 const WAIT_FLAGS: readonly FlagSpec[] = [
   { flags: '-d, --detach', help: 'Exit without waiting for the services to converge' },
@@ -186,7 +186,7 @@ const lsCommand: CommandSpec = {
 /** Returns the user's filters, limited to the objects of one stack. */
 function encodeStackFilters(flags: Flags, [stack = '']: readonly string[]): string | undefined {
   const given = readFilters(flags)
-  return encodeFilters({ ...given, label: [...(given['label'] ?? []), `${LABEL}=${stack}`] })
+  return encodeFilters({ ...given, label: [...(given['label'] ?? []), `${STACK_LABEL}=${stack}`] })
 }
 
 const psCommand: CommandSpec = {

@@ -3,6 +3,7 @@
  * the manager, and relays the browser's connections from a local port until Ctrl-C is pressed.
  */
 import { textAt } from '../../lib/json/json.ts'
+import { PORT_MAX } from '../../lib/port.ts'
 import type { Client } from '../client.ts'
 import type { CommandSpec, Invocation, World } from '../command.ts'
 import { openBrowser } from '../ui/open-browser.ts'
@@ -11,7 +12,6 @@ import { openSshTunnel } from '../ui/ssh-tunnel.ts'
 import { usageError } from '../usage-error.ts'
 
 const LINKS = '/tsswarm/v1/ui/links'
-const PORT_MAX = 65_535
 
 export const uiCommand: CommandSpec = {
   name: 'ui',

@@ -1,7 +1,9 @@
 /** `tsswarm logs` prints the output of one container unchanged. stdout and stderr stay separate. */
+
+import { STREAMS } from '../../lib/docker/frames.ts'
 import { flagAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
-import { readFrames, readLines, STDOUT } from '../frames.ts'
+import { readFrames, readLines } from '../frames.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { readLogQuery } from '../log-flags.ts'
 import { findContainer } from '../task/relay-stdio.ts'
@@ -21,7 +23,7 @@ export async function printContainerLogs({
   await untilInterrupted(world, async (signal) => {
     const chunks = client.stream(`${path}/logs`, { query, signal })
     for await (const frame of isTerminal ? readLines(chunks) : readFrames(chunks)) {
-      const stream = frame.stream === STDOUT ? 'stdout' : 'stderr'
+      const stream = frame.stream === STREAMS.stdout ? 'stdout' : 'stderr'
       if (flags.has('json'))
         world.print(JSON.stringify({ stream, text: frame.data.toString().replace(/\r?\n$/, '') }))
       else await world.writeBytes(stream, frame.data)

@@ -4,6 +4,8 @@
  * daemon refuses the request, with 126 if the program cannot be executed, and with 127 if the
  * program does not exist.
  */
+
+import { findStartExitCode } from '../../lib/docker/start-exit-code.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, textAt, textsAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
@@ -12,9 +14,6 @@ import { parseChoice } from '../text/units.ts'
 import { USAGE_EXIT_CODE, usageError } from '../usage-error.ts'
 import { startInForeground } from './foreground.ts'
 import { newContainerRequest } from './request.ts'
-
-const MISSING = /executable file not found|no such file or directory/i
-const FORBIDDEN = /permission denied|is a directory/i
 
 export async function createContainer(invocation: Invocation): Promise<void> {
   printCreated(invocation, await create(invocation, false))
@@ -80,8 +79,7 @@ function printCreated({ flags, world }: Invocation, created: Json): void {
 }
 
 function exitCodeOfStart({ message }: SwarmError): number {
-  if (MISSING.test(message)) return 127
-  return FORBIDDEN.test(message) ? 126 : USAGE_EXIT_CODE
+  return findStartExitCode(message) ?? USAGE_EXIT_CODE
 }
 
 function withExitCode(error: unknown, choose: (error: SwarmError) => number): unknown {

@@ -5,6 +5,7 @@
  */
 
 import { editCapabilities } from '../../lib/docker/capability-lists.ts'
+import { CONTAINER } from '../../lib/docker/spec-paths.ts'
 import { type Json, listAt, numberAt, setAt, textsAt, at as valueAt } from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
@@ -16,8 +17,6 @@ import { editMounts } from './mount.ts'
 import { applyPlacement } from './placement.ts'
 import { editPorts } from './publish.ts'
 import { applySettings, setMaxConcurrent, setReplicas } from './settings.ts'
-
-const CONTAINER = ['TaskTemplate', 'ContainerSpec']
 
 export function editSpec(before: Json, flags: Flags, environment: Environment): Json {
   let spec = applySettings(before, flags)

@@ -4,6 +4,7 @@
  * same device, limit or name.
  */
 
+import { CONTAINER } from '../../lib/docker/spec-paths.ts'
 import {
   compact,
   type Json,
@@ -19,7 +20,6 @@ import { usageError } from '../usage-error.ts'
 import { parseLabels } from './label.ts'
 import { type ListEdit, readListEdit, type Verb } from './list-edit.ts'
 
-const CONTAINER = ['TaskTemplate', 'ContainerSpec']
 const LIST_FLAGS = [
   ['dns', ['DNSConfig', 'Nameservers']],
   ['dns-search', ['DNSConfig', 'Search']],

@@ -7,12 +7,13 @@
  * tag and prints a warning. The warning is omitted for manually loaded images, which need no
  * registry.
  */
+
+import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, setAt, textAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
 
-const IMAGE = ['TaskTemplate', 'ContainerSpec', 'Image']
 /**
  * The CLI prints no warning if an image digest lookup fails with these codes:
  * - `already-exists`: The image exists only locally, not in a registry.
@@ -20,7 +21,6 @@ const IMAGE = ['TaskTemplate', 'ContainerSpec', 'Image']
  * - `invalid-argument`: The image name is invalid. The daemon reports that later.
  */
 const QUIET_CODES: readonly string[] = ['already-exists', 'unimplemented', 'invalid-argument']
-const PLATFORMS = ['TaskTemplate', 'Placement', 'Platforms']
 
 export async function pinImage(
   { client, world }: { readonly client: Client; readonly world: World },

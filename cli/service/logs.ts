@@ -2,20 +2,19 @@
  * Prints the logs of a service or task. Each line is prefixed with its task and node (`web.1.<task
  * id>@node1 | `), and stdout and stderr stay separate.
  */
+
+import { STREAMS } from '../../lib/docker/frames.ts'
+import { NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL } from '../../lib/docker/labels.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
-import { readFrames, readLines, STDERR, SYSTEM_ERROR } from '../frames.ts'
+import { readFrames, readLines } from '../frames.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { readLogQuery } from '../log-flags.ts'
 import { fetchNames, type Names, taskName } from '../task-table.ts'
 import { escapeControls, escapeLine } from '../text/control-characters.ts'
 import { shortId } from '../text/table.ts'
-
-export const NODE_KEY = 'com.docker.swarm.node.id'
-export const TASK_KEY = 'com.docker.swarm.task.id'
-const SERVICE_KEY = 'com.docker.swarm.service.id'
 
 /** Prints the log lines. Without `--follow` it returns after the last existing line. */
 export async function printLogs({ args, flags, world, client }: Invocation): Promise<void> {
@@ -31,7 +30,7 @@ export async function printLogs({ args, flags, world, client }: Invocation): Pro
     const pieces = source.hasTerminal ? readLines(chunks) : readFrames(chunks)
     for await (const { stream, data } of pieces) {
       const line = data.toString('utf8').replace(/\r?\n$/, '')
-      if (stream === SYSTEM_ERROR) world.warn(line)
+      if (stream === STREAMS.error) world.warn(line)
       else if (flags.has('json'))
         world.print(
           JSON.stringify(partsOf(line, { stream, isRaw, hasTime: flags.has('timestamps') })),
@@ -41,7 +40,7 @@ export async function printLogs({ args, flags, world, client }: Invocation): Pro
         const isVerbatim = isRaw && !source.hasTerminal
         const shown = isVerbatim ? data : Buffer.from(`${(await format?.(line)) ?? line}\n`)
         // Container output is passed through without escaping control characters.
-        await world.writeBytes(stream === STDERR ? 'stderr' : 'stdout', shown)
+        await world.writeBytes(stream === STREAMS.stderr ? 'stderr' : 'stdout', shown)
       }
     }
   })
@@ -106,15 +105,15 @@ function partsOf(
   line: string,
   frame: { readonly stream: number; readonly isRaw: boolean; readonly hasTime: boolean },
 ): Json {
-  const stream = frame.stream === STDERR ? 'stderr' : 'stdout'
+  const stream = frame.stream === STREAMS.stderr ? 'stderr' : 'stdout'
   if (frame.isRaw) return { stream, text: line }
   const { time, details, text } = splitDetails(line, frame.hasTime)
   return {
     stream,
     ...(time === '' ? {} : { time }),
-    service: details.get(SERVICE_KEY),
-    task: details.get(TASK_KEY),
-    node: details.get(NODE_KEY),
+    service: details.get(SERVICE_ID_LABEL),
+    task: details.get(TASK_ID_LABEL),
+    node: details.get(NODE_ID_LABEL),
     text,
   }
 }
@@ -132,8 +131,8 @@ function newPrefixer(
   const width = String(source.replicas).length
   return async (line) => {
     const { time, details, text } = splitDetails(line, flags.has('timestamps'))
-    const task = details.get(TASK_KEY) ?? ''
-    const node = details.get(NODE_KEY) ?? ''
+    const task = details.get(TASK_ID_LABEL) ?? ''
+    const node = details.get(NODE_ID_LABEL) ?? ''
     if (!prefixes.has(task)) {
       const names = await fetchNames(client)
       for (const [id, prefix] of await listPrefixes(client, { source, flags, names, width }))

@@ -3,6 +3,8 @@
  * by target path. Mount options that Docker has but services do not support cause an error. The
  * server validates the source and target.
  */
+
+import { PROPAGATIONS } from '../../lib/docker/propagation.ts'
 import { compact, type Json, type JsonObject, textAt } from '../../lib/json/json.ts'
 import { RECURSIVE_MODES } from '../../lib/stack/map-mounts.ts'
 import { parseBytes, parseChoice } from '../text/units.ts'
@@ -36,7 +38,6 @@ const KEYS: Readonly<Record<string, string>> = {
 const REFUSED = ['consistency', 'image-subpath']
 /** The `--mount` keys that can be given without a value. */
 const SWITCHES = ['readonly', 'volume-nocopy', 'bind-nonrecursive', 'bind-create-src']
-const PROPAGATIONS = ['rprivate', 'private', 'rshared', 'shared', 'rslave', 'slave']
 
 /** Returns a mount in the API's format. If a key is invalid, throws a usage error that names it. */
 export function parseMount(text: string, flag: string): JsonObject {

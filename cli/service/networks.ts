@@ -4,14 +4,13 @@
  * this file looks up the IDs.
  */
 
+import { NETWORKS } from '../../lib/docker/spec-paths.ts'
 import { compact, type Json, type JsonObject, listAt, setAt, textAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { Flags } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 import { parseFields } from './csv.ts'
 import { parseLabels } from './label.ts'
-
-const PATH = ['TaskTemplate', 'Networks']
 
 type NetworkFlag = {
   readonly name: string
@@ -33,11 +32,11 @@ export async function applyNetworks(
   const added = await Promise.all(wanted.map((each) => toAttachment(client, each)))
   const removedIds = await Promise.all(removed.map((name) => findId(client, name)))
   const targets = added.map((each) => textAt(each, 'Target'))
-  const kept = listAt(spec, ...PATH).filter((each) => {
+  const kept = listAt(spec, ...NETWORKS).filter((each) => {
     const target = textAt(each, 'Target')
     return !removedIds.includes(target) && !targets.includes(target)
   })
-  return setAt(spec, PATH, [...kept, ...added])
+  return setAt(spec, NETWORKS, [...kept, ...added])
 }
 
 function parseNetwork(text: string, flag: string): NetworkFlag {

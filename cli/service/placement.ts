@@ -8,6 +8,7 @@
  * - An affinity is replaced or removed by its service name.
  */
 
+import { PLACEMENT } from '../../lib/docker/spec-paths.ts'
 import {
   compact,
   flagAt,
@@ -23,7 +24,6 @@ import { usageError } from '../usage-error.ts'
 import { splitPair } from './label.ts'
 import { readListEdit, type Verb } from './list-edit.ts'
 
-const PLACEMENT = ['TaskTemplate', 'Placement']
 const PREFERENCES = [...PLACEMENT, 'Preferences']
 const AFFINITIES = [...PLACEMENT, 'Affinities']
 const GENERIC = ['TaskTemplate', 'Resources', 'Reservations', 'GenericResources']

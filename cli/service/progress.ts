@@ -5,6 +5,8 @@
  * paused. The messages are those of `docker service create`. Unlike in Docker, a task that has
  * exited successfully counts as done, unless the restart policy restarts it forever.
  */
+
+import { DEFAULT_MONITOR_MS } from '../../lib/docker/defaults.ts'
 import { at, type Json, numberAt, textAt } from '../../lib/json/json.ts'
 import { ellipsis } from '../text/table.ts'
 import {
@@ -27,8 +29,6 @@ import {
 } from './task-progress.ts'
 import { describeWaits } from './waits.ts'
 import type { Progress, WatchState } from './watch-state.ts'
-
-const DEFAULT_MONITOR_MS = 5_000
 
 const ROLLED_BACK = 'service update failed: the service was rolled back to its previous settings'
 

@@ -11,13 +11,12 @@ import {
   numberAt,
   textAt,
 } from '../../lib/json/json.ts'
+import { PORT_MAX, PORT_PROTOCOLS } from '../../lib/port.ts'
 import { parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { parseFields } from './csv.ts'
 import type { ListEdit } from './list-edit.ts'
 
-const PORT_MAX = 65_535
-const PROTOCOLS = ['tcp', 'udp', 'sctp']
 /**
  * The fields of the long form of `--publish`. The first four are Docker's, and the rest are tsswarm
  * extensions.
@@ -67,7 +66,7 @@ function parseLong(text: string, flag: string): JsonObject {
     protocol: parseChoice(
       (values.get('protocol') ?? 'tcp').toLowerCase(),
       `${flag} protocol`,
-      PROTOCOLS,
+      PORT_PROTOCOLS,
     ),
     target: parsePort(target, flag),
     published: published === undefined ? undefined : parsePort(published, flag),
@@ -112,7 +111,7 @@ export function parseShortPorts(text: string, flag: string): readonly ShortPort[
   const outside = published === undefined ? [] : parseRange(published, flag)
   if (outside.length > 0 && outside.length !== targets.length)
     throw usageError(`invalid ranges in "--${flag} ${text}": they must be the same length`)
-  const known = parseChoice(protocol.toLowerCase(), `${flag} protocol`, PROTOCOLS)
+  const known = parseChoice(protocol.toLowerCase(), `${flag} protocol`, PORT_PROTOCOLS)
   return targets.map((port, at) => ({
     address,
     protocol: known,

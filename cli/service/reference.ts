@@ -3,6 +3,8 @@
  * `source=…,target=…,uid=…,gid=…,mode=…`. The API identifies secrets and configs by ID, so this
  * file looks up the IDs.
  */
+
+import { DEFAULT_FILE_MODE } from '../../lib/docker/defaults.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, type JsonObject, listAt, setAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
@@ -17,7 +19,6 @@ type Kind = 'Secret' | 'Config'
  */
 export type FileFlag = { readonly source: string; readonly file: JsonObject }
 
-const MODE = 0o444
 const KEYS: Readonly<Record<string, string>> = {
   source: 'source',
   src: 'source',
@@ -42,7 +43,7 @@ export function parseFileFlag(text: string, flag: string): FileFlag {
     Name: values.get('target') || source,
     UID: values.get('uid') ?? '0',
     GID: values.get('gid') ?? '0',
-    Mode: mode === undefined ? MODE : Number.parseInt(mode, 8),
+    Mode: mode === undefined ? DEFAULT_FILE_MODE : Number.parseInt(mode, 8),
   }
   return { source, file }
 }

@@ -4,13 +4,10 @@
  * given.
  */
 import { spawnSync } from 'node:child_process'
-import { parseReference } from '../../lib/docker/image-reference.ts'
+import { DOCKER_HUB, DOCKER_HUB_KEY, parseReference } from '../../lib/docker/image-reference.ts'
 import { at, type Json, type JsonObject, parseJson, textAt } from '../../lib/json/json.ts'
 import { readDockerConfig } from '../docker-config.ts'
 import { usageError } from '../usage-error.ts'
-
-const DOCKER_HUB = 'docker.io'
-const DOCKER_HUB_KEY = 'https://index.docker.io/v1/'
 
 /**
  * Returns the value of the X-Registry-Auth header: the credentials for the image's registry, or an

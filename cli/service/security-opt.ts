@@ -4,12 +4,11 @@
  * `seccomp=default`, `apparmor=default` and `no-new-privileges=false` restore the defaults.
  */
 
+import { PRIVILEGES } from '../../lib/docker/spec-paths.ts'
 import { type Json, setAt } from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
 import { readJsonText } from '../text/read-text.ts'
 import { usageError } from '../usage-error.ts'
-
-const PRIVILEGES = ['TaskTemplate', 'ContainerSpec', 'Privileges']
 
 export function applySecurityOptions(spec: Json, flags: Flags): Json {
   let changed = spec

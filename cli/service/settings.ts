@@ -6,6 +6,7 @@
  * at once".
  */
 
+import { CONTAINER, RESOURCES, RESTART } from '../../lib/docker/spec-paths.ts'
 import { at, flagAt, type Json, type JsonObject, objectAt, setAt } from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
 import {
@@ -28,11 +29,8 @@ type Setting = {
   readonly parse: (text: string, flag: string) => Json
 }
 
-const CONTAINER = ['TaskTemplate', 'ContainerSpec']
-const RESOURCES = ['TaskTemplate', 'Resources']
 const LIMITS = [...RESOURCES, 'Limits']
 const RESERVATIONS = [...RESOURCES, 'Reservations']
-const RESTART = ['TaskTemplate', 'RestartPolicy']
 const DISCONNECT = ['TaskTemplate', 'Disconnect']
 const UPDATE = ['UpdateConfig']
 const ROLLBACK = ['RollbackConfig']

@@ -10,6 +10,7 @@ import { createHash } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
+import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
 import { isCode, messageOf } from '../../lib/errors.ts'
 import { at, type Json, listAt, parseJson, setAt, textAt } from '../../lib/json/json.ts'
 import { fullNameOf, type ServiceBuild } from '../../lib/stack/map-build.ts'
@@ -26,9 +27,6 @@ import { transfer } from '../image/transfer.ts'
 import { pinImage } from '../service/image-digest.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
-
-const IMAGE = ['TaskTemplate', 'ContainerSpec', 'Image']
-const PLATFORMS = ['TaskTemplate', 'Placement', 'Platforms']
 
 /** The placeholder digest that `stack plan` uses for images that a real deployment would build. */
 export const PLANNED_DIGEST: string = `sha256:${'0'.repeat(64)}`

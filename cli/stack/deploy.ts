@@ -3,6 +3,9 @@
  * builds its images, pins them to their digests, and sends everything in one request. Then it waits
  * for all services to converge.
  */
+
+import { STACK_IMAGE_LABEL } from '../../lib/docker/labels.ts'
+import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import {
   at,
@@ -31,8 +34,6 @@ import { readProject } from './project-flags.ts'
 
 type CommandContext = Pick<Invocation, 'args' | 'flags' | 'world' | 'client'>
 
-const IMAGE = ['TaskTemplate', 'ContainerSpec', 'Image']
-const PLATFORMS = ['TaskTemplate', 'Placement', 'Platforms']
 /** The maximum size of a deployment in bytes. The daemon refuses larger requests. */
 const BODY_BYTES_MAX = 4_000_000
 
@@ -165,7 +166,7 @@ async function listImages(client: Client): Promise<ReadonlyMap<string, string>> 
   return new Map(
     services.map((service) => [
       textAt(service, 'Spec', 'Name'),
-      textAt(service, 'Spec', 'Labels', 'com.docker.stack.image'),
+      textAt(service, 'Spec', 'Labels', STACK_IMAGE_LABEL),
     ]),
   )
 }

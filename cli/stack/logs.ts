@@ -2,15 +2,17 @@
  * `tsswarm stack logs` prints the combined logs of a stack's services. Existing lines are sorted by
  * time. With `--follow`, lines are printed as they arrive.
  */
+
+import { STREAMS } from '../../lib/docker/frames.ts'
+import { NODE_ID_LABEL, STACK_LABEL, TASK_ID_LABEL } from '../../lib/docker/labels.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json, listAt, textAt } from '../../lib/json/json.ts'
-import { STACK_LABEL } from '../../lib/stack/mapping.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
-import { readFrames, readLines, STDERR, SYSTEM_ERROR } from '../frames.ts'
+import { readFrames, readLines } from '../frames.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { readLogQuery } from '../log-flags.ts'
-import { NODE_KEY, splitDetails, TASK_KEY } from '../service/logs.ts'
+import { splitDetails } from '../service/logs.ts'
 import { fetchNames, taskName } from '../task-table.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { exitWith } from '../usage-error.ts'
@@ -42,13 +44,13 @@ export async function printStackLogs({ args, flags, world, client }: Invocation)
     if (flags.has('json')) {
       const { stream, ...parts } = line
       return world.print(
-        JSON.stringify({ stream: stream === STDERR ? 'stderr' : 'stdout', ...parts }),
+        JSON.stringify({ stream: stream === STREAMS.stderr ? 'stderr' : 'stdout', ...parts }),
       )
     }
     const time = flags.has('timestamps') ? `${line.time} ` : ''
     const text = `${time}${escapeLine(await prefixOf(line))} | ${line.text}\n`
     // Container output is passed through without escaping control characters.
-    await world.writeBytes(line.stream === STDERR ? 'stderr' : 'stdout', Buffer.from(text))
+    await world.writeBytes(line.stream === STREAMS.stderr ? 'stderr' : 'stdout', Buffer.from(text))
   }
   let hasFailed = false
   const fail = (): void => {
@@ -115,12 +117,12 @@ async function* readService(
     const hasTerminal = flagAt(service, 'Spec', 'TaskTemplate', 'ContainerSpec', 'TTY')
     for await (const { stream, data } of hasTerminal ? readLines(chunks) : readFrames(chunks)) {
       const line = data.toString('utf8').replace(/\r?\n$/, '')
-      if (stream === SYSTEM_ERROR) {
+      if (stream === STREAMS.error) {
         warn(`${name}: ${line}`)
         continue
       }
       const { time, details, text } = splitDetails(line, true)
-      const [task = '', node = ''] = [details.get(TASK_KEY), details.get(NODE_KEY)]
+      const [task = '', node = ''] = [details.get(TASK_ID_LABEL), details.get(NODE_ID_LABEL)]
       yield { stream, time, service: name, task, node, text }
     }
   } catch (error) {

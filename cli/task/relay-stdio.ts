@@ -2,11 +2,13 @@
  * Connects the local streams and terminal to a process in a container. The process's output goes to
  * stdout and stderr, and its terminal is resized to match the local one.
  */
+
+import { STREAMS } from '../../lib/docker/frames.ts'
 import { isCode } from '../../lib/errors.ts'
 import { listAt, textAt } from '../../lib/json/json.ts'
 import { type Client, type Connection, encodeFilters } from '../client.ts'
 import type { Invocation, World } from '../command.ts'
-import { readFrames, STDERR } from '../frames.ts'
+import { readFrames } from '../frames.ts'
 
 export type RelayOptions = {
   readonly hasInput: boolean
@@ -78,7 +80,7 @@ export async function relayStdio(
     if (isTerminal) for await (const data of received) await world.writeBytes('stdout', data)
     else
       for await (const { stream, data } of readFrames(received))
-        await world.writeBytes(stream === STDERR ? 'stderr' : 'stdout', data)
+        await world.writeBytes(stream === STREAMS.stderr ? 'stderr' : 'stdout', data)
   } finally {
     for (const each of undo) each()
   }

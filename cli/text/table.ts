@@ -3,6 +3,7 @@
  * widest cell, and at least ten characters wide. The last cell of a line has no padding. In the
  * input, cells are separated by tabs and lines by newlines.
  */
+import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
 
 /** The number of spaces between columns, and the minimum width of a column. */
 export type Layout = { readonly padding: number; readonly widthMin: number }
@@ -63,7 +64,7 @@ export function compareNatural(left: string, right: string): number {
 
 /** Returns the first 12 characters of an ID. */
 export function shortId(id: string): string {
-  return id.slice(0, 12)
+  return id.slice(0, SHORT_ID_LENGTH)
 }
 
 /** Shortens a string to at most `max` characters. A shortened string ends with an ellipsis. */

@@ -4,9 +4,9 @@
  * flag.
  */
 import { findBytes, findDuration, findNanoCpus } from '../../lib/amount.ts'
+import { MILLISECOND_NS } from '../../lib/clock.ts'
 import { usageError } from '../usage-error.ts'
 
-const NANOSECONDS_PER_MS = 1_000_000
 /** Parses a duration such as `1m30s` and returns nanoseconds. Negative durations are refused. */
 export function parseDuration(text: string, flag: string): number {
   const nanoseconds = findDuration(text)
@@ -83,7 +83,7 @@ export function parseTimestamp(
 ): string | undefined {
   if (text === undefined || /^\d+(?:\.\d+){0,2}$/.test(text)) return text
   if (findDuration(text) !== undefined)
-    return String((nowMs - parseDuration(text, flag) / NANOSECONDS_PER_MS) / 1000)
+    return String((nowMs - parseDuration(text, flag) / MILLISECOND_NS) / 1000)
   const ms = Date.parse(text)
   return Number.isNaN(ms) ? text : String(ms / 1000)
 }

@@ -5,6 +5,7 @@
  */
 import { hash } from 'node:crypto'
 import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
+import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
 import { checkInstructionCount, HISTORY_LENGTH_MAX } from '../../lib/dockerfile/limits.ts'
 import {
   formatWithHeredocs,
@@ -53,8 +54,6 @@ export type BuildTools = RunTools & {
 }
 
 type Report = (event: BuildEvent) => Promise<void>
-
-const SHORT_ID_LENGTH = 12
 
 export type BuildParts = {
   readonly request: BuildRequest

@@ -3,14 +3,13 @@
  * Dockerfile instruction changes the config or the files, and so produces the next image.
  */
 
+import { DEFAULT_PATH } from '../../lib/docker/defaults.ts'
 import { withEnv } from '../../lib/dockerfile/settings.ts'
 import { type Expansion, newExpansion } from '../../lib/dockerfile/words.ts'
 import { type JsonObject, objectAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import type { BuildImage } from '../runtime/image-building.ts'
 import type { BuildArgs } from './build-args.ts'
-
-const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 
 export type Stage = {
   /**
@@ -37,7 +36,7 @@ export function newStage(name: string, image: BuildImage | undefined, document: 
     name,
     image,
     hasCommand: false,
-    config: hasPath ? config : withEnv(config, [['PATH', PATH]]),
+    config: hasPath ? config : withEnv(config, [['PATH', DEFAULT_PATH]]),
     author: textAt(document, 'author'),
   }
 }

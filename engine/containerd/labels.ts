@@ -7,6 +7,14 @@
 
 import { findAddress, withoutPrefixLength } from '../../lib/cidr.ts'
 import {
+  NODE_ID_LABEL,
+  SERVICE_ID_LABEL,
+  SERVICE_NAME_LABEL,
+  TASK_ID_LABEL,
+  TASK_LABEL,
+  TASK_NAME_LABEL,
+} from '../../lib/docker/labels.ts'
+import {
   at,
   integerAt,
   isObject,
@@ -17,6 +25,7 @@ import {
   textAt,
   textsAt,
 } from '../../lib/json/json.ts'
+import { PORT_MAX } from '../../lib/port.ts'
 import type { Container } from '../../proto/gen/containerd/containers.ts'
 import { emptyTask, type NetworkAddress, type Task } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
@@ -26,7 +35,6 @@ import { UNNAMED } from '../runtime/node-image.ts'
 import type { Exit } from '../runtime/runtime.ts'
 import { isPlainLabel } from './spec/reserved-names.ts'
 
-export const TASK_ID_LABEL = 'com.docker.swarm.task.id'
 /**
  * The label that marks a standalone container. Standalone containers must not have task labels. If
  * they did, an older version of the daemon would mistake them for unknown tasks and remove them.
@@ -36,8 +44,6 @@ const STANDALONE_LABEL = 'io.tsswarm.standalone'
 export const CONTAINER_FILTERS: readonly string[] = [TASK_ID_LABEL, STANDALONE_LABEL].map(
   (label) => `labels."${label}"`,
 )
-export const TASK_NAME_LABEL = 'com.docker.swarm.task.name'
-export const SERVICE_ID_LABEL = 'com.docker.swarm.service.id'
 /**
  * This label is set before the container's process is created. If it is missing, the process was
  * never started.
@@ -122,7 +128,6 @@ const PREPARED_LABELS: readonly string[] = [
 /** The labels that are set after the container is prepared. */
 const STATE_LABELS: readonly string[] = [STARTED_LABEL, EXIT_LABEL, OOM_LABEL, PORTS_LABEL]
 const SWARM_LABELS: readonly string[] = listSwarmLabels(emptyTask).map(([name]) => name)
-const PORT_MAX = 65_535
 
 export type PreparedFacts = {
   readonly stopSignal: string
@@ -148,12 +153,12 @@ export function newLabels(task: Task, facts: PreparedFacts): ReadonlyMap<string,
 
 function listSwarmLabels(task: Task): readonly (readonly [string, string])[] {
   return [
-    ['com.docker.swarm.task', ''],
+    [TASK_LABEL, ''],
     [TASK_ID_LABEL, task.id],
     [TASK_NAME_LABEL, taskName(task)],
-    ['com.docker.swarm.node.id', task.nodeId],
+    [NODE_ID_LABEL, task.nodeId],
     [SERVICE_ID_LABEL, task.serviceId],
-    ['com.docker.swarm.service.name', task.serviceAnnotations?.name ?? ''],
+    [SERVICE_NAME_LABEL, task.serviceAnnotations?.name ?? ''],
   ]
 }
 

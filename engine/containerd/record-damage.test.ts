@@ -1,16 +1,11 @@
 /** Tests how `tsswarm doctor` learns of the damaged parts of a container's record. */
 import { expect, test } from 'vitest'
+import { TASK_NAME_LABEL } from '../../lib/docker/labels.ts'
 import { type Container, emptyContainer } from '../../proto/gen/containerd/containers.ts'
 import { emptyAny } from '../../proto/gen/google/protobuf/any.ts'
 import { readVolumeUser } from '../volumes/volume-users.ts'
 import { IMAGE_CHECK_EXTENSION, parseImageCheck } from './image-check.ts'
-import {
-  EXIT_LABEL,
-  LABELS_EXTENSION,
-  PORTS_LABEL,
-  STOP_SIGNAL_LABEL,
-  TASK_NAME_LABEL,
-} from './labels.ts'
+import { EXIT_LABEL, LABELS_EXTENSION, PORTS_LABEL, STOP_SIGNAL_LABEL } from './labels.ts'
 import { findRecordDamage } from './record-damage.ts'
 
 const toAny = (text: string) => ({ ...emptyAny, value: Buffer.from(text) })

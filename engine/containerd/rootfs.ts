@@ -13,6 +13,7 @@ import { followPath } from '../files/open-in-root.ts'
 import type { Host } from '../runtime/host.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from './client.ts'
 import type { LimitedRoots } from './size-limited-roots.ts'
+import { UPPER } from './size-limited-roots.ts'
 import { type ContainerUser, needsUserFiles, resolveUser } from './spec/user.ts'
 
 export type RootfsOptions = {
@@ -34,7 +35,6 @@ export type WrittenFiles = {
  * opening its device nodes. Writable mounts omit the first option.
  */
 const SAFE_OPTIONS = ['ro', 'nosuid', 'nodev', 'noexec']
-const UPPER = 'upperdir='
 const FILE_BYTES_MAX: number = 4 * 1024 * 1024
 const USERS_MAX = 1_000
 

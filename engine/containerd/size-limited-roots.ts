@@ -23,7 +23,7 @@ const FORMAT = ['mkfs.ext4', '-q', '-F', '-m', '0']
  */
 const NO_JOURNAL = ['-O', '^has_journal']
 const OPTIONS = 'loop,discard,noatime,noinit_itable'
-const UPPER = 'upperdir='
+export const UPPER = 'upperdir='
 
 type Paths = { readonly folder: string; readonly image: string; readonly mounted: string }
 

@@ -14,6 +14,7 @@ import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
 import { getRecord, specOf } from '../containerd/container-records.ts'
 import { newCapabilitySets } from '../containerd/spec/capabilities.ts'
 import type { OciProcess } from '../containerd/spec/oci.ts'
+import { UNCONFINED } from '../containerd/spec/spec.ts'
 import type { Host } from '../runtime/host.ts'
 import type { Exec, OutputPiece, Session, TerminalSize } from '../runtime/runtime.ts'
 import { type ExecNames, type ExecProcesses, newExecRequest } from './exec-processes.ts'
@@ -39,7 +40,6 @@ export type ExecsOptions = {
 const FOLDER = 'sessions'
 const START_TIMEOUT_MS = 30_000
 const RETRY_MS = 200
-const UNCONFINED = 'unconfined'
 
 export class Execs {
   readonly #options: ExecsOptions

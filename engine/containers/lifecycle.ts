@@ -8,6 +8,7 @@
  *   created ──start──▶ starting ──▶ running ──exit, or shim lost──▶ winding up ──▶ exited
  */
 import { setTimeout as delay } from 'node:timers/promises'
+import { TIMER_MS_MAX } from '../../lib/clock.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Container as ContainerRecord } from '../../proto/gen/containerd/containers.ts'
@@ -63,11 +64,6 @@ const RESUBSCRIBE_MAX_MS = 2_000
  */
 const POLL_INTERVAL_MS = 15_000
 const RETRY_ATTEMPTS = 20
-/**
- * The maximum delay of a Node.js timer, in milliseconds. With a longer delay, the timer would fire
- * immediately.
- */
-const TIMER_MS_MAX = 2 ** 31 - 1
 const RETRY_DELAY_MS = 100
 const EXIT_TOPIC = '/tasks/exit'
 const OOM_TOPIC = '/tasks/oom'

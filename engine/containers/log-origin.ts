@@ -4,12 +4,13 @@
  * variables and labels include those inherited from the image.
  */
 import { hostname } from 'node:os'
+import { TASK_NAME_LABEL } from '../../lib/docker/labels.ts'
 import type { Container as ContainerRecord } from '../../proto/gen/containerd/containers.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { LogOrigin } from '../../rules/log-attributes.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
 import { specOf } from '../containerd/container-records.ts'
-import { findAllLabels, TASK_NAME_LABEL } from '../containerd/labels.ts'
+import { findAllLabels } from '../containerd/labels.ts'
 
 /**
  * Prefixes of internal labels. They are hidden from log drivers, because Docker containers do not

@@ -7,6 +7,7 @@
 
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
+import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { throwIfAborted } from '../../lib/io/single-flight.ts'
 import type { Log } from '../../lib/log.ts'
@@ -89,7 +90,6 @@ type Parts = {
 const RUNTIME_NAME = 'io.containerd.runc.v2'
 const SPEC_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/Spec'
 const OPTIONS_TYPE = 'containerd.runc.v1.Options'
-const HOSTNAME_LENGTH = 12
 
 export class Preparation {
   readonly #options: PreparationOptions
@@ -331,7 +331,7 @@ function networkMode(task: Task, { networks }: TaskSpec): NetworkOptions['mode']
 }
 
 function hostnameOf(task: Task, container: ContainerSpec): string {
-  return container.hostname === '' ? task.id.slice(0, HOSTNAME_LENGTH) : container.hostname
+  return container.hostname === '' ? task.id.slice(0, SHORT_ID_LENGTH) : container.hostname
 }
 
 /**

@@ -6,6 +6,7 @@
 
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { STOP_GRACE_MS } from '../../lib/docker/defaults.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Container as ContainerRecord } from '../../proto/gen/containerd/containers.ts'
 import { emptyCreateTaskRequest } from '../../proto/gen/containerd/tasks.ts'
@@ -61,7 +62,6 @@ export type ProcessesOptions = {
   readonly findImageId: (reference: string) => Promise<string>
 }
 
-const GRACE_MS = 10_000
 const SHORT_LOGS: LogLimits = { fileBytes: 1_000_000, fileCount: 1 }
 const CREATE_TIMEOUT_MS = 120_000
 const KILL_TIMEOUT_MS = 5_000
@@ -124,7 +124,7 @@ export class Processes {
     if (record === undefined || !(await this.#isRunning(id))) return
     const signal = stop.signal ?? parseStopSignal(record.labels)
     await this.#kill(id, { signal, all: false })
-    if (await this.#endsWithin(id, stop.graceMs ?? GRACE_MS)) return
+    if (await this.#endsWithin(id, stop.graceMs ?? STOP_GRACE_MS)) return
     await this.#kill(id, { signal: SIGKILL, all: true })
     if (await this.#endsWithin(id, KILL_TIMEOUT_MS)) return
     await this.#options.cgroups.killAll(id)

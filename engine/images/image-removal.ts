@@ -6,6 +6,7 @@
  */
 
 import { parseReference } from '../../lib/docker/image-reference.ts'
+import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import {
   type ImageName,
@@ -14,8 +15,6 @@ import {
   type NodeImage,
   UNNAMED,
 } from '../runtime/node-image.ts'
-
-const SHORT_ID_LENGTH = 12
 
 /**
  * Returns the image names to remove. Throws if Docker would refuse the removal, for example because

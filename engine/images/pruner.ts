@@ -7,17 +7,13 @@
 import { readFile, rename, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { SERVICE_ID_LABEL } from '../../lib/docker/labels.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { integerAt, objectAt, parseJsonObject } from '../../lib/json/json.ts'
 import type { Log } from '../../lib/log.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
 import { listRecords } from '../containerd/container-records.ts'
-import {
-  AIRGAP_LABEL,
-  isLoadedImage,
-  type LabelledImage,
-  SERVICE_ID_LABEL,
-} from '../containerd/labels.ts'
+import { AIRGAP_LABEL, isLoadedImage, type LabelledImage } from '../containerd/labels.ts'
 import { type ImageUse, type ImageUser, listRemovable } from './retention.ts'
 
 export type Retention = {

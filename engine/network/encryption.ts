@@ -10,6 +10,7 @@
 
 import type { PathKey } from '../../proto/gen/objects.ts'
 import { isEncrypted, tunnelAddressOf } from '../../rules/encryption.ts'
+import { VXLAN_BYTES } from '../../rules/vxlan.ts'
 import {
   inNamespace,
   joinLines,
@@ -36,8 +37,6 @@ export const PATH_PORTS = 10
  * nodes.
  */
 const KEEPALIVE_S = 25
-/** The overhead in bytes that VXLAN over IPv6 adds to each packet of a task. */
-const VXLAN_BYTES = 70
 
 /** The desired state of this node's encrypted tunnels to other nodes. */
 export type Paths = {
@@ -100,7 +99,7 @@ export function planPaths(tables: readonly NetworkTable[], nodeId: string): Path
   return {
     address: tunnelAddressOf(nodeId),
     generation: Math.max(...encrypted.map(({ network }) => network.keyGeneration)),
-    mtu: Math.max(...encrypted.map(({ network }) => network.mtu)) + VXLAN_BYTES,
+    mtu: Math.max(...encrypted.map(({ network }) => network.mtu)) + VXLAN_BYTES[128],
     nodes,
   }
 }

@@ -8,6 +8,8 @@
 import { accessSync, constants as fileConstants, rmSync, statSync } from 'node:fs'
 import { availableParallelism, constants, hostname, machine, totalmem, userInfo } from 'node:os'
 import { join } from 'node:path'
+import { NANO_CPUS_PER_CPU } from '../../lib/amount.ts'
+import { DEFAULT_PATH, DEFAULT_SHELL, STOP_GRACE_MS } from '../../lib/docker/defaults.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import {
@@ -41,10 +43,6 @@ const HOST = {
   hostname: hostname(),
   platform: { os: process.platform, architecture: machine() },
 }
-const GRACE_MS_DEFAULT = 10_000
-const NANO = 1_000_000_000
-const SHELL = ['/bin/sh', '-c']
-const PATH_DEFAULT = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 
 /**
  * The keeper methods that this runtime uses. The keeper is the helper process that starts and
@@ -163,7 +161,7 @@ class ProcessRuntime implements Runtime {
       platform: HOST.platform,
       resources: {
         ...emptyResources,
-        nanoCpus: availableParallelism() * NANO,
+        nanoCpus: availableParallelism() * NANO_CPUS_PER_CPU,
         memoryBytes: totalmem(),
       },
       engineVersion: '',
@@ -227,7 +225,7 @@ class ProcessRuntime implements Runtime {
     try {
       const outcome = await keeper.probeProcess({
         taskId: task.id,
-        argv: kind === 'CMD-SHELL' ? [...SHELL, ...words] : words,
+        argv: kind === 'CMD-SHELL' ? [...DEFAULT_SHELL, ...words] : words,
         env: this.#environment(spec),
         directory: spec.dir === '' ? '/' : spec.dir,
         timeoutMs: probe.timeoutMs,
@@ -248,11 +246,11 @@ class ProcessRuntime implements Runtime {
 
   async stop(task: Task): Promise<void> {
     const spec = containerOf(task, HOST)
-    const graceMs = spec.stopGraceMs ?? GRACE_MS_DEFAULT
+    const graceMs = spec.stopGraceMs ?? STOP_GRACE_MS
     await this.#options.keeper.signalProcess(task.id, parseSignal(spec.stopSignal))
     if (await this.#hasEndedWithin(task.id, graceMs)) return
     await this.#options.keeper.signalProcess(task.id, constants.signals.SIGKILL)
-    while (!(await this.#hasEndedWithin(task.id, GRACE_MS_DEFAULT))) {
+    while (!(await this.#hasEndedWithin(task.id, STOP_GRACE_MS))) {
       // Wait without a timeout. A process that is blocked on a disk or device may survive even
       // SIGKILL, and it must not be reported as ended while it still exists.
     }
@@ -339,7 +337,7 @@ class ProcessRuntime implements Runtime {
   }
 
   #environment(spec: ContainerSpec): readonly string[] {
-    const { PATH = PATH_DEFAULT, HOME = '/' } = process.env
+    const { PATH = DEFAULT_PATH, HOME = '/' } = process.env
     const variables = new Map([
       ['PATH', PATH],
       ['HOME', HOME],

@@ -11,6 +11,7 @@
  *       └───────────────────────────────────────────────────────────────────┘
  */
 import { formatMilliseconds } from '../../lib/amount.ts'
+import { TIMER_MS_MAX } from '../../lib/clock.ts'
 import type { SwarmError } from '../../lib/errors.ts'
 import { emptyHealth, type Health, type HealthResult } from '../../proto/gen/objects.ts'
 import { emptyHealthcheck, type Healthcheck } from '../../proto/gen/specs.ts'
@@ -18,11 +19,6 @@ import type { ProbeOutcome } from './runtime.ts'
 
 const INTERVAL_MS = 30_000
 const TIMEOUT_MS = 30_000
-/**
- * The maximum delay of a Node.js timer, about 24 days. With a longer delay, the timeout would fire
- * immediately and fail the health check.
- */
-const TIMEOUT_MS_MAX: number = 2 ** 31 - 1
 const RETRIES = 3
 const START_INTERVAL_MS = 5_000
 const RESULTS_MAX = 5
@@ -91,7 +87,7 @@ export function findCheck(
   return {
     test,
     intervalMs: wanted.intervalMs || image.intervalMs || INTERVAL_MS,
-    timeoutMs: Math.min(wanted.timeoutMs || image.timeoutMs || TIMEOUT_MS, TIMEOUT_MS_MAX),
+    timeoutMs: Math.min(wanted.timeoutMs || image.timeoutMs || TIMEOUT_MS, TIMER_MS_MAX),
     retries: wanted.retries || image.retries || RETRIES,
     startPeriodMs: wanted.startPeriodMs || image.startPeriodMs,
     startIntervalMs: wanted.startIntervalMs || image.startIntervalMs || START_INTERVAL_MS,

@@ -6,6 +6,8 @@
  * environment variable `DOCKER_RESOURCE_KIND`. Its value is either the number of units or their
  * comma-separated names. These variables override those that the service sets.
  */
+
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { ContainerSpec, Mount } from '../../proto/gen/specs.ts'
@@ -18,8 +20,6 @@ export type ContainerHost = TemplateHost & {
 
 /** The paths where programs expect to find Docker's API socket. */
 const DOCKER_SOCKETS = ['/var/run/docker.sock', '/run/docker.sock']
-/** `docker stack deploy` sets this label on all objects that it creates. */
-const STACK_LABEL = 'com.docker.stack.namespace'
 
 /**
  * Returns the container settings of the task. Throws SwarmError `invalid-argument` if the task has

@@ -4,6 +4,7 @@
  * `engine/standalone/model/bridge-rules.ts` defines the rules for their addresses and names.
  */
 
+import { MTU_OPTION } from '../../lib/docker/network-options.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import { emptyMeta, emptyNetwork, type Network } from '../../proto/gen/objects.ts'
@@ -21,7 +22,6 @@ import type { RecordFiles } from './record-files.ts'
  */
 const VNI_FIRST = 0xf0_00_00
 const VNI_COUNT = 0x0f_ff_ff
-const MTU_OPTION = 'com.docker.network.driver.mtu'
 const MTU = 1_500
 
 export type BridgesOptions = {

@@ -19,21 +19,13 @@ import type { MachineOptions } from './lifecycle/table.ts'
 import type { StandaloneContainers, StandaloneRun } from './local-containers.ts'
 import { isAlive, statusOf } from './model/container-state.ts'
 import type { WantedConnection } from './model/interfaces.ts'
-import type {
-  StandaloneEvent,
-  StandaloneExit,
-  StandaloneStop,
-  StandaloneUpdate,
-  StandaloneWait,
-  WantedStandalone,
-} from './model/requests.ts'
+import type { StandaloneEvent, StandaloneExit, StandaloneStop, StandaloneUpdate, StandaloneWait, WantedStandalone } from './model/requests.ts'
 import { newContainer } from './new-container.ts'
+import { TIMER_MS_MAX } from '../../lib/clock.ts'
 
 export type StandaloneContainersOptions = CallTargets &
   Pick<MachineOptions, 'checkDescription' | 'log'>
 
-/** The longest delay that a Node.js timer supports. */
-const TIMER_MS_MAX = 2 ** 31 - 1
 
 export class NodeStandalone implements StandaloneContainers {
   readonly #options: StandaloneContainersOptions

@@ -10,7 +10,7 @@ import { mkdir } from 'node:fs/promises'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Host } from '../runtime/host.ts'
 
-const COPY_TIMEOUT_MS: number = 3_600_000
+export const COPY_TIMEOUT_MS: number = 3_600_000
 
 /**
  * The shell script that copies the files. It runs in a private mount namespace, so its mounts

@@ -5,9 +5,8 @@
  */
 import { isIP } from 'node:net'
 import type { VolumeDevice } from '../../rules/volume-options.ts'
+import { SHARE_TYPES } from '../../rules/volume-options.ts'
 
-/** The network file system types. */
-const SHARES: readonly string[] = ['nfs', 'nfs4', 'cifs']
 const SHARE_TIMEOUT_MS = 10_000
 const DISK_TIMEOUT_MS = 60_000
 
@@ -47,7 +46,7 @@ export function mountCommand(table: string, target: string): readonly string[] {
  * after a crash.
  */
 export function mountTimeoutMs({ type }: VolumeDevice): number {
-  return SHARES.includes(type) ? SHARE_TIMEOUT_MS : DISK_TIMEOUT_MS
+  return SHARE_TYPES.includes(type) ? SHARE_TIMEOUT_MS : DISK_TIMEOUT_MS
 }
 
 function escapeField(field: string): string {
@@ -63,7 +62,7 @@ function escapeField(field: string): string {
  */
 async function withAddress(wanted: VolumeDevice, resolve: Resolve): Promise<VolumeDevice> {
   const { type, device, options } = wanted
-  if (!SHARES.includes(type)) return wanted
+  if (!SHARE_TYPES.includes(type)) return wanted
   const [, before = '', server] = /^((?:.*,)?addr=)([^,]*)/.exec(options) ?? []
   if (server !== undefined) {
     const rest = options.slice(before.length + server.length)

@@ -17,7 +17,7 @@ import {
 } from '../containerd/spec/mounts.ts'
 import type { OciMount } from '../containerd/spec/oci.ts'
 import type { Host } from '../runtime/host.ts'
-import { copyInto } from './copy-into.ts'
+import { COPY_TIMEOUT_MS, copyInto } from './copy-into.ts'
 import { readMountOf } from './mount-table.ts'
 import type { Subpaths } from './subpaths.ts'
 import type { VolumeStore } from './volume-store.ts'
@@ -31,8 +31,6 @@ export type ContainerVolumesOptions = {
   /** An empty scratch folder on this node. Files are staged here on their way into a volume. */
   readonly room: string
 }
-
-const COPY_TIMEOUT_MS: number = 3_600_000
 
 type BindMount = Extract<PlannedMount, { readonly kind: 'bind' }>
 type VolumeMount = Extract<PlannedMount, { readonly kind: 'volume' }>

@@ -3,6 +3,8 @@
  * canonical model defined by the Compose Specification. Code outside `lib/compose` must load
  * projects through this module. All errors are SwarmErrors that give the file, line and cause.
  */
+
+import { PROJECT_NAME } from '../docker/names.ts'
 import { SwarmError } from '../errors.ts'
 import { Budget } from './budget.ts'
 import { at, checkConsistency, entriesAt } from './consistency.ts'
@@ -77,7 +79,6 @@ const OVERRIDE_NAMES = [
   ...['compose.override.yml', 'compose.override.yaml'],
   ...['docker-compose.override.yml', 'docker-compose.override.yaml'],
 ]
-const NAME = /^[a-z0-9][a-z0-9_-]*$/
 const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_-]*$/
 
 export function loadProject(request: ProjectRequest, read: FileReader): Project {
@@ -222,7 +223,7 @@ function chooseName(
 ): string {
   const given = request.name || environment.get('COMPOSE_PROJECT_NAME')
   if (given !== undefined && given !== '') {
-    if ((request.isStack === true ? STACK_NAME : NAME).test(given)) return given
+    if ((request.isStack === true ? STACK_NAME : PROJECT_NAME).test(given)) return given
     const rule = 'use lowercase letters, digits, - and _, and start with a letter or digit'
     throw new SwarmError('invalid-argument', `invalid project name "${given}": ${rule}`)
   }

@@ -1,15 +1,14 @@
 /** Parses published ports in the short form, such as `127.0.0.1:8080-8081:80-81/udp`. */
 import { findAddress } from '../cidr.ts'
+import { PORT_MAX, PORT_PROTOCOLS } from '../port.ts'
 import type { Budget } from './budget.ts'
 import { type Node, newMap, newValue, type Path, refuseNode, type ValueNode } from './node.ts'
 
-const PORT_MAX = 65_535
 /**
  * The number of YAML nodes in a long-form port: one map and its five fields. Nodes count toward a
  * Compose project's size limit.
  */
 const NODES_PER_PORT = 6
-const PROTOCOLS = new Set(['tcp', 'udp', 'sctp'])
 
 type Range = { readonly first: number; readonly last: number }
 
@@ -20,7 +19,7 @@ export function parsePorts(item: ValueNode, path: Path, budget: Budget): readonl
   const refuse = (reason: string) =>
     refuseNode(item, path, `invalid port "${item.text}": ${reason}`)
   const [spec = '', protocol = 'tcp', ...more] = item.text.split('/')
-  if (more.length > 0 || !PROTOCOLS.has(protocol.toLowerCase() || 'tcp'))
+  if (more.length > 0 || !PORT_PROTOCOLS.some((each) => each === (protocol.toLowerCase() || 'tcp')))
     throw refuse('the protocol must be tcp, udp or sctp')
   const parts = splitParts(spec)
   const host = parts.host.replace(/^\[(.*)\]$/, '$1')

@@ -1,8 +1,8 @@
 /** Parses mounts in the short form, such as `./data:/var/lib/data:ro`. */
+
+import { PROPAGATIONS } from '../docker/propagation.ts'
 import { cleanPath } from './host-path.ts'
 import { type Node, newMap, newValue, type Path, refuseNode, type ValueNode } from './node.ts'
-
-const PROPAGATIONS = new Set(['rprivate', 'private', 'rshared', 'shared', 'rslave', 'slave'])
 
 type Options = {
   isReadOnly: boolean
@@ -81,7 +81,7 @@ function parseOptions(text: string): Options {
     else if (option === 'rw') options.isReadOnly = false
     else if (option === 'nocopy') options.isWithoutCopy = true
     else if (option === 'z' || option === 'Z') options.selinux = option
-    else if (PROPAGATIONS.has(option)) options.propagation = option
+    else if (PROPAGATIONS.some((each) => each === option)) options.propagation = option
   }
   return options
 }

@@ -16,13 +16,15 @@ export type ImageReference = {
   readonly digest: string | undefined
 }
 
-const DEFAULT_REGISTRY = 'docker.io'
+export const DOCKER_HUB = 'docker.io'
+/** Docker's clients store the credentials for Docker Hub under this key. */
+export const DOCKER_HUB_KEY = 'https://index.docker.io/v1/'
 const COMPONENT = '[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*'
 const REPOSITORY: RegExp = new RegExp(`^${COMPONENT}(?:/${COMPONENT})*$`)
 const HOST =
   /^(?:\[[0-9a-fA-F:]+\]|(?:[a-zA-Z0-9]|[a-zA-Z0-9][a-zA-Z0-9-]*[a-zA-Z0-9])(?:\.(?:[a-zA-Z0-9]|[a-zA-Z0-9][a-zA-Z0-9-]*[a-zA-Z0-9]))*)(?::[0-9]+)?$/
 const TAG = /^[A-Za-z0-9_][A-Za-z0-9._-]{0,127}$/
-const DIGEST = /^sha256:[0-9a-f]{64}$|^sha512:[0-9a-f]{128}$/
+export const DIGEST: RegExp = /^sha256:[0-9a-f]{64}$|^sha512:[0-9a-f]{128}$/
 const NAME_LENGTH_MAX = 255
 
 /**
@@ -84,13 +86,13 @@ function splitName(name: string): Pick<ImageReference, 'registry' | 'repository'
   const slash = name.indexOf('/')
   const first = slash === -1 ? '' : name.slice(0, slash)
   const isHost = /[.:]/.test(first) || first === 'localhost' || first !== first.toLowerCase()
-  const registry = isHost ? first : DEFAULT_REGISTRY
+  const registry = isHost ? first : DOCKER_HUB
   const path = isHost ? name.slice(slash + 1) : name
-  if (registry !== DEFAULT_REGISTRY && registry !== 'index.docker.io') {
+  if (registry !== DOCKER_HUB && registry !== 'index.docker.io') {
     return { registry, repository: path }
   }
   return {
-    registry: DEFAULT_REGISTRY,
+    registry: DOCKER_HUB,
     repository: path.includes('/') ? path : `library/${path}`,
   }
 }

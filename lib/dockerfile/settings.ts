@@ -4,8 +4,11 @@
  * --change` and `docker import --change` all use these rules.
  */
 import { findDuration } from '../amount.ts'
+import { SECOND_NS } from '../clock.ts'
+import { DEFAULT_SHELL } from '../docker/defaults.ts'
 import { refusal } from '../errors.ts'
 import { type Json, type JsonObject, objectAt, textAt, textsAt } from '../json/json.ts'
+import { PORT_MAX } from '../port.ts'
 import { splitVariable } from '../variable.ts'
 import { formatWithHeredocs, type Instruction, parseArray, parseInstruction } from './parse.ts'
 import { type Expansion, expandWord, expandWords, splitWords } from './words.ts'
@@ -18,7 +21,6 @@ export type Applied = {
 
 type Apply = (config: JsonObject, instruction: Instruction, expansion: Expansion) => Applied
 
-const DEFAULT_SHELL: readonly string[] = ['/bin/sh', '-c']
 const NOT_TRIGGERS: readonly string[] = ['ONBUILD', 'FROM', 'MAINTAINER']
 const HEALTHCHECK_FLAGS: Readonly<Record<string, string>> = {
   interval: 'Interval',
@@ -36,7 +38,6 @@ const COLLECTIONS: Readonly<Record<string, string>> = {
 /** Linux limits the length of a path, and of each name in it. */
 const PATH_LENGTH_MAX = 4_095
 const NAME_LENGTH_MAX = 255
-const SECOND_NS = 1_000_000_000
 
 /**
  * Returns whether a Dockerfile instruction changes only the image's settings and leaves the image's
@@ -211,7 +212,7 @@ function parsePorts(text: string, { budget }: Expansion): readonly string[] {
   const match = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp))?$/i.exec(text)
   const first = Number(match?.[1])
   const last = Number(match?.[2] ?? match?.[1])
-  if (match === null || last < first || last > 65_535)
+  if (match === null || last < first || last > PORT_MAX)
     throw refusal(`invalid containerPort: ${text}`)
   budget.spendEntries(last - first + 1)
   const protocol = (match[3] ?? 'tcp').toLowerCase()

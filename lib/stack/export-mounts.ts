@@ -1,4 +1,6 @@
 /** Converts a service's mounts back to Compose format. */
+
+import { STACK_LABEL } from '../docker/labels.ts'
 import {
   at,
   compact,
@@ -10,7 +12,7 @@ import {
   textAt,
 } from '../json/json.ts'
 import type { Names } from './export-names.ts'
-import { STACK_LABEL, unlessEmpty } from './mapping.ts'
+import { unlessEmpty } from './mapping.ts'
 
 /** The entries of the exported Compose file's `volumes` section, by key. */
 export type VolumeSections = Map<string, JsonObject>

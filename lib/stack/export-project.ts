@@ -3,13 +3,13 @@
  * This is the inverse of `map-project.ts`.
  */
 import { formatModel } from '../compose/format-model.ts'
+import { STACK_LABEL } from '../docker/labels.ts'
+import { PROJECT_NAME } from '../docker/names.ts'
 import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
 import type { VolumeSections } from './export-mounts.ts'
 import { stripStack } from './export-names.ts'
 import { exportService } from './export-service.ts'
-import { STACK_LABEL, unlessEmpty } from './mapping.ts'
-
-const PROJECT_NAME = /^[a-z0-9][a-z0-9_-]*$/
+import { unlessEmpty } from './mapping.ts'
 
 /**
  * Returns a Compose file for a stack. `objects` lists its services, networks, secrets and configs.

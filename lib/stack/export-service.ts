@@ -3,6 +3,9 @@
  * Settings that Compose cannot express are left out. They show up as changes if you run `stack
  * plan` on the exported file.
  */
+
+import { STACK_IMAGE_LABEL, STACK_LABEL } from '../docker/labels.ts'
+import { CONTAINER, PLACEMENT, RESOURCES } from '../docker/spec-paths.ts'
 import {
   at,
   compact,
@@ -16,12 +19,8 @@ import {
 } from '../json/json.ts'
 import { exportMounts, type VolumeSections } from './export-mounts.ts'
 import { formatDuration, type Names, stripStack } from './export-names.ts'
-import { STACK_LABEL, unlessEmpty } from './mapping.ts'
+import { unlessEmpty } from './mapping.ts'
 
-const CONTAINER = ['TaskTemplate', 'ContainerSpec']
-const RESOURCES = ['TaskTemplate', 'Resources']
-const PLACEMENT = ['TaskTemplate', 'Placement']
-const IMAGE_LABEL = 'com.docker.stack.image'
 const CONDITIONS: Readonly<Record<string, string>> = {
   started: 'service_started',
   healthy: 'service_healthy',
@@ -111,13 +110,13 @@ export function exportService(spec: Json, names: Names, volumes: VolumeSections)
  */
 function exportImage(spec: Json): string {
   const image = textAt(spec, ...CONTAINER, 'Image')
-  const written = textAt(spec, 'Labels', IMAGE_LABEL)
+  const written = textAt(spec, 'Labels', STACK_IMAGE_LABEL)
   const isPinned = [`${written}@`, `${written}:latest@`].some((start) => image.startsWith(start))
   return isPinned ? written : image
 }
 
 function withoutStackLabels(labels: Json): JsonObject {
-  const { [STACK_LABEL]: _stack, [IMAGE_LABEL]: _image, ...rest } = objectAt(labels)
+  const { [STACK_LABEL]: _stack, [STACK_IMAGE_LABEL]: _image, ...rest } = objectAt(labels)
   return rest
 }
 

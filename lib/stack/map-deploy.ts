@@ -2,6 +2,8 @@
  * Converts a Compose service's `deploy` section to the API's format: replicas, updates, resources
  * and placement.
  */
+
+import { PLACEMENT, RESOURCES } from '../docker/spec-paths.ts'
 import {
   at,
   compact,
@@ -14,9 +16,6 @@ import {
 } from '../json/json.ts'
 import { listGpus } from './map-gpus.ts'
 import { nanoseconds, refuse, type ServiceContext, type Setting, unlessEmpty } from './mapping.ts'
-
-const RESOURCES = ['TaskTemplate', 'Resources']
-const PLACEMENT = ['TaskTemplate', 'Placement']
 
 /**
  * Whether to treat the service as a job even though it is not declared as one. This is the case if

@@ -1,4 +1,7 @@
 /** Converts the networks and the published ports of a Compose service to the API's format. */
+
+import { INTERFACE_NAME_OPTION } from '../docker/network-options.ts'
+import { NETWORKS } from '../docker/spec-paths.ts'
 import {
   at,
   compact,
@@ -18,9 +21,6 @@ import {
   type Setting,
   unlessEmpty,
 } from './mapping.ts'
-
-const NETWORKS = ['TaskTemplate', 'Networks']
-const INTERFACE_NAME = 'com.docker.network.endpoint.ifname'
 
 export const mapNetworkMode: Rule = (value, context) => {
   if (value === 'host') return [[NETWORKS, [{ Target: 'host' }]]]
@@ -56,7 +56,7 @@ function toAttachment(key: string, details: Json, context: ServiceContext): Json
   const interfaceName = textAt(details, 'interface_name')
   const options = {
     ...objectAt(details, 'driver_opts'),
-    ...(interfaceName === '' ? {} : { [INTERFACE_NAME]: interfaceName }),
+    ...(interfaceName === '' ? {} : { [INTERFACE_NAME_OPTION]: interfaceName }),
   }
   return compact({
     Target: target,

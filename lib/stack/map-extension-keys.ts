@@ -1,10 +1,10 @@
 /**
  * Converts a Compose service's `x-tsswarm` section, which holds settings that Docker does not have.
  */
+
+import { PLACEMENT } from '../docker/spec-paths.ts'
 import { at, compact, type Json, textsAt } from '../json/json.ts'
 import { nanoseconds, type Rule, type ServiceContext, unlessEmpty } from './mapping.ts'
-
-const PLACEMENT = ['TaskTemplate', 'Placement']
 
 export const mapExtensionKeys: Rule = (value, context) => {
   const disconnect = compact({

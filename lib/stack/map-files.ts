@@ -1,8 +1,9 @@
 /** Converts the secrets and configs of a Compose service to files in its containers. */
+
+import { DEFAULT_FILE_MODE } from '../docker/defaults.ts'
 import { compact, type Json, type JsonObject, listAt, textAt } from '../json/json.ts'
 import { nameOfObject, type Rule, type ServiceContext } from './mapping.ts'
 
-const MODE = 0o444
 const KINDS = { secrets: 'Secret', configs: 'Config' } as const
 
 /**
@@ -32,7 +33,7 @@ function toReference(
       Name: textAt(reference, 'target') || source,
       UID: textAt(reference, 'uid') || '0',
       GID: textAt(reference, 'gid') || '0',
-      Mode: mode === '' ? MODE : Number.parseInt(mode, 8),
+      Mode: mode === '' ? DEFAULT_FILE_MODE : Number.parseInt(mode, 8),
     },
     [`${KINDS[section]}Name`]: nameOfObject(context, section, source),
   })

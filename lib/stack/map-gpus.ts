@@ -2,10 +2,11 @@
  * Converts a Compose file's GPU requests to devices. Nodes identify GPUs by their CDI names, such
  * as `nvidia.com/gpu=0`.
  */
+
+import { GPU } from '../docker/gpu.ts'
 import { at, type Json, type JsonObject, listAt, numberAt, textAt, textsAt } from '../json/json.ts'
 import { type Rule, refuse } from './mapping.ts'
 
-const GPU = 'nvidia.com/gpu'
 const COUNT_MAX = 128
 const GPU_CAPABILITIES = ['gpu', 'nvidia']
 

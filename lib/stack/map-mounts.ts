@@ -1,5 +1,6 @@
 /** Converts the volumes and the tmpfs mounts of a Compose service to the API's format. */
 import { findSize } from '../compose/amounts.ts'
+import { STACK_LABEL } from '../docker/labels.ts'
 import {
   at,
   compact,
@@ -16,7 +17,6 @@ import {
   type Rule,
   refuse,
   type ServiceContext,
-  STACK_LABEL,
   unlessEmpty,
 } from './mapping.ts'
 

@@ -5,12 +5,14 @@
 
 import { findNode, findText } from '../compose/node.ts'
 import { VALUE_KEY } from '../compose/resolve-environment.ts'
+import { STACK_LABEL } from '../docker/labels.ts'
+import { CONFIG_BYTES_MAX, SECRET_BYTES_MAX } from '../docker/limits.ts'
 import { SwarmError } from '../errors.ts'
 import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
 import { imageOf } from './map-build.ts'
 import { listAwaited } from './map-deploy.ts'
 import { mapWithHooks } from './map-hooks.ts'
-import { note, STACK_LABEL, type StackContext, unlessEmpty } from './mapping.ts'
+import { note, type StackContext, unlessEmpty } from './mapping.ts'
 
 export type StackObjects = {
   readonly Networks: readonly Json[]
@@ -23,7 +25,7 @@ export type StackObjects = {
  * Single-host network drivers. A stack network that uses one of them becomes an overlay network.
  */
 const HOST_DRIVERS = ['', 'bridge', 'default']
-const BYTES_MAX = { secrets: 512_000, configs: 1_024_000 } as const
+const BYTES_MAX = { secrets: SECRET_BYTES_MAX, configs: CONFIG_BYTES_MAX } as const
 
 export function mapProject(context: StackContext): StackObjects {
   const { project } = context

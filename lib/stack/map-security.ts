@@ -1,12 +1,12 @@
 /** Converts a Compose service's `security_opt`, which takes the same options as `docker run`. */
 
 import { isAbsolute, joinPath } from '../compose/host-path.ts'
+import { PRIVILEGES } from '../docker/spec-paths.ts'
 import { type Json, textsAt } from '../json/json.ts'
 import { parseJsonText } from '../json/json-text.ts'
 import { decodeText } from '../text-file.ts'
 import { note, type Rule, refuse, type ServiceContext, type Setting } from './mapping.ts'
 
-const PRIVILEGES = ['TaskTemplate', 'ContainerSpec', 'Privileges']
 const LABELS: Readonly<Record<string, string>> = {
   user: 'User',
   role: 'Role',

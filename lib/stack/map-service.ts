@@ -7,6 +7,9 @@
  */
 
 import { chooseCapabilities } from '../docker/capability-lists.ts'
+import { STACK_IMAGE_LABEL, STACK_LABEL } from '../docker/labels.ts'
+import { SERVICE_NAME } from '../docker/names.ts'
+import { CONTAINER, RESOURCES, RESTART } from '../docker/spec-paths.ts'
 import {
   at,
   compact,
@@ -33,15 +36,10 @@ import {
   refuse,
   type ServiceContext,
   type Setting,
-  STACK_LABEL,
   toUlimits,
   unlessEmpty,
 } from './mapping.ts'
 
-const CONTAINER = ['TaskTemplate', 'ContainerSpec']
-const RESOURCES = ['TaskTemplate', 'Resources']
-const RESTART = ['TaskTemplate', 'RestartPolicy']
-const SERVICE_NAME = /^[a-zA-Z0-9](?:[-_]*[a-zA-Z0-9])*$/
 const NAME_LENGTH_MAX = 63
 
 /** Returns a rule that copies the value of a Compose key to this path in the spec. */
@@ -253,7 +251,7 @@ export function mapService(context: ServiceContext): Json {
     { ...objectAt(spec, ...path, 'Labels'), ...more, [STACK_LABEL]: stack },
   ]
   return applyAll(spec, [
-    withLabels([], { 'com.docker.stack.image': textAt(service, 'image') }),
+    withLabels([], { [STACK_IMAGE_LABEL]: textAt(service, 'image') }),
     withLabels(CONTAINER, {}),
   ])
 }

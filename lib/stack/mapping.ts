@@ -40,9 +40,6 @@ export type ServiceContext = StackContext & {
 /** Converts the value of one Compose key to settings in the service's spec. */
 export type Rule = (value: Json, context: ServiceContext) => readonly Setting[]
 
-/** Docker's stack name label. Every object in a stack has it. */
-export const STACK_LABEL = 'com.docker.stack.namespace'
-
 /**
  * The label that marks a service whose image was built by `stack deploy`
  * (`cli/stack/build-images.ts`).

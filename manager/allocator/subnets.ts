@@ -18,12 +18,8 @@ import type { Random } from '../../lib/random.ts'
 import { type Cluster, emptyNode, type Network, type Node } from '../../proto/gen/objects.ts'
 import { emptyIpamConfig, emptyNetworkSpec, type IpamConfig } from '../../proto/gen/specs.ts'
 import { isEncrypted } from '../../rules/encryption.ts'
-import {
-  DATA_PATH_PORT,
-  DEFAULT_POOLS,
-  DEFAULT_SUBNET_SIZE,
-  getFixedMtu,
-} from '../model/networks.ts'
+import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
+import { DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, getFixedMtu } from '../model/networks.ts'
 import { getNetworkMtu, hasNetworkDriver } from '../model/node.ts'
 
 /**

@@ -23,6 +23,7 @@ import type {
 } from '../../proto/gen/objects.ts'
 import type { TaskState } from '../../proto/gen/types.ts'
 import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
+import { CLOSED_PORTS_MAX, LOADED_IMAGES_MAX } from '../../rules/node-reports.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { withNodeStatus } from '../model/node.ts'
 import { canAdvance, getState, withStatus } from '../model/task.ts'
@@ -44,8 +45,6 @@ const HOST_PORTS_MAX = 1_024
 const NETWORKS_MAX = 16
 const HEALTH_RESULTS_MAX = 5
 const WARNINGS_MAX = 100
-const CLOSED_PORTS_MAX = 64
-const LOADED_IMAGES_MAX = 64
 /**
  * Empty values for the node description fields that were added in cluster version 3. Older managers
  * do not know these fields. Until the cluster is upgraded to version 3, these empty values

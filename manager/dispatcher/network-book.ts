@@ -8,6 +8,7 @@
  * reports which networks are affected. `session-networks.ts` selects the data for each node.
  */
 import { withoutPrefixLength } from '../../lib/cidr.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import type { Endpoint, NetworkService, NodePath } from '../../proto/gen/dispatcher.ts'
 import type {
@@ -34,9 +35,6 @@ import { getDataPathAddr } from '../model/node.ts'
 import { getState } from '../model/task.ts'
 import { type Change, changedId } from '../store/change.ts'
 import type { View } from '../store/view.ts'
-
-/** The label that Docker clients put on the services of a stack. */
-const STACK_LABEL = 'com.docker.stack.namespace'
 
 export type NetworkTable = {
   network: Network

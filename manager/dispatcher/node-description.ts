@@ -7,8 +7,9 @@
  * - The names in the description are shown to users and parsed by scripts.
  */
 import { findAddress, findHostAddress, findSubnet, formatSubnet } from '../../lib/cidr.ts'
-import { isFullName } from '../../lib/docker/image-reference.ts'
+import { DIGEST, isFullName } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { PORT_MAX } from '../../lib/port.ts'
 import type { Node, NodeDescription } from '../../proto/gen/objects.ts'
 import { isPathKey } from '../../rules/encryption.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
@@ -30,7 +31,6 @@ const [MTU_MIN, MTU_MAX] = [576, 65_535] as const
  * both the old and the new keys.
  */
 const KEYS_MAX = 4
-const DIGEST = /^sha256:[0-9a-f]{64}$|^sha512:[0-9a-f]{128}$/
 const MEDIA_TYPE = /^application\/vnd\.[a-z0-9.+-]{1,100}$/
 
 /**
@@ -102,7 +102,7 @@ function checkText(field: string, text: string): void {
  * and a digest, because services are pinned to an image by these two values.
  */
 function checkImages({ imagePort, loadedImages }: NodeDescription): void {
-  if (imagePort > 65_535) throw refusal('image_port', `${imagePort} is not a port`)
+  if (imagePort > PORT_MAX) throw refusal('image_port', `${imagePort} is not a port`)
   const wrong = loadedImages.find(
     ({ name, digest, mediaType }) =>
       !isFullName(name) || !DIGEST.test(digest) || !MEDIA_TYPE.test(mediaType),

@@ -8,6 +8,7 @@
  * container is guaranteed to have stopped. The calculation never compares two hosts' clocks.
  */
 import { DAY_MS, SECOND_MS } from '../../lib/clock.ts'
+import { STOP_GRACE_MS } from '../../lib/docker/defaults.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { TaskSpec } from '../../proto/gen/specs.ts'
 import { isJobTask } from './task.ts'
@@ -23,8 +24,6 @@ export const SHORT_OUTAGE_MS: number = 45 * SECOND_MS
  */
 const KEEP_MAX_MS = DAY_MS
 
-/** The default time between SIGTERM and SIGKILL when a container is stopped. */
-export const STOP_GRACE_MS: number = 10 * SECOND_MS
 /**
  * The leader assumes that a container can take this much longer than its grace period to stop. The
  * agent may be busy, and the container may be slow to exit.

@@ -3,6 +3,8 @@
  * `docker stack deploy` and `tsswarm stack deploy` turn the same Compose file into slightly
  * different specs. Switching between the two commands must not restart a stack's tasks.
  */
+
+import { STACK_IMAGE_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import {
   type ContainerSpec,
@@ -74,14 +76,11 @@ const TASK: Meanings<TaskSpec> = {
     ),
 }
 
-/** The Docker label that holds a service's image as written in the Compose file. */
-const IMAGE_LABEL = 'com.docker.stack.image'
-
 const SERVICE: Meanings<ServiceSpec> = {
   annotations: (annotations) => {
     const { name = '', labels = new Map<string, string>() } = annotations ?? {}
-    const image = withoutDigest(labels.get(IMAGE_LABEL) ?? '')
-    return { name, labels: new Map([...labels, [IMAGE_LABEL, image]]) }
+    const image = withoutDigest(labels.get(STACK_IMAGE_LABEL) ?? '')
+    return { name, labels: new Map([...labels, [STACK_IMAGE_LABEL, image]]) }
   },
   endpoint: unless(emptyEndpointSpec),
 }

@@ -3,9 +3,10 @@
  * the minimum. Clusters with thousands of nodes use a longer period, because a single leader
  * handles all heartbeats.
  */
+
+import { HEARTBEAT_PERIOD_MS } from '../../rules/node-reports.ts'
 import type { View } from '../store/view.ts'
 
-const HEARTBEAT_PERIOD_MS = 2_000
 /**
  * The maximum number of heartbeats per second that the leader should receive. Very large clusters
  * would exceed it with the default heartbeat period, so they use a longer one.

@@ -3,6 +3,8 @@
  * rules and error messages match Docker Swarm's, because some clients parse the messages. The
  * request handlers check whether a name is already in use.
  */
+
+import { SERVICE_NAME } from '../../lib/docker/names.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
@@ -12,7 +14,6 @@ const SECRET_NAME_LENGTH_MAX = 64
 
 // The regular expressions for names are written to avoid catastrophic backtracking, which would
 // make the check very slow for some names.
-const SERVICE_NAME = /^[a-zA-Z0-9](?:[-_]*[a-zA-Z0-9])*$/
 const NETWORK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/
 const PREDEFINED_NETWORKS = ['bridge', 'host', 'none']
 const SECRET_NAME = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-_.]*[a-zA-Z0-9])?$/

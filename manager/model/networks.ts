@@ -3,6 +3,8 @@
  * networks in its spec. If it publishes a port in ingress mode, it also uses the ingress network.
  * The special network "host", which is the node's own network, is never included.
  */
+
+import { MTU_OPTION } from '../../lib/docker/network-options.ts'
 import type { Network, NetworkAddress, Service, Task } from '../../proto/gen/objects.ts'
 import type {
   EndpointSpec,
@@ -25,9 +27,6 @@ export const HOST_NETWORK = 'host'
  */
 export const DEFAULT_POOLS: readonly string[] = ['10.0.0.0/8']
 export const DEFAULT_SUBNET_SIZE = 24
-export const DATA_PATH_PORT = 4_789
-
-export const MTU_OPTION = 'com.docker.network.driver.mtu'
 
 /** Returns the MTU that the user set for the network, in bytes, or undefined if none is set. */
 export function getFixedMtu({ options }: NetworkSpec): number | undefined {

@@ -6,6 +6,7 @@
 import { findAddress, findHostAddress } from '../../lib/cidr.ts'
 import type { Node, NodeStatus } from '../../proto/gen/objects.ts'
 import type { Platform } from '../../proto/gen/types.ts'
+import { VXLAN_BYTES } from '../../rules/vxlan.ts'
 
 /** Returns a node's hostname, or its id if the hostname is not known yet. */
 export function nameOfNode({ id, description }: Node): string {
@@ -35,11 +36,6 @@ export function getNetworkMtu(node: Node, isEncrypted: boolean): number {
 }
 
 const LINK_MTU = 1_500
-/**
- * The size of the VXLAN headers in bytes. The key is the length of the nodes' IP addresses in bits:
- * 32 for IPv4 and 128 for IPv6.
- */
-export const VXLAN_BYTES = { 32: 50, 128: 70 } as const
 const WIREGUARD_BYTES = { 32: 60, 128: 80 } as const
 
 /** Returns the address that other nodes send overlay traffic to, or '' if it is not known. */

@@ -3,14 +3,14 @@
  * label, so that Docker clients recognise them. Each `tsswarm stack deploy` is stored as a revision
  * of the stack.
  */
+
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { BUILD_LABEL } from '../../lib/stack/mapping.ts'
 import type { Service, Stack } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import type { Change } from '../store/change.ts'
 import type { View } from '../store/view.ts'
-
-export const STACK_LABEL = 'com.docker.stack.namespace'
 
 export function findStackName({ spec }: Pick<Service, 'spec'>): string | undefined {
   return spec?.annotations?.labels.get(STACK_LABEL)

@@ -10,7 +10,6 @@
  * A rollback is an update to the previous spec, using that spec's rollback config. A failed
  * rollback is not rolled back again. A paused update changes no tasks.
  */
-import { SECOND_MS } from '../../lib/clock.ts'
 import { isEqual } from '../../lib/equal.ts'
 import {
   emptyUpdateStatus,
@@ -19,7 +18,8 @@ import {
   type Task,
   type UpdateStatus,
 } from '../../proto/gen/objects.ts'
-import { emptyUpdateConfig, type UpdateConfig } from '../../proto/gen/specs.ts'
+import type { UpdateConfig } from '../../proto/gen/specs.ts'
+import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import { supportsVersion } from '../model/cluster-version.ts'
 import { isJob } from '../model/mode.ts'
 import { findTakenPort } from '../model/networks.ts'
@@ -57,13 +57,6 @@ import {
 } from './update-failures.ts'
 import { assessSlot, replaceInSlot } from './update-slot.ts'
 import { findStall, findStuckStop } from './update-stall.ts'
-
-/** The default update config, the same as in Docker Swarm. */
-export const DEFAULT_UPDATE: UpdateConfig = {
-  ...emptyUpdateConfig,
-  parallelism: 1,
-  monitorMs: 5 * SECOND_MS,
-}
 
 /**
  * The cluster version (the data format that all managers support) that introduced the field

@@ -3,12 +3,13 @@
  * A caller claims a name by creating an object, by giving a service an alias on a shared network,
  * or by naming a service in an affinity. `restricted-write.ts` calls these checks.
  */
+
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from '../model/access/access.ts'
 import { checkGrants, isOwnName, newForeignStackFinder } from '../model/access/grants.ts'
-import { STACK_LABEL } from '../model/stacks.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { labelsOf } from './scoped-view.ts'

@@ -4,6 +4,7 @@
  * lack of a free subnet. Error messages match Docker Swarm's where it has an equivalent.
  */
 import { findAddress, findSubnet, isInSubnet, overlaps, type Subnet } from '../../lib/cidr.ts'
+import { MTU_OPTION } from '../../lib/docker/network-options.ts'
 import { refusal } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { NetworkCreate, NetworkRemove, NetworkRotateKeys } from '../../proto/gen/control.ts'
@@ -22,7 +23,6 @@ import {
   hasLeftNetworks,
   isIngressPublished,
   listAttachments,
-  MTU_OPTION,
 } from '../model/networks.ts'
 import { isUnderWay } from '../model/update-status.ts'
 import type { Handle } from '../store/handler.ts'

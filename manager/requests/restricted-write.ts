@@ -5,6 +5,7 @@
  */
 
 import { parseReference } from '../../lib/docker/image-reference.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { RestrictedWrite, WriteRequest } from '../../proto/gen/control.ts'
@@ -30,7 +31,7 @@ import {
 } from '../model/access/grants.ts'
 import { checkQuota } from '../model/access/quota.ts'
 import { listVersions, REFERENCE_TABLES } from '../model/references.ts'
-import { listStackServices, STACK_LABEL } from '../model/stacks.ts'
+import { listStackServices } from '../model/stacks.ts'
 import { findFallback, isSameWorkload } from '../model/workload.ts'
 import { type Change, changedId } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'

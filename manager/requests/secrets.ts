@@ -5,6 +5,7 @@
  * cannot be removed.
  */
 import { equalBytes } from '../../lib/crypto.ts'
+import { CONFIG_BYTES_MAX, SECRET_BYTES_MAX } from '../../lib/docker/limits.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
@@ -45,7 +46,10 @@ type Content = {
   readonly template: boolean
 }
 
-const DATA_BYTES_MAX: Readonly<Record<Kind, number>> = { secret: 512_000, config: 1_024_000 }
+const DATA_BYTES_MAX: Readonly<Record<Kind, number>> = {
+  secret: SECRET_BYTES_MAX,
+  config: CONFIG_BYTES_MAX,
+}
 
 export const handleSecretCreate: Handle<SecretCreate> = (view, request, { random }) => {
   const spec = request.spec ?? emptySecretSpec

@@ -3,6 +3,7 @@
  * deployment leaves unchanged, and which objects outside the stack it changes.
  */
 import { describe, expect, test } from 'vitest'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { newSeededRandom } from '../../lib/random.ts'
 import {
   emptyCaller,
@@ -23,7 +24,7 @@ import {
 } from '../../proto/gen/specs.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { applyTo, config, network, type Part, service, storeWith, task } from '../../test/build.ts'
-import { listChangedSince, listRevisions, STACK_LABEL } from '../model/stacks.ts'
+import { listChangedSince, listRevisions } from '../model/stacks.ts'
 import type { Handled, HandlerContext } from '../store/handler.ts'
 import type { Store } from '../store/store.ts'
 import { handleStackDeploy, handleStackRemove, handleStackRollback } from './stacks.ts'

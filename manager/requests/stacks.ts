@@ -4,6 +4,8 @@
  * label on its services, so these requests also work on stacks that Docker clients created. Each
  * deployment is stored as a revision that users can roll back to.
  */
+
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import type {
@@ -24,14 +26,8 @@ import {
 import { isActive } from '../../proto/task-state.ts'
 import type { FileKind } from '../../rules/file-target.ts'
 import { listAttachments } from '../model/networks.ts'
-import { listVersions, REFERENCE_TABLES as TABLES } from '../model/references.ts'
-import {
-  endRevisions,
-  findStackName,
-  listRevisions,
-  listStackServices,
-  STACK_LABEL,
-} from '../model/stacks.ts'
+import { listVersions, REFERENCE_TABLES, REFERENCE_TABLES as TABLES } from '../model/references.ts'
+import { endRevisions, findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
 import { getState, isOfOldIteration } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
@@ -47,8 +43,6 @@ import { addRevision, finishRollback, listFormerSpecs } from './stack-revisions.
 import { checkUnused } from './validate-references.ts'
 
 const STACK_NAME = /^[a-z0-9A-Z][a-zA-Z0-9_-]{0,61}$/
-
-const REFERENCES = { secret: 'secrets', config: 'configs' } as const
 
 export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) => {
   const { name } = request
@@ -339,7 +333,9 @@ function withReferences({ view }: Draft, spec: ServiceSpec): ServiceSpec {
       if (newest === undefined) throw refusal(`${kind} not found: ${reference.name}`)
       return { ...reference, id: newest.id }
     }
-    Object.assign(container, { [REFERENCES[kind]]: task.container[REFERENCES[kind]].map(complete) })
+    Object.assign(container, {
+      [REFERENCE_TABLES[kind]]: task.container[REFERENCE_TABLES[kind]].map(complete),
+    })
   }
   return { ...spec, task: { ...task, container } }
 }

@@ -10,9 +10,9 @@
 import { defined } from '../../lib/assert.ts'
 import { findAddress, findSubnet, isInSubnet, type Subnet } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { PORT_MAX } from '../../lib/port.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 
-const PORT_MAX = 65_535
 /**
  * The format of a network interface's name. Linux allows all characters except colons, slashes and
  * spaces.

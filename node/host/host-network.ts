@@ -41,6 +41,7 @@ import { CoalescedRuns } from '../../lib/io/coalesced-runs.ts'
 import type { Network, NetworkAddress } from '../../proto/gen/objects.ts'
 import type { LinkOptions } from '../../rules/link-options.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
+import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
 import { HostLans } from './host-lans.ts'
 import { KernelCache, withNetworks } from './kernel-cache.ts'
 import { createStored, findStored, type StoredNetwork } from './stored-network.ts'
@@ -74,8 +75,6 @@ export type Attached = {
   readonly networks: readonly NetworkAddress[]
 }
 
-/** The default UDP port for overlay networks, used until a manager sends the swarm's setting. */
-const VXLAN_PORT = 4_789
 /**
  * The lowest N in the name `ethN` of an interface that is added to a running container. The
  * container's initial interfaces have lower numbers.
@@ -676,5 +675,5 @@ export function getVxlanPort(
     ...tables.map(({ network }) => network.dataPathPort),
     ...segments.map(({ tunnel }) => tunnel?.port ?? 0),
   ]
-  return ports.find((port) => port > 0) ?? VXLAN_PORT
+  return ports.find((port) => port > 0) ?? DATA_PATH_PORT
 }

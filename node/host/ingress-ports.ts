@@ -16,11 +16,10 @@ import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ClosedPort } from '../../proto/gen/objects.ts'
 import type { KeeperClient } from '../keeper/client/keeper-client.ts'
+import { CLOSED_PORTS_MAX } from '../../rules/node-reports.ts'
 import type { HostNetwork } from './host-network.ts'
 import type { HostPorts } from './host-ports.ts'
 import { describeClosedPorts, type FailedPort } from './port-users.ts'
-
-const CLOSED_PORTS_MAX = 64
 
 export type IngressPortsOptions = {
   readonly keeper: Pick<KeeperClient, 'run'>

@@ -12,6 +12,7 @@ import { removeFileSafely, writeFileSafely } from '../../lib/io/safe-file.ts'
 import { Fields } from '../../lib/json/json-fields.ts'
 import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { isIssuedBy, isKeyOf, readClaims } from '../io/certificate.ts'
+import { LOG_FOLDER } from '../io/log-folder.ts'
 import { IDENTITY_FOLDER, type KeyVault } from './key-vault.ts'
 
 export type Identity = {
@@ -138,7 +139,7 @@ export function removeIdentity(stateDirectory: string): void {
   // Also remove the old Raft logs that were set aside. Their encryption key is removed too, so they
   // would be unreadable.
   for (const name of existsSync(stateDirectory) ? readdirSync(stateDirectory) : [])
-    if (name === 'raft' || name.startsWith(SET_ASIDE_PREFIX))
+    if (name === LOG_FOLDER || name.startsWith(SET_ASIDE_PREFIX))
       rmSync(join(stateDirectory, name), { recursive: true, force: true })
   rmSync(join(stateDirectory, 'agent'), { recursive: true, force: true })
   rmSync(join(stateDirectory, IDENTITY_FOLDER), { recursive: true, force: true })

@@ -4,6 +4,8 @@
  */
 import { isIP } from 'node:net'
 import { SwarmError } from '../../lib/errors.ts'
+import { PORT_MAX } from '../../lib/port.ts'
+import { CONTROL_PORT } from '../../rules/swarm-ports.ts'
 
 export type Address = { readonly host: string; readonly port: number }
 
@@ -18,12 +20,11 @@ export function parseAddress(text: string, portDefault?: number): Address {
   const isV6 = match?.[1] !== undefined
   const host = match?.[1] ?? match?.[2]
   const port = match?.[3] === undefined ? portDefault : Number(match[3])
-  if (host === undefined || port === undefined || port > 65_535 || (isV6 && isIP(host) !== 6))
+  if (host === undefined || port === undefined || port > PORT_MAX || (isV6 && isIP(host) !== 6))
     throw new SwarmError('invalid-argument', `"${text}" is not a valid address: write HOST:PORT`)
   return { host: host === '' ? '0.0.0.0' : host, port }
 }
 
-const PORT_DEFAULT = 2377
 const NOT_IN_HOSTS = /[/?#@]/
 const URL_PARTS = /^(?:[a-z][a-z0-9+.-]*:\/\/)?(.*?)\/?$/i
 
@@ -34,10 +35,10 @@ const URL_PARTS = /^(?:[a-z][a-z0-9+.-]*:\/\/)?(.*?)\/?$/i
  */
 export function parseManagerAddress(text: string): string {
   const [, bare = ''] = URL_PARTS.exec(text.trim()) ?? []
-  const refusal = `"${text}" is not a valid manager address: write HOST or HOST:PORT, as in 10.0.0.1:${PORT_DEFAULT}`
+  const refusal = `"${text}" is not a valid manager address: write HOST or HOST:PORT, as in 10.0.0.1:${CONTROL_PORT}`
   let address: Address
   try {
-    address = parseAddress(bare, PORT_DEFAULT)
+    address = parseAddress(bare, CONTROL_PORT)
   } catch (cause) {
     throw new SwarmError('invalid-argument', refusal, { cause })
   }

@@ -6,8 +6,7 @@
 import { createHash, createPublicKey, X509Certificate } from 'node:crypto'
 import { SwarmError } from '../../lib/errors.ts'
 import type { CertificateClaims } from '../../manager/ca/claims.ts'
-
-const DIGEST_LENGTH = 50
+import { DIGEST_LENGTH } from '../../manager/ca/join-token.ts'
 
 /**
  * A cache of parsed certificates, keyed by their contents. Every request on a connection presents

@@ -16,7 +16,8 @@ import type { HostPaths } from './host-paths.ts'
 
 /**
  * The exit status of the keeper (the daemon's helper process) if another keeper has locked the
- * state directory.
+ * state directory. After this status, neither systemd nor the supervisor script restarts the
+ * keeper.
  */
 export const LOCKED_STATUS = 75
 

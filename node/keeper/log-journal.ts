@@ -19,6 +19,7 @@ import {
   LOG_TAIL_BYTES,
   type LogPiece,
 } from '../../engine/logs/log-file.ts'
+import { MILLISECOND_NS } from '../../lib/clock.ts'
 
 /**
  * The offset of the container output in the journal's buffer. `record()` writes a log record's
@@ -40,8 +41,6 @@ export type LogDestination = {
   /** When the data was read from the container's pipe, in fractional wall-clock milliseconds. */
   readonly timestampMs: number
 }
-
-const NANOSECONDS_PER_MS = 1_000_000
 
 export type JournaledPiece = { readonly place: LogDestination; readonly data: Buffer }
 
@@ -117,7 +116,7 @@ export class LogJournal {
  */
 export function stampOf({ stream, timestampMs }: LogDestination): Omit<LogPiece, 'text'> {
   const wholeMs = Math.floor(timestampMs)
-  const timestampNs = Math.floor((timestampMs - wholeMs) * NANOSECONDS_PER_MS)
+  const timestampNs = Math.floor((timestampMs - wholeMs) * MILLISECOND_NS)
   return { stream, timestampMs: wholeMs, timestampNs }
 }
 

@@ -18,6 +18,7 @@ import { Resolver } from './dns/resolver.ts'
 import { type HostPaths, openHostPaths } from './host-paths.ts'
 import { type ExitReason, IdleWatch } from './idle-watch.ts'
 import { newKeeperLog } from './keeper-log.ts'
+import { LOCKED_STATUS } from './launch.ts'
 import { LogCollector } from './log-collector.ts'
 import { protectFromOomKiller } from './oom-score.ts'
 import { PortHolder } from './port-holder.ts'
@@ -27,12 +28,6 @@ import { ProcessTable } from './process-table.ts'
 import { type KeeperRequest, PROTOCOL_VERSION } from './protocol.ts'
 import { KeeperServer } from './server.ts'
 import { writeSysctl } from './sysctl.ts'
-
-/**
- * The exit status that means another keeper process has locked the state directory. After this
- * status, neither systemd nor the supervisor script in `launch.ts` restarts the keeper.
- */
-const LOCKED_STATUS = 75
 
 const { values } = parseArgs({
   options: {

@@ -12,6 +12,7 @@ import type { ProcessCommand, ProcessProbe, ProcessStatus } from '../../engine/p
 import type { ProbeOutcome } from '../../engine/runtime/runtime.ts'
 import { CODES, type Code, messageOf, SwarmError } from '../../lib/errors.ts'
 import { Fields } from '../../lib/json/json-fields.ts'
+import { PORT_PROTOCOLS } from '../../lib/port.ts'
 import type { LogLimits } from '../../rules/log-driver.ts'
 
 /**
@@ -28,8 +29,6 @@ export const FRAME_BYTES_MAX: number = 8 * 1024 * 1024
 
 const LENGTH_BYTES = 4
 const TASK_ID = /^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$/
-
-const PROTOCOLS = ['tcp', 'udp', 'sctp'] as const
 
 /**
  * A port that is published on this host. If `publishedPort` is 0, the kernel chooses the number.
@@ -265,7 +264,7 @@ export function readTaskPorts(fields: Fields): TaskPorts {
 
 export function readHostPort(fields: Fields): HostPort {
   return {
-    protocol: fields.choice('protocol', PROTOCOLS),
+    protocol: fields.choice('protocol', PORT_PROTOCOLS),
     publishedPort: fields.integer('publishedPort'),
     targetPort: fields.integer('targetPort'),
     hostAddress: fields.text('hostAddress'),

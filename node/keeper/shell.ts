@@ -11,6 +11,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { accessSync, constants } from 'node:fs'
 import { join } from 'node:path'
+import { DEFAULT_PATH } from '../../lib/docker/defaults.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { CommandRequest, CommandResult } from './protocol.ts'
 
@@ -21,7 +22,6 @@ const MARK_BYTES = 16
  * marker, a space, the exit code and a newline.
  */
 const END_LENGTH_MAX: number = 2 * MARK_BYTES + 5
-const PATH_DEFAULT = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 
 type Command = Omit<CommandRequest, 'kind' | 'key'>
 
@@ -162,7 +162,7 @@ function textOf({ pieces, end }: Output): string {
  * builtin of the same name instead.
  */
 function findProgram(name: string): string {
-  const folders = name.includes('/') ? [''] : (process.env['PATH'] ?? PATH_DEFAULT).split(':')
+  const folders = name.includes('/') ? [''] : (process.env['PATH'] ?? DEFAULT_PATH).split(':')
   const found = folders.map((folder) => join(folder, name)).find(isProgram)
   if (name !== '' && found !== undefined) return found
   throw new SwarmError('not-found', `program "${name}" is not installed`)

@@ -28,6 +28,7 @@ import { type OpenedWal, openWal } from '../../manager/wal/wal.ts'
 import { LOG_MARK } from '../identity/identity.ts'
 import { readClaims } from '../io/certificate.ts'
 import { NodeDisk } from '../io/disk.ts'
+import { LOG_FOLDER } from '../io/log-folder.ts'
 import { RaftTransport } from '../io/raft-transport.ts'
 import type { ConsensusStart, FromThread, ToThread } from './consensus-port.ts'
 
@@ -369,7 +370,7 @@ feed(() => undefined)
 async function openWithSpace(): Promise<OpenedWal> {
   for (let look = 0; ; look++) {
     try {
-      return openWal(new NodeDisk(start.directory), 'raft', {
+      return openWal(new NodeDisk(start.directory), LOG_FOLDER, {
         identity: { clusterId: start.clusterId, raftId: start.raftId },
         keys: start.keys,
         random: systemRandom,

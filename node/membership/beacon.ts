@@ -18,10 +18,11 @@ import {
   type Subnet,
 } from '../../lib/cidr.ts'
 import type { Log } from '../../lib/log.ts'
+import { CONTROL_PORT } from '../../rules/swarm-ports.ts'
 import { parseAddress, parseManagerAddress } from '../io/address.ts'
 
 /** Nodes reach managers on the same port number over TCP, so firewall administrators know it. */
-const BEACON_PORT = 2_377
+const BEACON_PORT = CONTROL_PORT
 const BEACON = /^tsswarm-manager (\S+) (\S+)$/
 /** Smaller IPv4 subnets have no broadcast address. */
 const PREFIX_LENGTH_MAX = 30

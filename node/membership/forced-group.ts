@@ -21,9 +21,8 @@ import { openWal } from '../../manager/wal/wal.ts'
 import type { Member } from '../../proto/gen/types.ts'
 import { LOG_MARK } from '../identity/identity.ts'
 import { NodeDisk } from '../io/disk.ts'
+import { LOG_FOLDER } from '../io/log-folder.ts'
 import { findDamage } from '../manager/log-damage.ts'
-
-const DIRECTORY = 'raft'
 
 export type OldMember = {
   readonly stateDirectory: string
@@ -50,7 +49,7 @@ export function forceNewGroup(
   using disk = new NodeDisk(old.stateDirectory)
   const replaces = { clusterId, raftId }
   const log = { keys, random: systemRandom, mark: LOG_MARK }
-  const opened = openWal(disk, DIRECTORY, { ...log, identity: replaces })
+  const opened = openWal(disk, LOG_FOLDER, { ...log, identity: replaces })
   const snapshot = loadSnapshot(opened)
   if (snapshot === undefined)
     throw new SwarmError(
@@ -62,7 +61,7 @@ export function forceNewGroup(
   const group = planNewGroup({ hardState, entries, snapshot }, member, options.wallMs)
   replaceLog(
     disk,
-    DIRECTORY,
+    LOG_FOLDER,
     { ...log, identity: { clusterId, raftId: member.raftId }, replaces },
     { hardState: group.hardState, snapshot: group.snapshot, chunks: [group.snapshot.data] },
   )
@@ -78,10 +77,10 @@ export function forceNewGroup(
  */
 export function findForcedGroup(old: OldMember): number | undefined {
   const { stateDirectory, keys, raftId } = old
-  if (!existsSync(join(stateDirectory, DIRECTORY))) return undefined
+  if (!existsSync(join(stateDirectory, LOG_FOLDER))) return undefined
   using disk = new NodeDisk(stateDirectory)
   try {
-    return findReplacement(disk, DIRECTORY, { keys, raftId })
+    return findReplacement(disk, LOG_FOLDER, { keys, raftId })
   } catch (error) {
     throw (error instanceof Error ? findDamage(error, stateDirectory) : undefined) ?? error
   }

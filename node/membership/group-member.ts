@@ -17,12 +17,11 @@ import { type Identity, type NodeRecord, transportOf } from '../identity/identit
 import type { KeyVault } from '../identity/key-vault.ts'
 import { formatAddress, parseAddress } from '../io/address.ts'
 import { NodeDisk } from '../io/disk.ts'
+import { LOG_FOLDER } from '../io/log-folder.ts'
 import type { MainLoop } from '../io/main-loop.ts'
 import { findForcedGroup, forceNewGroup, type OldMember } from './forced-group.ts'
 import { joinMembers } from './join.ts'
 import { listRebuildSources, newRebuildRefusal, setLogAside } from './rebuild.ts'
-
-const LOG_FOLDER = 'raft'
 
 export type GroupMemberOptions = {
   readonly stateDirectory: string

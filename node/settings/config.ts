@@ -16,6 +16,7 @@ import { decodeText } from '../../lib/text-file.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import { parseGenericResources } from '../../manager/model/generic-resources.ts'
 import type { GenericResource } from '../../proto/gen/types.ts'
+import { CONTROL_PORT, RAFT_PORT } from '../../rules/swarm-ports.ts'
 import { type AuditSettings, parseAuditSettings } from '../audit/audit-settings.ts'
 import { formatAddress, parseAddress } from '../io/address.ts'
 import { LOG_LEVELS, type LogLevel } from '../io/log.ts'
@@ -70,9 +71,6 @@ export type Config = {
    */
   readonly isRebuild: boolean
 }
-
-const CONTROL_PORT = 2377
-const RAFT_PORT = 7946
 
 const DEFAULTS = {
   'state-dir': '/var/lib/tsswarm',

@@ -28,11 +28,11 @@ import {
   imageLink,
 } from '../../deploy/quickstart/image.ts'
 import { inNamespace, newContainerdClient } from '../../engine/containerd/client.ts'
-import { TASK_ID_LABEL } from '../../engine/containerd/labels.ts'
 import { type ContainerdRuntime, openContainerd } from '../../engine/containers/containerd.ts'
 import type { LogPiece } from '../../engine/logs/log-file.ts'
 import type { Container, Exit } from '../../engine/runtime/runtime.ts'
 import { copyInto } from '../../engine/volumes/copy-into.ts'
+import { TASK_ID_LABEL } from '../../lib/docker/labels.ts'
 import { silentLog } from '../../lib/log.ts'
 import { emptyContainer } from '../../proto/gen/containerd/containers.ts'
 import { emptyAny } from '../../proto/gen/google/protobuf/any.ts'

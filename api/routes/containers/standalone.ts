@@ -6,37 +6,21 @@
 
 import type { NodeImage } from '../../../engine/runtime/node-image.ts'
 import { formatReference, parseReference } from '../../../lib/docker/image-reference.ts'
+import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
 import type { Network } from '../../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyResourceRequirements } from '../../../proto/gen/specs.ts'
-import {
-  emptyStandaloneOptions,
-  emptyStandaloneStatus,
-  type StandaloneContainer,
-} from '../../../proto/gen/standalone.ts'
+import { emptyStandaloneOptions, emptyStandaloneStatus, type StandaloneContainer } from '../../../proto/gen/standalone.ts'
 import { isStandaloneId } from '../../../rules/standalone-id.ts'
 import { listKnownNetworks } from '../../containers/container-facts.ts'
 import { findStandalone } from '../../containers/standalone-task.ts'
 import { getFilters, isSet, passesPruneLabels } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, done, json, type Route } from '../../route.ts'
-import { HOSTNAME_LENGTH } from '../../shape/container.ts'
 import { fieldsOf, findMember, object, type Shape, text, unsupported } from '../../shape/shape.ts'
-import {
-  containerRequest,
-  type EndpointRequest,
-  endpointRequest,
-  NO_ENDPOINT,
-  updateRequest,
-} from '../../shape/standalone/standalone-request.ts'
+import { containerRequest, type EndpointRequest, endpointRequest, NO_ENDPOINT, updateRequest } from '../../shape/standalone/standalone-request.ts'
 import { listLabelWarnings } from '../../shape/standalone/standalone-security.ts'
-import {
-  type NetworkReference,
-  newEndpoint,
-  newOptions,
-  newRequirements,
-  newWantedStandalone,
-} from '../../shape/standalone/standalone-spec.ts'
+import { type NetworkReference, newEndpoint, newOptions, newRequirements, newWantedStandalone } from '../../shape/standalone/standalone-spec.ts'
 import { updateHostConfig } from '../../shape/standalone/standalone-update.ts'
 import { newUntilTest } from '../../time.ts'
 import { findContainer } from './containers.ts'
@@ -108,7 +92,7 @@ async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
       } = withoutPull(() => findByName(api, name))
       const { hostname, mounts, ipcHost } = task?.spec?.container ?? emptyContainerSpec
       const isIpcShareable = ipcHost || options.ipcShareable || options.ipcContainer !== ''
-      return { id, hostname: hostname || id.slice(0, HOSTNAME_LENGTH), mounts, isIpcShareable }
+      return { id, hostname: hostname || id.slice(0, SHORT_ID_LENGTH), mounts, isIpcShareable }
     },
     findNetwork: (name) => withoutPull(() => findNetwork(api, networks, name)),
   })

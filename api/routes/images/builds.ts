@@ -12,7 +12,13 @@ import {
   type BuildRequest,
   parseBuildName,
 } from '../../../engine/builds/local-builds.ts'
-import { formatFamiliar, parseReference } from '../../../lib/docker/image-reference.ts'
+import {
+  DOCKER_HUB,
+  DOCKER_HUB_KEY,
+  formatFamiliar,
+  parseReference,
+} from '../../../lib/docker/image-reference.ts'
+import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import {
   isObject,
@@ -63,14 +69,12 @@ const REFUSED = ['squash', 'outputs']
  */
 const OLD_BUILDKIT_CONTEXTS = ['client-session', 'upload-request']
 const NOTHING = ['', '0', 'false', '[]', 'null']
-const SHORT_ID_LENGTH = 12
 /**
  * How many characters of output a quiet build buffers. Only the most recent output is kept, and it
  * is sent if the build fails.
  */
 const BUFFERED_CHARS_MAX = 1 << 20
 const GRPC = { protocol: 'h2c', contentType: 'application/grpc' } as const
-const HUB = 'https://index.docker.io/v1/'
 
 export const buildRoutes: readonly Route[] = [
   { method: 'POST', path: '/build', answer: build, isPatient: true, isStreamed: true },
@@ -387,7 +391,8 @@ function newAuthFinder(header: string): BuildRequest['findAuth'] {
   const registries = isObject(value) ? value : {}
   return async (image) => {
     const { registry } = parseReference(image)
-    const names = registry === 'docker.io' ? [HUB, registry] : [registry, `https://${registry}`]
+    const names =
+      registry === DOCKER_HUB ? [DOCKER_HUB_KEY, registry] : [registry, `https://${registry}`]
     const found = names.map((name) => registries[name]).find((each) => each !== undefined)
     return found === undefined ? '' : Buffer.from(JSON.stringify(found)).toString('base64url')
   }

@@ -8,7 +8,7 @@
  */
 
 import type { PullRequest, ResolvedImage } from '../../../engine/runtime/node-image.ts'
-import { formatFamiliar, parseReference } from '../../../lib/docker/image-reference.ts'
+import { DOCKER_HUB, formatFamiliar, parseReference } from '../../../lib/docker/image-reference.ts'
 import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
 import { findLoadedImage } from '../../../manager/model/image-peers.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -54,9 +54,8 @@ const login: Shape<Login> = object<Login>(
   },
 )
 
-const HUB = 'docker.io'
 /** Legacy Docker Hub addresses. Docker clients store Docker Hub credentials under them. */
-const HUB_ADDRESSES = ['', 'index.docker.io', 'registry-1.docker.io', HUB]
+const HUB_ADDRESSES = ['', 'index.docker.io', 'registry-1.docker.io', DOCKER_HUB]
 
 /**
  * The first API version (1.30) whose clients resolve an image's digest themselves before creating a
@@ -228,7 +227,7 @@ async function checkLogin({ backend }: Api, ask: ApiRequest): Promise<Answer> {
  */
 function getRegistry(serverAddress: string): string {
   const host = serverAddress.replace(/^https?:\/\//, '').split('/', 1)[0] ?? ''
-  if (HUB_ADDRESSES.includes(host)) return HUB
+  if (HUB_ADDRESSES.includes(host)) return DOCKER_HUB
   if (parseReference(`${host}/image`).registry === host) return host
   throw refusal(
     `serveraddress: "${host}" is not a valid registry address: use HOST.DOMAIN or HOST:PORT`,

@@ -6,6 +6,7 @@
  * The Compose library is loaded lazily to save memory in an idle daemon.
  */
 import { Budget } from '../../../lib/compose/budget.ts'
+import { STACK_IMAGE_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { type Json, listAt } from '../../../lib/json/json.ts'
 import { listRevisions, listStackServices } from '../../../manager/model/stacks.ts'
@@ -190,7 +191,7 @@ async function pinNewImages(
 ): Promise<{ readonly request: StackDeploy; readonly warnings: ReadonlySet<string> }> {
   const view = await api.backend.read('linearizable')
   const imageOf = (spec: ServiceSpec | undefined): string =>
-    `${spec?.annotations?.name} ${spec?.annotations?.labels.get('com.docker.stack.image')}`
+    `${spec?.annotations?.name} ${spec?.annotations?.labels.get(STACK_IMAGE_LABEL)}`
   const deployed = new Set(listStackServices(view, request.name).map(({ spec }) => imageOf(spec)))
   const pinned = await Promise.all(
     request.services.map((spec) =>

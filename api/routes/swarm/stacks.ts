@@ -4,8 +4,10 @@
  * specs of all objects, in Docker's formats. Services can refer to secrets and configs by name
  * alone.
  */
+
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
-import { findStackName, listRevisions, STACK_LABEL } from '../../../manager/model/stacks.ts'
+import { findStackName, listRevisions } from '../../../manager/model/stacks.ts'
 import type { ObjectChange } from '../../../proto/gen/control.ts'
 import { isSet } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'

@@ -3,18 +3,15 @@
  * messages match Docker's.
  */
 import { findBytes } from '../../../lib/amount.ts'
+import { OWNER_ID_MAX } from '../../../lib/docker/limits.ts'
+import { PROPAGATIONS } from '../../../lib/docker/propagation.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { trimEndOf } from '../../../lib/trim-end.ts'
-import { emptyMount, type Mount, type MountPropagation } from '../../../proto/gen/specs.ts'
+import { emptyMount, type Mount } from '../../../proto/gen/specs.ts'
 import type { TmpfsOwner } from '../../../proto/gen/standalone.ts'
 
-const PROPAGATIONS: readonly MountPropagation[] = [
-  ...(['rprivate', 'private', 'rshared', 'shared', 'rslave', 'slave'] as const),
-]
 /** Mount options that set SELinux labels. They have no effect on hosts without SELinux. */
 const LABEL_MODES = ['z', 'Z']
-/** The highest user or group ID that Linux allows. */
-const ID_MAX: number = 2 ** 32 - 2
 
 /**
  * Parses a mount such as `/host:/data:ro`, `name:/data` or `/data`. For a bind mount (the first
@@ -74,7 +71,7 @@ export function findTmpfsOwner(target: string, options: string): TmpfsOwner | un
   for (const option of options.split(',')) {
     const [, name, value = ''] = /^(uid|gid)(?:=(.*))?$/s.exec(option) ?? []
     if (name !== 'uid' && name !== 'gid') continue
-    if (!/^\d+$/.test(value) || Number(value) > ID_MAX) throw invalidTmpfs(target, option)
+    if (!/^\d+$/.test(value) || Number(value) > OWNER_ID_MAX) throw invalidTmpfs(target, option)
     owner[name] = Number(value)
   }
   return owner.uid === 0 && owner.gid === 0 ? undefined : owner

@@ -3,6 +3,7 @@
  * host ports by container port, as in `{"80/tcp": [{"HostIp": "", "HostPort": "8080"}]}`.
  */
 import { refusal } from '../../../lib/errors.ts'
+import { PORT_MAX, PORT_RANGE } from '../../../lib/port.ts'
 import { emptyPortConfig, type PortConfig } from '../../../proto/gen/types.ts'
 import { fieldsOf, list, object, type Shape, text } from '../shape.ts'
 
@@ -14,8 +15,6 @@ export type Binding = { readonly address: string; readonly port: string }
  */
 export type WantedPort = { readonly port: PortConfig; readonly last: number }
 
-const PORT_MAX = 65_535
-const PORT = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp))?$/
 const HOST_PORT = /^(\d{1,5})(?:-(\d{1,5}))?$/
 /** The wildcard addresses, which publish a port on all of the node's addresses. */
 const ANY_ADDRESS = ['', '0.0.0.0', '::']
@@ -30,7 +29,7 @@ export const bindings: Shape<readonly Binding[]> = list(
 
 /** Reads a port or a range of ports, such as `80`, `53/udp` or `8000-8010/tcp`. */
 export function parsePorts(given: string): readonly Pick<PortConfig, 'targetPort' | 'protocol'>[] {
-  const [, first = '', last = first, protocol = 'tcp'] = PORT.exec(given) ?? []
+  const [, first = '', last = first, protocol = 'tcp'] = PORT_RANGE.exec(given) ?? []
   const [from, to] = [Number(first), Number(last)]
   if (first === '' || from < 1 || to > PORT_MAX || from > to)
     throw refusal(`invalid port specification: "${given}"`)

@@ -4,6 +4,7 @@
  */
 
 import { DEFAULT_NETWORK } from '../../../engine/runtime/container-interface.ts'
+import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { isObject } from '../../../lib/json/json.ts'
 import { bridgeMacOf, macOf } from '../../../lib/mac.ts'
 import { emptyContainerSpec } from '../../../proto/gen/specs.ts'
@@ -19,7 +20,6 @@ import {
   type ContainerFacts,
   type ContainerNetwork,
   formatAge,
-  HOSTNAME_LENGTH,
   mountToJson,
   pathsToJson,
   quote,
@@ -86,7 +86,7 @@ export function standaloneToJson(
     HostConfig: { ...parse(container.hostConfig), ...(links.length > 0 && { Links: links }) },
     GraphDriver: { Name: 'overlayfs', Data: null },
     Mounts: mounts.map((mount) => mountToJson(mount, facts)),
-    Config: { ...config, Hostname: config['Hostname'] || id.slice(0, HOSTNAME_LENGTH) },
+    Config: { ...config, Hostname: config['Hostname'] || id.slice(0, SHORT_ID_LENGTH) },
     NetworkSettings: {
       Bridge: '',
       SandboxID: isOn ? id : '',
@@ -186,7 +186,7 @@ function endpointToJson(container: StandaloneContainer, network: ContainerNetwor
   const [address6 = '', length6 = '0'] = own6.split('/')
   const wanted = endpoints.find(({ networkId }) => networkId === network.id)
   const { aliases, links } = wanted ?? emptyStandaloneEndpoint
-  const shortId = id.slice(0, HOSTNAME_LENGTH)
+  const shortId = id.slice(0, SHORT_ID_LENGTH)
   return {
     IPAMConfig: {
       ...(wanted?.address ? { IPv4Address: wanted.address } : {}),

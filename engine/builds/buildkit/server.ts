@@ -5,6 +5,7 @@
  * BuildKit's low-level LLB format.
  */
 import { Duplex, Readable, Writable } from 'node:stream'
+import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import {
@@ -164,7 +165,7 @@ export function toConnection(stream: BidiStream<SessionBytes, SessionBytes>): Du
 
 function toRecord({ image, sizeBytes, isShared }: CachedStep): UsageRecord {
   return {
-    id: image.id.replace('sha256:', '').slice(0, 12),
+    id: image.id.replace('sha256:', '').slice(0, SHORT_ID_LENGTH),
     recordType: 'regular',
     inUse: image.users.length > 0,
     size: sizeBytes,

@@ -4,13 +4,14 @@
  * containerd. Raising a limit requires CAP_SYS_RESOURCE. A node that runs inside a container may
  * lack this capability. The defaults are then capped at the node's limits.
  */
+
+import { MIB } from '../../../lib/amount.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Ulimit } from '../../../proto/gen/specs.ts'
 import { NO_LIMIT } from '../../../rules/ulimit.ts'
 import type { OciRlimit } from './oci.ts'
 
 const OPEN_FILES_MAX = 1_048_576
-const MIB = 1024 * 1024
 const SYS_RESOURCE = 24
 
 const RLIMITS: readonly OciRlimit[] = [

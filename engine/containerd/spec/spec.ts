@@ -5,6 +5,8 @@
  * (docs/containers.md). The values match Docker's defaults, so images behave the same.
  */
 
+import { NANO_CPUS_PER_CPU } from '../../../lib/amount.ts'
+import { DEFAULT_PATH } from '../../../lib/docker/defaults.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { ContainerSpec, ResourceRequirements, TaskSpec } from '../../../proto/gen/specs.ts'
 import { emptyStandaloneOptions, type StandaloneOptions } from '../../../proto/gen/standalone.ts'
@@ -73,13 +75,11 @@ export type LimitsInput = {
   readonly standalone?: StandaloneOptions | undefined
 }
 
-const PATH = 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 const UMASK = 0o022
 /** The init program's path inside the container, the same as in Docker. */
 const INIT = '/sbin/docker-init'
 /** The AppArmor profile name that means no restrictions. */
-const UNCONFINED = 'unconfined'
-const NANO = 1_000_000_000
+export const UNCONFINED = 'unconfined'
 /**
  * CPU quota constants, in microseconds: the default period, the longest period that the kernel
  * allows, and the minimum quota per period.
@@ -231,7 +231,11 @@ function listArguments(container: ContainerSpec, image: ImageConfig): readonly s
 function listEnvironment(input: SpecInput): readonly string[] {
   const variables = new Map<string, string>()
   const all = [
-    ...[PATH, `HOSTNAME=${input.hostname}`, ...(input.container.tty ? ['TERM=xterm'] : [])],
+    ...[
+      `PATH=${DEFAULT_PATH}`,
+      `HOSTNAME=${input.hostname}`,
+      ...(input.container.tty ? ['TERM=xterm'] : []),
+    ],
     ...[...input.image.env, ...input.container.env, ...input.deviceEdits.env],
   ]
   for (const entry of all) {
@@ -386,7 +390,7 @@ function newMemoryLimits(
 }
 
 function newCpuQuota(nanoCpus: number): { readonly quota: number; readonly period: number } {
-  const quotaIn = (period: number): number => Math.round((nanoCpus / NANO) * period)
+  const quotaIn = (period: number): number => Math.round((nanoCpus / NANO_CPUS_PER_CPU) * period)
   const usual = quotaIn(CPU_PERIOD_US)
   if (usual >= CPU_QUOTA_MIN_US) return { quota: usual, period: CPU_PERIOD_US }
   const long = Math.max(CPU_QUOTA_MIN_US, quotaIn(CPU_PERIOD_MAX_US))

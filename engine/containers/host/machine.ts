@@ -4,6 +4,7 @@
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { availableParallelism, machine, release, totalmem } from 'node:os'
+import { NANO_CPUS_PER_CPU } from '../../../lib/amount.ts'
 import { emptyResources, type Platform, type Resources } from '../../../proto/gen/types.ts'
 import { listHeldCapabilities } from '../../containerd/spec/capabilities.ts'
 import { listRlimits, parseCeilings, type RlimitCeilings } from '../../containerd/spec/rlimits.ts'
@@ -29,7 +30,6 @@ const IMAGE_ARCHITECTURES: Readonly<Record<string, string>> = {
   arm64: 'arm64',
   arm: 'arm',
 }
-const NANO = 1_000_000_000
 /**
  * The highest capability number in kernel 3.16 (CAP_AUDIT_READ). Used as a fallback if the host's
  * kernel does not report its own.
@@ -55,7 +55,7 @@ export function readMachine(cgroups: Cgroups, apparmorProfile: string | undefine
     },
     resources: {
       ...emptyResources,
-      nanoCpus: Math.min(availableParallelism() * NANO, limits.nanoCpus),
+      nanoCpus: Math.min(availableParallelism() * NANO_CPUS_PER_CPU, limits.nanoCpus),
       memoryBytes: Math.min(totalmem(), limits.memoryBytes),
     },
     specHost: {

@@ -5,6 +5,8 @@
  * ChainID").
  */
 import { hash } from 'node:crypto'
+import { DIGEST } from '../../../lib/docker/image-reference.ts'
+import { HEALTH_RETRIES_MAX } from '../../../lib/docker/limits.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import {
   integerAt,
@@ -51,11 +53,8 @@ export type IndexEntry = Descriptor & {
 
 export type Manifest = { readonly config: Descriptor; readonly layers: readonly Descriptor[] }
 
-/** The upper limit for a health check's `Retries`: the largest unsigned 32-bit integer. */
-const RETRIES_MAX = 2 ** 32 - 1
 /** The maximum number of layers that overlayfs supports. */
 const LAYERS_MAX = 500
-const DIGEST = /^sha256:[0-9a-f]{64}$|^sha512:[0-9a-f]{128}$/
 
 export function isIndexType(mediaType: string): boolean {
   return mediaType === MEDIA_TYPES.ociIndex || mediaType === MEDIA_TYPES.dockerList
@@ -161,7 +160,7 @@ function parseHealthcheck(json: JsonObject): Healthcheck | undefined {
     test,
     intervalMs: msAt('Interval'),
     timeoutMs: msAt('Timeout'),
-    retries: Math.min(Math.max(0, integerAt(json, 'Retries')), RETRIES_MAX),
+    retries: Math.min(Math.max(0, integerAt(json, 'Retries')), HEALTH_RETRIES_MAX),
     startPeriodMs: msAt('StartPeriod'),
     startIntervalMs: msAt('StartInterval'),
   }

@@ -4,6 +4,8 @@
  * built from the node's tasks and from the managers' list of tasks and services on each network.
  * `name-answer.ts` resolves the names.
  */
+
+import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import type { NetworkService } from '../../../proto/gen/dispatcher.ts'
 import type { PortProtocol } from '../../../proto/gen/types.ts'
 import type { NetworkTable } from '../swarm/network-table.ts'
@@ -90,12 +92,6 @@ export type NamedTask = Pick<DnsClient, 'links'> & {
   /** The DNS servers from the service's spec (`DnsConfig.nameservers`). */
   readonly nameServers: readonly string[]
 }
-
-/**
- * The length of the short container id. Docker uses this short id as the container's default
- * hostname.
- */
-const SHORT_ID_LENGTH = 12
 
 /**
  * Builds the table of DNS names that these tasks can resolve. `tables` lists the tasks and services

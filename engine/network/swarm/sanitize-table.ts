@@ -12,14 +12,13 @@ import {
   formatSubnet,
   isInSubnet,
 } from '../../../lib/cidr.ts'
+import { PORT_MAX } from '../../../lib/port.ts'
 import type { Endpoint, NetworkService } from '../../../proto/gen/dispatcher.ts'
 import type { Network } from '../../../proto/gen/objects.ts'
 import type { IpamConfig } from '../../../proto/gen/specs.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import { isPathKey } from '../../../rules/encryption.ts'
 import type { NetworkTable } from './network-table.ts'
-
-const PORT_MAX = 65_535
 
 /**
  * Caches the result of `sanitizeTable` for each input table. The same input must always give the same

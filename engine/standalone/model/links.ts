@@ -7,14 +7,9 @@
 import { SwarmError } from '../../../lib/errors.ts'
 import { objectAt, parseJson, textsAt } from '../../../lib/json/json.ts'
 import { emptyTask, type Task } from '../../../proto/gen/objects.ts'
-import {
-  emptyStandaloneOptions,
-  type StandaloneContainer,
-  type StandaloneLink,
-} from '../../../proto/gen/standalone.ts'
+import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
+import { emptyStandaloneOptions, type StandaloneContainer, type StandaloneLink } from '../../../proto/gen/standalone.ts'
 import { isAlive, statusOf } from './container-state.ts'
-
-const SHORT_ID_LENGTH = 12
 
 /**
  * Returns the container's `Task`, the specification for the runtime. The names and addresses of the

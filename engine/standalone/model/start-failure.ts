@@ -6,10 +6,9 @@
 
 import { messageOf, SwarmError } from '../../../lib/errors.ts'
 import type { StandaloneContainer } from '../../../proto/gen/standalone.ts'
+import { findStartExitCode } from '../../../lib/docker/start-exit-code.ts'
 import { statusOf } from './container-state.ts'
 
-const MISSING = /executable file not found|no such file or directory/i
-const FORBIDDEN = /permission denied|is a directory/i
 /**
  * Matches the error message for a published port that is already in use. The message may end with
  * the name of the program that holds the port.
@@ -54,7 +53,7 @@ export function newStartFailure(
   if (!reason.includes('OCI runtime create failed'))
     return { exitCode: EXIT_CODE, error: reason, refusal: cause }
   const error = `failed to create task for container: ${reason}`
-  const exitCode = MISSING.test(reason) ? 127 : FORBIDDEN.test(reason) ? 126 : EXIT_CODE
+  const exitCode = findStartExitCode(reason) ?? EXIT_CODE
   const code = exitCode === EXIT_CODE ? 'internal' : 'invalid-argument'
   return { exitCode, error, refusal: new SwarmError(code, error, { cause }) }
 }

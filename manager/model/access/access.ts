@@ -3,11 +3,12 @@
  * and a role is a list of permissions. A token has a role and can be limited to certain stacks or
  * labels (its scope). `grants.ts` decides which privileges a caller's services may use.
  */
+
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Identity, Quota, Token } from '../../../proto/gen/access.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
-import { STACK_LABEL } from '../stacks.ts'
 
 export type { Identity } from '../../../proto/gen/access.ts'
 

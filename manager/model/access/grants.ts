@@ -6,6 +6,7 @@
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../../proto/gen/specs.ts'
 import { isServerDriver } from '../../../rules/log-driver.ts'
+import { SHARE_TYPES } from '../../../rules/volume-options.ts'
 import type { View } from '../../store/view.ts'
 import { HOST_NETWORK } from '../networks.ts'
 import { listReferences, REFERENCE_TABLES } from '../references.ts'
@@ -37,7 +38,6 @@ const VALUE_GRANTS = [
 const NAME_GRANTS = /^(?:service|secret|config|network|volume)=/
 
 const API_SOCKETS = ['/var/run/docker.sock', '/run/docker.sock', '/run/tsswarm/docker.sock']
-const REMOTE_TYPES = ['nfs', 'nfs4', 'cifs']
 /** The options with which mount(8) or its helpers open a file or device of the host. */
 const HOST_FILE_OPTION = /^\s*"?(?:offset|sizelimit|encryption|verity|u?helper|cred)/i
 const READ_ONLY = ':ro'
@@ -148,7 +148,7 @@ export function listVolumeGrants(options: ReadonlyMap<string, string>): readonly
     return [`host-path=${device}`]
   // With options such as `bind` or `move`, mount(8) ignores the file system type and mounts a host
   // path. Such a volume therefore needs the `host-path` permission, even if its type is `nfs`.
-  const isRemote = REMOTE_TYPES.includes(type) && !/bind|move|remount|loop|x-/i.test(o)
+  const isRemote = SHARE_TYPES.includes(type) && !/bind|move|remount|loop|x-/i.test(o)
   const opensFile = flags.some((flag) => HOST_FILE_OPTION.test(flag))
   return isRemote && !opensFile ? ['remote-volumes'] : ['host-path']
 }

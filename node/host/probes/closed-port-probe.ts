@@ -6,10 +6,11 @@
 import { createSocket, type Socket } from 'node:dgram'
 import { isIPv6 } from 'node:net'
 import { systemCodeOf } from '../../../lib/system-error.ts'
+import { RAFT_PORT } from '../../../rules/swarm-ports.ts'
 import { PeerProbe, type PeerProbeOptions } from './peer-probe.ts'
 
 /** Raft uses the same port number over TCP, so firewall administrators already know it. */
-const CLOSED_PORT = 7_946
+const CLOSED_PORT = RAFT_PORT
 const DATAGRAM = new Uint8Array(1)
 /** The error code when the remote kernel refuses a datagram, which proves that it is reachable. */
 const REFUSED = 'ECONNREFUSED'

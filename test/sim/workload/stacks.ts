@@ -3,10 +3,12 @@
  * for the database, and a web service that waits for the migration. The other simulated clients
  * leave these services alone. `checkers/stacks.ts` checks the order in which the tasks start.
  */
+
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { SeededRandom } from '../../../lib/random.ts'
 import { localCaller } from '../../../manager/manager.ts'
-import { findStackName, listRevisions, STACK_LABEL } from '../../../manager/model/stacks.ts'
+import { findStackName, listRevisions } from '../../../manager/model/stacks.ts'
 import type { View } from '../../../manager/store/view.ts'
 import { emptyStackDeploy, type WriteRequest } from '../../../proto/gen/control.ts'
 import type { Service } from '../../../proto/gen/objects.ts'

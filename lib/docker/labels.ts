@@ -1,0 +1,14 @@
+/** Names the labels that Docker puts on the objects of a stack and on the containers of tasks. */
+
+/** Docker's stack name label. Every object in a stack has it. */
+export const STACK_LABEL = 'com.docker.stack.namespace'
+/** The Docker label that holds a service's image as written in the Compose file. */
+export const STACK_IMAGE_LABEL = 'com.docker.stack.image'
+
+export const NODE_ID_LABEL = 'com.docker.swarm.node.id'
+export const SERVICE_ID_LABEL = 'com.docker.swarm.service.id'
+export const SERVICE_NAME_LABEL = 'com.docker.swarm.service.name'
+/** This label marks the container of a task. Its value is empty. */
+export const TASK_LABEL = 'com.docker.swarm.task'
+export const TASK_ID_LABEL = 'com.docker.swarm.task.id'
+export const TASK_NAME_LABEL = 'com.docker.swarm.task.name'

@@ -1,0 +1,8 @@
+/** Holds what agents and managers must agree on about the reports that a node sends. */
+
+/** The period of heartbeats, unless the swarm sets another. */
+export const HEARTBEAT_PERIOD_MS = 2_000
+/** A node reports at most this many published ports that it could not open. */
+export const CLOSED_PORTS_MAX = 64
+/** A node reports at most this many imported images (`docker load`). */
+export const LOADED_IMAGES_MAX = 64
