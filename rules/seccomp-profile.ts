@@ -6,15 +6,7 @@
  * notifications.
  */
 import { SwarmError } from '../lib/errors.ts'
-import {
-  choiceOf,
-  findCount,
-  type JsonPlace,
-  listOf,
-  membersOf,
-  refuse,
-  textOf,
-} from '../lib/json/json-place.ts'
+import { Fields } from '../lib/json/json-fields.ts'
 
 export type SeccompProfile = {
   readonly defaultAction: SeccompAction
@@ -95,25 +87,26 @@ const ARG_INDEX_MAX = 5
  * of the JSON.
  */
 export function parseSeccompProfile(text: string): SeccompProfile {
-  const at = membersOf({ json: parseJson(text), path: PATH }, [
+  const fields = new Fields(parseJson(text), PATH)
+  fields.allowOnly([
     ...['defaultAction', 'defaultErrnoRet', 'flags', 'architectures', 'archMap', 'syscalls'],
     'comment',
   ])
-  const architectures = listOf(at('architectures'), textOf)
-  const archMap = listOf(at('archMap'), (place) => {
-    const of = membersOf(place, ['architecture', 'subArchitectures'])
-    const subArchitectures = listOf(of('subArchitectures'), textOf)
-    return { architecture: textOf(of('architecture')), subArchitectures }
+  const architectures = fields.texts('architectures')
+  const archMap = fields.objects('archMap', (entry) => {
+    entry.allowOnly(['architecture', 'subArchitectures'])
+    const subArchitectures = entry.texts('subArchitectures')
+    return { architecture: entry.text('architecture'), subArchitectures }
   })
   if (architectures.length > 0 && archMap.length > 0)
-    throw refuse(at('archMap'), 'use either architectures or archMap, not both')
+    throw fields.refuse('archMap', 'use either architectures or archMap, not both')
   return {
-    defaultAction: choiceOf(at('defaultAction'), ACTIONS),
-    defaultErrnoRet: findCount(at('defaultErrnoRet')),
-    flags: listOf(at('flags'), (place) => choiceOf(place, FLAGS)),
+    defaultAction: fields.choice('defaultAction', ACTIONS),
+    defaultErrnoRet: fields.findCount('defaultErrnoRet'),
+    flags: fields.items('flags', (flags, flag) => flags.choice(flag, FLAGS)),
     architectures,
     archMap,
-    syscalls: listOf(at('syscalls'), parseCalls),
+    syscalls: fields.objects('syscalls', parseCalls),
   }
 }
 
@@ -126,47 +119,48 @@ function parseJson(text: string): unknown {
   }
 }
 
-function parseCalls(place: JsonPlace): SeccompCalls {
-  const at = membersOf(place, [
+function parseCalls(fields: Fields): SeccompCalls {
+  fields.allowOnly([
     ...['names', 'name', 'action', 'errnoRet', 'args', 'includes', 'excludes', 'comment'],
   ])
   // In older profiles, each rule has a single system call in the field `name`.
-  const name = textOf(at('name'))
-  const names = [...(name === '' ? [] : [name]), ...listOf(at('names'), textOf)]
-  if (names.length === 0) throw refuse(at('names'), 'must name a system call')
-  if (name !== '' && names.length > 1) throw refuse(at('name'), 'use either name or names')
+  const name = fields.text('name')
+  const names = [...(name === '' ? [] : [name]), ...fields.texts('names')]
+  if (names.length === 0) throw fields.refuse('names', 'must name a system call')
+  if (name !== '' && names.length > 1) throw fields.refuse('name', 'use either name or names')
   return {
     names,
-    action: choiceOf(at('action'), ACTIONS),
-    errnoRet: findCount(at('errnoRet')),
-    args: listOf(at('args'), parseArg),
-    includes: parseFilter(at('includes')),
-    excludes: parseFilter(at('excludes')),
+    action: fields.choice('action', ACTIONS),
+    errnoRet: fields.findCount('errnoRet'),
+    args: fields.objects('args', parseArg),
+    includes: fields.object('includes', parseFilter),
+    excludes: fields.object('excludes', parseFilter),
   }
 }
 
-function parseArg(place: JsonPlace): SeccompArg {
-  const at = membersOf(place, ['index', 'value', 'valueTwo', 'op'])
-  const index = findCount(at('index')) ?? 0
-  if (index > ARG_INDEX_MAX) throw refuse(at('index'), `${index} is above ${ARG_INDEX_MAX}`)
+function parseArg(fields: Fields): SeccompArg {
+  fields.allowOnly(['index', 'value', 'valueTwo', 'op'])
+  const index = fields.findCount('index') ?? 0
+  if (index > ARG_INDEX_MAX) throw fields.refuse('index', `${index} is above ${ARG_INDEX_MAX}`)
   return {
     index,
-    value: findCount(at('value')) ?? 0,
-    valueTwo: findCount(at('valueTwo')) ?? 0,
-    op: choiceOf(at('op'), OPERATORS),
+    value: fields.findCount('value') ?? 0,
+    valueTwo: fields.findCount('valueTwo') ?? 0,
+    op: fields.choice('op', OPERATORS),
   }
 }
 
-function parseFilter(place: JsonPlace): SeccompFilter {
-  const at = membersOf(place, ['caps', 'arches', 'minKernel'])
-  const caps = listOf(at('caps'), (cap) => {
-    if (/^CAP_[A-Z_]+$/.test(textOf(cap))) return textOf(cap)
-    throw refuse(cap, `"${textOf(cap)}" is not a capability, such as CAP_SYS_ADMIN`)
+function parseFilter(fields: Fields): SeccompFilter {
+  fields.allowOnly(['caps', 'arches', 'minKernel'])
+  const caps = fields.items('caps', (items, item) => {
+    const cap = items.text(item)
+    if (/^CAP_[A-Z_]+$/.test(cap)) return cap
+    throw items.refuse(item, `"${cap}" is not a capability, such as CAP_SYS_ADMIN`)
   })
-  const arches = listOf(at('arches'), textOf)
-  const version = textOf(at('minKernel'))
+  const arches = fields.texts('arches')
+  const version = fields.text('minKernel')
   if (version === '') return { caps, arches, minKernel: undefined }
   const match = /^(\d+)\.(\d+)$/.exec(version)
-  if (match === null) throw refuse(at('minKernel'), `"${version}" is not a version, such as 4.8`)
+  if (match === null) throw fields.refuse('minKernel', `"${version}" is not a version, such as 4.8`)
   return { caps, arches, minKernel: [Number(match[1]), Number(match[2])] }
 }

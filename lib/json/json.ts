@@ -4,8 +4,7 @@
  * wrong type. The JSON is never converted to typed objects, because that would drop unknown fields,
  * which an update must preserve.
  *
- * For strict reading, see `json-fields.ts` (files written by tsswarm) and `json-place.ts` (files
- * written by users).
+ * For strict reading, see `json-fields.ts`.
  */
 import { SwarmError } from '../errors.ts'
 

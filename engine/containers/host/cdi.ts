@@ -8,15 +8,7 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
-import {
-  choiceOf,
-  findCount,
-  type JsonPlace,
-  listOf,
-  membersOf,
-  refuse,
-  textOf,
-} from '../../../lib/json/json-place.ts'
+import { Fields } from '../../../lib/json/json-fields.ts'
 import { parseJsonText } from '../../../lib/json/json-text.ts'
 import { decodeText } from '../../../lib/text-file.ts'
 import {
@@ -36,10 +28,10 @@ export type CdiOwner = { readonly uid: number; readonly gid: number }
 
 type CdiFile = {
   readonly kind: string
-  /** The devices in a CDI file, by name. */
-  readonly devices: ReadonlyMap<string, JsonPlace>
-  /** The settings in a CDI file that apply to any container using one of the file's devices. */
-  readonly common: JsonPlace
+  /** The devices in a CDI file, by name. Their `containerEdits` are read only when they are used. */
+  readonly devices: ReadonlyMap<string, Fields>
+  /** The whole file. Its `containerEdits` apply to any container using one of the file's devices. */
+  readonly common: Fields
 }
 
 const FOLDERS = ['/etc/cdi', '/run/cdi']
@@ -65,7 +57,7 @@ export async function readCdiDevices(
 ): Promise<DeviceEdits> {
   const { files, faults } = await readFiles(folders)
   const used = new Set<CdiFile>()
-  const places: JsonPlace[] = []
+  const places: Fields[] = []
   for (const name of names) {
     const [kind = '', device = ''] = name.split('=')
     const file = files.findLast((each) => each.kind === kind && each.devices.has(device))
@@ -109,7 +101,7 @@ async function readFiles(
     for (const name of names.filter((each) => /\.(?:json|ya?ml)$/.test(each)).sort()) {
       const path = join(folder, name)
       try {
-        files.push(parseFile({ json: await readDocument(path), path }))
+        files.push(parseFile(new Fields(await readDocument(path), path)))
       } catch (error) {
         faults.push(
           error instanceof SwarmError ? error.message : `${path} cannot be read: ${error}`,
@@ -128,19 +120,21 @@ async function readDocument(path: string): Promise<unknown> {
   return parse(text)
 }
 
-function parseFile(place: JsonPlace): CdiFile {
-  const at = membersOf(place, ['cdiVersion', 'kind', 'annotations', 'devices', 'containerEdits'])
-  const devices = listOf(at('devices'), (device) => {
-    const of = membersOf(device, ['name', 'annotations', 'containerEdits'])
-    return [textOf(of('name')), of('containerEdits')] as const
+function parseFile(fields: Fields): CdiFile {
+  fields.allowOnly(['cdiVersion', 'kind', 'annotations', 'devices', 'containerEdits'])
+  const devices = fields.objects('devices', (device) => {
+    device.allowOnly(['name', 'annotations', 'containerEdits'])
+    return [device.text('name'), device] as const
   })
-  return { kind: textOf(at('kind')), devices: new Map(devices), common: at('containerEdits') }
+  return { kind: fields.text('kind'), devices: new Map(devices), common: fields }
 }
 
-async function readEdits(place: JsonPlace, owner: CdiOwner): Promise<DeviceEdits> {
-  const at = membersOf(place, ['env', 'deviceNodes', 'mounts', 'hooks', 'additionalGids'])
-  const nodes = await Promise.all(listOf(at('deviceNodes'), (node) => readNode(node, owner)))
-  const hooks = listOf(at('hooks'), parseHook)
+async function readEdits(place: Fields, owner: CdiOwner): Promise<DeviceEdits> {
+  const fields = place.object('containerEdits', (edits) => edits)
+  fields.allowOnly(['env', 'deviceNodes', 'mounts', 'hooks', 'additionalGids'])
+  const described = fields.objects('deviceNodes', (node) => node)
+  const nodes = await Promise.all(described.map((node) => readNode(node, owner)))
+  const hooks = fields.objects('hooks', parseHook)
   const byName = HOOK_NAMES.map((name) => {
     return [name, hooks.filter((hook) => hook.name === name).map(({ hook }) => hook)] as const
   })
@@ -149,10 +143,10 @@ async function readEdits(place: JsonPlace, owner: CdiOwner): Promise<DeviceEdits
     rules: nodes.flatMap(({ device, access }) =>
       access === NO_ACCESS ? [] : [newRule(device, access || ALL_ACCESS)],
     ),
-    env: listOf(at('env'), textOf),
-    mounts: listOf(at('mounts'), parseMount),
+    env: fields.texts('env'),
+    mounts: fields.objects('mounts', parseMount),
     hooks: Object.fromEntries(byName.filter(([, some]) => some.length > 0)),
-    groups: listOf(at('additionalGids'), (gid) => findCount(gid) ?? 0),
+    groups: fields.items('additionalGids', (gids, gid) => gids.findCount(gid) ?? 0),
   }
 }
 
@@ -161,58 +155,58 @@ async function readEdits(place: JsonPlace, owner: CdiOwner): Promise<DeviceEdits
  * and minor numbers, they are taken from the host's device node.
  */
 async function readNode(
-  place: JsonPlace,
+  fields: Fields,
   owner: CdiOwner,
 ): Promise<{ readonly device: OciDevice; readonly access: string }> {
-  const at = membersOf(place, [
+  fields.allowOnly([
     ...['path', 'hostPath', 'type', 'major', 'minor', 'fileMode', 'permissions', 'uid', 'gid'],
   ])
-  const path = textOf(at('path'))
-  const hostPath = textOf(at('hostPath')) || path
-  const major = findCount(at('major')) ?? 0
-  const minor = findCount(at('minor')) ?? 0
-  const isSaid = textOf(at('type')) !== '' && major + minor > 0
+  const path = fields.text('path')
+  const hostPath = fields.text('hostPath') || path
+  const major = fields.findCount('major') ?? 0
+  const minor = fields.findCount('minor') ?? 0
+  const isSaid = fields.text('type') !== '' && major + minor > 0
   const numbers = isSaid
-    ? { type: choiceOf(at('type'), ['b', 'c']), major, minor }
+    ? { type: fields.choice('type', ['b', 'c']), major, minor }
     : await findNode(hostPath, path)
-  if (numbers === undefined) throw refuse(at('path'), `there is no device at ${hostPath}`)
+  if (numbers === undefined) throw fields.refuse('path', `there is no device at ${hostPath}`)
   const device: OciDevice = {
     path,
     type: numbers.type,
     major: numbers.major,
     minor: numbers.minor,
-    fileMode: findCount(at('fileMode')) ?? FILE_MODE,
-    uid: findCount(at('uid')) ?? owner.uid,
-    gid: findCount(at('gid')) ?? owner.gid,
+    fileMode: fields.findCount('fileMode') ?? FILE_MODE,
+    uid: fields.findCount('uid') ?? owner.uid,
+    gid: fields.findCount('gid') ?? owner.gid,
   }
-  return { device, access: textOf(at('permissions')) }
+  return { device, access: fields.text('permissions') }
 }
 
-function parseMount(place: JsonPlace): OciMount {
-  const at = membersOf(place, ['hostPath', 'containerPath', 'options', 'type'])
-  const type = textOf(at('type')) || 'bind'
-  const options = listOf(at('options'), textOf)
+function parseMount(fields: Fields): OciMount {
+  fields.allowOnly(['hostPath', 'containerPath', 'options', 'type'])
+  const type = fields.text('type') || 'bind'
+  const options = fields.texts('options')
   const isPlain = type === 'bind' && !options.some((option) => /^r?bind$/.test(option))
   return {
-    destination: textOf(at('containerPath')),
+    destination: fields.text('containerPath'),
     type,
-    source: textOf(at('hostPath')),
+    source: fields.text('hostPath'),
     options: isPlain ? ['rbind', ...options] : options,
   }
 }
 
-function parseHook(place: JsonPlace): {
+function parseHook(fields: Fields): {
   readonly name: (typeof HOOK_NAMES)[number]
   readonly hook: OciHook
 } {
-  const at = membersOf(place, ['hookName', 'path', 'args', 'env', 'timeout'])
-  const timeout = findCount(at('timeout'))
+  fields.allowOnly(['hookName', 'path', 'args', 'env', 'timeout'])
+  const timeout = fields.findCount('timeout')
   return {
-    name: choiceOf(at('hookName'), HOOK_NAMES),
+    name: fields.choice('hookName', HOOK_NAMES),
     hook: {
-      path: textOf(at('path')),
-      args: listOf(at('args'), textOf),
-      env: listOf(at('env'), textOf),
+      path: fields.text('path'),
+      args: fields.texts('args'),
+      env: fields.texts('env'),
       ...(timeout === undefined ? {} : { timeout }),
     },
   }

@@ -15,7 +15,7 @@ import { join, resolve } from 'node:path'
 import { parse, TomlError } from 'smol-toml'
 import { findDuration } from '../../../lib/amount.ts'
 import { SwarmError } from '../../../lib/errors.ts'
-import { type JsonPlace, listOf, membersOf, refuse, textOf } from '../../../lib/json/json-place.ts'
+import { Fields } from '../../../lib/json/json-fields.ts'
 import { decodePem, decodeText, describeReadError } from '../../../lib/text-file.ts'
 
 /** The certificates for connections to a registry, in PEM format. */
@@ -59,15 +59,6 @@ export type HostConfig = {
 
 const FOLDERS = ['/etc/containerd/certs.d', '/etc/docker/certs.d']
 const FILE = 'hosts.toml'
-const MEMBERS = [
-  'capabilities',
-  'ca',
-  'client',
-  'skip_verify',
-  'override_path',
-  'header',
-  'dial_timeout',
-]
 
 const NO_CERTIFICATES: Certificates = { authorities: [], own: [] }
 const PLAIN_ENTRY: HostEntry = {
@@ -135,47 +126,38 @@ async function readCertificates(folder: string, names: readonly string[]): Promi
 
 async function readToml(folder: string): Promise<HostConfig> {
   const json: unknown = parse(decodeText(await readFile(join(folder, FILE)), join(folder, FILE)))
-  const root = { json, path: FILE }
-  const at = knownMembersOf(root, [...MEMBERS, 'server', 'host'])
-  const hosts = at('host')
-  const addresses = Object.keys(hosts.json ?? {})
-  const host = membersOf(hosts, addresses)
-  const mirrors = addresses.map((address) => {
-    const place = host(address)
-    return readEntry(folder, address, knownMembersOf(place, MEMBERS))
-  })
+  const fields = new Fields(json, FILE)
+  const hosts = fields.object('host', (table) =>
+    table.names().map((address) => ({ address, host: table.object(address, (host) => host) })),
+  )
   return {
-    mirrors: await Promise.all(mirrors),
-    server: await readEntry(folder, textOf(at('server')), at),
+    mirrors: await Promise.all(hosts.map(({ address, host }) => readEntry(folder, address, host))),
+    server: await readEntry(folder, fields.text('server'), fields),
   }
 }
 
-async function readEntry(
-  folder: string,
-  address: string,
-  at: (name: string) => JsonPlace,
-): Promise<HostEntry> {
-  const capabilities = listOf(at('capabilities'), textOf)
+async function readEntry(folder: string, address: string, fields: Fields): Promise<HostEntry> {
+  const capabilities = fields.texts('capabilities')
   const isAble = (capability: 'pull' | 'resolve'): boolean =>
     capabilities.length === 0 || capabilities.includes(capability)
   const read = (path: string): Promise<string> => readPem(resolve(folder, path))
-  const own = listOneOrMore(at('client')).map(async (place) => {
+  const own = fields.oneOrMore('client', async (clients, client) => {
     // The certificate and the key can be in two files, or together in one file.
-    const [cert = '', key = cert] = listOneOrMore(place).map(textOf)
+    const [cert = '', key = cert] = readTexts(clients, client)
     return { cert: await read(cert), key: await read(key) }
   })
   return {
     address,
     canResolve: isAble('resolve'),
     canPull: isAble('pull'),
-    skipsVerify: isTrue(at('skip_verify')),
-    isWhole: isTrue(at('override_path')),
-    headers: readHeaders(at('header')),
+    skipsVerify: fields.flag('skip_verify'),
+    isWhole: fields.flag('override_path'),
+    headers: fields.object('header', readHeaders),
     certificates: {
-      authorities: await Promise.all(listOneOrMore(at('ca')).map((place) => read(textOf(place)))),
+      authorities: await Promise.all(readTexts(fields, 'ca').map(read)),
       own: await Promise.all(own),
     },
-    dialMs: readDuration(at('dial_timeout')),
+    dialMs: readDuration(fields, 'dial_timeout'),
   }
 }
 
@@ -197,24 +179,11 @@ function explain(cause: unknown): string {
   return `${FILE}, line ${cause.line}, column ${cause.column}: ${reason}`
 }
 
-/**
- * Returns a function that looks up settings in one section of `hosts.toml`. `names` lists the
- * supported settings. All other settings are silently ignored.
- */
-function knownMembersOf(place: JsonPlace, names: readonly string[]): (name: string) => JsonPlace {
-  const json = place.json ?? {}
-  const isTable = typeof json === 'object' && !Array.isArray(json)
-  const known = isTable
-    ? Object.fromEntries(Object.entries(json).filter(([name]) => names.includes(name)))
-    : json
-  return membersOf({ ...place, json: known }, names)
-}
-
-function readDuration(place: JsonPlace): number | undefined {
-  const text = textOf(place)
+function readDuration(fields: Fields, name: string): number | undefined {
+  const text = fields.text(name)
   if (text === '') return undefined
   const nanoseconds = findDuration(text)
-  if (nanoseconds === undefined) throw refuse(place, 'must be a duration such as "5s"')
+  if (nanoseconds === undefined) throw fields.refuse(name, 'must be a duration such as "5s"')
   return nanoseconds / 1e6
 }
 
@@ -222,21 +191,12 @@ function readDuration(place: JsonPlace): number | undefined {
  * Reads the custom HTTP headers from a section of `hosts.toml`. If a header has several values, the
  * values are joined with commas.
  */
-function readHeaders(place: JsonPlace): Readonly<Record<string, string>> {
-  const names = Object.keys(place.json ?? {})
-  const at = membersOf(place, names)
+function readHeaders(fields: Fields): Readonly<Record<string, string>> {
   return Object.fromEntries(
-    names.map((name) => [name.toLowerCase(), listOneOrMore(at(name)).map(textOf).join(', ')]),
+    fields.names().map((name) => [name.toLowerCase(), readTexts(fields, name).join(', ')]),
   )
 }
 
-function listOneOrMore(place: JsonPlace): readonly JsonPlace[] {
-  if (place.json === undefined) return []
-  return Array.isArray(place.json) ? listOf(place, (item) => item) : [place]
-}
-
-function isTrue(place: JsonPlace): boolean {
-  const json = place.json ?? false
-  if (typeof json !== 'boolean') throw refuse(place, 'must be true or false')
-  return json
+function readTexts(fields: Fields, name: string): readonly string[] {
+  return fields.oneOrMore(name, (items, item) => items.text(item))
 }
