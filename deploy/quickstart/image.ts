@@ -7,6 +7,8 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { gzipSync } from 'node:zlib'
+import { encodeTar } from '../../lib/io/tar.ts'
+import { type NewHeader, TAR_TYPES } from '../../lib/io/tar-header.ts'
 
 export type ImageFile = {
   /** The path in the image, without a leading slash. Missing parent folders are created. */
@@ -193,44 +195,22 @@ export async function pushImage(
  * them.
  */
 export function formatTar(files: readonly ImageFile[]): Uint8Array {
-  const blocks = files.flatMap((file) => {
-    const content = file.kind === 'file' ? Buffer.from(file.content) : Buffer.alloc(0)
-    const padding = Buffer.alloc((512 - (content.length % 512)) % 512)
-    return [formatHeader(file, content.length), content, padding]
-  })
-  return Buffer.concat([...blocks, Buffer.alloc(1024)])
+  return encodeTar(
+    files.map((file) => ({
+      header: headerOf(file),
+      data: Buffer.from(file.kind === 'file' ? file.content : ''),
+    })),
+  )
 }
 
-function formatHeader(file: ImageFile, size: number): Buffer {
-  const header = Buffer.alloc(512)
-  const name = file.kind === 'folder' ? `${file.path}/` : file.path
-  const octal = (value: number, at: number, length: number): void => {
-    header.write(`${value.toString(8).padStart(length - 1, '0')}\0`, at)
-  }
-  // Paths of more than 100 characters are split at a slash, as in the ustar format.
-  const cut = name.length > 100 ? name.indexOf('/', name.length - 101) : -1
-  header.write(cut === -1 ? name : name.slice(cut + 1), 0, 100)
-  if (cut !== -1) header.write(name.slice(0, cut), 345, 155)
-  octal(file.mode, 100, 8)
-  octal(file.uid, 108, 8)
-  octal(file.gid, 116, 8)
-  octal(size, 124, 12)
-  octal(0, 136, 12)
-  header.write('        ', 148)
-  header.write({ file: '0', folder: '5', link: '2', 'hard link': '1', device: '3' }[file.kind], 156)
-  const text = file.kind === 'file' ? '' : Buffer.from(file.content).toString()
-  if (file.kind === 'device') {
-    const [major = 0, minor = 0] = text.split(':').map(Number)
-    octal(major, 329, 8)
-    octal(minor, 337, 8)
-  } else header.write(text, 157, 100)
-  header.write('ustar\x0000', 257)
-  octal(
-    header.reduce((sum, byte) => sum + byte, 0),
-    148,
-    7,
-  )
-  return header
+function headerOf({ path, kind, mode, uid, gid, content }: ImageFile): NewHeader {
+  const name = kind === 'folder' ? `${path}/` : path
+  const header = { name, type: TAR_TYPES[kind === 'hard link' ? 'hardLink' : kind], mode, uid, gid }
+  if (kind === 'file') return header
+  const text = Buffer.from(content).toString()
+  if (kind !== 'device') return { ...header, linkName: text }
+  const [major = 0, minor = 0] = text.split(':').map(Number)
+  return { ...header, major, minor }
 }
 
 function descriptor(mediaType: string, blob: Blob): Readonly<Record<string, unknown>> {

@@ -8,6 +8,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Transform } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
+import { hasTarMagic, MAGIC_END_BYTES } from '../../lib/io/tar-header.ts'
 import {
   type DecompressOptions,
   decompress,
@@ -19,10 +20,6 @@ import {
 import { toRefusal } from './open-in-root.ts'
 import { joined } from './unpack.ts'
 
-/** The magic string that identifies a tar header, and its offset. */
-const TAR_MARK = 'ustar'
-const TAR_MARK_AT = 257
-const HEAD_BYTES = TAR_MARK_AT + TAR_MARK.length
 /** Limits the temporary files, so that a small archive cannot fill the node's disk. */
 const STORED_BYTES_MAX: number = 1024 ** 3
 const FOREVER: AbortSignal = new AbortController().signal
@@ -35,7 +32,7 @@ export async function usingPlainArchive(
 ): Promise<void> {
   const pieces = given[Symbol.asyncIterator]()
   let head = Buffer.alloc(0)
-  while (head.length < HEAD_BYTES) {
+  while (head.length < MAGIC_END_BYTES) {
     const next = await pieces.next()
     if (next.done === true) break
     head = Buffer.concat([head, next.value])
@@ -43,8 +40,7 @@ export async function usingPlainArchive(
   if (head.length === 0) return use(given)
   const archive = joined(head, pieces)
   // Check for tar first, because a tar archive's first file name can look like compression magic.
-  const isPlain = head.toString('latin1', TAR_MARK_AT, HEAD_BYTES) === TAR_MARK
-  if (isPlain || !isCompressed(head)) return use(archive)
+  if (hasTarMagic(head) || !isCompressed(head)) return use(archive)
   const decompressor = findDecompressor(head.toString('hex'))
   if (decompressor !== undefined) return use(decompressStream(archive, decompressor))
   const own = await mkdtemp(join(folder, 'upload-'))

@@ -6,6 +6,7 @@
 import { createTarDecoder, createTarPacker, type TarHeader } from 'modern-tar'
 import { messageOf, SwarmError } from '../errors.ts'
 import { trimEndOf } from '../trim-end.ts'
+import { encodeEnd, encodeEntry, type NewHeader } from './tar-header.ts'
 
 export type TarEntry = {
   /** The entry's name, without a trailing slash. */
@@ -140,6 +141,19 @@ export async function* writeTar(
   } finally {
     await writing
   }
+}
+
+/**
+ * Returns a small tar archive in one piece. Unlike `writeTar`, it can describe devices, and the same
+ * entries always give the same bytes.
+ */
+export function encodeTar(
+  entries: readonly { readonly header: NewHeader; readonly data: Uint8Array }[],
+): Uint8Array {
+  return Buffer.concat([
+    ...entries.map(({ header, data }) => encodeEntry(header, data)),
+    encodeEnd(),
+  ])
 }
 
 function entryOf({ name, type, size, mode, uid, gid, mtime, linkname }: TarHeader): TarEntry {

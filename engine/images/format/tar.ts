@@ -8,7 +8,16 @@ import type { FileHandle } from 'node:fs/promises'
 import { posix } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
 import { PATH_LENGTH_MAX } from '../../../lib/io/tar.ts'
-import { trimEndOf } from '../../../lib/trim-end.ts'
+import {
+  BLOCK_BYTES,
+  decodeHeader,
+  decodePaxRecords,
+  findPaxValue,
+  hasValidChecksum,
+  padToBlocks,
+  TAR_TYPES,
+  type TarHeader,
+} from '../../../lib/io/tar-header.ts'
 
 /**
  * The location of each regular file in a tar archive, by normalised name. A link maps to the
@@ -18,19 +27,12 @@ export type TarIndex = ReadonlyMap<string, TarRange>
 
 export type TarRange = { readonly offset: number; readonly sizeBytes: number }
 
-const BLOCK = 512
 const ENTRIES_MAX = 100_000
 const META_BYTES_MAX = 1024 * 1024
 const LINKS_MAX = 10
 /** The keys of an extended header that the index needs. */
 const META_KEYS = ['path', 'linkpath', 'size']
-
-type Header = {
-  readonly name: string
-  readonly linkName: string
-  readonly type: string
-  readonly sizeBytes: number
-}
+const META_TYPES: readonly string[] = [TAR_TYPES.pax, TAR_TYPES.longName, TAR_TYPES.longLinkName]
 
 /**
  * Returns the positions of the files in the archive. Throws SwarmError `data-loss` if the file is
@@ -42,16 +44,16 @@ export async function indexTar(file: FileHandle, what: string): Promise<TarIndex
   const { size } = await file.stat()
   let overrides: ReadonlyMap<string, string> = new Map()
   let offset = 0
-  for (let count = 0; offset + BLOCK <= size; count++) {
+  for (let count = 0; offset + BLOCK_BYTES <= size; count++) {
     if (count > ENTRIES_MAX)
       throw new SwarmError('resource-exhausted', `${what} has too many files`)
-    const block = await readAt(file, offset, BLOCK)
+    const block = await readAt(file, offset, BLOCK_BYTES)
     if (block.every((byte) => byte === 0)) break
     const header = override(parseHeader(block, what), overrides)
-    const data = offset + BLOCK
+    const data = offset + BLOCK_BYTES
     if (data + header.sizeBytes > size) throw new SwarmError('data-loss', `${what} is truncated`)
-    offset = data + Math.ceil(header.sizeBytes / BLOCK) * BLOCK
-    if (['x', 'L', 'K'].includes(header.type)) {
+    offset = data + padToBlocks(header.sizeBytes)
+    if (META_TYPES.includes(header.type)) {
       const meta = await readAt(file, data, Math.min(header.sizeBytes, META_BYTES_MAX))
       overrides = new Map([...overrides, ...parseMeta(header.type, meta)])
       continue
@@ -60,11 +62,11 @@ export async function indexTar(file: FileHandle, what: string): Promise<TarIndex
     if (Math.max(header.name.length, header.linkName.length) > PATH_LENGTH_MAX)
       throw new SwarmError('data-loss', `${what} has a path of over ${PATH_LENGTH_MAX} characters`)
     const name = cleanName(header.name)
-    if (header.type === '0' || header.type === '\0' || header.type === '') {
+    if (header.type === TAR_TYPES.file || header.type === '') {
       places.set(name, { offset: data, sizeBytes: header.sizeBytes })
-    } else if (header.type === '2') {
+    } else if (header.type === TAR_TYPES.link) {
       links.set(name, cleanName(posix.join(posix.dirname(name), header.linkName)))
-    } else if (header.type === '1') {
+    } else if (header.type === TAR_TYPES.hardLink) {
       links.set(name, cleanName(header.linkName))
     }
   }
@@ -91,32 +93,11 @@ export async function readAt(
   return bytes.subarray(0, filled)
 }
 
-function parseHeader(block: Uint8Array, what: string): Header {
-  const text = (from: number, length: number): string => {
-    const field = block.subarray(from, from + length)
-    const end = field.indexOf(0)
-    return new TextDecoder().decode(end === -1 ? field : field.subarray(0, end))
-  }
-  const sum = block.reduce((total, byte, at) => total + (at >= 148 && at < 156 ? 0x20 : byte), 0)
-  if (sum !== Number.parseInt(text(148, 8).trim(), 8)) {
+function parseHeader(block: Uint8Array, what: string): TarHeader {
+  if (!hasValidChecksum(block))
     throw new SwarmError('data-loss', `${what} is not a tar archive, or is damaged`)
-  }
-  const prefix = text(257, 5) === 'ustar' ? text(345, 155) : ''
-  return {
-    name: prefix === '' ? text(0, 100) : `${prefix}/${text(0, 100)}`,
-    linkName: text(157, 100),
-    type: text(156, 1),
-    sizeBytes: parseSize(block.subarray(124, 136), what),
-  }
-}
-
-/** Parses a tar header's size field. It is octal, or binary if the high bit is set. */
-function parseSize(field: Uint8Array, what: string): number {
-  const isBinary = ((field[0] ?? 0) & 0x80) !== 0
-  const size = isBinary
-    ? field.subarray(1).reduce((value, byte) => value * 256 + byte, 0)
-    : Number.parseInt(trimEndOf(new TextDecoder().decode(field), '\0 ') || '0', 8)
-  if (Number.isSafeInteger(size) && size >= 0) return size
+  const header = decodeHeader(block)
+  if (Number.isSafeInteger(header.sizeBytes) && header.sizeBytes >= 0) return header
   throw new SwarmError('data-loss', `${what} has a file with an invalid size`)
 }
 
@@ -125,26 +106,20 @@ function parseSize(field: Uint8Array, what: string): number {
  * normal header: its path, link target or size.
  */
 function parseMeta(type: string, meta: Uint8Array): ReadonlyMap<string, string> {
-  const decoder = new TextDecoder()
-  const text = decoder.decode(meta)
-  if (type === 'L') return new Map([['path', text.split('\0', 1)[0] ?? '']])
-  if (type === 'K') return new Map([['linkpath', text.split('\0', 1)[0] ?? '']])
+  if (type !== TAR_TYPES.pax) {
+    const [text = ''] = new TextDecoder().decode(meta).split('\0', 1)
+    return new Map([[type === TAR_TYPES.longName ? 'path' : 'linkpath', text]])
+  }
+  const records = decodePaxRecords(meta)
   const values = new Map<string, string>()
-  let offset = 0
-  while (offset < meta.length) {
-    const space = meta.indexOf(0x20, offset)
-    const length = Number(decoder.decode(meta.subarray(offset, Math.max(space, offset))))
-    if (space === -1 || !Number.isSafeInteger(length) || offset + length <= space) break
-    const record = decoder.decode(meta.subarray(space + 1, offset + length - 1))
-    const equals = record.indexOf('=')
-    const key = record.slice(0, Math.max(0, equals))
-    if (META_KEYS.includes(key)) values.set(key, record.slice(equals + 1))
-    offset += length
+  for (const key of META_KEYS) {
+    const value = findPaxValue(records, key)
+    if (value !== undefined) values.set(key, value)
   }
   return values
 }
 
-function override(header: Header, overrides: ReadonlyMap<string, string>): Header {
+function override(header: TarHeader, overrides: ReadonlyMap<string, string>): TarHeader {
   const size = overrides.get('size')
   return {
     ...header,
