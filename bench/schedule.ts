@@ -13,8 +13,8 @@ import { spawnSync } from 'node:child_process'
 import { newId } from '../lib/id.ts'
 import { newSeededRandom } from '../lib/random.ts'
 import { ControlLoops } from '../manager/control-loops.ts'
+import { newLoops } from '../manager/handlers.ts'
 import { newTaskId } from '../manager/model/task.ts'
-import { Scheduler } from '../manager/scheduler/scheduler.ts'
 import type { Change } from '../manager/store/change.ts'
 import { decodeEntry, encodeEntry, newEntry } from '../manager/store/entry.ts'
 import { Store } from '../manager/store/store.ts'
@@ -160,10 +160,7 @@ function spawn(name: string, isWhole: boolean): Found {
 /** Creates a store with the scenario's nodes and pending tasks, and runs the scheduler once. */
 function measure(each: Scenario, isWhole: boolean): Measured {
   const store = newWorld(each)
-  const scheduler = new Scheduler()
-  const loops = new ControlLoops([
-    { name: 'scheduler', reconcile: (round) => scheduler.reconcile(round), knowsOwn: true },
-  ])
+  const loops = new ControlLoops(newLoops().filter(({ name }) => name === 'scheduler'))
   const subscription = store.feed.subscribe({ eventsMax: 10 * ENTRY })
   const working = isWhole ? store.working() : undefined
   const random = newSeededRandom('bench/schedule')

@@ -11,22 +11,11 @@
 import { assert, defined } from '../lib/assert.ts'
 import { isEqual } from '../lib/equal.ts'
 import { newSeededRandom, type SeededRandom } from '../lib/random.ts'
-import { newAllocator } from '../manager/allocator/allocator.ts'
 import { ControlLoops, type Loop } from '../manager/control-loops.ts'
+import { newLoops } from '../manager/handlers.ts'
 import { matchesConstraints, parseConstraints } from '../manager/model/constraint.ts'
 import { withNodeStatus } from '../manager/model/node.ts'
 import { compareAge, getState, withManagerState, withStatus } from '../manager/model/task.ts'
-import { newDrainReconciler } from '../manager/orchestrator/drain.ts'
-import { newEnforcer } from '../manager/orchestrator/enforcer.ts'
-import { newGlobalReconciler } from '../manager/orchestrator/global.ts'
-import { newJobReconciler } from '../manager/orchestrator/jobs.ts'
-import { newReaper } from '../manager/orchestrator/reaper.ts'
-import { newRebalanceReconciler } from '../manager/orchestrator/rebalance.ts'
-import { newReplacedReconciler } from '../manager/orchestrator/replaced-versions.ts'
-import { newReplicatedReconciler } from '../manager/orchestrator/replicated.ts'
-import { newRestartReconciler } from '../manager/orchestrator/restart.ts'
-import { newStartOrderReconciler } from '../manager/orchestrator/start-order.ts'
-import { newUpdateReconciler } from '../manager/orchestrator/update.ts'
 import type { Change } from '../manager/store/change.ts'
 import type { Changed, Outcome, Problem, Reconcile, Round } from '../manager/store/round.ts'
 import type { Store } from '../manager/store/store.ts'
@@ -47,23 +36,11 @@ export const WALL_MS = 1_700_000_000_000
 const ROUNDS_MAX = 2_000
 const NO_NODE = 'no suitable node'
 
-/** Returns fresh control loops, in the order that a leader runs them. */
-export function newLoops(): readonly Loop[] {
-  return [
-    { name: 'start-order', reconcile: newStartOrderReconciler() },
-    { name: 'replicated', reconcile: newReplicatedReconciler() },
-    { name: 'global', reconcile: newGlobalReconciler() },
-    { name: 'jobs', reconcile: newJobReconciler() },
-    { name: 'update', reconcile: newUpdateReconciler() },
-    { name: 'drain', reconcile: newDrainReconciler() },
-    { name: 'rebalance', reconcile: newRebalanceReconciler() },
-    { name: 'restart', reconcile: newRestartReconciler() },
-    { name: 'enforcer', reconcile: newEnforcer() },
-    { name: 'allocator', reconcile: newAllocator() },
-    { name: 'scheduler', reconcile: schedule },
-    { name: 'reaper', reconcile: newReaper() },
-    { name: 'replaced', reconcile: newReplacedReconciler() },
-  ]
+/** Returns a leader's control loops, with a simple scheduler in place of the real one. */
+function newSimpleLoops(): readonly Loop[] {
+  return newLoops().map((loop) =>
+    loop.name === 'scheduler' ? { name: loop.name, reconcile: schedule } : loop,
+  )
 }
 
 const NO_IDS: ReadonlySet<string> = new Set()
@@ -123,7 +100,11 @@ export class Orchestration {
    * `loops` is a factory for the control loops to run. By default, they include a simplified
    * scheduler. A test that needs the real scheduler passes its own factory.
    */
-  constructor(world: World, seed: number | string = 1, loops: () => readonly Loop[] = newLoops) {
+  constructor(
+    world: World,
+    seed: number | string = 1,
+    loops: () => readonly Loop[] = newSimpleLoops,
+  ) {
     this.#newLoops = loops
     this.#loops = new ControlLoops(loops())
     this.store = storeWith(world)
