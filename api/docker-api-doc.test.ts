@@ -1,54 +1,21 @@
 /**
  * Compares docs/docker-api.md with Docker's official API definition and with the server. The page
- * must list every operation of the API and describe what the server really does. Every field on the
- * page must have a test (`test/field-tests.ts`).
+ * must list every operation of the API and describe what the server really does. The tables of
+ * fields are checked in `shape/documented-fields.test.ts`.
  */
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { ApiClient } from '../test/api-client.ts'
 import { EngineDefinition } from '../test/engine-definition.ts'
-import { FIELD_TESTS } from '../test/field-tests.ts'
 import { ROUTES } from './routes/all-routes.ts'
 
 const PAGE = readFileSync(join(import.meta.dirname, '../docs/docker-api.md'), 'utf8')
 const ROWS = [...PAGE.matchAll(/^\| `([A-Z]+ \/[^`]*)` \| (done|404|501) \| (.*) \|$/gm)].map(
   ([, operation = '', status = '', why = '']) => ({ operation, status, why }),
 )
-/** The table rows in docs/docker-api.md that describe API fields. */
-const FIELDS = [...PAGE.matchAll(/^\| (`[A-Z][A-Za-z.]*`.*?) \| (.*) \|$/gm)].map(
-  ([, field = '', state = '']) => ({ field, state }),
-)
-
-/** Whether the file contains a test with this name. */
-function hasTest({ file, test: name }: { readonly file: string; readonly test: string }): boolean {
-  const path = join(import.meta.dirname, '..', file)
-  if (!existsSync(path)) return false
-  const text = readFileSync(path, 'utf8')
-  return ["'", '`', '"'].some((quote) => text.includes(`${quote}${name}${quote}`))
-}
 
 describe('docs/docker-api.md', () => {
-  test('every field has tests, and all of them exist', () => {
-    expect(FIELDS.length).toBeGreaterThan(70)
-    expect(FIELD_TESTS.map(([field]) => field)).toEqual(FIELDS.map(({ field }) => field))
-    expect(FIELD_TESTS.filter(([, tests]) => tests.length === 0)).toEqual([])
-    expect(FIELD_TESTS.flatMap(([, tests]) => tests).filter((each) => !hasTest(each))).toEqual([])
-  })
-
-  test('marks a field as refused only if its test refuses it', () => {
-    const texts = ['./routes.test.ts', './shape/service-spec.test.ts'].map((file) =>
-      readFileSync(join(import.meta.dirname, file), 'utf8'),
-    )
-    const missing = FIELDS.filter(({ state }) => state.startsWith('refused')).flatMap(({ field }) =>
-      [...field.matchAll(/`([\w.]+)`/g)]
-        .map(([, path = '']) => path.split('.').at(-1) ?? '')
-        .filter((name) => texts.every((text) => !text.includes(name))),
-    )
-
-    expect(missing).toEqual([])
-  })
-
   test('names every operation of the definition, and gives a reason for what is not done', () => {
     const operations = EngineDefinition.find()?.listOperations() ?? ROWS.map((row) => row.operation)
 

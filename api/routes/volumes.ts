@@ -9,20 +9,11 @@ import { randomBytes } from 'node:crypto'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { ANONYMOUS_LABEL, type VolumeRequest } from '../../rules/volume-options.ts'
 import { emitObjectEvent } from '../containers/emit-event.ts'
-import {
-  findFlag,
-  getFilters,
-  isSet,
-  passes,
-  passesLabels,
-  passesPattern,
-  passesPruneLabels,
-} from '../query.ts'
+import { findFlag, getFilters, isSet, passes, passesLabels, passesPattern, passesPruneLabels } from '../query.ts'
 import type { ApiRequest } from '../request.ts'
 import { type Answer, type Api, done, json, type Route } from '../route.ts'
-import { fieldsOf, labels, object, type Shape, text, unsupported } from '../shape/shape.ts'
-import { volumeToJson } from '../shape/volume.ts'
-import { volumeDriver } from '../shape/volume-driver.ts'
+import { labels } from '../shape/shape.ts'
+import { volumeToJson, wantedVolume } from '../shape/volume.ts'
 
 const NAME_BYTES = 32
 /**
@@ -30,20 +21,6 @@ const NAME_BYTES = 32
  * it to remove all unused volumes.
  */
 const API_VERSION_ANONYMOUS = 142
-
-const ofVolume = fieldsOf<VolumeRequest>()
-const wantedVolume: Shape<VolumeRequest> = object<VolumeRequest>(
-  { name: '', labels: new Map(), options: new Map() },
-  {
-    Name: ofVolume.some('name', text),
-    // Creating a volume with any driver other than `local` fails with 404. Docker gives the same
-    // status for an unknown driver.
-    Driver: volumeDriver('not-found'),
-    DriverOpts: ofVolume.some('options', labels),
-    Labels: ofVolume.some('labels', labels),
-    ClusterVolumeSpec: unsupported(),
-  },
-)
 
 export const volumeRoutes: readonly Route[] = [
   { method: 'GET', path: '/volumes', answer: listVolumes },

@@ -113,6 +113,7 @@ const genericResource: Shape<GenericResource> = {
         : { discrete: undefined, named: { kind, name } },
     ),
   isEmpty: () => false,
+  fields: either.fields,
 }
 
 export const genericResources: Shape<readonly GenericResource[]> = list(genericResource)

@@ -33,6 +33,7 @@ export const seccomp: Field<ContainerSpec> = {
     if (profile.length > 0) return shape.write({ mode: 'custom', profile })
     return seccompUnconfined ? shape.write({ mode: 'unconfined', profile }) : undefined
   },
+  fields: shape.fields,
 }
 
 function decode(text: Uint8Array, path: string): string {

@@ -318,6 +318,7 @@ const limitsField: Field<ResourceRequirements> = {
       ? undefined
       : limits.write({ ...(amount ?? emptyResources), pids: pidsLimit }),
   keep: limits.keep,
+  fields: limits.fields,
 }
 
 /**
@@ -492,6 +493,7 @@ const modeField: Field<ServiceSpec> = {
       ...(mode?.kind === 'replicatedJob' && { replicatedJob: mode.replicatedJob }),
       ...(mode?.kind === 'globalJob' && { globalJob: mode.globalJob }),
     }),
+  fields: modes.fields,
 }
 
 /**
@@ -517,6 +519,7 @@ const outerNetworks: Field<ServiceSpec> = {
   write: ({ task, networksBesideTask }) =>
     networksBesideTask ? list(network, ['Target']).write(task?.networks ?? []) : undefined,
   keep: list(network, ['Target']).keep,
+  fields: network.fields,
 }
 
 const taskTemplate: Field<ServiceSpec> = {
@@ -529,6 +532,7 @@ const taskTemplate: Field<ServiceSpec> = {
   write: ({ task, networksBesideTask }) =>
     task && taskSpec.write(networksBesideTask ? { ...task, networks: [] } : task),
   keep: taskSpec.keep,
+  fields: taskSpec.fields,
 }
 
 const ofDependency = fieldsOf<ServiceDependency>()

@@ -38,6 +38,8 @@ export type Shape<T> = {
    * from the stored object. This function is absent if every API version has all the fields.
    */
   readonly keep?: Keep | undefined
+  /** The fields of the object, or of each item of the list. It is absent for other values. */
+  readonly fields?: Outline | undefined
 }
 
 /**
@@ -51,9 +53,15 @@ export type Field<T> = {
   /** The API version that introduced the field. If undefined, every client knows the field. */
   readonly since?: number
   readonly keep?: Keep | undefined
+  readonly fields?: Outline | undefined
 }
 
 export type Fields<T> = Readonly<Record<string, Field<T>>>
+
+/** The fields of an object of any type. A test compares them with docs/docker-api.md. */
+export type Outline = Readonly<
+  Record<string, Omit<Field<never>, 'read'> & { readonly read: (...given: never) => unknown }>
+>
 
 /**
  * The recursion limit for checking if a JSON value is empty. A more deeply nested value counts as
@@ -80,6 +88,7 @@ export function object<T>(
     write: (value) => writeFields(value, fields),
     isEmpty: () => false,
     keep: keepUnknown(fields),
+    fields,
   }
 }
 
@@ -131,6 +140,7 @@ export function group<T>(
       return options.isAlways || Object.keys(written).length > 0 ? written : undefined
     },
     keep: keepUnknown(fields),
+    fields,
   }
 }
 
@@ -146,11 +156,13 @@ export function fieldsOf<T>(): {
     read: (value, json, path) => ({ ...value, [key]: shape.read(json, path) }),
     write: (value) => shape.write(value[key]),
     keep: shape.keep,
+    fields: shape.fields,
   })
   const some = <K extends keyof T>(key: K, shape: Shape<T[K]>): Field<T> => ({
     read: always(key, shape).read,
     write: (value) => (shape.isEmpty(value[key]) ? undefined : shape.write(value[key])),
     keep: shape.keep,
+    fields: shape.fields,
   })
   return { some, always }
 }
@@ -345,6 +357,7 @@ export function list<T>(shape: Shape<T>, keys: readonly string[] = []): Shape<re
     },
     write: (value) => value.map((item) => shape.write(item)),
     isEmpty: (value) => value.length === 0,
+    fields: shape.fields,
   }
 }
 
@@ -354,6 +367,7 @@ export function maybe<T>(shape: Shape<T>): Shape<T | undefined> {
     write: (value) => (value === undefined ? undefined : shape.write(value)),
     isEmpty: (value) => value === undefined,
     keep: shape.keep,
+    fields: shape.fields,
   }
 }
 

@@ -205,7 +205,7 @@ function addressFields<T extends Addresses>(): {
 type InitBody = InitRequest & { readonly autolockManagers: boolean }
 
 const ofInit = fieldsOf<InitBody>()
-const initBody: Shape<InitBody> = object<InitBody>(
+export const initBody: Shape<InitBody> = object<InitBody>(
   {
     listenAddr: '',
     advertiseAddr: '',
