@@ -13,13 +13,7 @@ import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { getState, isJobTask, isOfOldIteration, newTask, withDesired } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
-import {
-  CHANGES_PER_ROUND,
-  type KeyOutcome,
-  NOTHING,
-  newReconciler,
-  serviceOfKey,
-} from './reconciler.ts'
+import { CHANGES_PER_ROUND, type KeyOutcome, NOTHING, newServiceReconciler } from './reconciler.ts'
 import { findDone, listRedundant } from './restart-policy.ts'
 import {
   createTask,
@@ -31,33 +25,8 @@ import {
   listWanted,
 } from './slots.ts'
 
-/**
- * The maximum number of tasks that this control loop creates in one run. Larger jobs need several
- * runs.
- */
-const CREATED_MAX = CHANGES_PER_ROUND
-
 export function newJobReconciler(): Reconcile {
-  return newReconciler({
-    listTouched,
-    reconcileKey,
-    subjectOf: serviceOfKey,
-    keysPerRound: 20,
-  })
-}
-
-/**
- * Returns the ids of the services that changed since the last run. Also returns a job's id if one
- * of its tasks has just ended or been told to stop.
- */
-function listTouched({ view, changed }: Round): Iterable<string> {
-  if (changed.all) return [...view.services.list()].map((service) => service.id)
-  const ids = new Set(changed.ids.services)
-  for (const taskId of changed.ids.tasks) {
-    const task = view.tasks.get(taskId)
-    if (task !== undefined && isJobTask(task) && isOver(task)) ids.add(task.serviceId)
-  }
-  return ids
+  return newServiceReconciler((_view, task) => isJobTask(task) && isOver(task), reconcileKey)
 }
 
 function isOver(task: Task): boolean {
@@ -86,7 +55,7 @@ function reconcileKey(round: Round, serviceId: string): KeyOutcome {
   const created: Change[] = []
   for (let number = 1; number <= totalCompletions && active < maxConcurrent; number++) {
     if (filled.has(number)) continue
-    if (created.length === CREATED_MAX) break
+    if (created.length === CHANGES_PER_ROUND) break
     active++
     created.push(createInSlot(round, service, number))
   }
@@ -96,7 +65,7 @@ function reconcileKey(round: Round, serviceId: string): KeyOutcome {
       ...endTasks(needless, 'shutdown', round.now),
       ...created,
     ],
-    more: created.length === CREATED_MAX ? [service.id] : [],
+    more: created.length === CHANGES_PER_ROUND ? [service.id] : [],
   }
 }
 

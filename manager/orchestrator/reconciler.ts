@@ -7,8 +7,10 @@
  * The remaining objects are checked in the next run, which is due immediately. Their keys need not
  * be persisted, because a new leader starts by checking everything.
  */
+import type { Task } from '../../proto/gen/objects.ts'
 import { type Change, changedId } from '../store/change.ts'
 import type { Outcome, Reconcile, Round } from '../store/round.ts'
+import type { View } from '../store/view.ts'
 import { isolated, type Subject } from './fault-isolation.ts'
 import { Timers } from './timers.ts'
 
@@ -92,6 +94,27 @@ export function newReconciler(plan: Plan): Reconcile {
     })
     return { ...outcome, nextMs: waiting.size > 0 ? round.now : timers.nextMs() }
   }
+}
+
+/**
+ * Creates a control loop that checks one whole service at a time. It checks a service if the
+ * service changed, or if `needsCheck` is true for one of its tasks that changed.
+ */
+export function newServiceReconciler(
+  needsCheck: (view: View, task: Task) => boolean,
+  reconcileKey: Plan['reconcileKey'],
+): Reconcile {
+  const listTouched = ({ view, changed }: Round): Iterable<string> => {
+    if (changed.all) return [...view.services.list()].map((service) => service.id)
+    const ids = new Set(changed.ids.services)
+    for (const taskId of changed.ids.tasks) {
+      const task = view.tasks.get(taskId)
+      if (task !== undefined && !ids.has(task.serviceId) && needsCheck(view, task))
+        ids.add(task.serviceId)
+    }
+    return ids
+  }
+  return newReconciler({ listTouched, reconcileKey, subjectOf: serviceOfKey, keysPerRound: 20 })
 }
 
 /**

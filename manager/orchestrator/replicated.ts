@@ -19,13 +19,7 @@ import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { isServing } from './disruption.ts'
 import { isLeaving } from './draining-tasks.ts'
-import {
-  CHANGES_PER_ROUND,
-  type KeyOutcome,
-  NOTHING,
-  newReconciler,
-  serviceOfKey,
-} from './reconciler.ts'
+import { CHANGES_PER_ROUND, type KeyOutcome, NOTHING, newServiceReconciler } from './reconciler.ts'
 import {
   createTask,
   desiredInSlot,
@@ -37,36 +31,16 @@ import {
   type Slot,
 } from './slots.ts'
 
-/**
- * The maximum number of tasks that one run of this reconciler creates. Larger services need several
- * runs.
- */
-const CREATED_MAX = CHANGES_PER_ROUND
-
 export function newReplicatedReconciler(): Reconcile {
-  return newReconciler({
-    listTouched,
-    reconcileKey,
-    subjectOf: serviceOfKey,
-    keysPerRound: 20,
-  })
+  return newServiceReconciler(mayNeedTask, reconcileKey)
 }
 
-/** Returns the ids of changed services, and of services with a slot that may need a new task. */
-function listTouched({ view, changed }: Round): Iterable<string> {
-  if (changed.all) return [...view.services.list()].map((service) => service.id)
-  const ids = new Set(changed.ids.services)
-  for (const taskId of changed.ids.tasks) {
-    const task = view.tasks.get(taskId)
-    // Look for replicas that need a new task. Skip tasks that are still meant to run. Also skip the
-    // desired state `remove`, which means that the replica was removed deliberately.
-    if (task === undefined || isWanted(task.desiredState) || task.desiredState === 'remove')
-      continue
-    const key = slotKey(task)
-    if (ids.has(task.serviceId) || key === undefined) continue
-    if (listWanted(listSlotTasks(view, key)).length === 0) ids.add(task.serviceId)
-  }
-  return ids
+/** Returns whether the task's slot may need a new task. */
+function mayNeedTask(view: View, task: Task): boolean {
+  // The desired state `remove` means that the replica was removed deliberately.
+  if (isWanted(task.desiredState) || task.desiredState === 'remove') return false
+  const key = slotKey(task)
+  return key !== undefined && listWanted(listSlotTasks(view, key)).length === 0
 }
 
 function reconcileKey(round: Round, serviceId: string): KeyOutcome {
@@ -80,7 +54,7 @@ function reconcileKey(round: Round, serviceId: string): KeyOutcome {
     filled.length > replicas ? keepSlots(round.view, { service, slots: filled }, replicas) : filled
   const used = new Set(kept.map((slot) => slot.number))
   const created: Change[] = []
-  for (let number = 1; used.size < replicas && created.length < CREATED_MAX; number++) {
+  for (let number = 1; used.size < replicas && created.length < CHANGES_PER_ROUND; number++) {
     if (used.has(number)) continue
     used.add(number)
     created.push(createInSlot(round, service, number))
