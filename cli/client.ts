@@ -9,12 +9,13 @@ import { parseApiToken } from '../lib/api-token.ts'
 import { type Code, SwarmError } from '../lib/errors.ts'
 import { type Json, parseJson, textAt } from '../lib/json/json.ts'
 import { systemCodeOf } from '../lib/system-error.ts'
+import { API_SOCKET } from '../rules/api-socket.ts'
 import { exchange, type HttpReply, type HttpRequest, upgrade, uploadTo } from './http.ts'
 import { readAllText } from './read-all.ts'
 import { readPem } from './text/read-text.ts'
 import { usageError } from './usage-error.ts'
 
-const DEFAULT_HOST = 'unix:///run/tsswarm/docker.sock'
+const DEFAULT_HOST = `unix://${API_SOCKET}`
 
 const CODES: ReadonlyMap<number, Code> = new Map([
   [400, 'invalid-argument'],

@@ -14,7 +14,12 @@ import type { Host } from '../runtime/host.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from './client.ts'
 import type { LimitedRoots } from './size-limited-roots.ts'
 import { UPPER } from './size-limited-roots.ts'
-import { type ContainerUser, needsUserFiles, resolveUser } from './spec/user.ts'
+import {
+  type ContainerUser,
+  needsUserFiles,
+  resolveUser,
+  USER_FILE_BYTES_MAX,
+} from './spec/user.ts'
 
 export type RootfsOptions = {
   readonly snapshotter: string
@@ -35,7 +40,6 @@ export type WrittenFiles = {
  * opening its device nodes. Writable mounts omit the first option.
  */
 const SAFE_OPTIONS = ['ro', 'nosuid', 'nodev', 'noexec']
-const FILE_BYTES_MAX: number = 4 * 1024 * 1024
 const USERS_MAX = 1_000
 
 export class Rootfs {
@@ -249,7 +253,7 @@ export async function readFileInRoot(root: string, path: string): Promise<string
   const found = await findInRoot(root, path)
   if (found === undefined) return ''
   const stat = await lstat(found)
-  if (!stat.isFile() || stat.size > FILE_BYTES_MAX) return ''
+  if (!stat.isFile() || stat.size > USER_FILE_BYTES_MAX) return ''
   await using file = await open(found, 'r')
   return await file.readFile('utf8')
 }

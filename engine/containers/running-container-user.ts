@@ -6,10 +6,8 @@
  */
 import { constants } from 'node:fs'
 import { open } from 'node:fs/promises'
-import { type ContainerUser, resolveUser } from '../containerd/spec/user.ts'
+import { type ContainerUser, resolveUser, USER_FILE_BYTES_MAX } from '../containerd/spec/user.ts'
 import { fdPathOf, openInRoot } from '../files/open-in-root.ts'
-
-const FILE_BYTES_MAX = 4 * 1024 * 1024
 
 /**
  * Returns a user's UID and group IDs in a running container. `root` is a path to the container's
@@ -30,7 +28,7 @@ async function readIn(root: string, path: string): Promise<string> {
   if (found === undefined) return ''
   await using handle = found.handle
   const stat = await handle.stat()
-  if (!stat.isFile() || stat.size > FILE_BYTES_MAX) return ''
+  if (!stat.isFile() || stat.size > USER_FILE_BYTES_MAX) return ''
   await using file = await open(fdPathOf(handle), constants.O_RDONLY)
   return await file.readFile('utf8')
 }

@@ -16,6 +16,7 @@ import { decodeText } from '../../lib/text-file.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import { parseGenericResources } from '../../manager/model/generic-resources.ts'
 import type { GenericResource } from '../../proto/gen/types.ts'
+import { API_SOCKET } from '../../rules/api-socket.ts'
 import { CONTROL_PORT, RAFT_PORT } from '../../rules/swarm-ports.ts'
 import { type AuditSettings, parseAuditSettings } from '../audit/audit-settings.ts'
 import { formatAddress, parseAddress } from '../io/address.ts'
@@ -74,7 +75,7 @@ export type Config = {
 
 const DEFAULTS = {
   'state-dir': '/var/lib/tsswarm',
-  api: ['unix:///run/tsswarm/docker.sock'],
+  api: [`unix://${API_SOCKET}`],
   listen: '0.0.0.0:2377',
   'raft-listen': '0.0.0.0:7946',
   'advertise-addr': '',

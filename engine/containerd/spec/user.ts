@@ -29,6 +29,8 @@ type Account = { readonly name: string; readonly uid: number; readonly gid: numb
 type Group = { readonly name: string; readonly gid: number; readonly members: readonly string[] }
 
 const ID_MAX = 2 ** 31 - 1
+/** A container's /etc/passwd or /etc/group counts as empty if it is larger than this. */
+export const USER_FILE_BYTES_MAX: number = 4 * 1024 * 1024
 
 /**
  * Returns a container's user and group IDs. An empty `user` means root. `further` lists the extra

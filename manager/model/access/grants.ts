@@ -5,6 +5,7 @@
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../../proto/gen/specs.ts'
+import { API_SOCKET } from '../../../rules/api-socket.ts'
 import { isServerDriver } from '../../../rules/log-driver.ts'
 import { SHARE_TYPES } from '../../../rules/volume-options.ts'
 import type { View } from '../../store/view.ts'
@@ -37,7 +38,7 @@ const VALUE_GRANTS = [
  */
 const NAME_GRANTS = /^(?:service|secret|config|network|volume)=/
 
-const API_SOCKETS = ['/var/run/docker.sock', '/run/docker.sock', '/run/tsswarm/docker.sock']
+const API_SOCKETS = ['/var/run/docker.sock', '/run/docker.sock', API_SOCKET]
 /** The options with which mount(8) or its helpers open a file or device of the host. */
 const HOST_FILE_OPTION = /^\s*"?(?:offset|sizelimit|encryption|verity|u?helper|cred)/i
 const READ_ONLY = ':ro'
