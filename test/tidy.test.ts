@@ -96,7 +96,17 @@ const IMPURE = [
   'engine/network/kernel.ts',
 ]
 
-const PURE = ['lib/', 'proto/', 'rules/', 'manager/', 'agent/', 'engine/network/']
+const PURE = [
+  'lib/',
+  'proto/',
+  'rules/',
+  'manager/',
+  'agent/',
+  'engine/network/',
+  'engine/runtime/health.ts',
+  'engine/standalone/model/',
+  'engine/standalone/lifecycle/',
+]
 
 /**
  * Pairs of files: the real implementation of an interface, and the simulator's implementation of

@@ -4,9 +4,13 @@
  */
 
 import type { LayerProgress, PullEvent } from '../../engine/runtime/node-image.ts'
-import { formatFamiliar, parseReference, referenceTarget } from '../../lib/docker/image-reference.ts'
-import type { JsonObject } from '../shape/shape.ts'
+import {
+  formatFamiliar,
+  parseReference,
+  referenceTarget,
+} from '../../lib/docker/image-reference.ts'
 import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
+import type { JsonObject } from '../shape/shape.ts'
 
 const COMPLETE = 'Pull complete'
 

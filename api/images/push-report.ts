@@ -5,8 +5,8 @@
 
 import type { LayerUpload, PushEvent } from '../../engine/runtime/node-image.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
-import type { JsonObject } from '../shape/shape.ts'
 import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
+import type { JsonObject } from '../shape/shape.ts'
 
 export class PushReport {
   readonly #tag: string

@@ -9,10 +9,17 @@ import { randomBytes } from 'node:crypto'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { ANONYMOUS_LABEL, type VolumeRequest } from '../../rules/volume-options.ts'
 import { emitObjectEvent } from '../containers/emit-event.ts'
-import { findFlag, getFilters, isSet, passes, passesLabels, passesPattern, passesPruneLabels } from '../query.ts'
+import {
+  findFlag,
+  getFilters,
+  isSet,
+  passes,
+  passesLabels,
+  passesPattern,
+  passesPruneLabels,
+} from '../query.ts'
 import type { ApiRequest } from '../request.ts'
 import { type Answer, type Api, done, json, type Route } from '../route.ts'
-import { labels } from '../shape/shape.ts'
 import { volumeToJson, wantedVolume } from '../shape/volume.ts'
 
 const NAME_BYTES = 32

@@ -6,7 +6,14 @@
 import type { ImageDetails } from '../../engine/runtime/node-image.ts'
 import type { ContainerHostInfo } from '../../engine/runtime/node-stores.ts'
 import type { StandaloneContainers } from '../../engine/standalone/local-containers.ts'
-import { NODE_ID_LABEL, SERVICE_ID_LABEL, SERVICE_NAME_LABEL, TASK_ID_LABEL, TASK_LABEL, TASK_NAME_LABEL } from '../../lib/docker/labels.ts'
+import {
+  NODE_ID_LABEL,
+  SERVICE_ID_LABEL,
+  SERVICE_NAME_LABEL,
+  TASK_ID_LABEL,
+  TASK_LABEL,
+  TASK_NAME_LABEL,
+} from '../../lib/docker/labels.ts'
 import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
 import { bridgeMacOf, macOf } from '../../lib/mac.ts'
 import { formatTaskName } from '../../manager/model/naming.ts'

@@ -1,11 +1,19 @@
-import type { Volume, VolumeRequest } from '../../rules/volume-options.ts'
-import { formatTime } from './objects.ts'
-import { type JsonObject, fieldsOf, labels, object, type Shape, text, unsupported } from './shape.ts'
-import { volumeDriver } from './volume-driver.ts'
 /**
  * Reads a request to create a volume, and converts a node's volume to Docker's JSON. Its size is
  * included only for `docker system df`.
  */
+import type { Volume, VolumeRequest } from '../../rules/volume-options.ts'
+import { formatTime } from './objects.ts'
+import {
+  fieldsOf,
+  type JsonObject,
+  labels,
+  object,
+  type Shape,
+  text,
+  unsupported,
+} from './shape.ts'
+import { volumeDriver } from './volume-driver.ts'
 
 const ofVolume = fieldsOf<VolumeRequest>()
 export const wantedVolume: Shape<VolumeRequest> = object<VolumeRequest>(

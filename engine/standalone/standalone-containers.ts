@@ -5,6 +5,7 @@
  * the runtime.
  */
 
+import { TIMER_MS_MAX } from '../../lib/clock.ts'
 import { newRandomName } from '../../lib/docker/random-name.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { systemRandom } from '../../lib/io/random.ts'
@@ -19,13 +20,18 @@ import type { MachineOptions } from './lifecycle/table.ts'
 import type { StandaloneContainers, StandaloneRun } from './local-containers.ts'
 import { isAlive, statusOf } from './model/container-state.ts'
 import type { WantedConnection } from './model/interfaces.ts'
-import type { StandaloneEvent, StandaloneExit, StandaloneStop, StandaloneUpdate, StandaloneWait, WantedStandalone } from './model/requests.ts'
+import type {
+  StandaloneEvent,
+  StandaloneExit,
+  StandaloneStop,
+  StandaloneUpdate,
+  StandaloneWait,
+  WantedStandalone,
+} from './model/requests.ts'
 import { newContainer } from './new-container.ts'
-import { TIMER_MS_MAX } from '../../lib/clock.ts'
 
 export type StandaloneContainersOptions = CallTargets &
   Pick<MachineOptions, 'checkDescription' | 'log'>
-
 
 export class NodeStandalone implements StandaloneContainers {
   readonly #options: StandaloneContainersOptions

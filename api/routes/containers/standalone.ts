@@ -10,7 +10,11 @@ import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
 import type { Network } from '../../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyResourceRequirements } from '../../../proto/gen/specs.ts'
-import { emptyStandaloneOptions, emptyStandaloneStatus, type StandaloneContainer } from '../../../proto/gen/standalone.ts'
+import {
+  emptyStandaloneOptions,
+  emptyStandaloneStatus,
+  type StandaloneContainer,
+} from '../../../proto/gen/standalone.ts'
 import { isStandaloneId } from '../../../rules/standalone-id.ts'
 import { listKnownNetworks } from '../../containers/container-facts.ts'
 import { findStandalone } from '../../containers/standalone-task.ts'
@@ -18,9 +22,21 @@ import { getFilters, isSet, passesPruneLabels } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, done, json, type Route } from '../../route.ts'
 import { fieldsOf, findMember, object, type Shape, text, unsupported } from '../../shape/shape.ts'
-import { containerRequest, type EndpointRequest, endpointRequest, NO_ENDPOINT, updateRequest } from '../../shape/standalone/standalone-request.ts'
+import {
+  containerRequest,
+  type EndpointRequest,
+  endpointRequest,
+  NO_ENDPOINT,
+  updateRequest,
+} from '../../shape/standalone/standalone-request.ts'
 import { listLabelWarnings } from '../../shape/standalone/standalone-security.ts'
-import { type NetworkReference, newEndpoint, newOptions, newRequirements, newWantedStandalone } from '../../shape/standalone/standalone-spec.ts'
+import {
+  type NetworkReference,
+  newEndpoint,
+  newOptions,
+  newRequirements,
+  newWantedStandalone,
+} from '../../shape/standalone/standalone-spec.ts'
 import { updateHostConfig } from '../../shape/standalone/standalone-update.ts'
 import { newUntilTest } from '../../time.ts'
 import { findContainer } from './containers.ts'

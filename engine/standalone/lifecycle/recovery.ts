@@ -4,12 +4,22 @@
  * background.
  */
 
+import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { emptyTask, type NetworkAddress } from '../../../proto/gen/objects.ts'
-import { emptyStandaloneContainer, emptyStandaloneEndpoint, type StandaloneContainer } from '../../../proto/gen/standalone.ts'
+import {
+  emptyStandaloneContainer,
+  emptyStandaloneEndpoint,
+  type StandaloneContainer,
+} from '../../../proto/gen/standalone.ts'
 import { isStandaloneId } from '../../../rules/standalone-id.ts'
 import type { Container } from '../../runtime/runtime.ts'
 import { isOnSwarm, listAttachments } from '../model/attachments.ts'
-import { afterExit, afterFailure, afterStart, mustStartWithDaemon } from '../model/container-state.ts'
+import {
+  afterExit,
+  afterFailure,
+  afterStart,
+  mustStartWithDaemon,
+} from '../model/container-state.ts'
 import { inStartOrder } from '../model/links.ts'
 import { type Entry, getStatus, hasProcess, newEntry } from './entry.ts'
 import { findCheckOf, watchHealth } from './health-checks.ts'
@@ -21,8 +31,6 @@ import { startAgain } from './start.ts'
 import { scheduleRestart } from './stop.ts'
 import { hold } from './swarm-networks.ts'
 import type { Table } from './table.ts'
-import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
-
 
 export function recover(table: Table, found: Found): Plan {
   const containers = new Map(found.containers.map((each) => [each.taskId, each]))

@@ -4,11 +4,15 @@
  * When the daemon restarts containers, it therefore starts the linked ones first.
  */
 
+import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { objectAt, parseJson, textsAt } from '../../../lib/json/json.ts'
 import { emptyTask, type Task } from '../../../proto/gen/objects.ts'
-import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
-import { emptyStandaloneOptions, type StandaloneContainer, type StandaloneLink } from '../../../proto/gen/standalone.ts'
+import {
+  emptyStandaloneOptions,
+  type StandaloneContainer,
+  type StandaloneLink,
+} from '../../../proto/gen/standalone.ts'
 import { isAlive, statusOf } from './container-state.ts'
 
 /**

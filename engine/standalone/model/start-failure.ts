@@ -4,9 +4,9 @@
  * missing, and 126 if it cannot be executed.
  */
 
+import { findStartExitCode } from '../../../lib/docker/start-exit-code.ts'
 import { messageOf, SwarmError } from '../../../lib/errors.ts'
 import type { StandaloneContainer } from '../../../proto/gen/standalone.ts'
-import { findStartExitCode } from '../../../lib/docker/start-exit-code.ts'
 import { statusOf } from './container-state.ts'
 
 /**
