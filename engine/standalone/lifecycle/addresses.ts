@@ -16,7 +16,7 @@ export function withAllAddresses(
   table: Table,
   container: StandaloneContainer,
 ): StandaloneContainer {
-  const others = table.listPlanned().filter(({ id }) => id !== container.id)
+  const others = listOthers(table, container)
   const placed = container.endpoints.reduce((known, { networkId, ofSwarm, ...wanted }) => {
     const own = known.task?.networks.find((each) => each.networkId === networkId)
     if (ofSwarm || own === undefined || own.addresses.length > 0) return known
@@ -37,7 +37,7 @@ export function withEndpoints(
   container: StandaloneContainer,
   endpoints: readonly WantedEndpoint[],
 ): StandaloneContainer {
-  const others = table.listPlanned().filter(({ id }) => id !== container.id)
+  const others = listOthers(table, container)
   const { task = emptyTask, options = emptyStandaloneOptions } = container
   const own = endpoints.filter(({ networkId }) => networkId !== DEFAULT_NETWORK)
   const networks = own.map(({ networkId, ofSwarm, ...wanted }) => {
@@ -56,4 +56,9 @@ export function withEndpoints(
     task: { ...task, networks: [...task.networks, ...networks] },
     endpoints: [...container.endpoints.filter(({ networkId }) => !joined.has(networkId)), ...own],
   }
+}
+
+/** Lists both the old and the new record of a container that changes, since the change may fail. */
+function listOthers(table: Table, own: StandaloneContainer): readonly StandaloneContainer[] {
+  return [...new Set([...table.list(), ...table.listPlanned()])].filter(({ id }) => id !== own.id)
 }

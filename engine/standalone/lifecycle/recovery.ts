@@ -110,11 +110,10 @@ function startUp(table: Table): void {
 
 function startWithDaemon(table: Table, entry: Entry): Plan {
   if (entry.presence === 'removed' || getStatus(entry).state !== 'restarting') return []
-  if (!isOnSwarm(entry.container))
-    return [table.orWarn(entry.id, 'could not restart a container', startAgain(table, entry))]
-  // The wait for the managers must not hold up the other containers.
-  scheduleRestart(table, entry)
-  return []
+  // A wait for the managers must not hold up the other containers.
+  if (isOnSwarm(entry.container)) scheduleRestart(table, entry)
+  else startAgain(table, entry)
+  return [until(() => !table.hasJob(entry, 'policy'))]
 }
 
 /**

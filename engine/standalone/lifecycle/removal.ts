@@ -5,8 +5,8 @@
 
 import { SIGKILL } from '../../../rules/signal.ts'
 import { type Entry, getOptions, getStatus, hasProcess, newConflict } from './entry.ts'
-import { stopChecks } from './health-checks.ts'
-import { act, attempt, call, decide, inTurn, type Plan, until } from './job.ts'
+import { stopChecks, watchHealth } from './health-checks.ts'
+import { act, attempt, call, decide, fail, inTurn, type Plan, until } from './job.ts'
 import { cancelRestart, end } from './stop.ts'
 import type { Table } from './table.ts'
 
@@ -37,7 +37,8 @@ export function remove(table: Table, entry: Entry, { isForced, hasVolumes }: Rem
 export function autoRemove(table: Table, entry: Entry): void {
   if (!getOptions(entry).autoRemove || hasProcess(entry)) return
   if (table.hasJob(entry, 'restart') || table.isBeingRemoved(entry)) return
-  const removing = inTurn(entry, () => destroy(table, entry, true))
+  // A start that is already under way keeps the container.
+  const removing = inTurn(entry, () => (hasProcess(entry) ? [] : destroy(table, entry, true)))
   table.addJob('auto-remove', entry, [
     until(() => entry.readers.size === 0, table.now.nowMs + READ_MS),
     table.orWarn(entry.id, 'could not remove a container', removing),
@@ -47,14 +48,17 @@ export function autoRemove(table: Table, entry: Entry): void {
 export function destroy(table: Table, entry: Entry, hasVolumes: boolean): Plan {
   const { id } = entry
   if (entry.presence === 'removed') return []
-  entry.restartMs = undefined
   stopChecks(table, entry)
-  table.setAttachments(id, [])
   return [
-    call({ kind: 'remove', id }, () => {
+    attempt([call({ kind: 'remove', id })], (error) => [
+      act(() => watchHealth(table, entry)),
+      fail(error),
+    ]),
+    act(() => {
+      table.setAttachments(id, [])
       entry.isErased = true
-      return [call({ kind: 'erase-record', id })]
     }),
+    call({ kind: 'erase-record', id }),
     act(() => table.forget(entry)),
     ...(hasVolumes ? removeVolumes(entry) : []),
     act(() => table.emit(entry, 'destroy')),

@@ -9,19 +9,22 @@ import { newStartFailure } from '../model/start-failure.ts'
 import { withAllAddresses } from './addresses.ts'
 import { type Entry, getOptions, getStatus, newConflict, refuseRemoved } from './entry.ts'
 import { findCheckOf, watchHealth } from './health-checks.ts'
-import { act, attempt, call, decide, fail, inTurn, type Plan, type Step } from './job.ts'
+import { act, attempt, call, decide, fail, inTurn, type Plan } from './job.ts'
 import { reclaimAddresses, setNetworks, updateNames } from './networks.ts'
-import { destroy } from './removal.ts'
+import { autoRemove, destroy } from './removal.ts'
 import { scheduleRestart, stop } from './stop.ts'
-import { join, unlink } from './swarm-networks.ts'
+import { join, leaveIfDown, unlink } from './swarm-networks.ts'
 import type { Table } from './table.ts'
+
+const MARKED = 'container is marked for removal and cannot be started'
 
 export function start(table: Table, entry: Entry): Plan {
   refuseRemoved(entry)
-  if (table.isBeingRemoved(entry))
-    throw newConflict('container is marked for removal and cannot be started')
+  if (table.isBeingRemoved(entry)) throw newConflict(MARKED)
   const starting = inTurn(entry, () => {
     refuseRemoved(entry)
+    // A `--rm` container may have exited while this request waited.
+    if (table.hasJob(entry, 'auto-remove')) throw newConflict(MARKED)
     const { state } = getStatus(entry)
     if (state === 'paused')
       throw newConflict('cannot start a paused container, try unpause instead')
@@ -33,26 +36,31 @@ export function start(table: Table, entry: Entry): Plan {
 }
 
 export function restart(table: Table, entry: Entry, wanted: StandaloneStop): Plan {
-  return [
-    ...stop(table, entry, wanted),
-    decide(() => start(table, entry)),
-    act(() => table.emit(entry, 'restart')),
-  ]
+  const plan = [...stop(table, entry, wanted), decide(() => start(table, entry))]
+  const onFailure = (error: unknown): Plan => {
+    // An exit during a restart keeps the container and its addresses. They are no longer needed.
+    const cleanUp = inTurn(entry, () => {
+      if (getStatus(entry).state !== 'exited') return []
+      return [act(() => leaveIfDown(table, entry)), act(() => autoRemove(table, entry))]
+    })
+    table.addJob('exit', entry, [cleanUp])
+    return [fail(error)]
+  }
+  return [attempt(plan, onFailure), act(() => table.emit(entry, 'restart'))]
 }
 
 export function restartIfDue(table: Table, entry: Entry): void {
-  if (entry.restartMs === undefined || table.now.nowMs < entry.restartMs) return
-  entry.restartMs = undefined
-  table.addJob('policy', entry, [
-    attempt([startAgain(table, entry)], (error) => retry(table, entry, error)),
-  ])
+  if (entry.restartMs !== undefined && table.now.nowMs >= entry.restartMs) startAgain(table, entry)
 }
 
-/** Starts a container under its restart policy, unless a user has stopped it in the meantime. */
-export function startAgain(table: Table, entry: Entry): Step {
-  return inTurn(entry, () =>
-    getStatus(entry).state === 'restarting' && !table.isClosed ? begin(table, entry, false) : [],
-  )
+/** Adds a job that starts a container under its restart policy, unless a user stops it first. */
+export function startAgain(table: Table, entry: Entry): void {
+  entry.restartMs = undefined
+  const starting = inTurn(entry, () => {
+    const isOver = table.isClosed || entry.presence === 'removed'
+    return isOver || getStatus(entry).state !== 'restarting' ? [] : begin(table, entry, false)
+  })
+  table.addJob('policy', entry, [attempt([starting], (error) => retry(table, entry, error))])
 }
 
 function begin(table: Table, entry: Entry, isByUser: boolean): Plan {

@@ -18,7 +18,7 @@ import { type Entry, getStatus, hasProcess, isGone, newConflict, refuseRemoved }
 import { stopChecks, watchHealth } from './health-checks.ts'
 import { act, attempt, call, decide, inTurn, type Plan, type Step, until } from './job.ts'
 import { updateNames } from './networks.ts'
-import { leave } from './swarm-networks.ts'
+import { leaveIfDown } from './swarm-networks.ts'
 import type { Table } from './table.ts'
 
 export function stop(table: Table, entry: Entry, wanted: StandaloneStop): Plan {
@@ -73,8 +73,10 @@ function markEnding(table: Table, entry: Entry): void {
   table.changeStatus(entry, { stopped: true })
 }
 
+/** Waits for the end of the current run. Another request may have begun the next run by then. */
 function untilEnded(entry: Entry): Step {
-  return until(() => !hasProcess(entry) || isGone(entry))
+  const { runs } = getStatus(entry)
+  return until(() => !hasProcess(entry) || getStatus(entry).runs > runs || isGone(entry))
 }
 
 export function pause(table: Table, entry: Entry): Plan {
@@ -124,7 +126,7 @@ export function noteExit(table: Table, entry: Entry, exit: Exit): Plan {
   const seconds = Math.max(0, Math.floor((status.finishedMs - status.startedMs) / 1_000))
   table.emit(entry, 'die', { execDuration: String(seconds), exitCode: String(status.exitCode) })
   if (isAgain) scheduleRestart(table, entry)
-  else if (!isRestarting) leave(table, entry)
+  else if (!isRestarting) leaveIfDown(table, entry)
   return updateNames(table, entry)
 }
 
@@ -139,12 +141,12 @@ export function scheduleRestart(table: Table, entry: Entry, run: Run = getStatus
  * for it. The plan is empty if no restart was scheduled.
  */
 export function cancelRestart(table: Table, entry: Entry): Plan {
-  if (getStatus(entry).state !== 'restarting') return []
+  const isUnderWay = !hasProcess(entry) && table.hasJob(entry, 'policy')
+  if (getStatus(entry).state !== 'restarting' && !isUnderWay) return []
   entry.restartMs = undefined
   entry.isEnding = true
   table.changeStatus(entry, { state: 'exited', stopped: true })
-  leave(table, entry)
-  return [inTurn(entry, () => [])]
+  return [inTurn(entry, () => [act(() => leaveIfDown(table, entry))])]
 }
 
 /** Reports that the kernel killed a process for lack of memory. The container may still run. */

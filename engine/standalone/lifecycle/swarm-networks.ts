@@ -17,7 +17,7 @@ import {
   withoutAddresses,
 } from '../model/attachments.ts'
 import { withLiveLinks } from '../model/links.ts'
-import { type Entry, getOptions, hasProcess } from './entry.ts'
+import { type Entry, getOptions, getStatus, hasProcess } from './entry.ts'
 import { act, call, inTurn, type Plan, type Step, until } from './job.ts'
 import type { Table } from './table.ts'
 
@@ -63,7 +63,7 @@ export function join(table: Table, entry: Entry): Plan {
       )
       return []
     }
-    if (!table.attachments.has(entry.id))
+    if (!table.attachments.has(entry.id) || (entry.isEnding && !hasProcess(entry)))
       throw new SwarmError(
         'unavailable',
         `the container left network ${network} before it got an address`,
@@ -78,16 +78,17 @@ export function join(table: Table, entry: Entry): Plan {
   return [lookingUp]
 }
 
-/** Reports a running container's current name and networks to the managers. */
+/** Reports the current name and networks of a container that has addresses to the managers. */
 export function hold(table: Table, entry: Entry): void {
-  if (hasProcess(entry)) table.setAttachments(entry.id, listAttachments(entry.container))
+  if (hasProcess(entry) || table.attachments.has(entry.id))
+    table.setAttachments(entry.id, listAttachments(entry.container))
 }
 
-/** Gives up the addresses of a container that has exited. */
-export function leave(table: Table, entry: Entry): void {
-  if (!isOnSwarm(entry.container)) return
+/** Gives up the container's addresses, unless it runs or its policy will start it again. */
+export function leaveIfDown(table: Table, entry: Entry): void {
+  if (hasProcess(entry) || getStatus(entry).state === 'restarting') return
   table.setAttachments(entry.id, [])
-  table.change(entry, withoutAddresses(entry.container))
+  if (isOnSwarm(entry.container)) table.change(entry, withoutAddresses(entry.container))
 }
 
 /**
