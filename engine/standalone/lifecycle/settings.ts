@@ -111,7 +111,7 @@ export function update(
   const task = { ...emptyTask, ...container.task, spec: { ...spec, resources } }
   return [
     call({ kind: 'update', task, options }),
-    act(() => table.commit(entry, { ...container, task, options, hostConfig })),
+    act(() => table.change(entry, { ...entry.container, task, options, hostConfig })),
     act(() => table.emit(entry, 'update')),
   ]
 }

@@ -110,7 +110,7 @@ export class Table {
   /** Replaces the container's record after a turn's calls. Its status may have changed meanwhile. */
   commit(entry: Entry, container: StandaloneContainer): void {
     entry.draft = undefined
-    this.change(entry, { ...container, status: entry.container.status })
+    this.change(entry, { ...container, status: getStatus(entry) })
   }
 
   forget(entry: Entry): void {
