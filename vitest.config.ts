@@ -1,33 +1,33 @@
 /**
- * Defines five groups of tests, called projects:
- * - `unit`: tests that need neither root nor a container runtime.
+ * Defines six groups of tests, called projects:
+ * - `unit`: tests that need neither root nor a container runtime. The files share a few processes.
+ * - `unit-isolated`: unit tests that need a process of their own (`test/unit-files.ts`).
  * - `e2e`: end-to-end tests, which simulate hosts with network namespaces and need root on Linux.
  *   They spend much of their time waiting, so two files run at once.
  * - `e2e-alone`: end-to-end tests that must run without other load.
  * - `kernel`: the network commands on Debian 12's kernel, in a virtual machine.
  * - `vm`: all tests in virtual machines, which only `npm run test:vm` runs.
  */
-import { join } from 'node:path'
 import type { ViteUserConfig } from 'vitest/config'
+import { listUnitFiles, needsOwnProcess } from './test/unit-files.ts'
 
 /**
  * The settings that all test projects share. `test/patience.ts` applies the same timeout to
  * `vi.waitFor`.
  */
 const common = {
-  setupFiles: ['test/patience.ts'],
+  setupFiles: ['test/patience.ts', 'test/seeded-fast-check.ts'],
   expect: { poll: { timeout: 30_000 } },
 }
-/**
- * Replaces `fast-check` with a wrapper that has a fixed seed, so that tests always get the same
- * random values.
- */
-const alias = [
-  {
-    find: /^fast-check$/,
-    replacement: join(import.meta.dirname, 'test', 'seeded-fast-check.ts'),
-  },
-]
+const unit = {
+  ...common,
+  // These limits only catch hangs. They are far above what a test needs on a busy machine.
+  testTimeout: 300_000,
+  hookTimeout: 300_000,
+  maxWorkers: '100%',
+}
+const UNIT = listUnitFiles()
+const ISOLATED = UNIT.filter(needsOwnProcess)
 const e2e = { ...common, testTimeout: 240_000, hookTimeout: 240_000 }
 /** An emulated processor is about thirty times slower, and the first run builds the machines. */
 const vm = {
@@ -52,21 +52,18 @@ const config: ViteUserConfig = {
   test: {
     projects: [
       {
-        resolve: { alias },
         test: {
-          ...common,
+          ...unit,
           name: 'unit',
-          include: [
-            '{lib,proto,rules,manager,engine,agent,api,node,cli,test,bench,deploy}/**/*.test.ts',
-            'ui/**/*.test.js',
-          ],
-          exclude: ['test/e2e/**', 'test/vm/**'],
-          testTimeout: 60_000,
-          hookTimeout: 60_000,
+          include: UNIT.filter((path) => !ISOLATED.includes(path)),
+          setupFiles: [...common.setupFiles, 'test/shared-process.ts'],
+          isolate: false,
+          // Node.js loads the modules itself. Vite's loader slows down every call between modules.
+          experimental: { viteModuleRunner: false, nodeLoader: false },
         },
       },
+      { test: { ...unit, name: 'unit-isolated', include: ISOLATED } },
       {
-        resolve: { alias },
         test: {
           ...e2e,
           name: 'e2e',
@@ -77,7 +74,6 @@ const config: ViteUserConfig = {
         },
       },
       {
-        resolve: { alias },
         test: {
           ...e2e,
           name: 'e2e-alone',

@@ -9,7 +9,7 @@ import { parseArgs } from 'node:util'
 
 const ROOT = join(import.meta.dirname, '..', '..')
 const VITEST = join(ROOT, 'node_modules', 'vitest', 'vitest.mjs')
-const RUN = ['run', '--project', 'unit', '--maxWorkers=1', '.fuzz.test.ts']
+const RUN = ['run', '--maxWorkers=1', '.fuzz.test.ts']
 /** A round that takes this long is stuck, which counts as a finding. */
 const ROUND_MS_MAX = 900_000
 
