@@ -1,6 +1,6 @@
 /**
  * `npm test` runs all tests in three phases:
- * 1. Unit tests, including conformance tests and style checks, which need no privileges.
+ * 1. Biome, the compiler and the unit tests, including conformance tests, which need no privileges.
  * 2. End-to-end tests, which need network namespaces and containerd. The simulator runs in
  *    parallel, with 30 random seeds.
  * 3. The kernel test, which runs the network commands in a virtual machine.
@@ -8,8 +8,8 @@
  * On Debian, it installs any packages that the end-to-end tests need. If those tests cannot run
  * here, the output says why.
  *
- * The last line is `N passed, N failed`. A run with no tests counts as failed. `npm test --
- * PATTERN…` runs only the vitest files whose paths match.
+ * The output ends with the summary of `summary.ts`. A run with no tests counts as failed. `npm test
+ * -- PATTERN…` runs only the vitest files whose paths match.
  */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -20,18 +20,20 @@ import {
   openSync,
   readFileSync,
   rmSync,
+  statSync,
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import { type Json, numberAt, textsAt } from '../lib/json/json.ts'
+import { formatSummary, type Phase, sumUp } from './summary.ts'
+import type { Report } from './summary-reporter.ts'
+import { BIOME, ROOT, type Step, TYPES, VITEST } from './tools.ts'
 import { findVmObstacle, VM_COMMANDS } from './vm/requirements.ts'
 
-const ROOT = join(import.meta.dirname, '..')
 const REPORTS = join(ROOT, '.cache', 'test')
-const VITEST = join(ROOT, 'node_modules', 'vitest', 'vitest.mjs')
 const REPORTER = join(import.meta.dirname, 'summary-reporter.ts')
 const PACKAGES = join(ROOT, 'deploy', 'packages.sh')
 const SEEDS = 30
+const TOOL_CHARACTERS_MAX = 2_000
 
 /** The commands that the end-to-end tests need, and the Debian packages that contain them. */
 const E2E_COMMANDS = [
@@ -73,58 +75,60 @@ const NO_APT_STATUS = 2
 const WHEN_IDLE =
   '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec setpriv --pdeathsig KILL nice -n 19 "$@"'
 
-type Count = {
-  readonly name: string
-  readonly passed: number
-  readonly failed: number
-  /** The name and error of each failed test. */
-  readonly failures?: readonly string[]
-}
-
 async function main(patterns: readonly string[]): Promise<number> {
-  if (patterns.length > 0) return statusOf(run(process.execPath, [VITEST, 'run', ...patterns]))
+  if (patterns.length > 0) return run([...VITEST, ...patterns])
   mkdirSync(REPORTS, { recursive: true })
-  const counts = [runProject('unit'), ...(await runE2eAndSimulator())]
-  const passed = sum(counts.map((count) => count.passed))
-  const failed = sum(counts.map((count) => count.failed))
-  // CI systems often keep only the end of the output, so the failures are repeated here.
-  for (const failure of counts.flatMap(({ failures = [] }) => failures)) say(failure)
-  for (const count of counts) say(`${count.name}: ${count.passed} passed, ${count.failed} failed`)
+  const counts = [
+    ...[BIOME, ...TYPES].map(runTool),
+    runProject('unit', 'unit*'),
+    ...(await runE2eAndSimulator()),
+  ]
+  const { passed, failed } = sumUp(counts)
   writeFileSync(join(REPORTS, 'counts.json'), `${JSON.stringify({ passed, failed, counts })}\n`)
-  say(`${passed} passed, ${failed} failed`)
+  say(formatSummary(counts, performance.now()))
   return failed === 0 && passed > 0 ? 0 : 1
 }
 
-/** Runs the tests of a vitest project. A file that cannot be loaded counts as a failed test. */
-function runProject(name: string): Count {
+/** Runs a tool that checks the code. It counts as one test. */
+function runTool({ name, command }: Step): Phase {
+  const startMs = performance.now()
+  const [program = '', ...args] = command
+  const { status, stdout, stderr } = spawnSync(program, args, { cwd: ROOT, encoding: 'utf8' })
+  const tookMs = performance.now() - startMs
+  const output = `${stdout}${stderr}`
+  process.stdout.write(output)
+  if (status === 0) return { name, passed: 1, failed: 0, tookMs }
+  const failures = [`FAILED ${name}\n${output.slice(0, TOOL_CHARACTERS_MAX)}`]
+  return { name, passed: 0, failed: 1, tookMs, failures }
+}
+
+/** Runs the tests of vitest's projects. A file that cannot be loaded counts as a failed test. */
+function runProject(name: string, projects = name): Phase {
   const path = join(REPORTS, `${name}.json`)
   rmSync(path, { force: true })
-  const status = statusOf(
-    run(process.execPath, [
-      ...[VITEST, 'run', '--project', name],
-      // By default, vitest leaves one core idle, which doubles the run time on a two-core machine.
-      ...(name === 'unit' ? ['--maxWorkers=100%'] : []),
-      ...['--reporter=default', `--reporter=${REPORTER}`, `--outputFile=${path}`],
-    ]),
-  )
-  const report: Json = existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : {}
-  const passed = numberAt(report, 'passed')
-  const failed = numberAt(report, 'failed')
-  const isWhole = status === 0 && passed > 0
-  if (isWhole) return { name, passed, failed }
-  return { name, passed, failed: Math.max(1, failed), failures: textsAt(report, 'failures') }
+  const startMs = performance.now()
+  const status = run([
+    ...[...VITEST, '--project', projects],
+    ...['--reporter=default', `--reporter=${REPORTER}`, `--outputFile=${path}`],
+  ])
+  const tookMs = performance.now() - startMs
+  if (!existsSync(path)) return { name, passed: 0, failed: 1, tookMs }
+  const report: Report = JSON.parse(readFileSync(path, 'utf8'))
+  const isWhole = status === 0 && report.passed > 0
+  return { name, ...report, failed: Math.max(isWhole ? 0 : 1, report.failed), tookMs }
 }
 
 /**
  * Runs the simulator, and prints its output when it has finished. With `isIdle`, the simulator gets
  * only the CPU time that other programs leave unused. This option requires Linux.
  */
-async function runSimulator(isIdle: boolean): Promise<Count> {
+async function runSimulator(isIdle: boolean): Promise<Phase> {
   const log = join(REPORTS, 'sim.log')
   say(`the simulator runs ${SEEDS} seeds, and writes its progress to ${log}`)
   const main = [process.execPath, join(ROOT, 'test', 'sim', 'main.ts'), '--seeds', String(SEEDS)]
   const [command = '', ...args] = isIdle ? ['sh', '-c', WHEN_IDLE, 'sh', ...main] : main
   const output = openSync(log, 'w')
+  const startedMs = Date.now()
   const child = spawn(command, args, {
     cwd: ROOT,
     detached: isIdle,
@@ -141,6 +145,8 @@ async function runSimulator(isIdle: boolean): Promise<Count> {
     name: 'sim',
     passed: Number(passed),
     failed: isWhole ? Number(failed) : Math.max(1, Number(failed)),
+    // The other phases block this thread, so it learns of the exit too late to read the clock.
+    tookMs: statSync(log).mtimeMs - startedMs,
   }
 }
 
@@ -149,28 +155,29 @@ async function runSimulator(isIdle: boolean): Promise<Count> {
  * idle, so the simulator can use the spare CPU time. They are skipped if the machine lacks what
  * they need, such as root access.
  */
-async function runE2eAndSimulator(): Promise<readonly Count[]> {
+async function runE2eAndSimulator(): Promise<readonly Phase[]> {
   const why = findObstacle()
   if (why !== undefined) {
     say(`e2e is not selected: ${why}`)
     return [await runSimulator(false)]
   }
-  const status = statusOf(run(PACKAGES, E2E_COMMANDS))
+  const status = run([PACKAGES, ...E2E_COMMANDS])
   if (status === NO_APT_STATUS) {
     say('e2e is not selected: commands that it needs are missing (see above)')
     return [await runSimulator(false)]
   }
-  if (status !== 0) return [await runSimulator(false), { name: 'e2e', passed: 0, failed: 1 }]
+  if (status !== 0)
+    return [await runSimulator(false), { name: 'e2e', passed: 0, failed: 1, tookMs: 0 }]
   const simulator = runSimulator(true)
   const counts = [runProject('e2e'), runProject('e2e-alone'), ...runKernelTest()]
   return [await simulator, ...counts]
 }
 
-function runKernelTest(): readonly Count[] {
+function runKernelTest(): readonly Phase[] {
   const why = findVmObstacle()
-  const status = why === undefined ? statusOf(run(PACKAGES, VM_COMMANDS)) : NO_APT_STATUS
+  const status = why === undefined ? run([PACKAGES, ...VM_COMMANDS]) : NO_APT_STATUS
   if (status === 0) return [runProject('kernel')]
-  if (status !== NO_APT_STATUS) return [{ name: 'kernel', passed: 0, failed: 1 }]
+  if (status !== NO_APT_STATUS) return [{ name: 'kernel', passed: 0, failed: 1, tookMs: 0 }]
   say(`kernel is not selected: ${why ?? 'commands that it needs are missing (see above)'}`)
   return []
 }
@@ -187,16 +194,9 @@ function findObstacle(): string | undefined {
   return isAllowed ? undefined : 'this root may not make namespaces (in a container: --privileged)'
 }
 
-function run(command: string, args: readonly string[]): ReturnType<typeof spawnSync> {
-  return spawnSync(command, args, { cwd: ROOT, stdio: 'inherit' })
-}
-
-function statusOf(result: ReturnType<typeof spawnSync>): number {
-  return result.status ?? 1
-}
-
-function sum(values: readonly number[]): number {
-  return values.reduce((total, value) => total + value, 0)
+/** Runs a command, and returns its exit status. */
+function run([program = '', ...args]: readonly string[]): number {
+  return spawnSync(program, args, { cwd: ROOT, stdio: 'inherit' }).status ?? 1
 }
 
 function say(text: string): void {

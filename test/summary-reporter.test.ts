@@ -27,8 +27,16 @@ test('failed tests, hooks, files and processes are listed with their errors', ()
 
   spawnSync(process.execPath, [vitest, 'run', ...flags], { cwd: folder })
 
-  const { failures, ...counts } = JSON.parse(readFileSync(join(folder, 'summary.json'), 'utf8'))
+  const { failures, slowest, ...counts } = JSON.parse(
+    readFileSync(join(folder, 'summary.json'), 'utf8'),
+  )
   expect(counts).toEqual({ passed: 1, failed: 1 })
+  expect(slowest).toContainEqual({
+    path: 'tests.test.js',
+    tookMs: expect.toSatisfy((ms) => ms > 0),
+  })
+  const times = slowest.map(({ tookMs }: { readonly tookMs: number }) => tookMs)
+  expect(times).toEqual(times.toSorted((a: number, b: number) => b - a))
   expect(failures.toSorted()).toEqual([
     expect.stringMatching(/^FAILED \S+broken.test.js\n.*the file threw/),
     expect.stringMatching(/^FAILED \S+tests.test.js: breaks\n.*expected 1 to be \+0/),

@@ -1,10 +1,20 @@
 /**
- * A vitest reporter that writes a run's counts and first failures to `--outputFile`, for the end of
- * the output of `npm test`. vitest's JSON report lacks unhandled errors and those of suites' hooks.
+ * A vitest reporter that writes a run's counts, first failures and slowest files to `--outputFile`,
+ * for the end of the output of `npm test` (`summary.ts`). vitest's JSON report lacks unhandled errors
+ * and those of suites' hooks.
  */
 import { writeFileSync } from 'node:fs'
 import type { Reporter, SerializedError, TestModule, Vitest } from 'vitest/node'
 
+export type Report = {
+  readonly passed: number
+  readonly failed: number
+  /** The name and error of the first failed tests. */
+  readonly failures: readonly string[]
+  readonly slowest: readonly { readonly path: string; readonly tookMs: number }[]
+}
+
+const SLOWEST_MAX = 10
 const FAILURES_MAX = 8
 const ERROR_CHARACTERS_MAX = 700
 
@@ -19,10 +29,15 @@ export default class SummaryReporter implements Reporter {
     const count = (state: 'passed' | 'failed'): number =>
       files.flatMap(({ children }) => [...children.allTests(state)]).length
     const failures = [...files.flatMap(listFailures), ...format('outside of the tests', unhandled)]
-    const summary = {
+    const times = files.map((file) => {
+      const { duration, collectDuration } = file.diagnostic()
+      return { path: file.relativeModuleId, tookMs: collectDuration + duration }
+    })
+    const summary: Report = {
       passed: count('passed'),
       failed: count('failed'),
       failures: failures.slice(0, FAILURES_MAX),
+      slowest: times.sort((a, b) => b.tookMs - a.tookMs).slice(0, SLOWEST_MAX),
     }
     writeFileSync(this.#path, JSON.stringify(summary))
   }

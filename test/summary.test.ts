@@ -1,0 +1,22 @@
+/** Tests the end of the output of `npm test`. */
+import { expect, test } from 'vitest'
+import { formatSummary } from './summary.ts'
+
+test('the slowest files come first, then the failures and phases, and the counts come last', () => {
+  const slowest = [{ path: 'slow.test.ts', tookMs: 12_400 }]
+  const phases = [
+    { name: 'types', passed: 0, failed: 1, tookMs: 2_000, failures: ['FAILED types'] },
+    { name: 'unit', passed: 7, failed: 1, tookMs: 30_000, failures: ['FAILED x'], slowest },
+  ]
+
+  expect(formatSummary(phases, 33_000).split('\n')).toEqual([
+    'the slowest files of unit:',
+    '    12 s  slow.test.ts',
+    'FAILED types',
+    'FAILED x',
+    'types: 0 passed, 1 failed, 2 s',
+    'unit: 7 passed, 1 failed, 30 s',
+    'all phases took 33 s',
+    '7 passed, 2 failed',
+  ])
+})
