@@ -4,16 +4,9 @@
  * version 1.50. The differences between versions are tested elsewhere.
  */
 import { expect, test } from 'vitest'
-import {
-  CALLS,
-  type Call,
-  createExecs,
-  type Ids,
-  NODES,
-  newCallBackend,
-  toRequest,
-} from '../test/api-calls.ts'
+import { CALLS, createExecs, NODES, newCallBackend, toRequest } from '../test/api-calls.ts'
 import { ApiClient } from '../test/api-client.ts'
+import type { TestBackend } from '../test/backend.ts'
 
 const VERSIONS = [
   ...['1.24', '1.25', '1.28', '1.29', '1.30', '1.31', '1.32', '1.37', '1.39', '1.40', '1.41'],
@@ -27,11 +20,15 @@ const OPERATIONS = Object.entries(CALLS).filter(
   ([operation]) => !/ \/(?:tsswarm\/|containers\/\{id\}\/attach|swarm\/unlock$)/.test(operation),
 )
 
-test.each(VERSIONS)('version %s has every operation', { timeout: 60_000 }, async (version) => {
+test.each(VERSIONS)('version %s has every operation', async (version) => {
   const refused: string[] = []
-  const reader = await newWorld('/exec/', {})
+  // A server takes long to build, so one server answers for one backend after another.
+  let backend = await newCallBackend()
+  const client = new ApiClient(forwardTo(() => backend))
   for (const [operation, call] of OPERATIONS) {
-    const { client, ids } = operation.startsWith('GET') ? reader : await newWorld(operation, call)
+    backend = await newCallBackend(call)
+    const ids = operation.includes('/exec/') ? await createExecs(client) : new Map()
+    backend.node = { ...backend.node, ...NODES[call.node ?? 'manager'] }
     const [request, ...rest] = toRequest(operation, call, ids)
 
     const { status, text } = await client.ask(request.replace(' /', ` /v${version}/`), ...rest)
@@ -41,13 +38,12 @@ test.each(VERSIONS)('version %s has every operation', { timeout: 60_000 }, async
   expect(refused).toEqual([])
 })
 
-async function newWorld(
-  operation: string,
-  call: Call,
-): Promise<{ readonly client: ApiClient; readonly ids: Ids }> {
-  const backend = await newCallBackend(call)
-  const client = new ApiClient(backend)
-  const ids = operation.includes('/exec/') ? await createExecs(client) : new Map()
-  backend.node = { ...backend.node, ...NODES[call.node ?? 'manager'] }
-  return { client, ids }
+/** Returns a backend that passes every call to the one that `current` returns at that moment. */
+function forwardTo(current: () => TestBackend): TestBackend {
+  return new Proxy(current(), {
+    get: (_, name) => {
+      const value: unknown = Reflect.get(current(), name)
+      return typeof value === 'function' ? value.bind(current()) : value
+    },
+  })
 }

@@ -4,6 +4,7 @@
  * cover unknown fields, naming, services, the cleanup of generated files, and all unsupported
  * features.
  */
+import { deepStrictEqual } from 'node:assert'
 import {
   existsSync,
   mkdirSync,
@@ -52,7 +53,8 @@ for (const [protoDir, outDir] of [
             const theirs = oracle.encode(toReflection(message, files, value)).finish()
             assert(ours instanceof Uint8Array, 'encoded')
             expect(hex(ours)).toBe(hex(theirs))
-            expect(call(module, `decode${message.name}`, theirs)).toStrictEqual(value)
+            // Node.js compares large values several times faster than `expect`.
+            deepStrictEqual(call(module, `decode${message.name}`, theirs), value)
             expect(hex(oracle.encode(oracle.decode(ours)).finish())).toBe(hex(ours))
           })
           fc.assert(property, { numRuns: 30, seed: 42 })

@@ -34,9 +34,10 @@ export const WEBSOCKET_HEADERS: Readonly<Record<string, string>> = {
 }
 
 export class ApiClient {
+  /** All servers have the same document, and its schemas are slow to compile. */
+  static #document: OpenApiDocument | undefined
   readonly backend: TestBackend
   readonly #api: ApiServer
-  #document: OpenApiDocument | undefined
 
   constructor(backend: TestBackend = new TestBackend(), api?: ApiServer) {
     this.backend = backend
@@ -84,10 +85,10 @@ export class ApiClient {
 
   /** Returns the server's OpenAPI document, which describes the tsswarm-specific operations. */
   async readDocument(): Promise<OpenApiDocument> {
-    this.#document ??= new OpenApiDocument(
+    ApiClient.#document ??= new OpenApiDocument(
       JSON.parse((await this.#api.inject('/tsswarm/v1/openapi.json')).payload),
     )
-    return this.#document
+    return ApiClient.#document
   }
 }
 

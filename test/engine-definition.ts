@@ -97,6 +97,7 @@ export type CheckedReply = {
 export class EngineDefinition {
   static #found: EngineDefinition | undefined
   readonly #root: Json
+  readonly #operations: readonly string[]
 
   /**
    * Returns Docker's official Engine API definition, or undefined if the file is missing. The file
@@ -110,15 +111,16 @@ export class EngineDefinition {
 
   constructor(yaml: string) {
     this.#root = objectOf(parse(yaml))
-  }
-
-  /** Returns all operations, such as `GET /services/{id}`. */
-  listOperations(): readonly string[] {
-    return Object.entries(objectOf(this.#root['paths'])).flatMap(([path, methods]) =>
+    this.#operations = Object.entries(objectOf(this.#root['paths'])).flatMap(([path, methods]) =>
       Object.keys(objectOf(methods))
         .filter((method) => ['get', 'head', 'post', 'put', 'delete'].includes(method))
         .map((method) => `${method.toUpperCase()} ${path}`),
     )
+  }
+
+  /** Returns all operations, such as `GET /services/{id}`. */
+  listOperations(): readonly string[] {
+    return this.#operations
   }
 
   /**
@@ -281,6 +283,10 @@ function isTime({ format }: Json): boolean {
 }
 
 function objectOf(value: unknown): Json {
-  assert(typeof value === 'object' && value !== null, 'a part of the definition is an object')
-  return { ...value }
+  assert(isObject(value), 'a part of the definition is an object')
+  return value
+}
+
+function isObject(value: unknown): value is Json {
+  return typeof value === 'object' && value !== null
 }

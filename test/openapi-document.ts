@@ -3,7 +3,7 @@
  * functions here list those operations and their status codes, and validate replies against the
  * document. A JSON member that is not in the document counts as a violation.
  */
-import { Ajv2020 } from 'ajv/dist/2020.js'
+import { Ajv2020, type ValidateFunction } from 'ajv/dist/2020.js'
 import { assert } from '../lib/assert.ts'
 import { matchOperation } from './engine-definition.ts'
 
@@ -14,6 +14,7 @@ const METHODS = ['get', 'head', 'post', 'put', 'delete']
 export class OpenApiDocument {
   readonly #root: Json
   readonly #schemas = new Ajv2020({ strict: true, allErrors: true })
+  readonly #validators = new Map<string, ValidateFunction>()
 
   constructor(json: unknown) {
     this.#root = closed(json)
@@ -55,11 +56,10 @@ export class OpenApiDocument {
     const { content } = objectOf(known)
     const [type] = content === undefined ? [] : Object.values(objectOf(content))
     if (type === undefined) return body === '' ? [] : [`${operation}: there is a body`]
-    const schema = JSON.parse(
-      JSON.stringify(objectOf(type)['schema']).replaceAll('"#/', '"document#/'),
-    )
-    if (this.#schemas.validate(schema, body)) return []
-    return [`${operation}: ${this.#schemas.errorsText()}`]
+    const schema = JSON.stringify(objectOf(type)['schema']).replaceAll('"#/', '"document#/')
+    const validate = this.#validators.get(schema) ?? this.#schemas.compile(JSON.parse(schema))
+    this.#validators.set(schema, validate)
+    return validate(body) ? [] : [`${operation}: ${this.#schemas.errorsText(validate.errors)}`]
   }
 
   #responsesOf(operation: string): Json {
