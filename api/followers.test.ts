@@ -82,7 +82,7 @@ test(`half of ${CLIENTS} streaming clients stall without affecting the others`, 
   for (const { leave } of readers.flat()) leave()
   await expect.poll(() => isStill(), WAIT).toBe(true)
   expect(measureHeap() - before).toBeLessThan((CLIENTS / 2) * CLIENT_BYTES_MAX)
-}, 300_000)
+})
 
 type Follower = {
   isOpen: boolean

@@ -3,6 +3,7 @@
  * and that invalid ones are refused with a reason.
  */
 import { expect, test } from 'vitest'
+import { readCpuMs } from '../test/cpu-time.ts'
 import { compileLinear } from './linear-regexp.ts'
 
 test('matches anywhere in the text, and ignores case with (?i)', () => {
@@ -12,10 +13,10 @@ test('matches anywhere in the text, and ignores case with (?i)', () => {
 })
 
 test('an expression that backtracks for hours elsewhere ends at once', () => {
-  const beginMs = performance.now()
+  const beginMs = readCpuMs()
 
   expect(compileLinear('^(a+)+$').test(`${'a'.repeat(5_000)}b`)).toBe(false)
-  expect(performance.now() - beginMs).toBeLessThan(5_000)
+  expect(readCpuMs() - beginMs).toBeLessThan(5_000)
 })
 
 test.each(['(', '(?=a)', '(a)\\1'])('%s is refused', (text) => {

@@ -50,7 +50,7 @@ test('the daemon waits for an external containerd that starts late, and says so'
   const warn = vi.fn()
 
   const ready = awaitContainerd(socket, { ...silentLog, warn })
-  await vi.waitFor(() => expect(warn).toHaveBeenCalled(), { timeout: 10_000 })
+  await vi.waitFor(() => expect(warn).toHaveBeenCalled())
   await server.listen(socket)
 
   await ready

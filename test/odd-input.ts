@@ -6,6 +6,7 @@
 import fc from 'fast-check'
 import { expect } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'
+import { readCpuMs } from './cpu-time.ts'
 
 const CPU_MS_MAX = 1_000
 
@@ -148,9 +149,4 @@ function expectRefusal(error: unknown): SwarmError {
   if (error instanceof SwarmError && error.code !== 'internal' && error.code !== 'unknown')
     return error
   throw error
-}
-
-function readCpuMs(): number {
-  const { user, system } = process.threadCpuUsage()
-  return (user + system) / 1_000
 }

@@ -11,6 +11,7 @@ import { join } from 'node:path'
 import { createContext, Script } from 'node:vm'
 import { describe, expect, test } from 'vitest'
 import { parseAst } from 'vitest/node'
+import { readCpuMs } from './cpu-time.ts'
 
 const ROOT = join(import.meta.dirname, '..')
 /**
@@ -20,15 +21,10 @@ const ROOT = join(import.meta.dirname, '..')
 const EXEMPT = /(?:\.test|^proto\/(?:emit|generate|proto-file)|^proto\/gen\/.*)\.ts$/
 const LENGTH = 40_000
 /**
- * The time limit for matching one long string. A quadratic expression takes over a second, and a
- * linear one under a millisecond.
+ * The limit of processor time for matching one long string. A quadratic expression takes about a
+ * second, and a linear one under a millisecond.
  */
-const TIMEOUT_MS = 500
-/**
- * How many times to try each match. A regular expression counts as slow only if every attempt times
- * out, because a single attempt can be slow on a busy machine.
- */
-const ATTEMPTS = 3
+const CPU_MS_MAX = 200
 
 type Found = { readonly pattern: string; readonly flags: string }
 
@@ -85,24 +81,35 @@ function findSlowPiece({ pattern, flags }: Found): string | undefined {
   )
   const context = { expression, texts, now: () => performance.now(), suspects: [] as number[] }
   createContext(context)
-  const isInTime = (script: Script, timeout: number): boolean => {
-    try {
-      script.runInContext(context, { timeout })
-      return true
-    } catch {
-      return false
-    }
-  }
-  if (!isInTime(SEARCH, 20 * TIMEOUT_MS)) return 'any text'
-  const slow = context.suspects.slice(0, SUSPECTS_MAX).find((at) => {
+  // A linear expression takes far less than a millisecond for each short string.
+  if (isSlow(SEARCH, context, CPU_MS_MAX + texts.length)) return 'any text'
+  const slow = context.suspects.find((at) => {
     context.texts = texts.slice(at, at + 1)
-    return !Array.from({ length: ATTEMPTS }).some(() => isInTime(CONFIRM, TIMEOUT_MS))
+    return isSlow(CONFIRM, context, CPU_MS_MAX)
   })
   return slow === undefined ? undefined : texts[slow]?.(4)
 }
 
+/**
+ * Returns whether the script needs more processor time than `cpuMsMax`. Only the clock can interrupt
+ * a script, so on a busy machine the script runs again with more time.
+ */
+function isSlow(script: Script, context: object, cpuMsMax: number): boolean {
+  for (let timeout = Math.ceil(1.2 * cpuMsMax); ; timeout *= 2) {
+    const startMs = readCpuMs()
+    let hasEnded = true
+    try {
+      script.runInContext(context, { timeout })
+    } catch (error) {
+      if (!String(error).includes('timed out')) return true
+      hasEnded = false
+    }
+    if (readCpuMs() - startMs > cpuMsMax) return true
+    if (hasEnded) return false
+  }
+}
+
 const ENDS = ['\u0001\n\u0001', '/\u0001']
-const SUSPECTS_MAX = 5
 /**
  * Two scripts that run a regular expression. The first finds short strings that take suspiciously
  * long to match. The second confirms the slowdown with a longer version of the string.
@@ -131,7 +138,7 @@ describe('regular expressions', () => {
     },
   )
 
-  test('all take linear time', { timeout: 120_000 }, () => {
+  test('all take linear time', () => {
     const slow = files.flatMap((path) =>
       listExpressions(readFileSync(join(ROOT, path), 'utf8')).flatMap((found) => {
         const piece = findSlowPiece(found)

@@ -110,4 +110,4 @@ test('a token that has filled its share of the log must wait before it changes m
   expect((await other('DELETE /services/blog_web')).status).toBe(200)
   world.aheadMs = 60_000
   expect((await ask('DELETE /services/shop_web')).status).toBe(200)
-}, 60_000)
+})

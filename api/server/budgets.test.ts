@@ -15,7 +15,6 @@ import { BUDGETS, Budgets } from './budgets.ts'
 import { GUEST_TIMEOUT_MS, GUESTS_PER_ADDRESS_MAX, Guests } from './guests.ts'
 import { readBody } from './read-body.ts'
 
-const WAIT = { timeout: 20_000 }
 const sockets: Socket[] = []
 let folder = ''
 let world: TokenWorld
@@ -59,7 +58,7 @@ test('a token and its sessions share a limit of streams, which ends with their c
 
   const socket = send(headOf('GET /events', String(session)).repeat(BUDGETS.requests.max)).resume()
 
-  await expect.poll(async () => (await ask('GET /_ping')).text, WAIT).toContain('1200 open')
+  await expect.poll(async () => (await ask('GET /_ping')).text).toContain('1200 open')
   expect((await (await world.asNew({ Role: 'view' }))('GET /_ping')).status).toBe(200)
   socket.destroy()
   // The server has stopped reading this connection, so it notices the end at the next event.
@@ -68,8 +67,8 @@ test('a token and its sessions share a limit of streams, which ends with their c
     const replies = await Promise.all(Array.from({ length: 20 }, () => ask('GET /_ping')))
     return replies.every(({ status }) => status === 200)
   }
-  await expect.poll(isFree, WAIT).toBe(true)
-}, 60_000)
+  await expect.poll(isFree).toBe(true)
+})
 
 test('an administrator can open 1,000 streams at once', async () => {
   const streams = Array.from({ length: 1_000 }, () => send(headOf('GET /events', 'none')))
@@ -77,7 +76,7 @@ test('an administrator can open 1,000 streams at once', async () => {
   const replies = await Promise.all(streams.map((socket) => once(socket, 'data')))
 
   expect(replies.filter((reply) => !String(reply).startsWith('HTTP/1.1 200 '))).toEqual([])
-}, 60_000)
+})
 
 test('unfinished bodies count against their token', async () => {
   const token = await world.createToken({ Role: 'deploy' })
@@ -86,9 +85,9 @@ test('unfinished bodies count against their token', async () => {
 
   for (let bytes = 0; bytes <= BUDGETS.bytes.max; bytes += BODY_BYTES_MAX) send(head).write(body)
 
-  await expect.poll(() => world.audited.at(-1)?.Status, WAIT).toBe(503)
+  await expect.poll(() => world.audited.at(-1)?.Status).toBe(503)
   expect((await (await world.asNew({ Role: 'view' }))('GET /nodes')).status).toBe(200)
-}, 60_000)
+})
 
 test('connections to nodes count until they close or fail', async () => {
   const take = new Budgets().of(NOBODY, undefined)

@@ -211,7 +211,7 @@ The gRPC ports that nodes use to talk to each other ignore all API tokens and th
 ${formatTable(['method', 'manager', 'worker', 'any token or its certificate'], methods)}`).toMatchFileSnapshot(
     PAGE,
   )
-}, 120_000)
+})
 
 test('no version, upgrade, header or other node lets a refused request through', async () => {
   const upgrade = { Connection: 'Upgrade', Upgrade: 'tcp' }
@@ -241,7 +241,7 @@ test('no version, upgrade, header or other node lets a refused request through',
   const forwarded = { ...bearer('operator'), 'Tsswarm-Node': 'beta' }
   expect(await statusOf('GET', '/volumes', forwarded)).toBe(200)
   expect(await statusOf('POST', '/exec/x/start', { ...forwarded, ...upgrade })).toBe(403)
-}, 120_000)
+})
 
 test.each([
   '/swarm/%75nlockkey',

@@ -217,7 +217,7 @@ test('over TCP a node’s certificate gives no access, not even to upgrades', as
     status: 404,
     text: expect.stringContaining('No such exec instance'),
   })
-}, 60_000)
+})
 
 type Reply = { readonly status: number; readonly text: string }
 

@@ -40,6 +40,6 @@ test('the stream flows after a body that has arrived later than its headers', as
   await expect.poll(() => received).toContain('101 UPGRADED')
   socket.write('GET /ui HTTP/1.1\r\nHost: localhost\r\n\r\n')
 
-  await expect.poll(() => received, { timeout: 10_000 }).toContain('302 Found')
+  await expect.poll(() => received).toContain('302 Found')
   socket.destroy()
 })

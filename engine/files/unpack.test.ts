@@ -166,7 +166,7 @@ test('swapping a folder for a symlink cannot escape the root', async () => {
   expect(readFileSync(join(outside, 'a'), 'utf8')).toBe('SECRET')
   expect(seen.some((text) => text.includes('SECRET'))).toBe(false)
   expect(outcomes.done).toBeGreaterThan(0)
-}, 60_000)
+})
 
 test.each<[string, Given, string]>([
   ['a path that leads out', { name: '../b' }, 'a path outside the destination: ../b'],

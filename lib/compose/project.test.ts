@@ -4,6 +4,7 @@
  * memory.
  */
 import { describe, expect, test } from 'vitest'
+import { readCpuMs } from '../../test/cpu-time.ts'
 import { FILE_BYTES_MAX } from './budget.ts'
 import { at } from './consistency.ts'
 import { loadProject, type Project, type ProjectRequest } from './project.ts'
@@ -167,11 +168,10 @@ describe('files that would grow without limit are refused quickly', () => {
   ]
 
   test.each(cases)('%s', (_, files, message) => {
-    const begin = performance.now()
+    const startMs = readCpuMs()
     expect(() => load(files)).toThrow(message)
-    // The project is loaded in about a second on an idle machine. The limit is higher because other
-    // tests may run at the same time.
-    expect(performance.now() - begin).toBeLessThan(5_000)
+    // The slowest of these projects takes about a second.
+    expect(readCpuMs() - startMs).toBeLessThan(5_000)
   })
 })
 

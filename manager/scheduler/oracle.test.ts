@@ -508,4 +508,4 @@ test('scheduler gives the same placements and messages as a naive implementation
     ),
     { numRuns: 200 },
   )
-}, 60_000)
+})

@@ -141,7 +141,7 @@ test('a flipped bit anywhere in any file is refused, or changes nothing', () => 
   // there must not change anything.
   expect(seen.refused).toBeGreaterThan(1_000)
   expect(seen.same).toBeGreaterThan(0)
-}, 60_000)
+})
 
 test('a file cut off anywhere, or gone, is refused, or changes nothing', () => {
   const member = newMember()

@@ -4,8 +4,9 @@
  */
 import { once } from 'node:events'
 import { connect as connectTcp } from 'node:net'
+import { setTimeout as delay } from 'node:timers/promises'
 import { connect, type TLSSocket } from 'node:tls'
-import { afterEach, expect, test, vi } from 'vitest'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
 import type { NodeRole } from '../../proto/gen/types.ts'
 import { readClaims } from './certificate.ts'
@@ -19,7 +20,14 @@ const root: KeyAndCertificate = await signer.createRoot(Date.now())
 const own = await identityOf('m1', 'manager')
 const ends: (() => unknown)[] = []
 
+/** The time after which the listener disconnects a non-member. */
+const GUEST_TIMEOUT_MS = 5_000
+
+// The listener's limits then depend on the time that a test lets pass, not on the machine's speed.
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
+
 afterEach(async () => {
+  vi.useRealTimers()
   for (const end of ends.splice(0)) await end()
 })
 
@@ -75,7 +83,8 @@ async function dial(port: number, identity?: TransportIdentity): Promise<TLSSock
 }
 
 async function until(isDone: () => boolean): Promise<void> {
-  await vi.waitUntil(isDone, { interval: 5 })
+  // `vi.waitUntil` would advance the fake clock.
+  while (!isDone()) await delay(5)
 }
 
 test('only the connection of a removed node ends', async () => {
@@ -122,20 +131,23 @@ test('a removed node can connect, but with the limits for non-members', async ()
   const sockets = await Promise.all(Array.from({ length: 6 }, () => dial(port, identity)))
   await until(() => sockets.filter((socket) => socket.destroyed).length === 2)
 
+  vi.advanceTimersByTime(GUEST_TIMEOUT_MS)
   await until(() => sockets.every((socket) => socket.destroyed))
 })
 
 test('a connection ends when its certificate expires', async () => {
   const { port } = await listening(new Map([['n1', 'worker']]))
 
-  const socket = await dial(port, await identityOf('n1', 'worker', 4_000))
+  const socket = await dial(port, await identityOf('n1', 'worker', 600_000))
   const wasOpen = !socket.destroyed
+  vi.advanceTimersByTime(600_000)
   await until(() => socket.destroyed)
 
   expect(wasOpen).toBe(true)
 })
 
 test('idle connections do not block members from connecting', async () => {
+  vi.useRealTimers()
   const { port } = await listening(new Map([['n1', 'worker']]))
   const silent = Array.from({ length: 1_100 }, () => connectTcp(port, '127.0.0.1'))
   for (const socket of silent) socket.on('error', () => undefined)
@@ -157,6 +169,7 @@ test('each address gets at most four non-member connections, and each one times 
   const next = await dial(port)
 
   expect(next.destroyed).toBe(false)
+  vi.advanceTimersByTime(GUEST_TIMEOUT_MS)
   await until(() => strangers.every((socket) => socket.destroyed) && next.destroyed)
 })
 
@@ -164,8 +177,8 @@ test('a new non-member connection evicts an old one from the same address', asyn
   const { port } = await listening(new Map())
   const idle = await Promise.all(Array.from({ length: 4 }, () => dial(port)))
 
-  let next = await dial(port)
-  while (next.destroyed && idle.some((socket) => !socket.destroyed)) next = await dial(port)
+  vi.advanceTimersByTime(GUEST_TIMEOUT_MS - 1)
+  const next = await dial(port)
 
   await until(() => idle.filter((socket) => socket.destroyed).length === 1)
   expect(next.destroyed).toBe(false)

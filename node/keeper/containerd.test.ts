@@ -40,7 +40,7 @@ test('the keeper waits for a containerd that needs an hour to start', async () =
   const ready = containerd.ensure()
   vi.advanceTimersByTime(3_600_000)
   vi.mocked(tryConnect).mockClear()
-  await vi.waitFor(() => expect(tryConnect).toHaveBeenCalled(), { timeout: 10_000 })
+  await vi.waitFor(() => expect(tryConnect).toHaveBeenCalled())
 
   const server = createServer().listen(paths.containerdSocket)
   onTestFinished(() => void server.close())

@@ -35,7 +35,7 @@ test('the docker CLI is installed in CI', () => {
   else if (!isInstalled) console.info('docker is not installed: its CLI is not tried')
 })
 
-describe.runIf(isInstalled)('docker', { timeout: 60_000 }, () => {
+describe.runIf(isInstalled)('docker', () => {
   let folder = ''
   let api: ApiServer
   const backend = new TestBackend()
@@ -225,7 +225,7 @@ describe.runIf(isInstalled)('docker', { timeout: 60_000 }, () => {
     const mount =
       'type=volume,src=v,dst=/v,volume-subpath=a,volume-driver=local,volume-opt=type=tmpfs,volume-opt=device=tmpfs,volume-label=of=web'
 
-    await docker(`service create -q --name stateful --mount ${mount} nginx`)
+    await docker(`service create -d --name stateful --mount ${mount} nginx`)
 
     const format = '{{json (index .Spec.TaskTemplate.ContainerSpec.Mounts 0).VolumeOptions}}'
     expect(JSON.parse(await docker('service inspect stateful', '--format', format))).toEqual({

@@ -55,7 +55,7 @@ const LISTINGS = [
   'service rollback --detach web',
 ]
 
-describe.runIf(client)('tsswarm prints the same output as docker', { timeout: 60_000 }, () => {
+describe.runIf(client)('tsswarm prints the same output as docker', () => {
   let swarm: CliSwarm
   let folder = ''
   let docker: ReturnType<typeof openShell>

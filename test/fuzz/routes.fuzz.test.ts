@@ -6,11 +6,12 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { newSeededRandom, type SeededRandom } from '../../lib/random.ts'
+import { readCpuMs } from '../cpu-time.ts'
 import { measureHeap } from '../heap.ts'
 import { editAll, listLargeRequests, newRequest, TARGETS } from './requests.ts'
 import { newWorld, type World } from './world.ts'
 
-const BLOCKED_US_MAX = 1_000_000
+const BLOCKED_MS_MAX = 1_000
 const KEPT_BYTES_MAX = 30 * 2 ** 20
 const TEST_MS = 600_000
 
@@ -24,10 +25,10 @@ async function search(
   const report = (fault: string): void => void faults.set(fault, faults.get(fault) ?? current)
   const onError = (error: unknown): void => report(`the daemon would exit: ${error}`)
   // Processor time, unlike the clock, does not depend on the load of the machine.
-  let lastUs = readThreadUs()
+  let lastMs = readCpuMs()
   const timer = setInterval(() => {
-    if (readThreadUs() - lastUs > BLOCKED_US_MAX) report('the main thread was blocked')
-    lastUs = readThreadUs()
+    if (readCpuMs() - lastMs > BLOCKED_MS_MAX) report('the main thread was blocked')
+    lastMs = readCpuMs()
   }, 10)
   process.on('uncaughtException', onError).on('unhandledRejection', onError)
   try {
@@ -45,11 +46,6 @@ async function search(
     process.off('uncaughtException', onError).off('unhandledRejection', onError)
   }
   return [...faults].map(([fault, request]) => `${fault} after ${request.slice(0, 900)}`)
-}
-
-function readThreadUs(): number {
-  const { user, system } = process.threadCpuUsage()
-  return user + system
 }
 
 test('huge values cause no fault', { timeout: TEST_MS }, async () => {

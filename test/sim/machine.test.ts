@@ -10,7 +10,8 @@ import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
 import { runSeed } from './simulator.ts'
 
-const SEED = 7
+/** A short run with five nodes and many kinds of faults. */
+const SEED = 29
 const MAIN = fileURLToPath(new URL('main.ts', import.meta.url))
 /**
  * Node.js options that disable the optimising compiler and change the timing of garbage collection.
@@ -18,9 +19,7 @@ const MAIN = fileURLToPath(new URL('main.ts', import.meta.url))
 const OTHER_CODE = ['--no-opt', '--max-semi-space-size=1']
 const OTHER_PLACE = { TZ: 'Pacific/Kiritimati', LC_ALL: 'tr_TR.UTF-8', UV_THREADPOOL_SIZE: '1' }
 
-test('a seed produces the same trace in a different environment', {
-  timeout: 120_000,
-}, async () => {
+test('a seed produces the same trace in a different environment', async () => {
   const { stdout } = await promisify(execFile)(
     process.execPath,
     [...OTHER_CODE, MAIN, '--seed', String(SEED)],

@@ -563,5 +563,5 @@ test('a plain attach request ends if the past output cannot be read', async () =
     'POST /containers/ended/attach?logs=1&stdout=1 HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n',
   )
 
-  await expect.poll(() => socket.closed, { timeout: 5_000 }).toBe(true)
+  await expect.poll(() => socket.closed).toBe(true)
 })

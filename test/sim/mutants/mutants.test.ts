@@ -50,4 +50,4 @@ test('the simulator finds a planted bug', async () => {
   const failed = await findFailure(getMutant('applied-out-of-order'), { from: 1, count: 3 })
 
   expect(failed?.problems.join()).toContain('S6')
-}, 60_000)
+})

@@ -7,13 +7,16 @@ import { runSolo } from './solo.ts'
 
 const SEEDS = Array.from({ length: 30 }, (_, at) => at + 1)
 
-test('a single leader keeps the service invariants at every log entry, and converges', () => {
-  const outcomes = SEEDS.map((seed) => ({ seed, ...runSolo(seed) }))
+test.each(SEEDS)(
+  'a single leader keeps the service invariants at every log entry, and converges (seed %i)',
+  (seed) => {
+    const { violations, entries } = runSolo(seed)
 
-  expect(outcomes.filter(({ violations }) => violations.length > 0)).toEqual([])
-  // A run with very few log entries would prove nothing.
-  expect(outcomes.filter(({ entries }) => entries < 100)).toEqual([])
-}, 120_000)
+    expect(violations).toEqual([])
+    // A run with very few log entries would prove nothing.
+    expect(entries).toBeGreaterThanOrEqual(100)
+  },
+)
 
 test('a seed always gives the same trace', () => {
   const play = (): readonly string[] => {
