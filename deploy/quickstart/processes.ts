@@ -5,7 +5,7 @@
  * belong to the host.
  */
 import { execFileSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs'
 
 type Process = { readonly pid: number; readonly parent: number; readonly command: string }
 
@@ -82,7 +82,7 @@ export function removeCgroups(hash: string): void {
     for (const name of names) removeFolders(`${root}/tsswarm/${name}`)
     // All simulated hosts on this machine share this parent cgroup. Removing it succeeds only after
     // the last simulated host's cgroups are gone.
-    if (existsSync(`${root}/tsswarm`)) run('rmdir', `${root}/tsswarm`)
+    removeIfEmpty(`${root}/tsswarm`)
   }
 }
 
@@ -100,7 +100,15 @@ function removeFolders(path: string): void {
   if (!existsSync(path)) return
   for (const name of readdirSync(path, { withFileTypes: true }))
     if (name.isDirectory()) removeFolders(`${path}/${name.name}`)
-  run('rmdir', path)
+  removeIfEmpty(path)
+}
+
+function removeIfEmpty(path: string): void {
+  try {
+    rmdirSync(path)
+  } catch {
+    // The folder is still in use, or it does not exist.
+  }
 }
 
 function listFolders(path: string): readonly string[] {
