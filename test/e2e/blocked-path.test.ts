@@ -4,11 +4,11 @@
  * node must notice this by itself and use its own task. On a macvlan network, the link is cut.
  */
 import { readdirSync, readFileSync } from 'node:fs'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, mustTsswarm, sleep } from '../../deploy/quickstart/cluster.ts'
 import { defined } from '../../lib/assert.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
-import { type Cluster, IMAGE, joinTokens, openCluster, placesOf } from './cluster.ts'
+import { type Cluster, IMAGE, joinTokens, openCluster, placesOf, untilAllOpen } from './cluster.ts'
 import { ip, outputIn } from './namespaces.ts'
 import {
   blockInput,
@@ -18,9 +18,38 @@ import {
   publishWeb,
 } from './skipped-nodes.ts'
 
-/** Starts a swarm of two hosts that uses IPv4 or IPv6 addresses on its data path. */
-async function openPair(family: 4 | 6): Promise<Cluster> {
-  const cluster = await openCluster(35, { hosts: 2, managers: 0, strangers: 2 })
+const PAIR = { hosts: 2, managers: 0, strangers: 2 }
+
+// The tests mostly wait, so each kind of network has its own swarm and they run at the same time.
+let clusters: readonly Cluster[] = []
+let ipv4: Cluster
+let ipv6: Cluster
+let encrypted: Cluster
+let macvlan: Cluster
+
+beforeAll(async () => {
+  const opened = await untilAllOpen([
+    openCluster(35, PAIR),
+    openCluster(38, PAIR),
+    openCluster(39, PAIR),
+    openCluster(40, PAIR),
+  ])
+  clusters = opened
+  ;[ipv4, ipv6, encrypted, macvlan] = opened
+  await Promise.all([
+    useVxlan(ipv4, 4),
+    useVxlan(ipv6, 6),
+    useWireGuard(encrypted),
+    useMacvlan(macvlan),
+  ])
+})
+
+afterAll(() => {
+  for (const cluster of clusters) cluster.close()
+})
+
+/** Forms a swarm of two hosts that uses IPv4 or IPv6 addresses on its data path. */
+async function formPair(cluster: Cluster, family: 4 | 6): Promise<void> {
   const [first, second] = [cluster.host(1), cluster.host(2)]
   const addressOf = (host: Host): string => {
     if (family === 4) return host.address
@@ -35,85 +64,35 @@ async function openPair(family: 4 | 6): Promise<Cluster> {
     JoinToken: (await joinTokens(cluster, first)).worker,
   })
   await cluster.untilReady(first, 2)
-  return cluster
 }
 
-async function expectBothToSkip(cluster: Cluster, rule: string): Promise<void> {
-  const unblock = blockInput(cluster.host(2), rule)
-  const failures = await Promise.all(cluster.hosts.map(listLateFailures))
-  unblock()
-
-  expect(failures).toEqual([[], []])
-  for (const host of cluster.hosts) expect(await listAnswering(host, 2)).toHaveLength(2)
-}
-
-describe.each([4, 6] as const)('VXLAN over IPv%i', (family) => {
-  let cluster: Cluster
-
-  beforeAll(async () => {
-    cluster = await openPair(family)
-    await publishWeb(cluster)
-    // The probes must work even if no ICMP error gets through.
-    blockInput(
-      cluster.host(1),
-      `${family === 4 ? 'icmp' : 'icmpv6'} type destination-unreachable drop`,
-    )
-  })
-
-  afterAll(() => cluster?.close())
-
-  test.each(family === 4 ? ['drop', 'reject'] : ['drop'])(
-    'both nodes skip each other within two seconds of a block (%s), and not afterward',
-    (verdict) => expectBothToSkip(cluster, `meta nfproto ipv${family} udp dport 4789 ${verdict}`),
+async function useVxlan(cluster: Cluster, family: 4 | 6): Promise<void> {
+  await formPair(cluster, family)
+  await publishWeb(cluster)
+  // The probes must work even if no ICMP error gets through.
+  blockInput(
+    cluster.host(1),
+    `${family === 4 ? 'icmp' : 'icmpv6'} type destination-unreachable drop`,
   )
-})
+}
 
-describe('WireGuard', () => {
-  let cluster: Cluster
+async function useWireGuard(cluster: Cluster): Promise<void> {
+  await formPair(cluster, 4)
+  const first = cluster.host(1)
+  await cluster.call(first, 'DELETE', '/networks/ingress')
+  await mustTsswarm(first, 'network', 'create', '--ingress', '--opt', 'encrypted', 'ingress')
+  await publishWeb(cluster)
+}
 
-  /** Returns the ids of the host's probing processes. */
-  const listWorkers = ({ stateDirectory }: Host): readonly string[] => {
-    const { probeSocket } = openHostPaths(stateDirectory)
-    return readdirSync('/proc').filter((pid) => {
-      try {
-        const [, program, socket] = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0')
-        return program?.includes('wireguard-probe-worker') === true && socket === probeSocket
-      } catch {
-        // This entry is not a process, or the process has just ended.
-        return false
-      }
-    })
-  }
+/** Returns the host's address without its last number. */
+function prefixOf({ address }: Host): string {
+  return address.replace(/\d+$/, '')
+}
 
-  beforeAll(async () => {
-    cluster = await openPair(4)
-    const first = cluster.host(1)
-    await cluster.call(first, 'DELETE', '/networks/ingress')
-    await mustTsswarm(first, 'network', 'create', '--ingress', '--opt', 'encrypted', 'ingress')
-    await publishWeb(cluster)
-  })
-
-  afterAll(() => cluster?.close())
-
-  test('both nodes skip each other within two seconds of a block, and not afterward', () =>
-    expectBothToSkip(cluster, 'udp dport 51820-51821 drop'))
-
-  test('the probing process is replaced after a crash, and ends with its daemon', async () => {
-    const second = cluster.host(2)
-    const crashed = defined(listWorkers(second)[0], 'the host has a probing process')
-    process.kill(Number(crashed), 'SIGKILL')
-
-    await expect.poll(() => listWorkers(second).filter((pid) => pid !== crashed)).toHaveLength(1)
-    await cluster.end(second, 'SIGKILL')
-    await expect.poll(() => listWorkers(second)).toEqual([])
-  })
-})
-
-test('on a macvlan network, a name omits the task of a silent host within two seconds', async () => {
-  const cluster = await openPair(4)
-  onTestFinished(() => cluster.close())
-  const [first, second] = [cluster.host(1), cluster.host(2)]
-  const prefix = first.address.replace(/\d+$/, '')
+async function useMacvlan(cluster: Cluster): Promise<void> {
+  await formPair(cluster, 4)
+  const first = cluster.host(1)
+  const prefix = prefixOf(first)
   for (const [at, host] of cluster.hosts.entries()) {
     const range = ['--subnet', `${prefix}0/24`, '--ip-range', `${prefix}${64 + 32 * at}/27`]
     await mustTsswarm(
@@ -132,11 +111,37 @@ test('on a macvlan network, a name omits the task of a silent host within two se
   const web = ['--name', 'web', '--mode', 'global', '--network', 'lan', IMAGE]
   await mustTsswarm(first, 'service', 'create', '--detach', ...web)
   await cluster.untilRunning(first, 'web', 2)
-  const asker = (await placesOf(cluster, first, 'web')).find(({ host }) => host === first)
+}
+
+async function expectBothToSkip(cluster: Cluster, rule: string): Promise<void> {
+  const unblock = blockInput(cluster.host(2), rule)
+  const failures = await Promise.all(cluster.hosts.map(listLateFailures))
+  unblock()
+
+  expect(failures, rule).toEqual([[], []])
+  for (const host of cluster.hosts) expect(await listAnswering(host, 2)).toHaveLength(2)
+}
+
+test.concurrent('with VXLAN over IPv4, both nodes skip each other within two seconds of a drop or a reject, and not afterward', async () => {
+  for (const verdict of ['drop', 'reject'])
+    await expectBothToSkip(ipv4, `meta nfproto ipv4 udp dport 4789 ${verdict}`)
+})
+
+test.concurrent('with VXLAN over IPv6, both nodes skip each other within two seconds of a block, and not afterward', () =>
+  expectBothToSkip(ipv6, 'meta nfproto ipv6 udp dport 4789 drop'))
+
+test.concurrent('with WireGuard, both nodes skip each other within two seconds of a block, and not afterward', () =>
+  expectBothToSkip(encrypted, 'udp dport 51820-51821 drop'))
+
+test.concurrent('on a macvlan network, a name omits the task of a silent host within two seconds', async ({
+  expect,
+}) => {
+  const [first, second] = [macvlan.host(1), macvlan.host(2)]
+  const asker = (await placesOf(macvlan, first, 'web')).find(({ host }) => host === first)
   const lookUp = (): readonly string[] =>
     outputIn(asker?.namespace ?? '', 'busybox', 'nslookup', '-type=a', 'web.', '127.0.0.11')
       .split('\n')
-      .filter((line) => line.includes(prefix))
+      .filter((line) => line.includes(prefixOf(first)))
   await expect.poll(lookUp).toHaveLength(2)
   // A host is skipped only if it has answered a probe. The answer is an ICMP error.
   const countAnswers = (): number =>
@@ -144,8 +149,32 @@ test('on a macvlan network, a name omits the task of a silent host within two se
   const answers = countAnswers()
   await expect.poll(countAnswers).toBeGreaterThan(answers)
 
-  cluster.setLink(second, false)
+  macvlan.setLink(second, false)
   await sleep(HARM_MS)
 
   expect(lookUp()).toHaveLength(1)
+})
+
+/** Returns the ids of the host's probing processes. */
+function listWorkers({ stateDirectory }: Host): readonly string[] {
+  const { probeSocket } = openHostPaths(stateDirectory)
+  return readdirSync('/proc').filter((pid) => {
+    try {
+      const [, program, socket] = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0')
+      return program?.includes('wireguard-probe-worker') === true && socket === probeSocket
+    } catch {
+      // This entry is not a process, or the process has just ended.
+      return false
+    }
+  })
+}
+
+test('WireGuard’s probing process is replaced after a crash, and ends with its daemon', async () => {
+  const second = encrypted.host(2)
+  const crashed = defined(listWorkers(second)[0], 'the host has a probing process')
+  process.kill(Number(crashed), 'SIGKILL')
+
+  await expect.poll(() => listWorkers(second).filter((pid) => pid !== crashed)).toHaveLength(1)
+  await encrypted.end(second, 'SIGKILL')
+  await expect.poll(() => listWorkers(second)).toEqual([])
 })

@@ -204,15 +204,7 @@ test('tasks of a host without power are replaced, and do not run twice when it r
     nodes.some((node) => node.id === id && node.state === 'down'),
   )
   const others = cluster.hosts.slice(0, 3)
-  // Ignore the failed node's task. The managers still list that task for a while, in case the node
-  // comes back soon.
-  const replaced = await waitFor('replacements elsewhere', WAIT_MS, async () => {
-    const tasks = await cluster.listTasks(first, 'moved')
-    const running = tasks.filter(
-      ({ desired, state, nodeId }) => desired === 'running' && state === 'running' && nodeId !== id,
-    )
-    return running.length === 4 ? running : undefined
-  })
+  const replaced = await cluster.untilRunningElsewhere(first, 'moved', 4, id)
   const replacedMs = performance.now() - cutMs
   await cluster.start(worker)
   await cluster.untilReady(first, 4)

@@ -225,6 +225,25 @@ export class Cluster {
     })
   }
 
+  /**
+   * Waits until `count` of the service's tasks run on other nodes than the lost one. The managers
+   * still want the lost node's tasks for 45 s, in case it returns, so `untilRunning` takes that long.
+   */
+  untilRunningElsewhere(
+    host: Host,
+    service: string,
+    count: number,
+    lostNodeId: string,
+  ): Promise<readonly TaskView[]> {
+    return waitFor(`${count} running tasks of ${service} elsewhere`, CONVERGE_MS, async () => {
+      const running = (await this.listTasks(host, service).catch(() => [])).filter(
+        ({ desired, state, nodeId }) =>
+          desired === 'running' && state === 'running' && nodeId !== lostNodeId,
+      )
+      return running.length === count ? running : undefined
+    })
+  }
+
   untilReady(host: Host, count: number): Promise<readonly NodeView[]> {
     return this.untilNodes(host, `${count} ready nodes`, (nodes) => {
       const ready = nodes.filter((node) => node.state === 'ready')
@@ -399,6 +418,16 @@ export async function openCluster(
     removeAll(place)
     throw new Error(`the cluster cannot be opened: ${String(error)}\n${logs}`, { cause: error })
   }
+}
+
+/** Waits for clusters that start at the same time. If one of them fails, closes the others. */
+export async function untilAllOpen<const T extends readonly Promise<Cluster>[]>(
+  openings: T,
+): Promise<{ readonly [K in keyof T]: Awaited<T[K]> }> {
+  const results = await Promise.allSettled<readonly Promise<Cluster>[]>(openings)
+  if (results.some(({ status }) => status === 'rejected'))
+    for (const result of results) if (result.status === 'fulfilled') result.value.close()
+  return Promise.all(openings)
 }
 
 /** Returns the last lines of each daemon's log. */

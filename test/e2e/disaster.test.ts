@@ -44,11 +44,14 @@ test('without a quorum, info, ping and stale reads work, and errors of writes na
   const ls = { ...survivor, netns: '', metrics: '', flags: [] }
   expect(await mustTsswarm(ls, '--consistency', 'stale', 'config', 'ls')).toContain('before-4')
 
-  const answer = await cluster.ask(survivor, 'POST', '/configs/create', { Name: 'x', Data: '' })
+  // Both requests wait for a leader until their deadline.
+  const [answer, read] = await Promise.all([
+    cluster.ask(survivor, 'POST', '/configs/create', { Name: 'x', Data: '' }),
+    cluster.ask(survivor, 'GET', '/configs'),
+  ])
   expect(answer.status).toBe(503)
   expect(messageOf(answer.body)).toContain('The swarm does not have a leader')
   expect(messageOf(answer.body)).toContain('--force-new-cluster')
-  const read = await cluster.ask(survivor, 'GET', '/configs')
   expect({ status: read.status, message: messageOf(read.body) }).toMatchObject({
     status: 503,
     message: expect.stringContaining('consistency=stale'),

@@ -21,26 +21,50 @@ const STOP_AFTER_MS = 10_000
  */
 const FENCE_MS = 25_667 + 10_000
 
+type Begun = { readonly task: TaskView; readonly host: Host }
+
 let cluster: Cluster
 let first: Host
+let writer: Begun
+let restarted: Begun
+let shard: Begun
 
+// The tests mostly wait, so they run at the same time. Each has a worker of its own. The manager
+// accepts tasks only after they have all begun, so it gets just the replacements.
 beforeAll(async () => {
-  cluster = await openCluster(19, { hosts: 3, managers: 1, runtime: 'process' })
+  cluster = await openCluster(19, { hosts: 4, managers: 1, runtime: 'process' })
   first = cluster.host(1)
+  const { id } = await cluster.nodeOf(first, first)
+  await cluster.updateNode(first, id, { Availability: 'pause' })
+  const fenced = { StopAfter: STOP_AFTER_MS * 1e6 }
+  writer = await begin('writer', cluster.host(2), fenced)
+  restarted = await begin('restarted', cluster.host(3), fenced)
+  shard = await begin('shard', cluster.host(4), { LostAfter: 5 * SECOND, Keep: 'original' })
+  await cluster.updateNode(first, id, { Availability: 'active' })
 })
 
 afterAll(() => cluster.close())
 
-/** Creates a service with one task on a worker, and returns the task and its host. */
-async function begin(name: string, disconnect: object): Promise<{ task: TaskView; host: Host }> {
-  const spec = serviceSpec({ name, constraints: ['node.role==worker'] })
+/** Creates a service with one task, which can run only on this worker or on the manager. */
+async function begin(name: string, host: Host, disconnect: object): Promise<Begun> {
+  const others = cluster.hosts.filter((other) => other !== host && other !== first)
+  const spec = serviceSpec({
+    name,
+    constraints: others.map((other) => `node.hostname!=${other.name}`),
+  })
   const template = { ...asJson(spec['TaskTemplate']), Disconnect: disconnect }
   await cluster.call(first, 'POST', '/services/create', { ...spec, TaskTemplate: template })
   const [task] = await cluster.untilRunning(first, name, 1)
-  const node = (await cluster.listNodes(first)).find(({ id }) => id === task?.nodeId)
-  const host = cluster.hosts.find((candidate) => candidate.name === node?.hostname)
-  if (task === undefined || host === undefined) throw new Error(`${name} runs on a host`)
+  if (task?.nodeId !== (await cluster.nodeOf(first, host)).id)
+    throw new Error(`${name} does not run on ${host.name}`)
   return { task, host }
+}
+
+async function reconnect(host: Host): Promise<void> {
+  cluster.setLink(host, true)
+  await cluster.untilNodes(first, `${host.name} to be ready`, (nodes) =>
+    nodes.some(({ hostname, state }) => hostname === host.name && state === 'ready'),
+  )
 }
 
 async function end(name: string, tasks: readonly TaskView[]): Promise<void> {
@@ -64,8 +88,8 @@ async function untilReplaced(
   })
 }
 
-test('a fenced task is stopped by its host before its replacement runs', async () => {
-  const { task, host } = await begin('writer', { StopAfter: STOP_AFTER_MS * 1e6 })
+test.concurrent('a fenced task is stopped by its host before its replacement runs', async () => {
+  const { task, host } = writer
   const beganMs = performance.now()
   let goneMs = 0
 
@@ -74,15 +98,18 @@ test('a fenced task is stopped by its host before its replacement runs', async (
     if (goneMs === 0 && isGone(task.pid)) goneMs = performance.now()
   })
   const replacedMs = performance.now()
-  cluster.setLink(host, true)
-  await cluster.untilReady(first, 3)
-  await sleep(6_000)
+  await reconnect(host)
+  const fenced = await waitFor('the host to report the end of its task', WAIT_MS, async () =>
+    (await cluster.listTasks(first, 'writer')).find(
+      ({ id, state }) => id === task.id && state !== 'running',
+    ),
+  )
 
   expect(goneMs - beganMs).toBeGreaterThan(STOP_AFTER_MS - 2_500)
   expect(goneMs - beganMs).toBeLessThan(STOP_AFTER_MS + 10_000)
   expect(replacedMs - beganMs).toBeGreaterThan(FENCE_MS - 3_000)
   expect(isGone(replacement.pid)).toBe(false)
-  const fenced = (await cluster.listTasks(first, 'writer')).find(({ id }) => id === task.id)
+  expect(await cluster.untilRunning(first, 'writer', 1)).toMatchObject([{ id: replacement.id }])
   expect(fenced).toMatchObject({
     state: 'failed',
     error: 'task: no manager was reached for 10s',
@@ -90,27 +117,27 @@ test('a fenced task is stopped by its host before its replacement runs', async (
   await end('writer', [task, replacement])
 })
 
-test('a daemon that restarts while disconnected stops it immediately', async () => {
-  const { task, host } = await begin('restarted', { StopAfter: STOP_AFTER_MS * 1e6 })
+test.concurrent('a daemon that restarts while disconnected stops it immediately', async () => {
+  const { task, host } = restarted
 
   cluster.setLink(host, false)
   await cluster.end(host, 'SIGKILL')
+  // The daemon must be down for longer than the task's limit.
   await sleep(STOP_AFTER_MS + 1_000)
   const before = isGone(task.pid)
   const startedMs = performance.now()
   await cluster.start(host)
   await waitFor('the container to be stopped', WAIT_MS, async () => isGone(task.pid) || undefined)
   const stoppedMs = performance.now() - startedMs
-  cluster.setLink(host, true)
-  await cluster.untilReady(first, 3)
+  await reconnect(host)
 
   expect(before).toBe(false)
   expect(stoppedMs).toBeLessThan(20_000)
   await end('restarted', [task])
 })
 
-test('an unfenced task keeps running, and gets its slot back with Keep: original', async () => {
-  const { task, host } = await begin('shard', { LostAfter: 5 * SECOND, Keep: 'original' })
+test.concurrent('an unfenced task keeps running, and gets its slot back with Keep: original', async () => {
+  const { task, host } = shard
 
   cluster.setLink(host, false)
   const replacement = await untilReplaced('shard', task, async () => undefined)

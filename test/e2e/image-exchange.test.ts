@@ -22,7 +22,7 @@ import {
   imageFile,
   pushImage,
 } from '../../deploy/quickstart/image.ts'
-import { asJson, type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { asJson, type Cluster, IMAGE, openCluster, type TaskView } from './cluster.ts'
 import { REGISTRY_USER } from './image-host.ts'
 
 const PORT = 5_000
@@ -118,6 +118,10 @@ async function build(host: Host, name: string): Promise<void> {
   await docker(host, 'build', '-q', '-t', name, writeContext(name))
 }
 
+function countNodes(tasks: readonly TaskView[]): number {
+  return new Set(tasks.map(({ nodeId }) => nodeId)).size
+}
+
 test('an image that was built on the manager runs on the other nodes at once', async () => {
   const name = `${first.address}:4999/cart:1`
   await build(first, name)
@@ -149,9 +153,7 @@ test('images that were loaded or built on a worker run on all nodes without a re
   const built = `${first.address}:4999/built:1`
   await build(holder, built)
   await create('built', built, '--replicas', '3')
-  const countNodes = async (): Promise<number> =>
-    new Set((await cluster.untilRunning(first, 'built', 3)).map(({ nodeId }) => nodeId)).size
-  expect(await countNodes()).toBe(3)
+  expect(countNodes(await cluster.untilRunning(first, 'built', 3))).toBe(3)
   await expect(docker(holder, 'rmi', built)).rejects.toThrow('(must force) - container')
 
   // Power off the host where the image was loaded. The last node must then get the image from
@@ -166,9 +168,8 @@ test('images that were loaded or built on a worker run on all nodes without a re
     const tasks = await cluster.listTasks(first, 'shop')
     return tasks.find(({ nodeId, state }) => nodeId === id && state === 'running')
   })
-  await waitFor('three replicas on two nodes', WAIT_MS, async () =>
-    (await countNodes()) === 2 ? true : undefined,
-  )
+  const lost = await cluster.nodeOf(first, holder)
+  expect(countNodes(await cluster.untilRunningElsewhere(first, 'built', 3, lost.id))).toBe(2)
   await cluster.call(first, 'DELETE', '/services/built')
   await cluster.start(holder)
   await cluster.untilReady(first, 3)

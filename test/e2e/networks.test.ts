@@ -13,7 +13,8 @@ import { findWebFailure } from './web-load.ts'
 
 const WAIT_MS = 90_000
 const PORT = 8_088
-const CREATE = ['service', 'create', '--detach']
+/** The tasks' programs ignore SIGTERM, so each stop takes the whole grace period. */
+const CREATE = ['service', 'create', '--detach', '--stop-grace-period', '1s']
 let cluster: Cluster
 let first: Host
 
@@ -86,9 +87,51 @@ test('connections to a service’s name are spread over its tasks on all hosts',
   for (const name of ['web', 'caller', 'stranger']) await mustTsswarm(first, 'service', 'rm', name)
 })
 
-test('every host answers a published port while tasks change', async () => {
+test('traffic of an encrypted network is unreadable', async () => {
+  const isRead = async (network: string): Promise<boolean> => {
+    const hosts = cluster.hosts.slice(3).map(({ name }) => `node.hostname==${name}`)
+    const at = (constraint = '') => ['--network', network, '--constraint', constraint]
+    await mustTsswarm(first, ...CREATE, '--name', 'secret', ...at(hosts[0]), IMAGE)
+    await createIdle('reader', ...at(hosts[1]))
+    await cluster.untilRunning(first, 'secret', 1)
+    const read = (): Promise<string> =>
+      run('reader.1', 'timeout 5 wget -qO- http://secret/ || true')
+    await waitFor('an answer', WAIT_MS, async () => (await read()).includes('hello') || undefined)
+    const seen = await capture(cluster.host(4), read)
+    return seen.includes('hello from task')
+  }
+  expect(await isRead('front')).toBe(true)
+  for (const name of ['secret', 'reader']) await mustTsswarm(first, 'service', 'rm', name)
+  await mustTsswarm(first, 'network', 'create', '--opt', 'encrypted', 'vault')
+
+  expect(await isRead('vault')).toBe(false)
+})
+
+// This test uses the services of the previous one. A node keeps its old key for 30 s.
+test.concurrent('connections on an encrypted network work during a key change', async () => {
+  const [place] = await placesOf(cluster, first, 'secret')
+  const [reader] = await placesOf(cluster, first, 'reader')
+  const address = (await run('reader.1', 'nslookup tasks.secret 127.0.0.11')).match(
+    /^Address: (10\S+)/m,
+  )?.[1]
+  await serve(place?.namespace ?? '', 7)
+  const talk = await hold(reader?.namespace ?? '', address ?? '', 7)
+  const known = listKeys(cluster.host(4))
+  await mustTsswarm(first, 'network', 'rotate-keys')
+  const answers: string[] = []
+  await waitFor('the old keys to go', WAIT_MS, async () => {
+    answers.push(await talk(), await call(reader?.namespace ?? '', address ?? '', 7))
+    const now = listKeys(cluster.host(4))
+    return (now.length === 1 && now[0] !== known[0]) || undefined
+  })
+  expect([...new Set(answers)]).toEqual([expect.stringMatching(/^10\./)])
+  for (const name of ['secret', 'reader']) await mustTsswarm(first, 'service', 'rm', name)
+})
+
+// This test runs while the previous one waits for the old keys to go.
+test.concurrent('every host answers a published port while tasks change', async () => {
   const check = ['--health-cmd', 'wget -qO- http://127.0.0.1/', '--health-interval', '1s']
-  const flags = ['--replicas', '3', '--publish', `${PORT}:80`, ...check]
+  const flags = ['--replicas', '3', '--publish', `${PORT}:80`, '--update-monitor', '1s', ...check]
   await mustTsswarm(first, ...CREATE, '--name', 'site', ...flags, IMAGE)
   await cluster.untilRunning(first, 'site', 3)
   for (const { address } of cluster.hosts)
@@ -118,44 +161,6 @@ test('every host answers a published port while tasks change', async () => {
     return (nodes.length === 5 && nodes.every(({ State }) => State === 'equal')) || undefined
   })
   await mustTsswarm(first, 'service', 'rm', 'site')
-})
-
-test('traffic of an encrypted network is unreadable, also during key changes', async () => {
-  const isRead = async (network: string): Promise<boolean> => {
-    const hosts = cluster.hosts.slice(3).map(({ name }) => `node.hostname==${name}`)
-    const at = (constraint = '') => ['--network', network, '--constraint', constraint]
-    await mustTsswarm(first, ...CREATE, '--name', 'secret', ...at(hosts[0]), IMAGE)
-    await createIdle('reader', ...at(hosts[1]))
-    await cluster.untilRunning(first, 'secret', 1)
-    const read = (): Promise<string> =>
-      run('reader.1', 'timeout 5 wget -qO- http://secret/ || true')
-    await waitFor('an answer', WAIT_MS, async () => (await read()).includes('hello') || undefined)
-    const seen = await capture(cluster.host(4), read)
-    return seen.includes('hello from task')
-  }
-  expect(await isRead('front')).toBe(true)
-  for (const name of ['secret', 'reader']) await mustTsswarm(first, 'service', 'rm', name)
-  await mustTsswarm(first, 'network', 'create', '--opt', 'encrypted', 'vault')
-
-  expect(await isRead('vault')).toBe(false)
-
-  const [place] = await placesOf(cluster, first, 'secret')
-  const [reader] = await placesOf(cluster, first, 'reader')
-  const address = (await run('reader.1', 'nslookup tasks.secret 127.0.0.11')).match(
-    /^Address: (10\S+)/m,
-  )?.[1]
-  await serve(place?.namespace ?? '', 7)
-  const talk = await hold(reader?.namespace ?? '', address ?? '', 7)
-  const known = listKeys(cluster.host(4))
-  await mustTsswarm(first, 'network', 'rotate-keys')
-  const answers: string[] = []
-  await waitFor('the old keys to go', WAIT_MS, async () => {
-    answers.push(await talk(), await call(reader?.namespace ?? '', address ?? '', 7))
-    const now = listKeys(cluster.host(4))
-    return (now.length === 1 && now[0] !== known[0]) || undefined
-  })
-  expect([...new Set(answers)]).toEqual([expect.stringMatching(/^10\./)])
-  for (const name of ['secret', 'reader']) await mustTsswarm(first, 'service', 'rm', name)
 })
 
 /** Returns the public keys of the encrypted links between this host and the others. */

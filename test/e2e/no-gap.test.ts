@@ -5,7 +5,7 @@
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
-import { asJson, type Cluster, IMAGE, openCluster, serviceSpec } from './cluster.ts'
+import { asJson, type Cluster, IMAGE, openCluster, serviceSpec, type TaskView } from './cluster.ts'
 import { findWebFailure } from './web-load.ts'
 
 const PERIOD_MS = 50
@@ -13,11 +13,14 @@ const CONVERGE_MS = 90_000
 const MIB = 2 ** 20
 
 type Json = Readonly<Record<string, unknown>>
+type Typo = { readonly before: TaskView | undefined; readonly callers: Callers }
 
 let cluster: Cluster
+let typo: Typo
 
 beforeAll(async () => {
   cluster = await openCluster(37, { hosts: 3, managers: 3 })
+  typo = await beginTypo()
 })
 
 afterAll(() => cluster.close())
@@ -62,8 +65,13 @@ class Callers {
 }
 
 /** Creates a web server service and waits until it responds on every node's published port. */
-async function createWeb(name: string, port: number, part: Json = {}): Promise<void> {
-  const spec = serviceSpec({ name })
+async function createWeb(
+  name: string,
+  port: number,
+  part: Json = {},
+  constraints: readonly string[] = [],
+): Promise<void> {
+  const spec = serviceSpec({ name, constraints })
   const template = asJson(spec['TaskTemplate'])
   await cluster.call(cluster.host(1), 'POST', '/services/create', {
     ...spec,
@@ -93,22 +101,20 @@ function untilUpdate(name: string, state: string): Promise<Json> {
   })
 }
 
-test('an update to an image that cannot be pulled is paused, says why, and stops nothing', async () => {
-  await createWeb('typo', 8_201)
+/**
+ * Begins an update to an image that cannot be pulled. The node retries the pull for at least 30 s,
+ * so other tests run in the meantime. They must not drain the first host.
+ */
+async function beginTypo(): Promise<Typo> {
+  await createWeb('typo', 8_201, {}, ['node.hostname==h1'])
   const [before] = await cluster.untilRunning(cluster.host(1), 'typo', 1)
   const callers = new Callers(8_201, [1, 2, 3])
-
   await changeTemplate('typo', (template) => ({
     ...template,
     ContainerSpec: { ...asJson(template['ContainerSpec']), Image: '127.0.0.1:9/hello:no-such-tag' },
   }))
-  const status = await untilUpdate('typo', 'paused')
-
-  expect(await callers.stop()).toEqual([])
-  expect(status['Message']).toContain('127.0.0.1:9')
-  const [after] = await cluster.untilRunning(cluster.host(1), 'typo', 1)
-  expect(after?.id).toBe(before?.id)
-})
+  return { before, callers }
+}
 
 test('an update that changes the options of a volume is paused, says why, and stops nothing', async () => {
   const withVolume = (size: string): Json => {
@@ -167,7 +173,7 @@ test('a full node keeps its task of a global service, and the others are updated
 })
 
 test('a drained node’s task stops only once its replacement is serving', async () => {
-  await createWeb('moving', 8_203)
+  await createWeb('moving', 8_203, {}, ['node.hostname!=h1'])
   const [before] = await cluster.untilRunning(cluster.host(1), 'moving', 1)
   const callers = new Callers(8_203, [1, 2, 3])
 
@@ -212,6 +218,15 @@ test.each(Object.entries(MOVES))('a task moves without downtime because of %s', 
   expect(await callers.stop()).toEqual([])
 })
 
+test('an update to an image that cannot be pulled is paused, says why, and stops nothing', async () => {
+  const status = await untilUpdate('typo', 'paused')
+
+  expect(await typo.callers.stop()).toEqual([])
+  expect(status['Message']).toContain('127.0.0.1:9')
+  const [after] = await cluster.untilRunning(cluster.host(1), 'typo', 1)
+  expect(after?.id).toBe(typo.before?.id)
+})
+
 test('a dead node is removed, and new tasks start', async () => {
   await createWeb('lasting', 8_204, { Mode: { Replicated: { Replicas: 3 } } })
   await cluster.untilRunning(cluster.host(1), 'lasting', 3)
@@ -222,7 +237,7 @@ test('a dead node is removed, and new tasks start', async () => {
   )
   const callers = new Callers(8_204, [1, 2])
 
-  await cluster.untilRunning(cluster.host(1), 'lasting', 3)
+  await cluster.untilRunningElsewhere(cluster.host(1), 'lasting', 3, dead.id)
   await waitFor('the node to be demoted', CONVERGE_MS, () =>
     cluster.updateNode(cluster.host(1), dead.id, { Role: 'worker' }).then(
       () => true,
@@ -237,9 +252,8 @@ test('a dead node is removed, and new tasks start', async () => {
 })
 
 test('a running node is removed by force after its tasks have moved', async () => {
-  // First remove the two services whose tasks may be unable to move to another node. The service
-  // `typo` has an image that does not exist, and the service `bound` has a placement constraint.
-  for (const name of ['typo', 'bound'])
+  // First remove the services whose placement constraints may keep their tasks from moving.
+  for (const name of ['typo', 'moving', 'bound'])
     await cluster.insist(cluster.host(1), 'DELETE', `/services/${name}`)
   const leaving = await cluster.nodeOf(cluster.host(1), cluster.host(2))
   await waitFor('the node to be demoted', CONVERGE_MS, () =>

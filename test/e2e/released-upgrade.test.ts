@@ -131,13 +131,15 @@ async function expectWritesToWork(): Promise<void> {
 async function expectAllToWork(): Promise<void> {
   for (const host of cluster.hosts) expect(await listProcesses(host)).toEqual(processes)
   expect(await lookFromTasks()).toEqual([SEEN, SEEN, SEEN])
-  for (const host of cluster.hosts) {
-    const before = await countLines(host)
-    await waitFor('more lines of all tasks', 30_000, async () =>
-      (await countLines(host)) >= before + 3 ? true : undefined,
-    )
-  }
+  await Promise.all(cluster.hosts.map(untilMoreLines))
   expect(failures).toEqual([])
+}
+
+async function untilMoreLines(host: Host): Promise<void> {
+  const before = await countLines(host)
+  await waitFor('more lines of all tasks', 30_000, async () =>
+    (await countLines(host)) >= before + 3 ? true : undefined,
+  )
 }
 
 /**

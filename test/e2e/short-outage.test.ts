@@ -1,12 +1,13 @@
 /**
  * Tests with real containers that a node keeps its tasks through a 20-second disconnect
  * (docs/disconnect.md). The service is called through the other two nodes the whole time, and calls
- * may fail only in the first two seconds. Afterward, all tasks and processes must be unchanged. The
- * test disconnects first a follower, then the leader.
+ * may fail only in the first two seconds. Afterward, all tasks and processes must be unchanged. One
+ * cluster loses a follower, and another one loses its leader at the same time.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
-import { asJson, type Cluster, openCluster, serviceSpec } from './cluster.ts'
+import { defined } from '../../lib/assert.ts'
+import { asJson, type Cluster, openCluster, serviceSpec, untilAllOpen } from './cluster.ts'
 import { findWebFailure } from './web-load.ts'
 
 const OUTAGE_MS = 20_000
@@ -16,10 +17,20 @@ const HARM_MS = 2_000
 const PORT = 8_090
 const REPLICAS = 6
 
-let cluster: Cluster
+const SIZE = { hosts: 3, managers: 3 }
+
+let clusters: readonly Cluster[] = []
 
 beforeAll(async () => {
-  cluster = await openCluster(23, { hosts: 3, managers: 3 })
+  clusters = await untilAllOpen([openCluster(23, SIZE), openCluster(24, SIZE)])
+  await Promise.all(clusters.map(createServices))
+})
+
+afterAll(() => {
+  for (const cluster of clusters) cluster.close()
+})
+
+async function createServices(cluster: Cluster): Promise<void> {
   const first = cluster.host(1)
   const web = serviceSpec({ name: 'web', replicas: REPLICAS })
   const template = asJson(web['TaskTemplate'])
@@ -38,9 +49,7 @@ beforeAll(async () => {
   })
   await cluster.untilRunning(first, 'web', REPLICAS)
   await cluster.untilRunning(first, 'agent', 3)
-})
-
-afterAll(() => cluster.close())
+}
 
 type Failure = { readonly startedMs: number; readonly reason: string }
 
@@ -82,7 +91,7 @@ class Load {
 }
 
 /** Returns the task id and PID of each task whose desired state is running. */
-async function listWanted(host: Host): Promise<readonly string[]> {
+async function listWanted(cluster: Cluster, host: Host): Promise<readonly string[]> {
   const lists = await Promise.all(['web', 'agent'].map((name) => cluster.listTasks(host, name)))
   return lists
     .flat()
@@ -91,15 +100,16 @@ async function listWanted(host: Host): Promise<readonly string[]> {
     .sort()
 }
 
-test.each<[string, (leader: Host) => Host | undefined]>([
-  ['a follower', (leader) => cluster.hosts.find((host) => host !== leader)],
-  ['the leader', (leader) => leader],
-])('no task is restarted when %s was cut off for 20 s', async (_name, choose) => {
+test.concurrent.each([
+  ['a follower', 0, false],
+  ['the leader', 1, true],
+])('no task is restarted when %s was cut off for 20 s', async (_name, at, isLeader) => {
+  const cluster = defined(clusters[at], 'each test has a cluster')
   const leader = await cluster.leader()
-  const lost = choose(leader) ?? leader
+  const lost = cluster.hosts.find((host) => (host === leader) === isLeader) ?? leader
   const others = cluster.hosts.filter((host) => host !== lost)
   const [asked = leader] = others
-  const before = await listWanted(asked)
+  const before = await listWanted(cluster, asked)
   const containers = await cluster.listAllContainers()
 
   const load = new Load(others)
@@ -112,7 +122,7 @@ test.each<[string, (leader: Host) => Host | undefined]>([
   const downMs = performance.now()
   await restored
   const after = await waitFor('the replacements to be gone', 60_000, async () => {
-    const wanted = await listWanted(asked)
+    const wanted = await listWanted(cluster, asked)
     const running = await cluster.listAllContainers()
     return wanted.length === before.length && running.size === containers.size
       ? { wanted, running }

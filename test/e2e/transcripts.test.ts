@@ -13,7 +13,7 @@ import { type Client, openShell } from '../docker/client.ts'
 import { newImageArchive } from '../docker/engines.ts'
 import { newOutput, type Output, type Step } from '../docker/transcript.ts'
 import { expectAsRecorded, listRuns, WITH_CONTAINERS } from '../docker/transcripts.ts'
-import { type Cluster, openCluster } from './cluster.ts'
+import { type Cluster, openCluster, untilAllOpen } from './cluster.ts'
 
 const OPTIONS = {
   hosts: 1,
@@ -33,9 +33,8 @@ const versions = [...new Set(runs.map(({ client }) => client.version))]
 const clusters = new Map<string, Cluster>()
 
 beforeAll(async () => {
-  const numbers = [openCluster(43, OPTIONS), openCluster(42, OPTIONS)]
-  for (const [at, cluster] of (await Promise.all(numbers)).entries())
-    clusters.set(versions[at] ?? '', cluster)
+  const opened = await untilAllOpen([openCluster(43, OPTIONS), openCluster(42, OPTIONS)])
+  for (const [at, cluster] of opened.entries()) clusters.set(versions[at] ?? '', cluster)
 })
 
 afterAll(() => {

@@ -6,12 +6,12 @@
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterEach, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { waitFor } from '../../deploy/quickstart/cluster.ts'
 import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import { asJson } from './cluster.ts'
 import { CLOCK_ENVIRONMENT, setWallClock } from './kill/wall-clock.ts'
-import { type ManagerView, ProcessCluster } from './process-cluster.ts'
+import { ProcessCluster, type ProcessHost } from './process-cluster.ts'
 
 const FAR_MS = 100 * DAY_MS
 /**
@@ -19,20 +19,31 @@ const FAR_MS = 100 * DAY_MS
  */
 const WATCH_MS = 40_000
 
-let cluster: ProcessCluster
+// The tests mostly wait, so each has its own cluster and they run at the same time.
+const trio = new ProcessCluster(113, 3, undefined, CLOCK_ENVIRONMENT)
+const single = new ProcessCluster(114, 1, undefined, CLOCK_ENVIRONMENT)
+const expired = new ProcessCluster(115, 1, undefined, CLOCK_ENVIRONMENT)
+const clusters = [trio, single, expired]
 
-afterEach(() => cluster.close())
+beforeAll(async () => {
+  await Promise.all(clusters.map((cluster) => cluster.form()))
+})
 
-async function open(net: number, count: number): Promise<void> {
-  cluster = new ProcessCluster(net, count, undefined, CLOCK_ENVIRONMENT)
-  await cluster.form()
+afterAll(() => {
+  for (const cluster of clusters) cluster.close()
+})
+
+function untilReady(cluster: ProcessCluster, through: ProcessHost): Promise<unknown> {
+  return cluster.untilNodes(
+    through,
+    'all nodes to be ready',
+    (nodes) =>
+      nodes.length === cluster.hosts.length && nodes.every(({ state }) => state === 'ready'),
+  )
 }
 
-const areReady = (nodes: readonly ManagerView[]): boolean =>
-  nodes.length === cluster.hosts.length && nodes.every(({ state }) => state === 'ready')
-
-/** Checks every 500 ms that no node is marked as down, until `WATCH_MS` have passed. */
-async function watchNodes(through: ProcessCluster['hosts'][number]): Promise<void> {
+/** Checks repeatedly that no node is marked as down, until `WATCH_MS` have passed. */
+async function watchNodes(cluster: ProcessCluster, through: ProcessHost): Promise<void> {
   const endMs = performance.now() + WATCH_MS
   await waitFor('the end of the observation', 2 * WATCH_MS, async () => {
     const nodes = await cluster.listNodes(through).catch(() => undefined)
@@ -41,36 +52,38 @@ async function watchNodes(through: ProcessCluster['hosts'][number]): Promise<voi
   })
 }
 
-test('a leader whose clock jumps by 100 days hands over, and no node is marked as down', async () => {
-  await open(113, 3)
+test.concurrent('a leader whose clock jumps by 100 days hands over, and no node is marked as down', async () => {
+  const cluster = trio
   const wrong = await cluster.leader()
   const other = cluster.hosts.find((host) => host !== wrong) ?? wrong
 
   setWallClock(wrong, FAR_MS)
 
-  await watchNodes(other)
+  await watchNodes(cluster, other)
   expect(await cluster.leader(other)).not.toBe(wrong)
   await cluster.createConfig(wrong, 'through-the-wrong-one')
-  await cluster.untilNodes(other, 'three ready nodes', areReady)
+  await untilReady(cluster, other)
   setWallClock(wrong, 0)
   await cluster.untilManagers(wrong, 3)
 })
 
-test('a single manager keeps working with a wrong clock, also after a restart', async () => {
-  await open(114, 1)
+test.concurrent('a single manager keeps working with a wrong clock, also after a restart', async () => {
+  const cluster = single
   const manager = cluster.host(1)
 
   setWallClock(manager, FAR_MS)
-  await watchNodes(manager)
+  await watchNodes(cluster, manager)
   await cluster.end(manager, 'SIGTERM')
   await cluster.start(manager)
 
-  await cluster.untilNodes(manager, 'a ready node', areReady)
+  await untilReady(cluster, manager)
   await cluster.createConfig(manager, 'later')
 })
 
-test('a single manager renews its own certificate after it has expired', async () => {
-  await open(115, 1)
+test.concurrent('a single manager renews its own certificate after it has expired', async ({
+  expect,
+}) => {
+  const cluster = expired
   const manager = cluster.host(1)
   const expiry = (): number =>
     new X509Certificate(
@@ -95,6 +108,6 @@ test('a single manager renews its own certificate after it has expired', async (
   await cluster.end(manager, 'SIGTERM')
   await cluster.start(manager)
 
-  await cluster.untilNodes(manager, 'a ready node', areReady)
+  await untilReady(cluster, manager)
   expect(expiry()).toBeGreaterThan(Date.now())
 })
