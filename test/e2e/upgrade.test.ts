@@ -15,7 +15,8 @@ import { makeNewerTree } from './newer-tree.ts'
 import { ProcessCluster, type ProcessHost } from './process-cluster.ts'
 
 const cluster = new ProcessCluster(94, 3)
-const [first, second, third] = [cluster.host(1), cluster.host(2), cluster.host(3)]
+// The host that creates the swarm is its leader, and is upgraded last.
+const [first, second, third] = [cluster.host(2), cluster.host(3), cluster.host(1)]
 let newer = ''
 let writer: Writer | undefined
 
@@ -58,8 +59,7 @@ async function motds(host: ProcessHost): Promise<readonly unknown[]> {
 
 test('during an upgrade nothing is written that the older version cannot read', async () => {
   await change(first, newer)
-  // A field that only the newer version knows must stay empty until all managers are upgraded,
-  // whichever version the leader has.
+  // A field that only the newer version knows must stay empty until all managers are upgraded.
   expect(await noteOf(first, 'mixed-1')).toBe('')
   await change(second, newer)
   expect(await noteOf(second, 'mixed-2')).toBe('')
@@ -67,8 +67,8 @@ test('during an upgrade nothing is written that the older version cannot read', 
 })
 
 test('new fields pass through the older version', async () => {
-  // Make the third host the leader, because it still runs the older version. To do so, keep
-  // restarting the current leader until the third host wins an election.
+  // The third host still runs the older version, and must be the leader. If it has lost the
+  // leadership, keep restarting the current leader until the third host wins an election.
   for (let leader = await cluster.leader(third); leader !== third; ) {
     await change(leader, newer)
     leader = await cluster.leader(third)
@@ -81,6 +81,20 @@ test('new fields pass through the older version', async () => {
   await cluster.untilManagers(first, 3)
 
   expect(await motds(first)).toEqual(['', 'newer', 'newer'])
+})
+
+test('a newer leader writes nothing that an older manager cannot read', async () => {
+  await cluster.end(third, 'SIGTERM')
+  // Only newer managers are running, so one of them handles this write.
+  await cluster.untilNodes(first, 'a newer leader', (nodes) =>
+    nodes.some(({ isLeader, address }) => isLeader && address !== third.address),
+  )
+  expect(await noteOf(first, 'mixed-3')).toBe('')
+
+  await cluster.start(third)
+  await cluster.untilManagers(third, 3)
+  expect(await noteOf(first, 'mixed-4')).toBe('')
+  expect(await cluster.listConfigs(third)).toEqual(expect.arrayContaining(['mixed-3', 'mixed-4']))
 })
 
 test('the newer version is used once all managers have it, and no write is lost', async () => {
