@@ -2,12 +2,18 @@
  * Tests the dashboard in Chromium, on a cluster with real containers. Elements are located by their
  * ARIA roles and names, so the tests also check what a screen reader sees.
  */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import type { Browser, Locator, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import type { Host } from '../../deploy/quickstart/cluster.ts'
+import { buildImage, busyboxLayer, formatOciArchive } from '../../deploy/quickstart/image.ts'
 import { type DashboardLink, launchBrowser, openLink } from '../browser.ts'
 import { asJson, type Cluster, IMAGE, openCluster, serviceSpec } from './cluster.ts'
 
 const CLUSTER = 74
+/** An image whose program exits on SIGTERM, for services that have the default grace period. */
+const QUICK_IMAGE = 'quick:1'
 const WAIT_MS = 60_000
 const FIRST_SCRIPTS_BYTES_MAX = 60_000
 const MARKUP = '<img src=x onerror=alert(1)>'
@@ -27,7 +33,7 @@ const links: DashboardLink[] = []
 const incidents: string[] = []
 
 beforeAll(async () => {
-  cluster = await openCluster(CLUSTER, { hosts: 2, managers: 1 })
+  cluster = await openCluster(CLUSTER, { hosts: 2, managers: 1, prepare: addQuickImage })
   // Chromium aborts its requests whenever a network interface appears. The cluster creates
   // interfaces, so the browser is launched only after the cluster is up.
   browser = await launchBrowser()
@@ -47,6 +53,12 @@ afterAll(async () => {
   for (const link of links) link.close()
   cluster?.close()
 })
+
+async function addQuickImage({ stateDirectory }: Host): Promise<void> {
+  const config = { Cmd: ['sh', '-c', STOPPABLE] }
+  const image = buildImage({ name: QUICK_IMAGE, layers: [busyboxLayer()], config })
+  writeFileSync(join(stateDirectory, '..', 'images', 'quick.tar'), formatOciArchive([image]))
+}
 
 function create(spec: object): Promise<unknown> {
   return cluster.call(cluster.host(1), 'POST', '/services/create', spec)
@@ -248,7 +260,7 @@ test('a user creates, scales and removes a service', async () => {
   await visit('services')
   await button('New service').click()
   await page.getByLabel('Name', { exact: true }).fill('extra')
-  await page.getByLabel('Image').fill(IMAGE)
+  await page.getByLabel('Image').fill(QUICK_IMAGE)
   await confirm('Create')
   await expectText(page.getByRole('main'), '1 of 1 running')
 

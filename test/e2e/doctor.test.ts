@@ -12,6 +12,8 @@ import { ip, outputIn } from './namespaces.ts'
 
 const WAIT_MS = 90_000
 const HTTPD = ['busybox', 'httpd', '-f', '-p']
+/** The image's web server ignores SIGTERM, so a grace period would only delay the tests. */
+const CREATE = ['service', 'create', '--detach', '--stop-grace-period', '0s']
 let cluster: Cluster
 let first: Host
 let second: Host
@@ -23,8 +25,8 @@ beforeAll(async () => {
   first = cluster.host(1)
   second = cluster.host(2)
   await mustTsswarm(first, 'network', 'create', 'front')
-  const flags = ['--detach', '--name', 'web', '--mode', 'global', '--network', 'front']
-  await mustTsswarm(first, 'service', 'create', ...flags, IMAGE)
+  const flags = ['--name', 'web', '--mode', 'global', '--network', 'front']
+  await mustTsswarm(first, ...CREATE, ...flags, IMAGE)
   await cluster.untilRunning(first, 'web', 3)
 }, 180_000)
 
@@ -85,17 +87,7 @@ test('a published port in use by another program is reported until it is free', 
       return stdout.includes(`(not open on ${second.name}: busybox`) === isReported || undefined
     })
 
-  await mustTsswarm(
-    first,
-    'service',
-    'create',
-    '--detach',
-    '--name',
-    'taken',
-    '-p',
-    '8086:80',
-    IMAGE,
-  )
+  await mustTsswarm(first, ...CREATE, '--name', 'taken', '-p', '8086:80', IMAGE)
 
   await untilReported(true)
   const { exitCode, stdout } = await tsswarm(first, ['doctor'])
@@ -110,7 +102,7 @@ test('a published port in use by another program is reported until it is free', 
 test('a stopped daemon is reported as one problem, with its consequences', async () => {
   const third = cluster.host(3)
   const pinned = ['--name', 'pinned', '--constraint', `node.hostname==${third.name}`]
-  await mustTsswarm(first, 'service', 'create', '--detach', ...pinned, IMAGE)
+  await mustTsswarm(first, ...CREATE, ...pinned, IMAGE)
   await cluster.untilRunning(first, 'pinned', 1)
   await cluster.end(third, 'SIGKILL')
 

@@ -198,12 +198,12 @@ describe('a check in a container', () => {
   })
 })
 
-type Check = { readonly line: string; readonly retries?: number; readonly startPeriodMs?: number }
+type Check = { readonly line: string; readonly retries?: number }
 
 /** Returns a service spec with a health check that runs every half second. */
 function specWith(
   options: Parameters<typeof serviceSpec>[0],
-  { line, retries = 2, startPeriodMs = 0 }: Check,
+  { line, retries = 2 }: Check,
 ): Readonly<Record<string, unknown>> {
   const spec = serviceSpec(options)
   const template = asJson(spec['TaskTemplate'])
@@ -212,7 +212,6 @@ function specWith(
     Interval: SECOND / 2,
     Timeout: 10 * SECOND,
     Retries: retries,
-    StartPeriod: startPeriodMs * 1e6,
   }
   const ContainerSpec = { ...asJson(template['ContainerSpec']), Healthcheck }
   return { ...spec, TaskTemplate: { ...template, ContainerSpec } }
@@ -263,15 +262,15 @@ describe('a cluster', () => {
   })
 
   test('a task that becomes unhealthy is stopped, failed and replaced', async () => {
-    // The container becomes unhealthy after 8 s. Its shell ignores SIGTERM, so it is killed after
-    // the grace period and exits with code 137.
-    const command = ['sh', '-c', 'touch /tmp/ok; (sleep 8; rm /tmp/ok) & while :; do sleep 1; done']
+    // The shell ignores SIGTERM, so it is killed after the grace period and exits with code 137.
+    const command = ['sh', '-c', 'while :; do sleep 1; done']
     const spec = specWith(
       { name: 'turns', command, stopGraceMs: 500 },
-      { line: 'test -f /tmp/ok', startPeriodMs: 5_000 },
+      { line: 'test ! -f /tmp/ill' },
     )
     await cluster.call(first, 'POST', '/services/create', spec)
     const [ran] = await cluster.untilRunning(first, 'turns', 1)
+    writeFileSync(`/proc/${ran?.pid}/root/tmp/ill`, '')
     const gone = await waitFor('the task to fail', WAIT_MS, async () => {
       const tasks = await cluster.listTasks(first, 'turns')
       return tasks.find(({ id, state }) => id === ran?.id && state === 'failed')
@@ -302,7 +301,12 @@ describe('a cluster', () => {
         MaxFailureRatio: 0.25,
         Order,
       }
-      await cluster.call(first, 'POST', '/services/create', { ...good, UpdateConfig })
+      const RollbackConfig = { Parallelism: 1, Monitor: SECOND }
+      await cluster.call(first, 'POST', '/services/create', {
+        ...good,
+        UpdateConfig,
+        RollbackConfig,
+      })
       const before = await cluster.untilRunning(first, name, replicas)
       const bad = specWith({ name, replicas }, { line: 'exit 1' })
       await cluster.updateService(first, name, (spec) => ({

@@ -18,8 +18,9 @@ const run = promisify(execFile)
  * A Compose fragment that keeps the tests short: containers stop without a grace period, and
  * updates are monitored for only one second.
  */
-const QUICK =
-  'x-quick: &quick { stop_grace_period: 0s, deploy: { update_config: { monitor: 1s } } }'
+const QUICK = `x-quick: &quick
+  stop_grace_period: 0s
+  deploy: &brief { update_config: { monitor: 1s }, rollback_config: { monitor: 1s } }`
 
 /**
  * The files of a sample Compose project. Each run of the `migrate` service adds a row to `db`. The
@@ -35,7 +36,7 @@ services:
     build: ./db
     volumes: [data:/data]
     healthcheck: { test: "wget -qO- 127.0.0.1/cgi-bin/sql", interval: 500ms, retries: 100 }
-    deploy: { placement: { constraints: [node.hostname==h2] } }
+    deploy: { <<: *brief, placement: { constraints: [node.hostname==h2] } }
   migrate:
     build: ./app
     command: sh -c 'wget -qO- db/cgi-bin/sql?$$(cat /version) && ! grep broken /version'
@@ -197,7 +198,16 @@ secrets: { key: { file: ./key.txt, name: key } }
   })
   await mustTsswarm(first, 'secret', 'create', 'key', join(cwd, 'key.txt'))
   const other = ['--name', 'other', '--secret', 'key', '--stop-grace-period', '0s']
-  await mustTsswarm(first, 'service', 'create', '--detach', ...other, IMAGE)
+  await mustTsswarm(
+    first,
+    'service',
+    'create',
+    '--detach',
+    '--update-monitor',
+    '1s',
+    ...other,
+    IMAGE,
+  )
   expect(await stack('deploy', 'files')).toEqual([0, containing('files_once: converged')])
   const inside = (task: string, script: string): Promise<string> =>
     mustTsswarm(first, 'task', 'exec', task, 'sh', '-c', script)

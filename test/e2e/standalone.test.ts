@@ -321,7 +321,19 @@ test('containers on a network of the node find each other by name', async () => 
       hostname,
     )
 
-  await must(worker, 'run', '-d', '--name', 'late', IMAGE, 'sleep', '1000')
+  // No name server listens at this address, so a query for an unknown name is refused at once.
+  await must(
+    worker,
+    'run',
+    '-d',
+    '--name',
+    'late',
+    '--dns',
+    manager.address,
+    IMAGE,
+    'sleep',
+    '1000',
+  )
   expect(await docker(worker, ['exec', 'late', ...ask('server')])).toMatchObject({ code: 1 })
   await must(worker, 'network', 'connect', 'app', 'late')
   expect(await must(worker, 'exec', 'late', ...ask('server'))).toBe(hostname)
@@ -355,7 +367,8 @@ test('containers on an attachable network of the swarm reach services and are re
   await must(manager, 'network', 'create', '-d', 'overlay', '--attachable', 'shop')
   await must(manager, 'network', 'create', '-d', 'overlay', 'closed')
   const service = ['service', 'create', '--name', 'site', '--network', 'shop', '--detach=false']
-  await must(manager, ...service, IMAGE, ...SERVE, '/etc')
+  const quick = ['--update-monitor', '1s', '--stop-grace-period', '0s']
+  await must(manager, ...service, ...quick, IMAGE, ...SERVE, '/etc')
   const ask = (name: string): readonly string[] => ['wget', '-qO-', `http://${name}/hostname`]
   for (const host of [manager, worker])
     expect(await must(host, 'run', '--rm', '--network', 'shop', IMAGE, ...ask('site'))).not.toBe('')
