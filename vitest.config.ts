@@ -44,8 +44,7 @@ const KERNEL = 'test/vm/kernel.test.ts'
  */
 const ALONE = [
   ...['blocked-path', 'cluster-failover', 'dashboard', 'idle-connections', 'no-gap'],
-  ...['published-ports', 'released-upgrade', 'rolling-update', 'short-outage', 'silent-node'],
-  'stalled-main',
+  ...['released-upgrade', 'rolling-update', 'short-outage', 'silent-node'],
 ].map((name) => `test/e2e/${name}.test.ts`)
 
 const config: ViteUserConfig = {
