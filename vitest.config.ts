@@ -1,9 +1,10 @@
 /**
- * Defines six groups of tests, called projects:
+ * Defines seven groups of tests, called projects:
  * - `unit`: tests that need neither root nor a container runtime. The files share a few processes.
  * - `unit-isolated`: unit tests that need a process of their own (`test/unit-files.ts`).
  * - `e2e`: end-to-end tests, which simulate hosts with network namespaces and need root on Linux.
  *   They spend much of their time waiting, so two files run at once.
+ * - `e2e-waiting`: end-to-end tests that use little CPU time, so four files run at once.
  * - `e2e-alone`: end-to-end tests that must run without other load.
  * - `kernel`: the network commands on Debian 12's kernel, in a virtual machine.
  * - `vm`: all tests in virtual machines, which only `npm run test:vm` runs.
@@ -46,6 +47,11 @@ const ALONE = [
   ...['blocked-path', 'cluster-failover', 'dashboard', 'idle-connections', 'no-gap'],
   ...['released-upgrade', 'rolling-update', 'short-outage', 'silent-node'],
 ].map((name) => `test/e2e/${name}.test.ts`)
+/** Tests whose daemons run no containers, and that spend most of their time waiting for timeouts. */
+const WAITING = [
+  ...['disaster', 'disconnect', 'joining', 'new-address', 'root-rotation', 'stalled-main'],
+  ...['unknown-leader', 'wrong-clock'],
+].map((name) => `test/e2e/${name}.test.ts`)
 
 const config: ViteUserConfig = {
   test: {
@@ -67,9 +73,18 @@ const config: ViteUserConfig = {
           ...e2e,
           name: 'e2e',
           include: ['test/e2e/**/*.test.ts'],
-          exclude: ALONE,
+          exclude: [...WAITING, ...ALONE],
           maxWorkers: 2,
           sequence: { groupOrder: 1 },
+        },
+      },
+      {
+        test: {
+          ...e2e,
+          name: 'e2e-waiting',
+          include: WAITING,
+          maxWorkers: 4,
+          sequence: { groupOrder: 2 },
         },
       },
       {
@@ -78,10 +93,10 @@ const config: ViteUserConfig = {
           name: 'e2e-alone',
           include: ALONE,
           fileParallelism: false,
-          sequence: { groupOrder: 2 },
+          sequence: { groupOrder: 3 },
         },
       },
-      { test: { ...vm, name: 'kernel', include: [KERNEL], sequence: { groupOrder: 3 } } },
+      { test: { ...vm, name: 'kernel', include: [KERNEL], sequence: { groupOrder: 4 } } },
       {
         test: {
           ...vm,
@@ -89,7 +104,7 @@ const config: ViteUserConfig = {
           include: ['test/vm/*.test.ts'],
           exclude: [KERNEL],
           fileParallelism: false,
-          sequence: { groupOrder: 4 },
+          sequence: { groupOrder: 5 },
         },
       },
     ],

@@ -169,7 +169,10 @@ async function runE2eAndSimulator(): Promise<readonly Phase[]> {
   if (status !== 0)
     return [await runSimulator(false), { name: 'e2e', passed: 0, failed: 1, tookMs: 0 }]
   const simulator = runSimulator(true)
-  const counts = [runProject('e2e'), runProject('e2e-alone'), ...runKernelTest()]
+  const counts = [
+    ...['e2e', 'e2e-waiting', 'e2e-alone'].map((name) => runProject(name)),
+    ...runKernelTest(),
+  ]
   return [await simulator, ...counts]
 }
 
