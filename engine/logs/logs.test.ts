@@ -167,6 +167,8 @@ test('a slow reader reads its current file completely, and gets a note on remove
     /^tsswarm: lines written from 1970-01-01T00:00:02.000Z until 1970-01-01T00:00:09.000Z are missing/,
   )
   expect(await follower.next()).toBe('nine\n')
+  follower.isOver = true
+  expect(await follower.next()).toBe('end')
 })
 
 test('readLogs ends when it is aborted', async () => {

@@ -126,7 +126,10 @@ test.concurrent('a daemon that restarts while disconnected stops it immediately'
   await sleep(STOP_AFTER_MS + 1_000)
   const before = isGone(task.pid)
   const startedMs = performance.now()
-  await cluster.start(host)
+  // A start also connects the host, so the link is cut again before the daemon can use it.
+  const starting = cluster.start(host)
+  cluster.setLink(host, false)
+  await starting
   await waitFor('the container to be stopped', WAIT_MS, async () => isGone(task.pid) || undefined)
   const stoppedMs = performance.now() - startedMs
   await reconnect(host)
