@@ -14,7 +14,7 @@ const PATTERNS = [
 const SIGNS = [
   // A mock replaces a module only if the module has not been loaded yet.
   /\bvi\.(?:mock|doMock|resetModules)\(/,
-  // What other files have left behind would distort a measurement of memory or processor time.
+  // The test measures memory or processor time. Garbage from other files would distort the result.
   /\/(?:heap|cpu-time|odd-input)\.ts'|'node:v8'|\bprocess\.(?:memory|cpu)Usage\(/,
   // The test reads or changes the state of the whole process.
   /\bprocess\.(?:on|once|chdir)\(|\bspyOn\(globalThis\b|\/proc\/self\/(?:fd|oom_score_adj)/,

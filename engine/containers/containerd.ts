@@ -8,6 +8,7 @@ import { mkdir, rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import { isCode, SwarmError } from '../../lib/errors.ts'
+import { CGROUP_ROOT } from '../../lib/linux-paths.ts'
 import type { Log } from '../../lib/log.ts'
 import type { DamagedRecord } from '../../proto/gen/container-streams.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -166,7 +167,7 @@ export class ContainerdRuntime implements Runtime {
   ) {
     const { host, stateDirectory, log, logShipping } = options
     const { snapshotter, cgroupDriver: driver, cgroupParent: parent } = host.facts
-    const cgroups = new Cgroups({ root: '/sys/fs/cgroup', driver, parent })
+    const cgroups = new Cgroups({ root: CGROUP_ROOT, driver, parent })
     const machine = readMachine(cgroups, apparmor.profile)
     const limits = { ...IMAGE_LIMITS, ...options.imageLimits }
     const unpacker = new Unpacker(client, { snapshotter, limits })

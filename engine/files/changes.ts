@@ -4,8 +4,10 @@
  * relative to its parent's handle. This stops a running container from leading the scan out of its
  * root with a symbolic link.
  */
+
 import { constants, type Stats } from 'node:fs'
 import { type FileHandle, lstat, open, readdir } from 'node:fs/promises'
+import { RESOLV_CONF } from '../../lib/linux-paths.ts'
 import type { FileChange } from '../../proto/gen/container-streams.ts'
 import { entryOf, fdPathOf, O_PATH } from './open-in-root.ts'
 
@@ -36,7 +38,7 @@ type Folders = {
  */
 const IGNORED_PATHS: ReadonlySet<string> = new Set([
   ...['/.dockerenv', '/dev', '/dev/console', '/dev/mqueue', '/dev/pts', '/dev/shm', '/etc'],
-  ...['/etc/hostname', '/etc/hosts', '/etc/resolv.conf', '/proc', '/sys'],
+  ...['/etc/hostname', '/etc/hosts', RESOLV_CONF, '/proc', '/sys'],
 ])
 
 /** Returns the files that the container has added, changed or removed, sorted by path. */

@@ -3,6 +3,7 @@
  * networking in the kernel. It delegates logs, commands and published ports to the keeper, the
  * daemon's helper process.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { skipUnreachable } from '../../engine/network/diagnosis/probe-plan.ts'
@@ -27,6 +28,7 @@ import { findAssignedAddress } from '../../engine/standalone/model/attachments.t
 import { SwarmError } from '../../lib/errors.ts'
 import { CoalescedRuns } from '../../lib/io/coalesced-runs.ts'
 import { readText } from '../../lib/io/read-text.ts'
+import { RESOLV_CONF } from '../../lib/linux-paths.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ClosedPort, NetworkAddress } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
@@ -45,7 +47,6 @@ import { withPortUser } from './port-users.ts'
 import { DataPathProbes } from './probes/data-path-probes.ts'
 import { installRuncProgram } from './runc-program.ts'
 
-const RESOLV_CONF = '/etc/resolv.conf'
 /** On hosts with systemd-resolved, this file lists the real name servers. */
 const UPSTREAM_RESOLV_CONF = '/run/systemd/resolve/resolv.conf'
 

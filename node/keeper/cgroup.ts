@@ -3,10 +3,11 @@
  * then survive if all processes in that cgroup are killed. This is skipped on hosts with systemd,
  * because `tsswarm-keeper.service` already has its own cgroup.
  */
+
 import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { CGROUP_ROOT } from '../../lib/linux-paths.ts'
 
-const MOUNT = '/sys/fs/cgroup'
 /**
  * The cgroup v1 hierarchies through which a group of processes can be tracked or killed together.
  */
@@ -18,7 +19,7 @@ export function hasSystemd(): boolean {
 
 /** Whether the host uses only cgroup v2, the unified hierarchy. */
 export function isUnified(): boolean {
-  return existsSync(join(MOUNT, 'cgroup.controllers'))
+  return existsSync(join(CGROUP_ROOT, 'cgroup.controllers'))
 }
 
 /**
@@ -58,6 +59,6 @@ export function removeCgroup(name: string): void {
 }
 
 function listHierarchies(): readonly string[] {
-  const roots = isUnified() ? [MOUNT] : HIERARCHIES.map((each) => join(MOUNT, each))
+  const roots = isUnified() ? [CGROUP_ROOT] : HIERARCHIES.map((each) => join(CGROUP_ROOT, each))
   return roots.filter((root) => existsSync(join(root, 'cgroup.procs')))
 }

@@ -8,6 +8,7 @@
 import { NANO_CPUS_PER_CPU } from '../../../lib/amount.ts'
 import { DEFAULT_PATH } from '../../../lib/docker/defaults.ts'
 import { SwarmError } from '../../../lib/errors.ts'
+import { CGROUP_ROOT, RESOLV_CONF } from '../../../lib/linux-paths.ts'
 import type { ContainerSpec, ResourceRequirements, TaskSpec } from '../../../proto/gen/specs.ts'
 import { emptyStandaloneOptions, type StandaloneOptions } from '../../../proto/gen/standalone.ts'
 import { parseSeccompProfile } from '../../../rules/seccomp-profile.ts'
@@ -98,8 +99,6 @@ const MASKED_PATHS: readonly string[] = [
 
 const READONLY_PATHS: readonly string[] = ['bus', 'fs', 'irq', 'sys', 'sysrq-trigger'].map(inProc)
 
-const CGROUPS = '/sys/fs/cgroup'
-
 /**
  * The device cgroup rules. A container can create any device node, but can open only the devices
  * listed here.
@@ -122,7 +121,7 @@ const SYSTEM_MOUNTS: readonly OciMount[] = [
   systemMount('/dev', 'tmpfs', 'nosuid strictatime mode=755 size=65536k'),
   systemMount('/dev/pts', 'devpts', 'nosuid noexec newinstance ptmxmode=0666 mode=0620 gid=5'),
   systemMount('/sys', 'sysfs', 'nosuid noexec nodev ro'),
-  systemMount(CGROUPS, 'cgroup', 'nosuid noexec nodev relatime ro'),
+  systemMount(CGROUP_ROOT, 'cgroup', 'nosuid noexec nodev relatime ro'),
   systemMount('/dev/mqueue', 'mqueue', 'nosuid noexec nodev'),
   systemMount(SHM, 'tmpfs', 'nosuid noexec nodev mode=1777 size=65536k'),
 ]
@@ -249,7 +248,7 @@ function listEnvironment(input: SpecInput): readonly string[] {
 function listMounts(input: SpecInput): readonly OciMount[] {
   const access = input.container.readOnly ? ['ro'] : []
   const own = [
-    bindMount(input.files.resolvConf, '/etc/resolv.conf', access),
+    bindMount(input.files.resolvConf, RESOLV_CONF, access),
     bindMount(input.files.hostname, '/etc/hostname', access),
     bindMount(input.files.hosts, '/etc/hosts', access),
   ]
@@ -273,8 +272,10 @@ function listMounts(input: SpecInput): readonly OciMount[] {
  * the entry would also override a mount of the user.
  */
 function listReadonlyPaths({ host, mounts }: SpecInput): readonly string[] {
-  const isReplaced = mounts.some(({ destination }) => `${CGROUPS}/`.startsWith(`${destination}/`))
-  return host.cgroupVersion === 2 || isReplaced ? READONLY_PATHS : [...READONLY_PATHS, CGROUPS]
+  const isReplaced = mounts.some(({ destination }) =>
+    `${CGROUP_ROOT}/`.startsWith(`${destination}/`),
+  )
+  return host.cgroupVersion === 2 || isReplaced ? READONLY_PATHS : [...READONLY_PATHS, CGROUP_ROOT]
 }
 
 function listSystemMounts(container: ContainerSpec): readonly OciMount[] {

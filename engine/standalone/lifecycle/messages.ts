@@ -65,7 +65,7 @@ export type ContainerRequest = { readonly id: string } & (
   | { readonly kind: 'attach'; readonly runs: number }
 )
 
-/** What a new daemon finds on the disk and in the runtime. */
+/** Lists the containers that the daemon finds on disk and in the runtime when it starts. */
 export type Found = {
   readonly records: readonly StandaloneContainer[]
   /** The containers whose record file is damaged, with the addresses that they have on the host. */

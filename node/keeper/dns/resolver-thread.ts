@@ -3,6 +3,7 @@
  * real-time priority, which DNS queries should not get. This thread loads the table of DNS names
  * from a file, at startup and whenever the main thread asks.
  */
+
 import { readFileSync } from 'node:fs'
 import { parentPort, workerData } from 'node:worker_threads'
 import { newNames } from '../../../engine/network/dns/name-answer.ts'
@@ -10,12 +11,12 @@ import { listNameServers } from '../../../engine/network/resolver.ts'
 import { systemRandom } from '../../../lib/io/random.ts'
 import { readText } from '../../../lib/io/read-text.ts'
 import { Fields } from '../../../lib/json/json-fields.ts'
+import { RESOLV_CONF } from '../../../lib/linux-paths.ts'
 import { Forwarder } from './forwarder.ts'
 import { NameServer } from './name-server.ts'
 import { readNameTable } from './name-table-fields.ts'
 import type { FromResolver, ResolverStart } from './resolver.ts'
 
-const RESOLV_CONF = '/etc/resolv.conf'
 /**
  * How often /etc/resolv.conf is read again. The node's name servers may change when it moves to
  * another network.

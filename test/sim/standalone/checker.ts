@@ -17,7 +17,7 @@ import { LOCAL } from './workload.ts'
 const DELAY_MIN_MS = 100
 const READ_MS = 10_000
 
-/** What has happened to one container. */
+/** Records the events of one container that the invariants depend on. */
 type History = {
   isUp: boolean
   exitMs: number
