@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { gzipSync, zstdCompressSync } from 'node:zlib'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import type { Host } from '../runtime/host.ts'
 import { decompress } from './compression.ts'
 
@@ -82,6 +82,19 @@ test('an aborted import stops the decompressor', async () => {
   // An aborted call must not return until its decompression program has exited.
   await expect(unpack(packed, { signal: AbortSignal.abort() })).rejects.toThrow('aborted')
   expect(readdirSync(folder).filter((name) => name.startsWith('plain.'))).toEqual([])
+})
+
+test('a decompressor that starts after the abort ends too', async () => {
+  const packed = execFileSync('xz', ['-c'], { input: ARCHIVE })
+  const isPipeOpen = () => execFileSync('ls', ['-l', `/proc/${process.pid}/fd`]).includes(folder)
+  const startLate: Host['run'] = async (argv) => {
+    if (argv[0] === 'sh') await vi.waitUntil(() => !isPipeOpen(), { timeout: 60_000 })
+    return run(argv)
+  }
+
+  await expect(unpack(packed, { signal: AbortSignal.abort(), run: startLate })).rejects.toThrow(
+    'aborted',
+  )
 })
 
 test('xz is stopped when its output exceeds the limit', async () => {

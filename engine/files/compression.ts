@@ -50,9 +50,10 @@ const NOT_FOUND = 127
 /**
  * A shell script that runs a command with its output redirected to a named pipe (FIFO). The first
  * argument is the pipe's path, and the rest is the command. The pipe is opened first, so that the
- * reader sees EOF even if the program does not exist.
+ * reader sees EOF even if the program does not exist. The script is its own reader for a moment.
+ * Otherwise it would wait forever to open a pipe that an aborted import has already closed.
  */
-const SCRIPT = 'exec 3>"$1"; shift; exec "$@" >&3 3>&-'
+const SCRIPT = 'exec 4<>"$1" 3>"$1" 4>&-; shift; exec "$@" >&3 3>&-'
 
 /**
  * Writes the unpacked archive to `target`. Returns false, and writes nothing, if the archive is not
