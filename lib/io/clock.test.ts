@@ -7,8 +7,8 @@ test('the system clock returns the wall time and a monotonic time', () => {
   const wall = systemClock.wallMs()
   const first = systemClock.monotonicMs()
 
-  expect(wall - before).toBeGreaterThanOrEqual(0)
-  expect(wall - before).toBeLessThan(1_000)
+  expect(wall).toBeGreaterThanOrEqual(before)
+  expect(wall).toBeLessThanOrEqual(Date.now())
   expect(systemClock.monotonicMs()).toBeGreaterThanOrEqual(first)
 })
 

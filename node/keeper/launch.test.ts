@@ -3,7 +3,7 @@
  * back off after repeated failures.
  */
 import { spawnSync } from 'node:child_process'
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
@@ -17,25 +17,27 @@ beforeEach(() => {
 
 afterEach(() => rmSync(folder, { recursive: true }))
 
+type Supervised = { readonly starts: number; readonly pausesS: readonly number[] }
+
 /**
- * Runs a stub program under the supervisor script, and returns the times at which the stub started.
- * The stub exits with `status` until it has started `starts` times. Then it exits with 0.
+ * Runs a stub program under the supervisor script, on a clock that stands still. The stub exits with
+ * `status` until it has started `starts` times. Then it exits with 0.
  */
-function supervise(status: number, starts: number): readonly number[] {
-  const times = join(folder, 'times')
-  const program = `date +%s%3N >>'${times}'; [ $(wc -l <'${times}') -ge ${starts} ] || exit ${status}`
-  const argv = ['-c', SUPERVISOR, 'keeper', join(folder, 'lock'), 'sh', '-c', program]
+function supervise(status: number, starts: number): Supervised {
+  const [runs, pauses] = [join(folder, 'runs'), join(folder, 'pauses')]
+  writeFileSync(pauses, '')
+  const clock = `date() { echo 0; }; sleep() { echo $1 >>'${pauses}'; }`
+  const program = `echo run >>'${runs}'; [ $(wc -l <'${runs}') -ge ${starts} ] || exit ${status}`
+  const argv = ['-c', clock + SUPERVISOR, 'keeper', join(folder, 'lock'), 'sh', '-c', program]
   spawnSync('sh', argv, { stdio: 'ignore' })
-  return readFileSync(times, 'utf8').trim().split('\n').map(Number)
+  const readLines = (path: string): string[] => readFileSync(path, 'utf8').split('\n').slice(0, -1)
+  return { starts: readLines(runs).length, pausesS: readLines(pauses).map(Number) }
 }
 
-test('after a few failures a keeper is started only once a second', () => {
-  const times = supervise(1, 6)
-
-  expect(times).toHaveLength(6)
-  expect((times[5] ?? 0) - (times[4] ?? 0)).toBeGreaterThanOrEqual(1_000)
+test('a keeper is restarted after 50 ms, but after a few failures only once a second', () => {
+  expect(supervise(1, 6)).toEqual({ starts: 6, pausesS: [0.05, 0.05, 0.05, 1, 1] })
 })
 
 test('a keeper that finds another one running is not restarted', () => {
-  expect(supervise(LOCKED_STATUS, 6)).toHaveLength(1)
+  expect(supervise(LOCKED_STATUS, 6)).toEqual({ starts: 1, pausesS: [] })
 })

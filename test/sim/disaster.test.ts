@@ -103,6 +103,26 @@ function cutAll(world: World, node: SimNode): void {
 
 const SEEDS = [1, 2, 3, 4, 5]
 
+test.for(SEEDS)(
+  'a survivor accepts a write within five seconds of the command (seed %s)',
+  (seed) => {
+    const world = calmCluster(seed)
+    const survivor = followerOf(world)
+    until(world, () => survivor.manager?.view().index === world.checkers.reference.view().index)
+    for (const node of world.listManagers()) if (node !== survivor) node.crash('all')
+    world.run(world.schedule.nowMs + 10_000)
+    const beganMs = world.schedule.nowMs
+
+    forceNewCluster(world, survivor)
+    until(world, () => world.findLeader() === survivor)
+    const outcome = writeConfig(world, survivor, 'after')
+    until(world, () => outcome() !== undefined)
+
+    expect(outcome()).toBe('done')
+    expect(world.schedule.nowMs - beganMs).toBeLessThanOrEqual(5_000)
+  },
+)
+
 test.for(SEEDS)('one survivor continues alone and stops no task (seed %s)', (seed) => {
   const world = newWorld(seed)
   const survivor = followerOf(world)

@@ -82,6 +82,27 @@ test('a leader whose main thread stalls loses the leadership within six seconds,
   expect(Math.max(...times)).toBeLessThanOrEqual(6_000)
 })
 
+test.for([1, 2, 3])(
+  'the tasks of a worker without power run elsewhere within 13 s (seed %s)',
+  (seed) => {
+    const world = calmCluster(seed)
+    const worker = world.nodes.get('w1')
+    if (worker === undefined) throw new Error('no worker')
+    world.retry(() => leaderOf(world), {
+      caller: localCaller,
+      body: { kind: 'serviceCreate', serviceCreate: { spec: serviceOf(8) } },
+    })
+    until(world, () => running(world) === 8)
+    const countElsewhere = (): number =>
+      world.listManagers().flatMap((node) => node.runtime.listRunning()).length
+    expect(countElsewhere()).toBeLessThan(8)
+
+    worker.crash('all')
+
+    expect(until(world, () => countElsewhere() === 8)).toBeLessThanOrEqual(13_000)
+  },
+)
+
 test('a process whose main thread never continues ends after thirty seconds', () => {
   const world = calmCluster(1)
   const leader = leaderOf(world)
