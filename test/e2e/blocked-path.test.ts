@@ -5,17 +5,17 @@
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Host, mustTsswarm, sleep } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { defined } from '../../lib/assert.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { type Cluster, IMAGE, joinTokens, openCluster, placesOf, untilAllOpen } from './cluster.ts'
 import { ip, outputIn } from './namespaces.ts'
 import {
   blockInput,
-  HARM_MS,
   listAnswering,
   listLateFailures,
   publishWeb,
+  slowDownHeartbeats,
 } from './skipped-nodes.ts'
 
 const PAIR = { hosts: 2, managers: 0, strangers: 2 }
@@ -58,6 +58,7 @@ async function formPair(cluster: Cluster, family: 4 | 6): Promise<void> {
     return address
   }
   await cluster.call(first, 'POST', '/swarm/init', { DataPathAddr: addressOf(first) })
+  await slowDownHeartbeats(cluster)
   await cluster.call(second, 'POST', '/swarm/join', {
     RemoteAddrs: [first.address],
     DataPathAddr: addressOf(second),
@@ -115,25 +116,25 @@ async function useMacvlan(cluster: Cluster): Promise<void> {
 
 async function expectBothToSkip(cluster: Cluster, rule: string): Promise<void> {
   const unblock = blockInput(cluster.host(2), rule)
-  const failures = await Promise.all(cluster.hosts.map(listLateFailures))
+  const failures = await Promise.all(cluster.hosts.map((host) => listLateFailures(cluster, host)))
   unblock()
 
   expect(failures, rule).toEqual([[], []])
   for (const host of cluster.hosts) expect(await listAnswering(host, 2)).toHaveLength(2)
 }
 
-test.concurrent('with VXLAN over IPv4, both nodes skip each other within two seconds of a drop or a reject, and not afterward', async () => {
+test.concurrent('with VXLAN over IPv4, both nodes skip each other during a drop or a reject, and not afterward', async () => {
   for (const verdict of ['drop', 'reject'])
     await expectBothToSkip(ipv4, `meta nfproto ipv4 udp dport 4789 ${verdict}`)
 })
 
-test.concurrent('with VXLAN over IPv6, both nodes skip each other within two seconds of a block, and not afterward', () =>
+test.concurrent('with VXLAN over IPv6, both nodes skip each other during a block, and not afterward', () =>
   expectBothToSkip(ipv6, 'meta nfproto ipv6 udp dport 4789 drop'))
 
-test.concurrent('with WireGuard, both nodes skip each other within two seconds of a block, and not afterward', () =>
+test.concurrent('with WireGuard, both nodes skip each other during a block, and not afterward', () =>
   expectBothToSkip(encrypted, 'udp dport 51820-51821 drop'))
 
-test.concurrent('on a macvlan network, a name omits the task of a silent host within two seconds', async ({
+test.concurrent('on a macvlan network, a name omits the task of a silent host that still counts as ready', async ({
   expect,
 }) => {
   const [first, second] = [macvlan.host(1), macvlan.host(2)]
@@ -150,9 +151,9 @@ test.concurrent('on a macvlan network, a name omits the task of a silent host wi
   await expect.poll(countAnswers).toBeGreaterThan(answers)
 
   macvlan.setLink(second, false)
-  await sleep(HARM_MS)
 
-  expect(lookUp()).toHaveLength(1)
+  await expect.poll(lookUp).toHaveLength(1)
+  expect(await macvlan.nodeOf(first, second)).toMatchObject({ state: 'ready' })
 })
 
 /** Returns the ids of the host's probing processes. */

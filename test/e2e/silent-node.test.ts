@@ -6,35 +6,42 @@
 import { connect } from 'node:net'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, sleep } from '../../deploy/quickstart/cluster.ts'
+import { kill } from '../../deploy/quickstart/processes.ts'
 import { tableName } from '../../engine/network/names.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { type Cluster, openCluster } from './cluster.ts'
 import { outputIn } from './namespaces.ts'
 import {
   blockInput,
-  HARM_MS,
   listAnswering,
   listLateFailures,
   PATIENCE_MS,
   PORT,
   publishWeb,
+  slowDownHeartbeats,
 } from './skipped-nodes.ts'
+import { untilAllAnswered } from './web-load.ts'
+
+/** The probes notice a silent node within this time. */
+const NOTICE_MS = 2_000
 
 let cluster: Cluster
 
 beforeAll(async () => {
   cluster = await openCluster(34, { hosts: 3, managers: 1 })
+  await slowDownHeartbeats(cluster)
   await publishWeb(cluster)
 }, 240_000)
 
 afterAll(() => cluster?.close())
 
-test('a node whose link is down is skipped within two seconds, and used again when it returns', async () => {
+test('a node whose link is down is skipped while it still counts as ready, and used again when it returns', async () => {
   const [first, , third] = cluster.hosts
   if (first === undefined || third === undefined) throw new Error('there are three hosts')
 
   cluster.setLink(third, false)
-  expect(await listLateFailures(first)).toEqual([])
+  expect(await listLateFailures(cluster, first)).toEqual([])
+  expect(await cluster.nodeOf(first, third)).toMatchObject({ state: 'ready' })
 
   cluster.setLink(third, true)
   expect(await listAnswering(first, 3)).toHaveLength(3)
@@ -48,7 +55,7 @@ test('a restarted daemon skips a node that was already silent', async () => {
   await cluster.start(second)
   await cluster.untilLogged(second, 'new connections skip nodes', logged)
 
-  const harm = await listLateFailures(second)
+  const harm = await listLateFailures(cluster, second)
   unblock()
 
   expect(harm).toEqual([])
@@ -74,7 +81,7 @@ test('a node whose daemon is stopped keeps getting connections', async () => {
   const [first, third] = [cluster.host(1), cluster.host(3)]
   await cluster.end(third, 'SIGTERM')
 
-  await sleep(HARM_MS)
+  await sleep(NOTICE_MS)
   const tasks = await listAnswering(first, 3)
   await cluster.start(third)
 
@@ -102,9 +109,12 @@ test('a client that reuses the port of a failed attempt is not sent to the silen
     return from.filter((_, at) => results[at] !== true)
   }
 
+  // A suspended daemon cannot skip the node before the first attempts have failed.
+  kill(first.pid, 'SIGSTOP')
   cluster.setLink(third, false)
   const failed = await listFailed(ports, 500)
-  await sleep(HARM_MS)
+  kill(first.pid, 'SIGCONT')
+  await untilAllAnswered(first.address, PORT)
   const failedAgain = await listFailed(failed, PATIENCE_MS)
   cluster.setLink(third, true)
   expect(await listAnswering(first, 3)).toHaveLength(3)
@@ -113,13 +123,14 @@ test('a client that reuses the port of a failed attempt is not sent to the silen
   expect(failedAgain).toEqual([])
 })
 
-test('a node without power is skipped within two seconds', async () => {
+test('a node without power is skipped while it still counts as ready', async () => {
   const [first, second] = cluster.hosts
   if (first === undefined || second === undefined) throw new Error('there are three hosts')
 
   cluster.cutPower(second)
 
-  expect(await listLateFailures(first)).toEqual([])
+  expect(await listLateFailures(cluster, first)).toEqual([])
+  expect(await cluster.nodeOf(first, second)).toMatchObject({ state: 'ready' })
 })
 
 test('two of three managers without power are skipped, although the swarm has no leader', async () => {
@@ -129,5 +140,5 @@ test('two of three managers without power are skipped, although the swarm has no
 
   for (const number of [1, 2]) cluster.cutPower(cluster.host(number))
 
-  expect(await listLateFailures(cluster.host(3))).toEqual([])
+  expect(await listLateFailures(cluster, cluster.host(3))).toEqual([])
 })

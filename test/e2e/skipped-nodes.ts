@@ -1,28 +1,30 @@
 /**
- * Measures how soon nodes stop and resume sending connections to a node that they cannot reach. The
- * functions call a global service through its published port.
+ * Observes how nodes stop and resume sending connections to a node that they cannot reach. The
+ * functions call a global service through its published port. `reachability.test.ts` in
+ * `engine/network/diagnosis` limits how long this takes, and `npm run bench -- silent` measures it.
  */
 import { get } from 'node:http'
 import { type Host, mustTsswarm, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
-import { type Cluster, IMAGE } from './cluster.ts'
+import { asJson, type Cluster, IMAGE } from './cluster.ts'
 import { outputIn } from './namespaces.ts'
+import { findWebFailure, untilAllAnswered } from './web-load.ts'
 
 export const PORT = 8_086
-/**
- * The timeout for a call to the service. It is generous, so that calls to responsive nodes do not
- * time out on a busy machine.
- */
-export const PATIENCE_MS = 4_000
-/**
- * How long new requests are allowed to fail after a node stops responding. This is far less than
- * the ten seconds that the managers need to mark the node as down.
- */
-export const HARM_MS = 2_000
-/** How long the other nodes may take to resume sending traffic to a node that comes back. */
-const RETURN_MS = 5_000
-const WATCH_MS = 6_000
+/** The timeout for a call to the service. It only catches hangs. */
+export const PATIENCE_MS = 30_000
+const WATCH_CALLS = 80
 const CALL_EVERY_MS = 50
-const START_MS = 60_000
+const WAIT_MS = 60_000
+/** With this period, the managers need five minutes to mark a node as down. No test lasts so long. */
+const SLOW_HEARTBEAT_NS = 60e9
+
+/** Keeps the managers from noticing a silent node, so that only the probes can explain a skip. */
+export function slowDownHeartbeats(cluster: Cluster): Promise<void> {
+  return cluster.updateSwarm(cluster.host(1), (spec) => ({
+    ...spec,
+    Dispatcher: { ...asJson(spec['Dispatcher']), HeartbeatPeriod: SLOW_HEARTBEAT_NS },
+  }))
+}
 
 /** Creates the service, and waits until every host reaches every task. */
 export async function publishWeb(cluster: Cluster): Promise<void> {
@@ -30,10 +32,7 @@ export async function publishWeb(cluster: Cluster): Promise<void> {
   const flags = ['--detach', '--name', 'web', '--mode', 'global', '--publish', `${PORT}:80`]
   await mustTsswarm(first, 'service', 'create', ...flags, IMAGE)
   await cluster.untilRunning(first, 'web', count)
-  for (const host of cluster.hosts)
-    await waitFor(`${host.name} to reach all tasks`, START_MS, async () => {
-      return (await listAnswering(host, count)).length === count || undefined
-    })
+  for (const host of cluster.hosts) await listAnswering(host, count)
 }
 
 /**
@@ -55,31 +54,30 @@ function call({ address }: Host): Promise<string> {
   })
 }
 
-/** Calls the service until `count` tasks have answered or five seconds are over. Returns them. */
-export async function listAnswering(host: Host, count: number): Promise<readonly string[]> {
+/** Calls the service until `count` tasks have answered. Returns them. */
+export function listAnswering(host: Host, count: number): Promise<readonly string[]> {
   const seen = new Set<string>()
-  const endMs = performance.now() + RETURN_MS
-  while (seen.size < count && performance.now() < endMs) {
+  return waitFor(`${host.name} to reach ${count} tasks`, WAIT_MS, async () => {
     void call(host).then((answer) => answer !== '' && seen.add(answer))
-    await sleep(CALL_EVERY_MS)
-  }
-  return [...seen]
+    return seen.size >= count ? [...seen] : undefined
+  })
 }
 
 /**
- * Calls the service every 50 ms for six seconds. Returns the start time of each call that began
- * after `HARM_MS` and failed.
+ * Waits until the host skips the silent nodes, and then keeps calling the service for a while.
+ * Returns the reason for each of those calls that failed, and each log line that ends the skipping.
  */
-export async function listLateFailures(host: Host): Promise<readonly number[]> {
-  const startMs = performance.now()
-  const calls: Promise<readonly number[]>[] = []
-  for (let passedMs = 0; passedMs < WATCH_MS; passedMs = performance.now() - startMs) {
-    const beganMs = passedMs
-    const failed = call(host).then((answer) => (answer === '' ? [beganMs] : []))
-    if (beganMs > HARM_MS) calls.push(failed)
+export async function listLateFailures(cluster: Cluster, host: Host): Promise<readonly string[]> {
+  await untilAllAnswered(host.address, PORT)
+  const logged = cluster.readLog(host).length
+  const calls: Promise<string | undefined>[] = []
+  while (calls.length < WATCH_CALLS) {
+    calls.push(findWebFailure(host.address, PORT, PATIENCE_MS))
     await sleep(CALL_EVERY_MS)
   }
-  return (await Promise.all(calls)).flat()
+  const failures = (await Promise.all(calls)).filter((failure) => failure !== undefined)
+  const lines = cluster.readLog(host).slice(logged).split('\n')
+  return [...failures, ...lines.filter((line) => line.includes('no longer skip'))]
 }
 
 /** Adds a firewall rule for the host's incoming packets. Returns a function that removes it. */

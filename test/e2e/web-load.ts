@@ -3,8 +3,20 @@
  * failure. The server must respond like the example image.
  */
 import { connect } from 'node:net'
+import { waitFor } from '../../deploy/quickstart/cluster.ts'
 
 const HELLO = 'hello from task'
+/** So many calls do not all miss a silent task by chance. */
+const BATCH_CALLS = 50
+const WAIT_MS = 60_000
+
+/** Waits until a whole batch of calls succeeds, which shows that no call goes to a silent task. */
+export async function untilAllAnswered(address: string, port: number): Promise<void> {
+  await waitFor(`all calls to ${address} to succeed`, WAIT_MS, async () => {
+    const calls = Array.from({ length: BATCH_CALLS }, () => findWebFailure(address, port))
+    return (await Promise.all(calls)).every((failure) => failure === undefined) || undefined
+  })
+}
 
 /**
  * Calls the web server. Returns undefined on success, or the reason for the failure. The call fails
