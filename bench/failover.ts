@@ -6,8 +6,10 @@
  * - The leader's host is cut off from the network (needs root on Linux).
  * - The leader's main thread is blocked for 20 s (needs root on Linux).
  *
- * Options: `--kills N --cuts N --stalls N --nice=-10`.
+ * Options: `--kills N --cuts N --stalls N --nice=-10`. With `--idle N`, another process holds N idle
+ * connections to the control port and the Raft port of each manager (needs root on Linux).
  */
+import { type ChildProcess, spawn } from 'node:child_process'
 import { parseArgs } from 'node:util'
 import { callApi } from '../deploy/quickstart/api.ts'
 import {
@@ -23,6 +25,8 @@ import {
 } from '../deploy/quickstart/cluster.ts'
 import { setLink } from '../deploy/quickstart/hosts.ts'
 import { kill } from '../deploy/quickstart/processes.ts'
+import { formatIdleCommand } from '../test/e2e/idle-sockets.ts'
+import { firstLine } from '../test/e2e/namespaces.ts'
 import {
   findLeader,
   form,
@@ -40,6 +44,7 @@ const STALL_MS = 20_000
 const WAIT_MS = 30_000
 /** The pause that lets the cluster recover before the benchmark takes the leader down again. */
 const SETTLE_MS = 2_000
+const IDLE_PORTS = [2_377, 7_946]
 
 export async function run(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
@@ -48,10 +53,13 @@ export async function run(args: readonly string[]): Promise<void> {
       kills: { type: 'string', default: '10' },
       cuts: { type: 'string', default: '5' },
       stalls: { type: 'string', default: '1' },
+      idle: { type: 'string', default: '0' },
       nice: { type: 'string', default: '0' },
     },
   })
   const nice = Number(values.nice)
+  const idleCount = Number(values.idle)
+  if (idleCount > 0 && !usesContainers) throw new Error('--idle needs root on Linux')
   const folder = newBenchFolder('failover')
   const place = { folder, net: { prefix: 'tsbf', number: 93 } }
   const state = usesContainers
@@ -61,10 +69,17 @@ export async function run(args: readonly string[]): Promise<void> {
         environment: { TSSWARM_DEBUG_STALL_MS: String(STALL_MS) },
       })
     : await startLoopback(folder, MANAGERS)
+  let idle: ChildProcess | undefined
   try {
     if (usesContainers) {
       await Promise.all(state.hosts.map((host) => startDaemon(state, host)))
       await form(state)
+    }
+    if (idleCount > 0) {
+      const addresses = state.hosts.map(({ address }) => address)
+      const [program, ...rest] = formatIdleCommand(addresses, IDLE_PORTS, idleCount)
+      idle = spawn(program, rest, { stdio: ['ignore', 'pipe', 'inherit'] })
+      await firstLine(idle)
     }
     raisePriority(nice, [process.pid])
     const acknowledged: string[] = []
@@ -95,6 +110,7 @@ export async function run(args: readonly string[]): Promise<void> {
     if (!usesContainers) process.stdout.write('skipped cuts and stalls: they need root on Linux\n')
     if (missing > 0) process.exitCode = 1
   } finally {
+    idle?.kill('SIGKILL')
     if (usesContainers) removeAll(place)
     else stopLoopback(state)
   }

@@ -144,14 +144,19 @@ function report({ host, taskId, outagesMs, isSameContainerd }: Outcome): void {
   const spanMs = (lines.at(-1)?.atMs ?? 0) - (lines[0]?.atMs ?? 0)
   printFigures('a container writes while its daemon is dead and its keeper is killed', [
     { name: 'keeper back after', unit: 'ms', samples: outagesMs, reference: MUST_BE_BACK_MS },
-    { name: 'longest time without a line', unit: 'ms', samples: [longestMs] },
+    {
+      name: 'longest time without a line',
+      unit: 'ms',
+      samples: [longestMs],
+      reference: MUST_BE_BACK_MS,
+    },
     { name: 'written', unit: 'MB/s', samples: [(lines.length * LINE_BYTES) / 1_000 / spanMs] },
   ])
   const lost = expected - lines.length
   process.stdout.write(
     `${outagesMs.length} kills, ${expected} lines, ${lost} lost; containerd ${isSameContainerd ? 'untouched' : 'NOT the same'}\n`,
   )
-  if (lost !== 0 || !isSameContainerd || Math.max(...outagesMs) > MUST_BE_BACK_MS)
+  if (lost !== 0 || !isSameContainerd || Math.max(...outagesMs, longestMs) > MUST_BE_BACK_MS)
     process.exitCode = 1
 }
 

@@ -1,11 +1,11 @@
 /**
  * Tests failover in a three-manager cluster. While clients write, the leader is killed,
  * disconnected, stalled or stopped. Another manager must take over, without losing acknowledged
- * writes or affecting containers. The tests check only upper bounds on the failover time. `npm run
+ * writes or affecting containers. `test/sim/world.test.ts` limits the failover time, and `npm run
  * bench -- failover` measures it.
  */
 import { afterAll, beforeAll, beforeEach, expect, test, vi } from 'vitest'
-import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { kill } from '../../deploy/quickstart/processes.ts'
 import { asJson, type Cluster, listConfigs, openCluster, Writer } from './cluster.ts'
 
@@ -53,19 +53,12 @@ function untilWritten(writer: Writer, count: number): Promise<true> {
   )
 }
 
-/**
- * Returns the longest gap without an acknowledged write, in milliseconds. `sinceMs` is when the
- * leader failed.
- */
-async function measureGapMs(writer: Writer, sinceMs: number): Promise<number> {
-  const later = await waitFor('a write after the failure', WAIT_MS, async () =>
-    writer.acknowledged.find((write) => write.atMs > sinceMs),
+/** Waits until one of the former followers is the leader, and more writes are acknowledged. */
+async function untilTakenOver(writer: Writer): Promise<void> {
+  await cluster.untilNodes(others[0] ?? leader, 'another leader', (nodes) =>
+    nodes.some(({ hostname, isLeader }) => isLeader && hostname !== leader.name),
   )
   await untilWritten(writer, writer.acknowledged.length + 20)
-  const gaps = writer.acknowledged.map(
-    ({ atMs }, at) => atMs - (writer.acknowledged[at - 1]?.atMs ?? atMs),
-  )
-  return Math.max(...gaps, later.atMs - sinceMs)
 }
 
 async function expectNothingLost(writer: Writer): Promise<void> {
@@ -92,11 +85,10 @@ test('a killed leader is replaced without lost writes, containers or sessions', 
   const writer = await startWriter()
 
   await cluster.end(leader, 'SIGKILL')
-  const gapMs = await measureGapMs(writer, performance.now())
+  await untilTakenOver(writer)
   const sessions = await Promise.all(agents.map(sessionsOf))
   await cluster.start(leader)
 
-  expect(gapMs).toBeLessThan(5_000)
   expect(sessions).toEqual(before)
   await expectNothingLost(writer)
 })
@@ -105,20 +97,25 @@ test('a leader whose host is disconnected is replaced', async () => {
   const writer = await startWriter()
   cluster.setLink(leader, false)
 
-  const gapMs = await measureGapMs(writer, performance.now())
+  await untilTakenOver(writer)
   cluster.setLink(leader, true)
 
-  expect(gapMs).toBeLessThan(8_000)
   await expectNothingLost(writer)
 })
 
 test('a leader whose main thread hangs gives up the leadership', async () => {
   const writer = await startWriter()
-  kill(leader.pid, 'SIGUSR2')
+  const logged = cluster.readLog(leader).length
 
-  const gapMs = await measureGapMs(writer, performance.now())
+  // On a slow machine, the consensus thread may miss a stall. The test then repeats it.
+  await waitFor('the leader to hand over', WAIT_MS, async () => {
+    kill(leader.pid, 'SIGUSR2')
+    await sleep(STALL_MS)
+    return (await cluster.leader()) !== leader || undefined
+  })
+  await cluster.untilLogged(leader, 'main thread stalled, leadership handed over', logged)
+  await untilTakenOver(writer)
 
-  expect(gapMs).toBeLessThan(10_000)
   await expectNothingLost(writer)
 })
 

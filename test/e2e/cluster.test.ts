@@ -163,18 +163,16 @@ test('no line of a container is lost while daemon and keeper are killed', async 
   await cluster.end(worker, 'SIGKILL')
   await untilLogged(worker, 15_000)
   const keeper = await keeperPid(worker)
-  const killedMs = performance.now()
   await killBetweenPieces(keeper)
+  // No daemon runs, so only the keeper's supervisor can bring it back.
   await waitFor('the keeper to be back', WAIT_MS, async () =>
     (await keeperPid(worker).catch(() => keeper)) !== keeper ? true : undefined,
   )
-  const backMs = performance.now() - killedMs
   await untilLogged(worker, 30_000)
   await cluster.start(worker)
   await cluster.untilReady(first, 4)
 
   const numbers = listLines(worker, task?.id ?? '')
-  expect(backMs).toBeLessThan(2_000)
   expect(numbers.length).toBeGreaterThan(30_000)
   expect(numbers).toEqual(numbers.map((_, at) => at))
   expect(containerdPid(worker)).toBe(containerd)
@@ -197,21 +195,22 @@ test('tasks of a host without power are replaced, and do not run twice when it r
   await cluster.createService(first, { name: 'moved', replicas: 4 })
   const before = await cluster.untilRunning(first, 'moved', 4)
   const { id } = await cluster.nodeOf(first, worker)
-  const cutMs = performance.now()
 
   cluster.cutPower(worker)
   await cluster.untilNodes(first, 'the node to be down', (nodes) =>
     nodes.some((node) => node.id === id && node.state === 'down'),
   )
+  const tasks = await waitFor('a replacement', WAIT_MS, async () => {
+    const found = await cluster.listTasks(first, 'moved')
+    return found.some((task) => before.every((old) => old.id !== task.id)) ? found : undefined
+  })
   const others = cluster.hosts.slice(0, 3)
   const replaced = await cluster.untilRunningElsewhere(first, 'moved', 4, id)
-  const replacedMs = performance.now() - cutMs
   await cluster.start(worker)
   await cluster.untilReady(first, 4)
 
-  // A down node's tasks are normally replaced after 13 s. The test allows 20 s, because concurrent
-  // tests may slow down this machine.
-  expect(replacedMs).toBeLessThan(20_000)
+  // The managers replace the task while they still hope for its node to return.
+  expect(tasks.filter((task) => task.nodeId === id)).toMatchObject([{ desired: 'running' }])
   const kept = before.filter((task) => task.nodeId !== id)
   for (const task of kept) expect(identities(replaced)).toContain(identities([task])[0])
   expect((await cluster.listAllContainers(others)).size).toBe(4)

@@ -503,9 +503,9 @@ export async function joinTokens(
   return { manager: String(tokens['Manager']), worker: String(tokens['Worker']) }
 }
 
-/** A client that creates configs continuously and records when each one was acknowledged. */
+/** A client that creates configs continuously and records the names of the acknowledged ones. */
 export class Writer {
-  readonly acknowledged: { readonly name: string; readonly atMs: number }[] = []
+  readonly acknowledged: string[] = []
   #isStopped = false
   #done: Promise<void>
 
@@ -520,7 +520,7 @@ export class Writer {
   async stop(): Promise<readonly string[]> {
     this.#isStopped = true
     await this.#done
-    return this.acknowledged.map(({ name }) => name)
+    return this.acknowledged
   }
 
   async #run(hosts: readonly Host[], label: string): Promise<void> {
@@ -535,7 +535,7 @@ export class Writer {
         body,
         timeoutMs: 2_000,
       }).catch(() => undefined)
-      if (answer?.status === 201) this.acknowledged.push({ name, atMs: performance.now() })
+      if (answer?.status === 201) this.acknowledged.push(name)
       else at++
     }
   }

@@ -6,6 +6,8 @@
  *   a timeout, before the replacements start.
  * - Tasks that keep running while the managers replace them. These tasks are reinstated when the
  *   host reconnects.
+ *
+ * `agent/fence.test.ts` and `manager/orchestrator/lost-tasks.test.ts` test the exact times.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
@@ -15,11 +17,10 @@ const WAIT_MS = 120_000
 const SECOND = 1_000_000_000
 const STOP_AFTER_MS = 10_000
 /**
- * How long the managers wait before they replace a disconnected node's task that must never run
- * twice. They mark the node as down after 10 s. The rest gives the agent time to notice and stop
- * the task itself.
+ * How long the managers wait after a node is down before they replace its task that must never run
+ * twice. This gives the agent time to notice and stop the task itself.
  */
-const FENCE_MS = 25_667 + 10_000
+const FENCE_MS = 25_667
 
 type Begun = { readonly task: TaskView; readonly host: Host }
 
@@ -74,14 +75,9 @@ async function end(name: string, tasks: readonly TaskView[]): Promise<void> {
   )
 }
 
-/** Polls until the task's replacement is running. Calls `look` before each poll. */
-async function untilReplaced(
-  name: string,
-  task: TaskView,
-  look: () => Promise<void>,
-): Promise<TaskView> {
+/** Polls until the task's replacement is running. */
+async function untilReplaced(name: string, task: TaskView): Promise<TaskView> {
   return waitFor(`a replacement of ${task.id}`, WAIT_MS, async () => {
-    await look()
     const tasks = await cluster.listTasks(first, name)
     const replacement = tasks.find(({ id, pid }) => id !== task.id && pid !== 0)
     return replacement !== undefined && !isGone(replacement.pid) ? replacement : undefined
@@ -90,13 +86,12 @@ async function untilReplaced(
 
 test.concurrent('a fenced task is stopped by its host before its replacement runs', async () => {
   const { task, host } = writer
-  const beganMs = performance.now()
-  let goneMs = 0
+  const wasLiving = !isGone(task.pid)
+  const cutMs = performance.now()
 
   cluster.setLink(host, false)
-  const replacement = await untilReplaced('writer', task, async () => {
-    if (goneMs === 0 && isGone(task.pid)) goneMs = performance.now()
-  })
+  const replacement = await untilReplaced('writer', task)
+  const hadEnded = isGone(task.pid)
   const replacedMs = performance.now()
   await reconnect(host)
   const fenced = await waitFor('the host to report the end of its task', WAIT_MS, async () =>
@@ -105,9 +100,9 @@ test.concurrent('a fenced task is stopped by its host before its replacement run
     ),
   )
 
-  expect(goneMs - beganMs).toBeGreaterThan(STOP_AFTER_MS - 2_500)
-  expect(goneMs - beganMs).toBeLessThan(STOP_AFTER_MS + 10_000)
-  expect(replacedMs - beganMs).toBeGreaterThan(FENCE_MS - 3_000)
+  expect({ wasLiving, hadEnded }).toEqual({ wasLiving: true, hadEnded: true })
+  // A slow machine can only make this wait longer.
+  expect(replacedMs - cutMs).toBeGreaterThan(FENCE_MS)
   expect(isGone(replacement.pid)).toBe(false)
   expect(await cluster.untilRunning(first, 'writer', 1)).toMatchObject([{ id: replacement.id }])
   expect(fenced).toMatchObject({
@@ -117,7 +112,7 @@ test.concurrent('a fenced task is stopped by its host before its replacement run
   await end('writer', [task, replacement])
 })
 
-test.concurrent('a daemon that restarts while disconnected stops it immediately', async () => {
+test.concurrent('a daemon that restarts while disconnected stops it without a manager', async () => {
   const { task, host } = restarted
 
   cluster.setLink(host, false)
@@ -125,17 +120,17 @@ test.concurrent('a daemon that restarts while disconnected stops it immediately'
   // The daemon must be down for longer than the task's limit.
   await sleep(STOP_AFTER_MS + 1_000)
   const before = isGone(task.pid)
-  const startedMs = performance.now()
+  const logged = cluster.readLog(host).length
   // A start also connects the host, so the link is cut again before the daemon can use it.
   const starting = cluster.start(host)
   cluster.setLink(host, false)
   await starting
   await waitFor('the container to be stopped', WAIT_MS, async () => isGone(task.pid) || undefined)
-  const stoppedMs = performance.now() - startedMs
+  const said = cluster.readLog(host).slice(logged)
   await reconnect(host)
 
   expect(before).toBe(false)
-  expect(stoppedMs).toBeLessThan(20_000)
+  expect(said).not.toContain('session started')
   await end('restarted', [task])
 })
 
@@ -143,7 +138,7 @@ test.concurrent('an unfenced task keeps running, and gets its slot back with Kee
   const { task, host } = shard
 
   cluster.setLink(host, false)
-  const replacement = await untilReplaced('shard', task, async () => undefined)
+  const replacement = await untilReplaced('shard', task)
   const isLiving = !isGone(task.pid)
   cluster.setLink(host, true)
   await waitFor('the replacement to end', WAIT_MS, async () => isGone(replacement.pid) || undefined)

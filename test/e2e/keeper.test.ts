@@ -6,14 +6,18 @@
  */
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process'
 import {
+  closeSync,
+  constants,
   existsSync,
   mkdirSync,
   mkdtempSync,
+  openSync,
   readdirSync,
   readFileSync,
   rmSync,
   statSync,
   writeFileSync,
+  writeSync,
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -61,12 +65,6 @@ const INTERNET_ADDRESS = '198.51.100.1'
  * is writing.
  */
 const KILLS = 4
-/**
- * The limit for two delays after the keeper (the process that stores container output) is killed:
- * the keeper's restart, and a task's blocked write to its output. Each delay is usually under a
- * second, but a busy machine is slower.
- */
-const OUTAGE_MAX_MS = 2_000
 
 let folder = ''
 /**
@@ -143,36 +141,29 @@ function readLines(taskId: string): readonly string[] {
     .slice(0, -1)
 }
 
-test('a writer of 1 MB/s is not blocked and loses no line when its keeper is killed', async () => {
+test('a writer of 1 MB/s goes on and loses no line when its keeper is killed', async () => {
   const { stdout } = await keeper.openLogs('t1', LOG_LIMITS)
-  // This script writes lines until it receives input. It then prints how many lines it wrote and
-  // how long the slowest write took.
+  // This script writes lines until it receives input. It then prints how many lines it wrote.
   const script = `const fs = require('fs')
     const file = fs.openSync(${JSON.stringify(stdout)}, 'r+')
-    let sent = 0, longest = 0, isOver = false
+    let sent = 0, isOver = false
     process.stdin.once('data', () => { isOver = true }).unref()
     const start = performance.now()
     const step = () => {
       const due = Math.floor((performance.now() - start) * 10)
-      for (; sent < due; sent++) {
-        const before = performance.now()
+      for (; sent < due; sent++)
         fs.writeSync(file, String(sent).padStart(8, '0') + 'x'.repeat(91) + '\\n')
-        longest = Math.max(longest, performance.now() - before)
-      }
       if (!isOver) setTimeout(step, 1)
-      else console.log(sent + ' ' + longest)
+      else console.log(String(sent))
     }
     step()`
   const writer = spawn(process.execPath, ['-e', script], { stdio: ['pipe', 'pipe', 'inherit'] })
   children.push(writer)
 
-  const outagesMs: number[] = []
-  while (outagesMs.length < KILLS) {
+  for (let kills = 0; kills < KILLS; kills++) {
     const killed = await keeper.pid()
     await killBetweenPieces(killed)
-    const killedAt = performance.now()
     await vi.waitFor(async () => expect(await keeper.pid()).not.toBe(killed), { interval: 10 })
-    outagesMs.push(performance.now() - killedAt)
     // Output piled up while the keeper was down. Wait until the log has grown enough to include all
     // of that backlog.
     const enough = countLoggedBytes('t1') + 700_000
@@ -180,7 +171,7 @@ test('a writer of 1 MB/s is not blocked and loses no line when its keeper is kil
   }
   const done = firstLine(writer)
   writer.stdin.write('end')
-  const [count = 0, longestWriteMs = 0] = (await done).split(' ').map(Number)
+  const count = Number(await done)
   await keeper.closeLogs('t1')
 
   const lines = readLines('t1')
@@ -189,8 +180,27 @@ test('a writer of 1 MB/s is not blocked and loses no line when its keeper is kil
     -1,
   )
   expect(count).toBeGreaterThan(10_000)
-  expect(Math.max(...outagesMs)).toBeLessThan(OUTAGE_MAX_MS)
-  expect(longestWriteMs).toBeLessThan(OUTAGE_MAX_MS)
+})
+
+test('a writer is not blocked while its keeper reads nothing', async () => {
+  const { stdout } = await keeper.openLogs('t1', LOG_LIMITS)
+  // These 50 kB fit into a new pipe.
+  const lines = Array.from({ length: 500 }, (_, at) => String(at).padStart(99, '0'))
+  const killed = await keeper.pid()
+  await pause(killed)
+
+  // A write that would block is cut short instead, so lines would be missing.
+  const pipe = openSync(stdout, constants.O_WRONLY | constants.O_NONBLOCK)
+  try {
+    writeSync(pipe, `${lines.join('\n')}\n`)
+  } finally {
+    closeSync(pipe)
+    process.kill(killed, 'SIGKILL')
+  }
+  await vi.waitFor(async () => expect(await keeper.pid()).not.toBe(killed))
+  await keeper.closeLogs('t1')
+
+  expect(readLines('t1')).toEqual(lines)
 })
 
 test.each(['its own', 'a later'])(
