@@ -12,10 +12,10 @@ import { DigestVote } from './digest-vote.ts'
 import { NO_BYTES } from './raft/message.ts'
 
 /**
- * A leader exits if its copy of the replicated state differs from the majority's. It first gets
- * this many milliseconds to transfer leadership.
+ * A leader gets this many milliseconds to transfer leadership before it exits. It exits at a
+ * shutdown, or if its copy of the replicated state differs from the majority's.
  */
-const HAND_OVER_MS = 2_000
+export const HAND_OVER_MS = 2_000
 
 export type DigestEffect =
   | { readonly kind: 'ask-digest'; readonly to: Member; readonly index: number }

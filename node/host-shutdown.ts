@@ -14,7 +14,7 @@ import type { KeeperClient } from './keeper/client/keeper-client.ts'
 
 const ANSWER_MS = 2_000
 /** Extra time on top of the grace period, because the kernel may take a while to kill processes. */
-const STOP_MARGIN_MS = 10_000
+const KILL_MARGIN_MS = 10_000
 /**
  * The time limit for stopping all containers when the host shuts down. Longer grace periods are
  * capped at this value. It must be lower than TimeoutStopSec in the daemon's systemd unit.
@@ -44,7 +44,7 @@ export async function isHostShuttingDown(keeper: Pick<KeeperClient, 'run'>): Pro
  */
 export function getStopMs(tasks: readonly Task[]): number {
   const graces = tasks.map(({ spec }) => spec?.container?.stopGraceMs ?? STOP_GRACE_MS)
-  return Math.min(STOP_MAX_MS, Math.max(0, ...graces) + STOP_MARGIN_MS)
+  return Math.min(STOP_MAX_MS, Math.max(0, ...graces) + KILL_MARGIN_MS)
 }
 
 /**

@@ -576,7 +576,7 @@ export class Node {
     const isDefault = request.listenAddr === '' || request.listenAddr === LISTEN_DEFAULT
     const listen = parseAddress(
       isDefault ? config.listen : request.listenAddr,
-      parseAddress(config.listen, 2377).port,
+      parseAddress(config.listen, CONTROL_PORT).port,
     )
     const advertise = request.advertiseAddr === '' ? config.advertiseAddr : request.advertiseAddr
     return {

@@ -17,6 +17,7 @@ import { emptyNodeDescription, type NodeDescription } from '../proto/gen/objects
 import type { Resources } from '../proto/gen/types.ts'
 import { LOADED_IMAGES_MAX } from '../rules/node-reports.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
+import { CONTROL_PORT, DATA_PATH_PORT, RAFT_PORT } from '../rules/swarm-ports.ts'
 import { openKeeperHost } from './host/host.ts'
 import { startRepairLoop } from './host/repair-loop.ts'
 import type { Identity } from './identity/identity.ts'
@@ -134,7 +135,7 @@ export async function describeNode(
     isDiskFull(config.stateDirectory),
     sharing?.listLoaded(),
   ])
-  const { port } = parseAddress(record.advertiseAddr, 2377)
+  const { port } = parseAddress(record.advertiseAddr, CONTROL_PORT)
   return {
     ...emptyNodeDescription,
     diskFull,
@@ -198,9 +199,9 @@ export function refusedPorts({
   raftListen,
 }: Pick<Config, 'listen' | 'raftListen'>): ReadonlyMap<string, string> {
   return new Map([
-    [`${parseAddress(listen, 2377).port}/tcp`, 'the control listener of tsswarm'],
-    [`${parseAddress(raftListen, 7946).port}/tcp`, 'the Raft listener of tsswarm'],
-    ['4789/udp', 'VXLAN'],
+    [`${parseAddress(listen, CONTROL_PORT).port}/tcp`, 'the control listener of tsswarm'],
+    [`${parseAddress(raftListen, RAFT_PORT).port}/tcp`, 'the Raft listener of tsswarm'],
+    [`${DATA_PATH_PORT}/udp`, 'VXLAN'],
   ])
 }
 

@@ -8,6 +8,7 @@ import { SHORT_ID_LENGTH } from '../lib/docker/short-id.ts'
 import { refusal, SwarmError, withErrorContext } from '../lib/errors.ts'
 import { type Matcher, newLinearMatcher, PatternBudget } from '../lib/pattern-budget.ts'
 import { compileTemplate, type TemplateObject } from '../lib/template/template.ts'
+import { WORK_MAX } from './task-template.ts'
 
 export type LogOrigin = {
   readonly containerId: string
@@ -26,11 +27,6 @@ export type LogOrigin = {
 
 type Options = ReadonlyMap<string, string>
 
-/**
- * The work limit for expanding a log tag's template. Each evaluation step and each processed
- * character counts as work.
- */
-const WORK_MAX = 50_000
 const PATTERN_LENGTH_MAX = 1_024
 const SAMPLE_ORIGIN: LogOrigin = {
   containerId: 'ID',

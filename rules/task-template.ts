@@ -26,7 +26,7 @@ export type TemplateHost = { readonly hostname: string; readonly platform: Platf
  * Limits the cost of expanding the templates in one string. The cost is the number of evaluation
  * steps plus the number of characters processed.
  */
-const WORK_MAX = 50_000
+export const WORK_MAX = 50_000
 /**
  * The work limit for expanding all templates in one container spec. Each evaluation step and each
  * processed character counts as work.

@@ -16,7 +16,7 @@ export const SESSION_LIFE_MS: number = 12 * 3_600_000
  */
 export const LOGINS_PER_TOKEN_MAX = 50
 const SESSION_PREFIX = 'tsswarm-session.'
-const SECRET_BYTES = 24
+const LOGIN_SECRET_BYTES = 24
 
 export type Link = {
   /**
@@ -113,7 +113,7 @@ export function findSessionSecret(headers: ApiRequest['headers']): string | unde
 }
 
 function newSecret(): string {
-  return randomBytes(SECRET_BYTES).toString('base64url')
+  return randomBytes(LOGIN_SECRET_BYTES).toString('base64url')
 }
 
 function keyOf(secret: string): string {

@@ -6,11 +6,10 @@
  */
 
 import { findBytes } from '../../lib/amount.ts'
-import { DEFAULT_MONITOR_MS, STOP_GRACE_MS } from '../../lib/docker/defaults.ts'
+import { DEFAULT_MONITOR_MS, RESTART_DELAY_MS, STOP_GRACE_MS } from '../../lib/docker/defaults.ts'
 import { PROPAGATIONS } from '../../lib/docker/propagation.ts'
 import { refusal } from '../../lib/errors.ts'
 import { PORT_PROTOCOLS } from '../../lib/port.ts'
-import { RESTART_DELAY_MS } from '../../manager/model/restart-delay.ts'
 import {
   type Annotations,
   type ContainerSpec,

@@ -7,7 +7,7 @@
 import { type ConfigNetworkSpec, parseMacvlanOptions } from '../../engine/network/config-network.ts'
 import { refusal } from '../../lib/errors.ts'
 import { checkNetworkName } from '../../manager/model/naming.ts'
-import { checkIpamConfig } from '../../manager/requests/networks.ts'
+import { checkIpamConfig, PREFIX_MIN } from '../../manager/requests/networks.ts'
 import type { NetworkSpec } from '../../proto/gen/specs.ts'
 
 /**
@@ -15,8 +15,7 @@ import type { NetworkSpec } from '../../proto/gen/specs.ts'
  * Docker CLI's default. "null" is the driver that Docker reports for such a network.
  */
 const DRIVERS = ['', 'null', 'bridge', 'macvlan']
-const PREFIX_MIN = 8
-const PREFIX_MAX = 30
+const CONFIG_PREFIX_MAX = 30
 
 /**
  * Validates the spec from `docker network create --config-only`, and returns the network to create.
@@ -46,9 +45,9 @@ export function newConfigNetwork(spec: NetworkSpec): ConfigNetworkSpec {
   const { address, prefixLength } = checkIpamConfig(config)
   if (spec.ipv6 || more.length > 0 || address.bits !== 32)
     throw refusal('a config-only network has one IPv4 subnet, and no IPv6')
-  if (prefixLength < PREFIX_MIN || prefixLength > PREFIX_MAX)
+  if (prefixLength < PREFIX_MIN || prefixLength > CONFIG_PREFIX_MAX)
     throw refusal(
-      `subnet ${config.subnet} must have a length from /${PREFIX_MIN} to /${PREFIX_MAX}`,
+      `subnet ${config.subnet} must have a length from /${PREFIX_MIN} to /${CONFIG_PREFIX_MAX}`,
     )
   return { name, labels: annotations?.labels ?? new Map(), options, ipam: config }
 }

@@ -13,17 +13,13 @@ import { type Client, encodeFilters } from '../client.ts'
 import type { CommandSpec, Flags, Invocation } from '../command.ts'
 import { type Filters, filterFlag, readFilters } from '../filters.ts'
 import { readLines } from '../frames.ts'
+import { UNAVAILABLE_MAX_MS } from '../service/wait.ts'
 import { expandEscapes } from '../text/list.ts'
 import { compileTemplate } from '../text/template.ts'
 import { parseTimestamp } from '../text/units.ts'
 
 const TYPES = ['config', 'node', 'secret', 'service', 'task']
 const RETRY_DELAY_MS = 1_000
-/**
- * How long the command keeps trying to reconnect after losing its connection to a manager. An
- * election or a daemon restart normally takes less time.
- */
-const UNAVAILABLE_MAX_MS = 30_000
 
 export const eventsCommand: CommandSpec = {
   name: 'events',

@@ -1,8 +1,9 @@
 /** `tsswarm swarm reconnect` tells a node the new addresses of its swarm's managers. */
 import { listAt, textAt } from '../../lib/json/json.ts'
+import { CONTROL_PORT } from '../../rules/swarm-ports.ts'
 import type { CommandSpec } from '../command.ts'
 
-const DEFAULT_PORT = /:2377$/
+const DEFAULT_PORT = new RegExp(`:${CONTROL_PORT}$`)
 
 export const reconnectCommand: CommandSpec = {
   name: 'reconnect',

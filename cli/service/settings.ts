@@ -6,6 +6,8 @@
  * at once".
  */
 
+import { MILLISECOND_NS } from '../../lib/clock.ts'
+import { DEFAULT_MONITOR_MS, RESTART_DELAY_MS } from '../../lib/docker/defaults.ts'
 import { CONTAINER, RESOURCES, RESTART } from '../../lib/docker/spec-paths.ts'
 import { at, flagAt, type Json, type JsonObject, objectAt, setAt } from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
@@ -39,13 +41,13 @@ const UPDATE_DEFAULTS: JsonObject = {
   Parallelism: 1,
   Delay: 0,
   FailureAction: 'pause',
-  Monitor: 5e9,
+  Monitor: DEFAULT_MONITOR_MS * MILLISECOND_NS,
   MaxFailureRatio: 0,
   Order: 'stop-first',
 }
 
 const GROUP_DEFAULTS: readonly (readonly [readonly string[], JsonObject])[] = [
-  [RESTART, { Condition: 'any', Delay: 5e9 }],
+  [RESTART, { Condition: 'any', Delay: RESTART_DELAY_MS * MILLISECOND_NS }],
   [UPDATE, UPDATE_DEFAULTS],
   [ROLLBACK, UPDATE_DEFAULTS],
 ]

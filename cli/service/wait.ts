@@ -22,7 +22,7 @@ const POLL_INTERVAL_MS = 200
  * How long the command keeps retrying while the daemon is unreachable or there is no leader. An
  * election or a daemon restart normally takes less time.
  */
-const UNAVAILABLE_MAX_MS = 30_000
+export const UNAVAILABLE_MAX_MS = 30_000
 
 export type WaitOptions = {
   readonly id: string

@@ -19,7 +19,9 @@ import type { Cgroups } from './host/cgroup.ts'
 export type ExecNames = { readonly containerId: string; readonly execId: string }
 
 const PROCESS_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/Process'
-const KILL_TIMEOUT_MS = 5_000
+/** How long containerd may take to start a process in a running container. */
+export const START_TIMEOUT_MS = 30_000
+export const KILL_TIMEOUT_MS = 5_000
 const DELETE_ATTEMPTS = 50
 const DELETE_RETRY_MS = 100
 

@@ -17,7 +17,12 @@ import type { OciProcess } from '../containerd/spec/oci.ts'
 import { UNCONFINED } from '../containerd/spec/spec.ts'
 import type { Host } from '../runtime/host.ts'
 import type { Exec, OutputPiece, Session, TerminalSize } from '../runtime/runtime.ts'
-import { type ExecNames, type ExecProcesses, newExecRequest } from './exec-processes.ts'
+import {
+  type ExecNames,
+  type ExecProcesses,
+  newExecRequest,
+  START_TIMEOUT_MS,
+} from './exec-processes.ts'
 import { type Lifecycle, NO_EXIT_CODE, notRunning } from './lifecycle.ts'
 import { findLiveUser } from './running-container-user.ts'
 import { openSessionPipes, type SessionPipes } from './session-pipes.ts'
@@ -38,7 +43,6 @@ export type ExecsOptions = {
  * named pipes (FIFOs) for each session.
  */
 const FOLDER = 'sessions'
-const START_TIMEOUT_MS = 30_000
 const RETRY_MS = 200
 
 export class Execs {

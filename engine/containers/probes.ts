@@ -14,7 +14,7 @@ import { specOf } from '../containerd/container-records.ts'
 import { parseImageCheck } from '../containerd/image-check.ts'
 import type { Host } from '../runtime/host.ts'
 import type { Probe, ProbeOutcome } from '../runtime/runtime.ts'
-import { type ExecProcesses, newExecRequest } from './exec-processes.ts'
+import { type ExecProcesses, newExecRequest, START_TIMEOUT_MS } from './exec-processes.ts'
 import { type Lifecycle, SIGKILL_EXIT_CODE } from './lifecycle.ts'
 import { openProbeOutput } from './probe-output.ts'
 
@@ -32,11 +32,6 @@ export type ProbesOptions = {
  */
 const EXEC_ID = 'health'
 const FIFO = 'health'
-/**
- * How long containerd may take to start a health check process, in milliseconds. This does not
- * count towards the check's own timeout.
- */
-const START_TIMEOUT_MS = 30_000
 const EXIT_POLL_ATTEMPTS = 10
 const EXIT_POLL_MS = 100
 

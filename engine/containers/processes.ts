@@ -37,6 +37,7 @@ import type { Contents, Started, Stop } from '../runtime/runtime.ts'
 import { type ContainerHost, containerOf } from '../runtime/task-container.ts'
 import type { ContainerVolumes } from '../volumes/volumes.ts'
 import { makeInput } from './attachment.ts'
+import { KILL_TIMEOUT_MS } from './exec-processes.ts'
 import type { Cgroups } from './host/cgroup.ts'
 import { failedExit, type Lifecycle } from './lifecycle.ts'
 import { readLogOrigin } from './log-origin.ts'
@@ -64,7 +65,6 @@ export type ProcessesOptions = {
 
 const SHORT_LOGS: LogLimits = { fileBytes: 1_000_000, fileCount: 1 }
 const CREATE_TIMEOUT_MS = 120_000
-const KILL_TIMEOUT_MS = 5_000
 
 export class Processes {
   readonly #options: ProcessesOptions

@@ -7,6 +7,7 @@
 import { constants } from 'node:fs'
 import { type FileHandle, open, readlink } from 'node:fs/promises'
 import { SwarmError } from '../../lib/errors.ts'
+import { PATH_LENGTH_MAX } from '../../lib/linux-paths.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 
 /**
@@ -15,8 +16,6 @@ import { systemCodeOf } from '../../lib/system-error.ts'
  */
 export const O_PATH = 0o10000000
 const LINKS_MAX = 40
-/** The kernel's limit on the length of a path. */
-const PATH_LENGTH_MAX = 4_096
 
 export type OpenedFile = {
   /**

@@ -50,7 +50,7 @@ type Archive = {
 
 export const ARCHIVE_EXTENSION: RegExp = /\.(?:tar(?:\.(?:gz|zst|xz|bz2))?|tgz|txz|tbz2?)$/
 
-const PIECE_BYTES: number = 1024 * 1024
+const READ_BYTES: number = 1024 * 1024
 const CONTAINERD_NAME = 'io.containerd.image.name'
 const OCI_NAME = 'org.opencontainers.image.ref.name'
 
@@ -243,8 +243,8 @@ async function* readRange(
   place: TarRange,
   from: number,
 ): AsyncGenerator<Uint8Array, void> {
-  for (let at = from; at < place.sizeBytes; at += PIECE_BYTES) {
-    yield await readAt(file, place.offset + at, Math.min(PIECE_BYTES, place.sizeBytes - at))
+  for (let at = from; at < place.sizeBytes; at += READ_BYTES) {
+    yield await readAt(file, place.offset + at, Math.min(READ_BYTES, place.sizeBytes - at))
   }
 }
 

@@ -51,7 +51,7 @@ import type { Images } from './images.ts'
 import { type ImageContext, importRoot } from './new-image.ts'
 import type { Pruner } from './pruner.ts'
 import { findDiskFullError, type ImageLimits, runWithLimitCheck } from './pull/limits.ts'
-import { pushImage } from './push-image.ts'
+import { PROGRESS_MS, pushImage } from './push-image.ts'
 import { downloadFile } from './registry/download.ts'
 import type { Registry } from './registry/registry.ts'
 import { searchImages } from './registry/search.ts'
@@ -61,8 +61,6 @@ import { searchImages } from './registry/search.ts'
  * manifest and config can take 4 MiB.
  */
 const READ_AT_ONCE = 8
-/** How often pull progress is sent to the client, in milliseconds. */
-const PROGRESS_MS = 200
 const LOGIN_TIMEOUT_MS = 15_000
 
 type Target = { readonly digest: string; readonly mediaType: string }

@@ -30,8 +30,8 @@ import type { Registry } from './registry/registry.ts'
 
 type PushContext = { readonly leaseId: string; readonly signal: AbortSignal }
 
-/** How often push progress is reported, in milliseconds. */
-const PROGRESS_MS = 200
+/** How often the progress of a pull or push is reported, in milliseconds. */
+export const PROGRESS_MS = 200
 /**
  * A push can skip layers that the registry already has in another repository. To find such layers,
  * the node examines its local images from the same registry. This is the maximum number of images

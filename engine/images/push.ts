@@ -11,7 +11,7 @@ import type { Descriptor, Manifest } from './format/manifest.ts'
 import type { Content } from './pull/content.ts'
 import type { HttpResponse } from './registry/http.ts'
 import { readBody } from './registry/http.ts'
-import type { Fetch, Registry } from './registry/registry.ts'
+import { BACKOFF_MS, type Fetch, type Registry } from './registry/registry.ts'
 
 export type PushedImage = {
   readonly manifest: Manifest
@@ -37,7 +37,6 @@ type Upload = { readonly location: URL; readonly offset: number }
 const LAYERS_AT_ONCE = 3
 /** The maximum number of consecutive upload attempts that make no progress. */
 const ATTEMPTS_MAX = 5
-const BACKOFF_MS = 500
 const BINARY = { 'content-type': 'application/octet-stream' }
 
 export class Pusher {

@@ -32,10 +32,15 @@ const PRIORITIES = {
   'filter hook forward': 0,
 } as const
 
+/** Returns a short digest of a configuration. The kernel stores it as the configuration's version. */
+export function digestVersion(text: string): string {
+  const digest = Buffer.from(sha256(new TextEncoder().encode(text))).toString('hex')
+  return digest.slice(0, VERSION_LENGTH)
+}
+
 /** Creates an nftables table. `body` is the text between its braces, ending in a newline. */
 export function newNftTable(name: string, body: string): NftTable {
-  const digest = Buffer.from(sha256(new TextEncoder().encode(body))).toString('hex')
-  const version = digest.slice(0, VERSION_LENGTH)
+  const version = digestVersion(body)
   const text = `${formatTableRemoval(name)}table inet ${name} {
   comment "${version}"
 

@@ -6,10 +6,10 @@
  * another version of tsswarm set up the segment, and the daemon repeats the setup. All commands are
  * idempotent, so tasks stay connected.
  */
-import { sha256 } from '../../lib/crypto.ts'
 import type { IpamConfig } from '../../proto/gen/specs.ts'
 import { inNamespace, type NetworkCommand, run, runBatch, runSysctls } from './command.ts'
 import { setConnectTimeout } from './connect-timeout.ts'
+import { digestVersion } from './nft-table.ts'
 
 /**
  * One of a network's subnets. `gateway` is the address of the network's bridge in this subnet. An
@@ -21,7 +21,6 @@ export const BRIDGE = 'br0'
 export const TUNNEL = 'vx0'
 /** The MAC of the bridge. It is the same for all networks. */
 export const SEGMENT_MAC = '02:44:00:00:00:01'
-const VERSION_LENGTH = 16
 
 /**
  * Sysctls that turn on IP forwarding in a network's namespace. Links that are created later inherit
@@ -78,9 +77,7 @@ table bridge tsswarm {
  * Returns a digest of the commands that set up the Linux namespace of a network with these subnets.
  */
 export function findSetupVersion(subnets: readonly SegmentSubnet[]): string {
-  const text = JSON.stringify(formatSetup('', subnets))
-  const digest = Buffer.from(sha256(new TextEncoder().encode(text))).toString('hex')
-  return digest.slice(0, VERSION_LENGTH)
+  return digestVersion(JSON.stringify(formatSetup('', subnets)))
 }
 
 /**

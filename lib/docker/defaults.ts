@@ -6,6 +6,8 @@ export const DEFAULT_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/
 export const DEFAULT_SHELL: readonly string[] = ['/bin/sh', '-c']
 /** The default time between SIGTERM and SIGKILL when a container is stopped. */
 export const STOP_GRACE_MS = 10_000
+/** A task is restarted after this delay. */
+export const RESTART_DELAY_MS = 5_000
 /** An update watches each new task for this long. */
 export const DEFAULT_MONITOR_MS = 5_000
 /** The permissions of a secret's or config's file in a container. */

@@ -5,6 +5,7 @@
  */
 import { createTarDecoder, createTarPacker, type TarHeader } from 'modern-tar'
 import { messageOf, SwarmError } from '../errors.ts'
+import { PATH_LENGTH_MAX } from '../linux-paths.ts'
 import { trimEndOf } from '../trim-end.ts'
 import { encodeEnd, encodeEntry, type NewHeader } from './tar-header.ts'
 
@@ -47,8 +48,6 @@ export type TarWriter = {
 
 type Pieces = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
 
-/** Linux refuses longer paths. */
-export const PATH_LENGTH_MAX = 4_096
 const ID_MAX = 2 ** 32 - 1
 
 const TYPES = {

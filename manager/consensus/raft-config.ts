@@ -10,6 +10,7 @@ import { encodeSnapshotPayload } from '../../proto/gen/consensus.ts'
 import type { Member } from '../../proto/gen/types.ts'
 import { emptyConfState, NO_BYTES, type Snapshot } from '../raft/message.ts'
 import { RawNode } from '../raft/raw-node.ts'
+import { INFLIGHT_MESSAGES_MAX } from '../raft/state.ts'
 import type { Storage } from '../raft/storage.ts'
 import type { ConsensusConfig } from './consensus-interface.ts'
 
@@ -21,7 +22,6 @@ const HEARTBEAT_TICKS = 2
 export const ELECTION_TICKS = 10
 
 const MESSAGE_BYTES_MAX = 1024 * 1024
-const INFLIGHT_MESSAGES_MAX = 256
 /**
  * The maximum total size of committed entries waiting for the main thread to apply them, in bytes.
  */

@@ -28,7 +28,7 @@ const KEEP_MAX_MS = DAY_MS
  * The leader assumes that a container can take this much longer than its grace period to stop. The
  * agent may be busy, and the container may be slow to exit.
  */
-const STOP_MARGIN_MS = 10 * SECOND_MS
+export const STOP_MARGIN_MS: number = 10 * SECOND_MS
 /**
  * The safety factor for clock drift, 11/9. It allows for an agent's clock running 10% slow while
  * the leader's clock runs 10% fast.

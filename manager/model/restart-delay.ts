@@ -4,10 +4,9 @@
  * extension to Docker Swarm), the delay doubles with each consecutive restart. Each task stores its
  * own count of consecutive restarts, so the calculation still works after older tasks are deleted.
  */
-import { SECOND_MS } from '../../lib/clock.ts'
-import type { Task } from '../../proto/gen/objects.ts'
 
-export const RESTART_DELAY_MS: number = 5 * SECOND_MS
+import { RESTART_DELAY_MS } from '../../lib/docker/defaults.ts'
+import type { Task } from '../../proto/gen/objects.ts'
 
 /**
  * Returns the minimum time between the end of the task and the start of its successor, in

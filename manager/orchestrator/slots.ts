@@ -8,7 +8,7 @@
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isWanted } from '../../proto/task-state.ts'
-import { getStopGraceMs, isFenced } from '../model/disconnect.ts'
+import { getStopGraceMs, isFenced, STOP_MARGIN_MS } from '../model/disconnect.ts'
 import { isWaiting } from '../model/start-order.ts'
 import { compareAge, getState, isDead, withDesired } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
@@ -23,11 +23,6 @@ import { shouldRestart } from './restart-policy.ts'
  * limit is raised if the old task has a long stop grace period.
  */
 export const STOP_WAIT_MS: number = MINUTE_MS
-/**
- * A new task waits for the old task in its slot to stop. The timeout is the old task's stop grace
- * period plus this margin, but at least `STOP_WAIT_MS`.
- */
-const STOP_MARGIN_MS = 10 * SECOND_MS
 
 /**
  * How long an update or a drain waits for the scheduler to find a node for a new task. After this

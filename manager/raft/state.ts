@@ -92,7 +92,7 @@ export type Config = {
   readonly trace?: Trace
 }
 
-const INFLIGHT_MESSAGES_MAX = 256
+export const INFLIGHT_MESSAGES_MAX = 256
 
 export type Settings = {
   readonly electionTicks: number

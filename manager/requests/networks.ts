@@ -43,7 +43,7 @@ const MTU_MAX = 65_535
 /** Docker's built-in network drivers. */
 const DOCKER_DRIVERS = ['bridge', 'host', 'ipvlan', 'null']
 /** The range of prefix lengths allowed for a network's IPv4 subnet. */
-const PREFIX_MIN = 8
+export const PREFIX_MIN = 8
 const PREFIX_MAX = 29
 
 /**

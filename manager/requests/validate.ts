@@ -5,6 +5,7 @@
  * detected elsewhere.
  */
 
+import { RESTART_DELAY_MS } from '../../lib/docker/defaults.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
 import { refusal } from '../../lib/errors.ts'
 import { trimEndOf } from '../../lib/trim-end.ts'
@@ -30,7 +31,6 @@ import { findSignal } from '../../rules/signal.ts'
 import { expandContainer } from '../../rules/task-template.ts'
 import { VOLUME_NAME } from '../../rules/volume-options.ts'
 import { checkServiceName } from '../model/naming.ts'
-import { RESTART_DELAY_MS } from '../model/restart-delay.ts'
 import { checkDependencies } from './dependencies.ts'
 import { checkHostOptions } from './validate-container.ts'
 import { checkDisconnect } from './validate-disconnect.ts'

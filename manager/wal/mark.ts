@@ -11,13 +11,11 @@
 import { crc32c } from '../../lib/crc32c.ts'
 import { type Disk, isDiskError } from '../../lib/disk.ts'
 import { isZero } from './record.ts'
-import { FORMAT_VERSION, newDamageError, SECTOR_BYTES } from './seal.ts'
+import { CRC_AT, FORMAT_VERSION, newDamageError, SECTOR_BYTES, VERSION_AT } from './seal.ts'
 
 const MAGIC = 'tsswmmrk'
-const VERSION_AT = 8
 const RAFT_ID_AT = 16
 const SEQUENCE_AT = 24
-const CRC_AT = SECTOR_BYTES - 4
 
 /**
  * Identifies the newest log record that is known to be on disk. It holds the Raft id of the log's

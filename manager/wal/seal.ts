@@ -38,11 +38,11 @@ const MAGIC_BY_TYPE: Readonly<Record<FileType, string>> = {
   snapshot: 'tsswmsnp',
 }
 
-const VERSION_AT = 8
+export const VERSION_AT = 8
 const KEY_ID_AT = 12
 const SALT_AT = 16
 const SALT_BYTES = 32
-const CRC_AT = SECTOR_BYTES - 4
+export const CRC_AT: number = SECTOR_BYTES - 4
 
 /** The encryption keys for the log and snapshots. New files use key `currentId`. */
 export type DataKeys = {

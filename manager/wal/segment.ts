@@ -37,7 +37,7 @@ import {
 } from './seal.ts'
 
 const SUFFIX = '.segment'
-const NUMBER_DIGITS = 16
+export const NUMBER_DIGITS = 16
 /**
  * The maximum combined size of a segment's header and metadata. This is enough for about 400
  * members.

@@ -23,10 +23,9 @@ import {
   openFileStart,
   SECTOR_BYTES,
 } from './seal.ts'
-import { checkIdentity, openRecord, type WalIdentity } from './segment.ts'
+import { checkIdentity, NUMBER_DIGITS, openRecord, type WalIdentity } from './segment.ts'
 
 const SUFFIX = '.snapshot'
-const NUMBER_DIGITS = 16
 /** The maximum size of the snapshot data in one record. */
 export const CHUNK_BYTES_MAX: number = 1024 * 1024
 /** How many bytes are written between syncs. The limit keeps each sync short. */

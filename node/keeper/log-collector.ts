@@ -38,6 +38,7 @@ import {
 } from '../../engine/logs/log-file.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { CoalescedRuns } from '../../lib/io/coalesced-runs.ts'
+import { sleepSync } from '../../lib/io/sleep-sync.ts'
 import { Fields } from '../../lib/json/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
@@ -83,11 +84,6 @@ const GROW_PIPE_SCRIPT = 'open F, "+<", shift and fcntl F, 1031, 1 << 20'
 const STREAMS = ['stdout', 'stderr'] as const
 /** The maximum size of a record in a log file. Each record contains the data of one read. */
 const RECORD_BYTES_MAX: number = LOG_HEAD_BYTES + LOG_PIECE_BYTES + LOG_TAIL_BYTES
-/**
- * A dummy array for sleeping synchronously. Its value never changes, so `Atomics.wait` on it blocks
- * until the timeout.
- */
-const SLEEP_ARRAY = new Int32Array(new SharedArrayBuffer(4))
 
 export type LogCollectorOptions = {
   readonly commands: CommandRunner
@@ -408,7 +404,7 @@ export class LogCollector {
       if (sizeBytes < LOG_PIECE_BYTES) break
       // The container is writing fast, so wait briefly for more output. Block the thread, because a
       // timer takes at least 1 ms. At 50 MB/s, the pipe could fill up in that time.
-      Atomics.wait(SLEEP_ARRAY, 0, 0, REFILL_MS)
+      sleepSync(REFILL_MS)
     }
     return sumBytes
   }

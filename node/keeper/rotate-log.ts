@@ -18,6 +18,7 @@ import {
   truncateSync,
   writeSync,
 } from 'node:fs'
+import { sleepSync } from '../../lib/io/sleep-sync.ts'
 import { isAlive, type ProcessIdentity } from './process-identity.ts'
 
 /**
@@ -26,11 +27,6 @@ import { isAlive, type ProcessIdentity } from './process-identity.ts'
  */
 const CHECKS_MAX = 200
 const CHECK_MS = 0.1
-/**
- * A dummy array for sleeping synchronously. Its value never changes, so `Atomics.wait` on it blocks
- * until the timeout.
- */
-const SLEEP_ARRAY = new Int32Array(new SharedArrayBuffer(4))
 
 export type Rotation = {
   readonly path: string
@@ -71,7 +67,7 @@ function stop(writer: ProcessIdentity): boolean {
   process.kill(writer.pid, 'SIGSTOP')
   for (let check = 0; check < CHECKS_MAX; check++) {
     if (isStopped(writer.pid)) return true
-    Atomics.wait(SLEEP_ARRAY, 0, 0, CHECK_MS)
+    sleepSync(CHECK_MS)
   }
   return false
 }

@@ -9,6 +9,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
 import type { MainEvent, MemberState } from '../../manager/consensus/consensus-interface.ts'
+import { HAND_OVER_MS } from '../../manager/digest-watch.ts'
 import { sliceEvent } from '../../manager/event-slices.ts'
 import { handleWrite, newLoops } from '../../manager/handlers.ts'
 import { Manager } from '../../manager/manager.ts'
@@ -55,8 +56,6 @@ const RELAY_DEADLINE_MS = 3_000
 const KEEPALIVE_MS = 2_000
 const KEEPALIVE_TIMEOUT_MS = 5_000
 const CONNECT_INTERVAL_MS = 1_000
-/** How long a leader that is shutting down waits for another manager to take over. */
-const HAND_OVER_MS = 2_000
 const POLL_MS = 20
 
 export type ManagerShellOptions = {

@@ -12,6 +12,7 @@ import type { Log } from '../../lib/log.ts'
 import { persistAll } from '../../manager/consensus/persist.ts'
 import { newBootstrapSnapshot } from '../../manager/consensus/raft-config.ts'
 import { openWal } from '../../manager/wal/wal.ts'
+import { RAFT_PORT } from '../../rules/swarm-ports.ts'
 import { loadDataKeys } from '../identity/data-keys.ts'
 import { type Identity, type NodeRecord, transportOf } from '../identity/identity.ts'
 import type { KeyVault } from '../identity/key-vault.ts'
@@ -201,6 +202,6 @@ export class GroupMember {
 export function raftAddrOf(record: NodeRecord): string {
   return formatAddress({
     host: parseAddress(record.advertiseAddr, 0).host,
-    port: parseAddress(record.raftListenAddr, 7946).port,
+    port: parseAddress(record.raftListenAddr, RAFT_PORT).port,
   })
 }

@@ -76,8 +76,8 @@ export type Config = {
 const DEFAULTS = {
   'state-dir': '/var/lib/tsswarm',
   api: [`unix://${API_SOCKET}`],
-  listen: '0.0.0.0:2377',
-  'raft-listen': '0.0.0.0:7946',
+  listen: `0.0.0.0:${CONTROL_PORT}`,
+  'raft-listen': `0.0.0.0:${RAFT_PORT}`,
   'advertise-addr': '',
   'log-level': 'info',
 }

@@ -29,7 +29,7 @@ import {
   text,
 } from '../../shape/shape.ts'
 
-const SECRET_BYTES = 24
+const TOKEN_SECRET_BYTES = 24
 const LIFETIME_SECONDS_MAX = 20 * 365 * 86_400
 
 type WantedToken = Pick<Token, 'name' | 'role' | 'stacks' | 'labels' | 'grants' | 'quota'> & {
@@ -255,7 +255,7 @@ async function createToken(api: Api, ask: ApiRequest): Promise<Answer> {
         ca,
       )
     : undefined
-  const secret = randomBytes(SECRET_BYTES).toString('hex')
+  const secret = randomBytes(TOKEN_SECRET_BYTES).toString('hex')
   const token = {
     ...emptyToken,
     ...wanted,

@@ -7,7 +7,6 @@
 import type { FileHandle } from 'node:fs/promises'
 import { posix } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
-import { PATH_LENGTH_MAX } from '../../../lib/io/tar.ts'
 import {
   BLOCK_BYTES,
   decodeHeader,
@@ -18,6 +17,7 @@ import {
   TAR_TYPES,
   type TarHeader,
 } from '../../../lib/io/tar-header.ts'
+import { PATH_LENGTH_MAX } from '../../../lib/linux-paths.ts'
 
 /**
  * The location of each regular file in a tar archive, by normalised name. A link maps to the

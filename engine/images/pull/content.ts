@@ -36,7 +36,7 @@ export type BlobWrite = {
 
 type Writer = ClientStream<WriteContentResponse, WriteContentRequest>
 
-const PIECE_BYTES: number = 512 * 1024
+export const PIECE_BYTES: number = 512 * 1024
 /**
  * The maximum number of unacknowledged write requests to containerd. Waiting for each
  * acknowledgement would slow down the transfer on a busy host.

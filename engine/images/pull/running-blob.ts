@@ -11,8 +11,7 @@ import { type FileHandle, open, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
 import { unlessAborted } from '../../../lib/io/single-flight.ts'
-
-const PIECE_BYTES: number = 512 * 1024
+import { PIECE_BYTES } from './content.ts'
 
 export class RunningBlob {
   readonly #digest: string

@@ -88,7 +88,7 @@ type Token = { readonly value: string; readonly untilMs: number }
  * retried.
  */
 const ATTEMPTS_MAX = 4
-const BACKOFF_MS = 500
+export const BACKOFF_MS = 500
 const TOO_MANY_REQUESTS = 429
 /**
  * The maximum number of attempts for an upload request that the registry rate-limits. The limit is
