@@ -10,6 +10,7 @@
  * - `vm`: all tests in virtual machines, which only `npm run test:vm` runs.
  */
 import type { ViteUserConfig } from 'vitest/config'
+import { LongestFirst } from './test/sequencer.ts'
 import { listUnitFiles, needsOwnProcess } from './test/unit-files.ts'
 
 /**
@@ -55,6 +56,7 @@ const WAITING = [
 
 const config: ViteUserConfig = {
   test: {
+    sequence: { sequencer: LongestFirst },
     projects: [
       {
         test: {

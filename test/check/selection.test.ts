@@ -70,6 +70,16 @@ test('the simulator runs only after a change to code that it runs', () => {
   expect(selectIn(files, 'x.md', 'a/shape.ts').simulatorCause).toBeUndefined()
 })
 
+test('a test that starts the simulator is selected only by code that the simulator runs', () => {
+  const files = {
+    'test/sim/main.ts': "import '../../a/used.ts'\njoin(DIR, '..', '..')",
+    'test/sim/x.test.ts': "new URL('main.ts', HERE)",
+  }
+
+  expect([...selectIn(files, 'a/used.ts').tests.keys()]).toEqual(['test/sim/x.test.ts'])
+  expect(selectIn(files, 'a/other.ts').tests.size).toBe(0)
+})
+
 test.each(['package-lock.json', 'vitest.config.ts', 'test/patience.ts', 'proto/a/b.proto'])(
   'a change to %s affects everything',
   (path) => {

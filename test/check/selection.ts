@@ -21,7 +21,7 @@ export type Selection = {
 const AFFECTS_ALL = [
   /^(?:package(?:-lock)?\.json|(?:ui\/)?tsconfig\.json|biome\.json|vitest\.config\.ts)$/,
   /^(?:\.node-version|\.npmrc)$/,
-  /^test\/(?:patience|seeded-fast-check|shared-process|unit-files)\.ts$/,
+  /^test\/(?:patience|seeded-fast-check|sequencer|shared-process|unit-files)\.ts$/,
   /^proto\/(?:(?!testdata\/).*\.proto|(?:generate|emit|proto-file)\.ts)$/,
 ]
 const SIMULATOR = 'test/sim/main.ts'
@@ -42,10 +42,13 @@ export function select(changed: readonly string[], { sources, tests }: Repositor
     const read = changed.find((file) => reads.some((beginning) => file.startsWith(beginning)))
     if (read !== undefined) reading.set(path, read)
   }
-  const causes = spread(new Map([...reading, ...edited]), runners)
+  const running = spread(edited, runners)
+  // The simulator can read any file to plant a bug, but only the files that it runs affect it.
+  runners.delete(SIMULATOR)
+  const causes = new Map([...spread(reading, runners), ...running])
   return {
     tests: new Map([...causes].filter(([path]) => tests.includes(path))),
-    simulatorCause: spread(edited, runners).get(SIMULATOR),
+    simulatorCause: running.get(SIMULATOR),
   }
 }
 

@@ -1,0 +1,34 @@
+/**
+ * Orders the test files so that no long file starts last and runs alone. Vitest knows how long a file
+ * takes only after a first run, and it would start the isolated unit tests after all shared ones.
+ */
+import { BaseSequencer, type TestSpecification } from 'vitest/node'
+
+/** The longest files of the projects that run several files at once. `npm test` prints them. */
+const LONGEST: readonly string[] = [
+  'test/docker/transcripts.test.ts',
+  'test/fuzz/routes.fuzz.test.ts',
+  'test/sim/solo/solo.test.ts',
+  'test/sim/machine.test.ts',
+  ...[
+    ...['transcripts', 'networks', 'cluster', 'stack', 'standalone', 'keeper', 'doctor', 'health'],
+    ...['image-exchange', 'kill', 'disaster', 'joining', 'disconnect', 'wrong-clock'],
+  ].map((name) => `test/e2e/${name}.test.ts`),
+]
+
+export class LongestFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    return (await super.sort(files)).toSorted(
+      (a, b) =>
+        a.project.config.sequence.groupOrder - b.project.config.sequence.groupOrder ||
+        // A shared process ends if the next file is an isolated one, so the two kinds do not mix.
+        Number(b.project.config.isolate) - Number(a.project.config.isolate) ||
+        rankOf(a) - rankOf(b),
+    )
+  }
+}
+
+function rankOf({ moduleId }: TestSpecification): number {
+  const rank = LONGEST.findIndex((path) => moduleId.endsWith(`/${path}`))
+  return rank === -1 ? LONGEST.length : rank
+}
