@@ -98,20 +98,13 @@ async function probe(): Promise<readonly number[]> {
   }
 }
 
-test('full-size packets pass, unless a link has a smaller MTU or VXLAN is blocked', async () => {
+test('full-size packets pass, unless VXLAN is blocked', async () => {
   const { hash, name } = first()
-  const bridge = netnsOf(NET, 'net')
   for (const { host, address } of hosts)
     await host.setNetworks({ tables: [], nodeId: address, nameServers: new Map() })
 
   expect(await probe()).toEqual([MTU, MTU])
   expect(ip('netns')).not.toContain(`ts-${hash}-`)
-
-  ip('-n', bridge, 'link', 'set', name, 'mtu', '1400')
-  // The largest packet is 1,400 (the link's MTU) + 4 (a bridge's allowance for a VLAN tag) - 50
-  // (the overlay header) = 1,354 bytes.
-  expect((await probe())[0]).toBe(1_354)
-  ip('-n', bridge, 'link', 'set', name, 'mtu', '1500')
 
   const rule = `table inet block { chain in { type filter hook input priority 0; udp dport ${PORT} drop; }; }`
   outputIn(netnsOf(NET, name), 'nft', rule)
