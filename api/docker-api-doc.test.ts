@@ -6,7 +6,9 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { forwardTo } from '../test/api-calls.ts'
 import { ApiClient } from '../test/api-client.ts'
+import { TestBackend } from '../test/backend.ts'
 import { EngineDefinition } from '../test/engine-definition.ts'
 import { ROUTES } from './routes/all-routes.ts'
 
@@ -38,10 +40,15 @@ describe('docs/docker-api.md', () => {
     },
   )
 
+  // A server takes long to build, so one server answers for one backend after another.
+  let backend = new TestBackend()
+  const client = new ApiClient(forwardTo(() => backend))
+
   test.each(ROWS)('documents the real status of $operation: $status', async (row) => {
     const path = row.operation.replaceAll(/\{\w+\}/g, 'x').replace('/events', '/events?until=1')
+    backend = new TestBackend()
 
-    const reply = await new ApiClient().ask(path, path.startsWith('POST') ? {} : undefined)
+    const reply = await client.ask(path, path.startsWith('POST') ? {} : undefined)
 
     if (row.status === 'done') expect(reply.status).not.toBe(501)
     else expect(String(reply.status)).toBe(row.status)

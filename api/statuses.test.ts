@@ -16,6 +16,7 @@ import {
   CALLS,
   type Call,
   createExecs,
+  forwardTo,
   type Ids,
   NODES,
   newCallBackend,
@@ -51,12 +52,14 @@ const statuses = Object.keys(CALLS).flatMap((operation) => {
   return (known?.listStatuses(operation) ?? []).map((status) => [operation, status] as const)
 })
 const met = statuses.filter((each) => NEVER[each.join(' ')] === undefined)
+let findBackend: () => TestBackend
+let shared: { readonly operation: string; readonly client: ApiClient } | undefined
 
 test.skipIf(definition === undefined)(
   'the table covers every served operation, with no stale exceptions',
   async () => {
     const served = [...document.listOperations()]
-    const { client } = await newWorld({})
+    const { client } = await newWorld('', {})
     for (const operation of definition?.listOperations() ?? []) {
       const [method, path = ''] = operation.split(' ')
       const { status } = await client.ask(`${method} ${path.replace(/\{\w+\}/, 'x')}?until=1`)
@@ -73,7 +76,7 @@ describe('a client receives', () => {
   test.each(met.filter(([, status]) => status !== 500))('%s: %i', async (operation, status) => {
     const calls = defined(CALLS[operation], operation)
     const call = { ...calls, ...(calls.also?.[status] ?? defaultCall(status)) }
-    const { client, backend, ids } = await newWorld(call)
+    const { client, backend, ids } = await newWorld(operation, call)
 
     if (status === 101) expect(await upgrade(backend, toUrl(operation, call, ids))).toBe(101)
     else expect((await client.ask(...toRequest(operation, call, ids))).status).toBe(status)
@@ -83,7 +86,7 @@ describe('a client receives', () => {
     '%s: %i for an internal error, without leaking its details',
     async (operation) => {
       const call = defined(CALLS[operation], operation)
-      const { client, ids, breakBackend } = await newWorld(call)
+      const { client, ids, breakBackend } = await newWorld(operation, call)
       breakBackend()
 
       const reply = await client.ask(...toRequest(operation, call, ids))
@@ -111,18 +114,17 @@ type World = {
   readonly breakBackend: () => void
 }
 
-async function newWorld(call: Call): Promise<World> {
+/** Returns a new cluster. A server takes long to build, so the tests of one operation share one. */
+async function newWorld(operation: string, call: Call): Promise<World> {
   const backend = await newCallBackend(call)
   let isBroken = false
-  const client = new ApiClient(
-    new Proxy(backend, {
-      get: (target, name) => {
-        if (isBroken) throw new TypeError('secret detail')
-        const value: unknown = Reflect.get(target, name)
-        return typeof value === 'function' ? value.bind(target) : value
-      },
-    }),
-  )
+  findBackend = () => {
+    if (isBroken) throw new TypeError('secret detail')
+    return backend
+  }
+  if (shared?.operation !== operation)
+    shared = { operation, client: new ApiClient(forwardTo(() => findBackend())) }
+  const { client } = shared
   const ids = await createExecs(client)
   backend.node = { ...backend.node, ...NODES[call.node ?? 'manager'] }
   const breakBackend = (): void => {

@@ -4,9 +4,15 @@
  * version 1.50. The differences between versions are tested elsewhere.
  */
 import { expect, test } from 'vitest'
-import { CALLS, createExecs, NODES, newCallBackend, toRequest } from '../test/api-calls.ts'
+import {
+  CALLS,
+  createExecs,
+  forwardTo,
+  NODES,
+  newCallBackend,
+  toRequest,
+} from '../test/api-calls.ts'
 import { ApiClient } from '../test/api-client.ts'
-import type { TestBackend } from '../test/backend.ts'
 
 const VERSIONS = [
   ...['1.24', '1.25', '1.28', '1.29', '1.30', '1.31', '1.32', '1.37', '1.39', '1.40', '1.41'],
@@ -37,13 +43,3 @@ test.each(VERSIONS)('version %s has every operation', async (version) => {
   }
   expect(refused).toEqual([])
 })
-
-/** Returns a backend that passes every call to the one that `current` returns at that moment. */
-function forwardTo(current: () => TestBackend): TestBackend {
-  return new Proxy(current(), {
-    get: (_, name) => {
-      const value: unknown = Reflect.get(current(), name)
-      return typeof value === 'function' ? value.bind(current()) : value
-    },
-  })
-}

@@ -465,3 +465,13 @@ async function newArchive(name: string): Promise<Buffer> {
     pieces.push(piece)
   return Buffer.concat(pieces)
 }
+
+/** Returns a backend that passes every call to the one that `current` returns at that moment. */
+export function forwardTo(current: () => TestBackend): TestBackend {
+  return new Proxy(current(), {
+    get: (_, name) => {
+      const value: unknown = Reflect.get(current(), name)
+      return typeof value === 'function' ? value.bind(current()) : value
+    },
+  })
+}
