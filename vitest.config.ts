@@ -27,6 +27,8 @@ const unit = {
   testTimeout: 300_000,
   hookTimeout: 300_000,
   maxWorkers: '100%',
+  // Node.js loads the modules itself. Vite's loader slows down every call between modules.
+  experimental: { viteModuleRunner: false },
 }
 const UNIT = listUnitFiles()
 const ISOLATED = UNIT.filter(needsOwnProcess)
@@ -65,8 +67,8 @@ const config: ViteUserConfig = {
           include: UNIT.filter((path) => !ISOLATED.includes(path)),
           setupFiles: [...common.setupFiles, 'test/shared-process.ts'],
           isolate: false,
-          // Node.js loads the modules itself. Vite's loader slows down every call between modules.
-          experimental: { viteModuleRunner: false, nodeLoader: false },
+          // These files mock no modules, so they need no hook in Node's loader.
+          experimental: { ...unit.experimental, nodeLoader: false },
         },
       },
       { test: { ...unit, name: 'unit-isolated', include: ISOLATED } },
