@@ -19,7 +19,10 @@ import type { Cgroups } from './host/cgroup.ts'
 export type ExecNames = { readonly containerId: string; readonly execId: string }
 
 const PROCESS_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/Process'
-/** How long containerd may take to start a process in a running container. */
+/**
+ * How long containerd may take to start a process in a running container. This time does not count
+ * toward the timeout of a health check.
+ */
 export const START_TIMEOUT_MS = 30_000
 export const KILL_TIMEOUT_MS = 5_000
 const DELETE_ATTEMPTS = 50

@@ -50,8 +50,9 @@ const NOT_FOUND = 127
 /**
  * A shell script that runs a command with its output redirected to a named pipe (FIFO). The first
  * argument is the pipe's path, and the rest is the command. The pipe is opened first, so that the
- * reader sees EOF even if the program does not exist. The script is its own reader for a moment.
- * Otherwise it would wait forever to open a pipe that an aborted import has already closed.
+ * reader sees EOF even if the program does not exist. Opening a FIFO for writing blocks until it has
+ * a reader, and an aborted import may have closed it already. So the script first opens it for
+ * reading too, which never blocks on Linux.
  */
 const SCRIPT = 'exec 4<>"$1" 3>"$1" 4>&-; shift; exec "$@" >&3 3>&-'
 

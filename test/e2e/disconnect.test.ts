@@ -21,6 +21,8 @@ const STOP_AFTER_MS = 10_000
  * twice. This gives the agent time to notice and stop the task itself.
  */
 const FENCE_MS = 25_667
+/** The managers mark a node as down this long after its last heartbeat. */
+const DOWN_MS = 10_000
 
 type Begun = { readonly task: TaskView; readonly host: Host }
 
@@ -90,9 +92,13 @@ test.concurrent('a fenced task is stopped by its host before its replacement run
   const cutMs = performance.now()
 
   cluster.setLink(host, false)
+  const stopping = waitFor('the container to be stopped', WAIT_MS, async () =>
+    isGone(task.pid) ? performance.now() : undefined,
+  )
   const replacement = await untilReplaced('writer', task)
   const hadEnded = isGone(task.pid)
   const replacedMs = performance.now()
+  const goneMs = await stopping
   await reconnect(host)
   const fenced = await waitFor('the host to report the end of its task', WAIT_MS, async () =>
     (await cluster.listTasks(first, 'writer')).find(
@@ -101,8 +107,9 @@ test.concurrent('a fenced task is stopped by its host before its replacement run
   )
 
   expect({ wasLiving, hadEnded }).toEqual({ wasLiving: true, hadEnded: true })
-  // A slow machine can only make this wait longer.
-  expect(replacedMs - cutMs).toBeGreaterThan(FENCE_MS)
+  // Both waits count from the last heartbeat, which came up to 2 s before the cut.
+  expect(goneMs - cutMs).toBeGreaterThan(STOP_AFTER_MS - 2_500)
+  expect(replacedMs - cutMs).toBeGreaterThan(DOWN_MS + FENCE_MS - 3_000)
   expect(isGone(replacement.pid)).toBe(false)
   expect(await cluster.untilRunning(first, 'writer', 1)).toMatchObject([{ id: replacement.id }])
   expect(fenced).toMatchObject({

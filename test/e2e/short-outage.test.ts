@@ -11,7 +11,10 @@ import { asJson, type Cluster, openCluster, serviceSpec, untilAllOpen } from './
 import { findWebFailure, untilAllAnswered } from './web-load.ts'
 
 const OUTAGE_MS = 20_000
+const WAIT_MS = 60_000
 const CALL_EVERY_MS = 50
+/** A few calls could all miss a fault by chance. */
+const CALLS_MIN = 200
 /** The timeout for a call to the service. It only catches hangs. */
 const PATIENCE_MS = 30_000
 const PORT = 8_090
@@ -68,6 +71,7 @@ class Load {
   }
 
   async stop(): Promise<readonly string[]> {
+    await waitFor('enough calls', WAIT_MS, async () => this.#calls.length > CALLS_MIN || undefined)
     this.#isOver = true
     await this.#done
     await Promise.all(this.#calls)
