@@ -179,6 +179,8 @@ export type AgentStatus = {
   readonly sessionStarts: number
   /** The number of task assignment messages that the agent rejected as out of date. */
   readonly setsRefused: number
+  /** The time since the last contact with the managers, or infinity (`manager-contact.ts`). */
+  readonly contactAgeMs: number
 }
 
 /**
@@ -315,6 +317,7 @@ export class Agent {
       reportsWaiting: this.#reporter.waiting,
       sessionStarts: this.#session.starts,
       setsRefused: this.#setsRefused,
+      contactAgeMs: this.#contact.ageMs(this.#now.bootMs),
     }
   }
 

@@ -254,6 +254,11 @@ function agentFamilies(agent: MetricsSource['agent']): readonly Family[] {
       status.setsRefused,
     ),
     gauge('agent_tasks', 'Tasks this node has', [{ value: status.tasks }]),
+    gauge(
+      'agent_contact_age_seconds',
+      'Time since the last heartbeat that the leader answered',
+      Number.isFinite(status.contactAgeMs) ? [{ value: status.contactAgeMs / 1_000 }] : [],
+    ),
   ]
 }
 

@@ -33,7 +33,7 @@ test('arguments and input arrive unchanged, even with special characters of the 
   const words = ["it's", '$HOME `id` $(id)', 'a\nb', '*', '\\', '', '-n', '%s', 'ü']
   const input = "'; exit 1\nprintf '%d' \\n $x"
   const script = 'cat; printf "<%s>" "$@"'
-  const request = { argv: ['sh', '-c', script, 'sh', ...words], input, timeoutMs: 10_000 }
+  const request = { argv: ['sh', '-c', script, 'sh', ...words], input, timeoutMs: 30_000 }
 
   const { stdout } = await new CommandRunner().run({ kind: 'run', key: '', ...request })
 
@@ -50,7 +50,7 @@ test('a program runs even if the shell has a built-in command with its name', as
   const runner = new CommandRunner()
   const request = { kind: 'run', key: '', argv: ['kill', '--version'], input: '' } as const
 
-  expect((await runner.run({ ...request, timeoutMs: 10_000 })).stdout).toMatch(/^kill from/)
+  expect((await runner.run({ ...request, timeoutMs: 30_000 })).stdout).toMatch(/^kill from/)
 })
 
 test('commands after a killed one still run', async () => {

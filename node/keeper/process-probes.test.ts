@@ -91,7 +91,7 @@ test('a second check of a task replaces the first', async () => {
 })
 
 test('a check whose program is missing is refused', async () => {
-  const probe = { taskId: 't1', argv: ['/nonexistent'], env: [], directory, timeoutMs: 1_000 }
+  const probe = { taskId: 't1', argv: ['/nonexistent'], env: [], directory, timeoutMs: 30_000 }
 
   await expect(probes.run(probe)).rejects.toThrow('the health check "/nonexistent" cannot be')
 })

@@ -54,7 +54,7 @@ async function setRole(nodeId: string, role: 'manager' | 'worker'): Promise<void
 }
 
 async function untilSecrets(host: ProcessHost, names: readonly string[]): Promise<void> {
-  await expect.poll(() => listSecrets(host), { timeout: 20_000 }).toEqual(names)
+  await expect.poll(() => listSecrets(host)).toEqual(names)
 }
 
 test('a manager with autolock needs the key after a start', async () => {
@@ -99,7 +99,7 @@ test('a rotated key unlocks managers that were up, the old key one that was down
   await cluster.call(second, 'POST', '/swarm/unlock', { UnlockKey: old })
   await cluster.untilManagers(first, 3)
 
-  await expect.poll(() => readLocked(second).equals(sealedBefore), { timeout: 20_000 }).toBe(false)
+  await expect.poll(() => readLocked(second).equals(sealedBefore)).toBe(false)
 
   await restart(second)
   await cluster.call(second, 'POST', '/swarm/unlock', { UnlockKey: key })

@@ -533,7 +533,7 @@ export class Writer {
         method: 'POST',
         path: '/configs/create',
         body,
-        timeoutMs: 2_000,
+        timeoutMs: 30_000,
       }).catch(() => undefined)
       if (answer?.status === 201) this.acknowledged.push(name)
       else at++

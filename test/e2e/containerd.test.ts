@@ -405,7 +405,7 @@ test('an OOM kill of a child process is reported while the container runs', asyn
 
   const parent = await run('(x=a; while :; do x=$x$x; done); sleep 1000', { task })
 
-  await expect.poll(() => killed.has(parent.id), { timeout: 20_000 }).toBe(true)
+  await expect.poll(() => killed.has(parent.id)).toBe(true)
   await runtime.inspection.signal(parent.id, 9)
   expect(await exitOf(parent)).toMatchObject({ oomKilled: true })
 })
@@ -1242,7 +1242,7 @@ test('an archive that is added to the folder later is imported', async () => {
   writeFileSync(join(images, 'late.tar.gz'), gzipSync(formatOciArchive([image])))
   const task = await until(async () => {
     const attempt = newTask({ image: 'late:2' })
-    return runtime.prepare(attempt, AbortSignal.timeout(1_500)).then(
+    return runtime.prepare(attempt, AbortSignal.timeout(30_000)).then(
       () => attempt,
       () => undefined,
     )

@@ -23,6 +23,8 @@ const STOP_AFTER_MS = 10_000
 const FENCE_MS = 25_667
 /** The managers mark a node as down this long after its last heartbeat. */
 const DOWN_MS = 10_000
+/** The daemons read their clocks once per turn of the main loop, and round them. */
+const CLOCK_ERROR_MS = 500
 
 type Begun = { readonly task: TaskView; readonly host: Host }
 
@@ -89,7 +91,8 @@ async function untilReplaced(name: string, task: TaskView): Promise<TaskView> {
 test.concurrent('a fenced task is stopped by its host before its replacement runs', async () => {
   const { task, host } = writer
   const wasLiving = !isGone(task.pid)
-  const cutMs = performance.now()
+  const askedMs = performance.now()
+  const contactMs = askedMs - 1_000 * (await cluster.metric(host, 'agent_contact_age_seconds'))
 
   cluster.setLink(host, false)
   const stopping = waitFor('the container to be stopped', WAIT_MS, async () =>
@@ -107,9 +110,9 @@ test.concurrent('a fenced task is stopped by its host before its replacement run
   )
 
   expect({ wasLiving, hadEnded }).toEqual({ wasLiving: true, hadEnded: true })
-  // Both waits count from the last heartbeat, which came up to 2 s before the cut.
-  expect(goneMs - cutMs).toBeGreaterThan(STOP_AFTER_MS - 2_500)
-  expect(replacedMs - cutMs).toBeGreaterThan(DOWN_MS + FENCE_MS - 3_000)
+  // Both waits count from the last heartbeat, which was sent at `contactMs` or later.
+  expect(goneMs - contactMs).toBeGreaterThan(STOP_AFTER_MS - CLOCK_ERROR_MS)
+  expect(replacedMs - contactMs).toBeGreaterThan(DOWN_MS + FENCE_MS - CLOCK_ERROR_MS)
   expect(isGone(replacement.pid)).toBe(false)
   expect(await cluster.untilRunning(first, 'writer', 1)).toMatchObject([{ id: replacement.id }])
   expect(fenced).toMatchObject({

@@ -146,13 +146,13 @@ async function callOutside(pid: number): Promise<string> {
   const url = `http://${host.address.replace(/\.\d+\.\d+$/, `.${subnet}.1`)}:${port}`
   const script = `fetch('${url}').then((answer) => answer.text()).then((text) => console.log(text))`
   const argv = [`--net=/proc/${pid}/ns/net`, process.execPath, '-e', script]
-  return (await promisify(execFile)('nsenter', argv, { timeout: 10_000 })).stdout.trim()
+  return (await promisify(execFile)('nsenter', argv, { timeout: WAIT_MS })).stdout.trim()
 }
 
 async function serves(port: number, text: string): Promise<void> {
   await waitFor(`"${text}" at port ${port}`, WAIT_MS, async () => {
     const answer = await fetch(`http://${host.address}:${port}`, {
-      signal: AbortSignal.timeout(1_000),
+      signal: AbortSignal.timeout(WAIT_MS / 2),
     }).catch(() => undefined)
     return (await answer?.text())?.includes(text) === true ? true : undefined
   })

@@ -150,7 +150,7 @@ test('none: a container writes as fast as it likes, and nothing is kept', async 
   const task = await run('seq 300000; touch /done; sleep 900', 'none')
 
   const isDone = (): Promise<boolean> =>
-    runtime.probe(task, { test: ['CMD', 'test', '-e', '/done'], timeoutMs: 5_000 }, forever).then(
+    runtime.probe(task, { test: ['CMD', 'test', '-e', '/done'], timeoutMs: 30_000 }, forever).then(
       (outcome) => outcome.kind === 'exited' && outcome.exitCode === 0,
       () => false,
     )

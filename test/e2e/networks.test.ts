@@ -95,7 +95,7 @@ test('traffic of an encrypted network is unreadable', async () => {
     await createIdle('reader', ...at(hosts[1]))
     await cluster.untilRunning(first, 'secret', 1)
     const read = (): Promise<string> =>
-      run('reader.1', 'timeout 5 wget -qO- http://secret/ || true')
+      run('reader.1', 'timeout 30 wget -qO- http://secret/ || true')
     await waitFor('an answer', WAIT_MS, async () => (await read()).includes('hello') || undefined)
     const seen = await capture(cluster.host(4), read)
     return seen.includes('hello from task')

@@ -87,5 +87,5 @@ test('package runs a daemon, forms a swarm and starts a service', async () => {
   daemon.kill('SIGTERM')
   await vi.waitFor(() => expect(daemon?.exitCode).toBe(0), { timeout: 30_000 })
   await keeper.end(true)
-  await vi.waitFor(() => expect(existsSync(`/proc/${pid}/exe`)).toBe(false), { timeout: 15_000 })
+  await vi.waitFor(() => expect(existsSync(`/proc/${pid}/exe`)).toBe(false))
 })

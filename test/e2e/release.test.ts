@@ -95,7 +95,7 @@ test('release runs as a daemon with its keeper', async () => {
     join(root, 'bin', 'node'),
   )
   daemon.kill('SIGTERM')
-  await vi.waitFor(() => expect(daemon?.exitCode).toBe(0), { timeout: 20_000 })
+  await vi.waitFor(() => expect(daemon?.exitCode).toBe(0))
   await keeper.end(true)
-  await vi.waitFor(() => expect(existsSync(`/proc/${pid}/exe`)).toBe(false), { timeout: 15_000 })
+  await vi.waitFor(() => expect(existsSync(`/proc/${pid}/exe`)).toBe(false))
 })

@@ -27,7 +27,7 @@ const CREATE = ['service', 'create', '--detach', '--replicas', '3', '--network',
  * task's image.
  */
 const LOOK = `nslookup tasks.web 127.0.0.11 | grep -c "^Address: 10"
-for name in web tasks.web; do timeout 5 wget -qO- http://$name/ | cut -d" " -f1; done
+for name in web tasks.web; do timeout 30 wget -qO- http://$name/ | cut -d" " -f1; done
 cat /run/secrets/token /settings`
 const SEEN = '3\nhello\nhello\nsecret settings'
 

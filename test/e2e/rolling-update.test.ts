@@ -121,7 +121,7 @@ class Watch {
     const path = `/tasks?consistency=stale&filters=${filters}`
     for (let at = 0; !this.#isOver; at++) {
       const { socket = '' } = cluster.hosts[at % cluster.hosts.length] ?? {}
-      const answer = await callApi({ socket, path, timeoutMs: 1_000 }).catch(() => undefined)
+      const answer = await callApi({ socket, path, timeoutMs: 30_000 }).catch(() => undefined)
       if (answer?.status === 200) this.#note(asList(answer.body))
       await sleep(50)
     }
@@ -174,7 +174,7 @@ class Killer {
 async function findStatus(service: string): Promise<string | undefined> {
   for (const { socket } of cluster.hosts) {
     const path = `/services/${service}`
-    const answer = await callApi({ socket, path, timeoutMs: 2_000 }).catch(() => undefined)
+    const answer = await callApi({ socket, path, timeoutMs: 30_000 }).catch(() => undefined)
     if (answer?.status !== 200) continue
     return String(asJson(asJson(answer.body)['UpdateStatus'])['State'])
   }

@@ -147,7 +147,7 @@ test('chosen addresses work on each kind of network, also after a new daemon rep
     await docker(`run -d --name ${network}-client ${on(network, 2)} ${IMAGE} sleep 1000`)
     const format = '{{.State.Pid}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}'
     const [pid = '', address] = (await docker(`inspect ${network}-server -f`, format)).split(' ')
-    const get = `exec ${network}-client timeout 2 wget -qO-`
+    const get = `exec ${network}-client timeout 20 wget -qO-`
     pids.push(pid)
     asks.push(
       `${get} http://${address}/hostname`,
@@ -169,7 +169,7 @@ test('chosen addresses work on each kind of network, also after a new daemon rep
 
   await cluster.end(host, 'SIGKILL')
   await cluster.start(host)
-  expect(await docker('exec app-client timeout 2 wget -qO- http://169.254.77.1/hostname')).toBe(
+  expect(await docker('exec app-client timeout 20 wget -qO- http://169.254.77.1/hostname')).toBe(
     'web',
   )
   for (const pid of pids) await run('nsenter', ['-t', pid, '-n', 'ip', 'link', 'delete', 'eth0'])

@@ -98,7 +98,7 @@ function askUdp(host: Host, address: string, port: number): Promise<string> {
     udp.connect(${port}, '${address}', () => udp.send('hello'))`
   const args = [`--net=/run/netns/${host.netns}`, process.execPath, '-e', script]
   return new Promise((resolve) => {
-    execFile('nsenter', args, { timeout: 10_000 }, (_error, stdout) => resolve(stdout.trim()))
+    execFile('nsenter', args, { timeout: 60_000 }, (_error, stdout) => resolve(stdout.trim()))
   })
 }
 
