@@ -4,6 +4,7 @@
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { messageOf } from '../../lib/errors.ts'
 import { type Cluster, openCluster } from './cluster.ts'
 
 const WAIT_MS = 90_000
@@ -48,7 +49,13 @@ test('after all other managers were replaced, a manager needs the address of a n
 
   await cluster.start(away)
   await cluster.untilLogged(away, 'tsswarm swarm reconnect', skipped)
-  await expect(cluster.listNodes(away)).rejects.toThrow('leader')
+  // Raft has its own thread, so it can log that before the manager takes requests.
+  const ask = (): Promise<string> => cluster.listNodes(away).then(() => 'it answered', messageOf)
+  const answer = await waitFor(`the manager of ${away.name} to start`, WAIT_MS, async () => {
+    const text = await ask()
+    return text.includes('Manager is being prepared') ? undefined : text
+  })
+  expect(answer).toContain('leader')
   await mustTsswarm(away, 'swarm', 'reconnect', asked.address)
 
   await untilManager(away, away)
