@@ -34,6 +34,7 @@ import { Reporter } from './reporter.ts'
 import { SavedState } from './saved-state.ts'
 import { Session, type SessionEffect } from './session.ts'
 import type { OperationResult } from './task.ts'
+import { type JobReport, type VolumeEffect, Volumes } from './volumes.ts'
 import { Worker, type WorkerEffect } from './worker.ts'
 
 export type AgentInput =
@@ -83,6 +84,8 @@ export type AgentInput =
    */
   | { readonly kind: 'pull-progress'; readonly id: number; readonly progress: PullProgress }
   | { readonly kind: 'probe-done'; readonly id: number; readonly result: ProbeResult }
+  /** The progress or the result of a job for a volume. */
+  | { readonly kind: 'volume-report'; readonly jobId: string; readonly report: JobReport }
   | { readonly kind: 'exited'; readonly exit: Exit }
   /**
    * Tells the agent that the daemon is about to stop and will be back within `returnMs`
@@ -125,6 +128,7 @@ export type AgentOutput =
    * The agent reuses the memory of `state` after that input.
    */
   | { readonly kind: 'persist'; readonly version: number; readonly state: Uint8Array }
+  | VolumeEffect
   | { readonly kind: 'command'; readonly command: AgentCommand }
   | { readonly kind: 'node-changed'; readonly change: NodeChange }
   | { readonly kind: 'managers-changed'; readonly managers: readonly ManagerAddress[] }
@@ -197,6 +201,7 @@ export class Agent {
   readonly #managers = new Managers()
   readonly #reporter = new Reporter()
   readonly #saved = new SavedState()
+  readonly #volumes = new Volumes()
   readonly #contact: ManagerContact
   readonly #session: Session
   readonly #worker: Worker
@@ -221,7 +226,13 @@ export class Agent {
     this.#managers.addFormer(state.formerManagers)
     this.#contact = new ManagerContact(options.bootId, state.contact)
     this.#networks = new Networks(options.nodeId)
-    this.#worker = new Worker({ state, durable: this.#durable, random, log })
+    this.#worker = new Worker({
+      state,
+      durable: this.#durable,
+      volumes: this.#volumes,
+      random,
+      log,
+    })
     this.#session = new Session({ managers: this.#managers, random, log, nowMs: now.nowMs })
   }
 
@@ -269,6 +280,9 @@ export class Agent {
         break
       case 'probe-done':
         this.#worker.probeDone(input.id, input.result, this.#now)
+        break
+      case 'volume-report':
+        this.#reportVolume(input.jobId, input.report)
         break
       case 'exited':
         this.#worker.exited(input.exit, this.#now.wallMs)
@@ -365,6 +379,11 @@ export class Agent {
     this.#session.send({ kind: 'description', description: { description } })
   }
 
+  #reportVolume(jobId: string, said: JobReport): void {
+    const report = this.#volumes.report(jobId, said, this.#now.nowMs)
+    if (report !== undefined) this.#reporter.enqueueReport(report)
+  }
+
   #connect(session: number): void {
     const { bootId, instance } = this.#options
     const hello: Hello = {
@@ -431,6 +450,7 @@ export class Agent {
       case 'accepted':
         this.#contact.synced()
         this.#networks.accept(message)
+        for (const report of this.#volumes.accept(message)) this.#reporter.enqueueReport(report)
         break
       case 'known':
         break
@@ -490,6 +510,7 @@ export class Agent {
       this.#shutdownPhase = 'removing'
       this.#worker.leave(this.#now.wallMs)
       this.#networks.leave()
+      this.#volumes.leave()
     }
     // Do not start new container operations while the agent is stopping. The process would exit
     // before they finish.
@@ -514,6 +535,7 @@ export class Agent {
     // Configure networks before starting the tasks that use them.
     const news = this.#networks.take(() => this.#worker.listTasks())
     if (news !== undefined) this.#outbox.push({ kind: 'networks', ...news })
+    for (const effect of this.#volumes.pump(this.#now.nowMs)) this.#outbox.push(effect)
     const contactAgeMs = this.#contact.ageMs(this.#now.bootMs)
     for (const effect of this.#worker.pump(this.#now, contactAgeMs)) {
       if (effect.kind === 'report') this.#reporter.enqueue(effect.taskId, effect.status)

@@ -2,10 +2,12 @@
  * Reporter: the queue of task statuses that no manager has acknowledged yet. It keeps only the
  * newest status of each task, so it never has more entries than there are tasks. Statuses are sent
  * in batches, one batch at a time. A batch is resent if it times out or if the session ends before
- * it is acknowledged, so each task's newest status is delivered at least once.
+ * it is acknowledged, so each task's newest status is delivered at least once. The reports of
+ * jobs for volumes travel in the same batches.
  */
 import type { StatusBatch } from '../proto/gen/dispatcher.ts'
 import type { TaskStatus } from '../proto/gen/objects.ts'
+import type { VolumeReport } from '../proto/gen/volumes.ts'
 
 /** The maximum number of statuses in a batch, as in Docker Swarm. */
 export const BATCH_UPDATES_MAX = 1_024
@@ -15,10 +17,13 @@ export class Reporter {
    * The newest unacknowledged status of each task. The status that has waited longest comes first.
    */
   #waiting = new Map<string, TaskStatus>()
+  /** The newest unacknowledged report about each volume, by the volume's id. */
+  readonly #reports = new Map<string, VolumeReport>()
   #sent:
     | {
         readonly sequence: number
         readonly statuses: Map<string, TaskStatus>
+        readonly volumeReports: readonly VolumeReport[]
         readonly atMs: number
       }
     | undefined
@@ -35,6 +40,10 @@ export class Reporter {
   enqueue(taskId: string, status: TaskStatus): void {
     this.#sent?.statuses.delete(taskId)
     this.#waiting.set(taskId, status)
+  }
+
+  enqueueReport(report: VolumeReport): void {
+    this.#reports.set(report.volumeId, report)
   }
 
   /** Drops a task's queued status after the managers remove the task from this node. */
@@ -54,12 +63,13 @@ export class Reporter {
   take(nowMs: number, timeoutMs: number): StatusBatch | undefined {
     if (this.#sent !== undefined && nowMs - this.#sent.atMs < timeoutMs) return undefined
     this.#sent = undefined
-    if (this.#waiting.size === 0) return undefined
+    if (this.#waiting.size + this.#reports.size === 0) return undefined
     const statuses = new Map([...this.#waiting].slice(0, BATCH_UPDATES_MAX))
+    const volumeReports = [...this.#reports.values()].slice(0, BATCH_UPDATES_MAX)
     this.#lastSequence += 1
-    this.#sent = { sequence: this.#lastSequence, statuses, atMs: nowMs }
+    this.#sent = { sequence: this.#lastSequence, statuses, volumeReports, atMs: nowMs }
     const updates = [...statuses].map(([taskId, status]) => ({ taskId, status }))
-    return { sequence: this.#lastSequence, updates }
+    return { sequence: this.#lastSequence, updates, volumeReports }
   }
 
   /**
@@ -72,5 +82,7 @@ export class Reporter {
     this.#sent = undefined
     for (const [taskId, status] of sent.statuses)
       if (this.#waiting.get(taskId) === status) this.#waiting.delete(taskId)
+    for (const report of sent.volumeReports)
+      if (this.#reports.get(report.volumeId) === report) this.#reports.delete(report.volumeId)
   }
 }

@@ -38,6 +38,7 @@ import {
 } from '../proto/gen/objects.ts'
 import type { Healthcheck } from '../proto/gen/specs.ts'
 import type { TaskState } from '../proto/gen/types.ts'
+import type { VolumeHome } from '../proto/gen/volumes.ts'
 import { compareTaskState, isTerminal, isWanted } from '../proto/task-state.ts'
 
 export type TaskRecord = {
@@ -111,6 +112,8 @@ export type Operation = {
   readonly kind: OperationKind
   readonly task: Task
   readonly contents?: Contents
+  /** The volumes that must be in place before a container is prepared or started. */
+  readonly homes?: readonly VolumeHome[]
 }
 
 export type OperationResult =

@@ -35,6 +35,7 @@ import {
   type TaskStatus,
 } from '../proto/gen/objects.ts'
 import { compareTaskState, isTerminal, isWanted } from '../proto/task-state.ts'
+import { listVolumeMounts } from '../rules/volume-mounts.ts'
 import { Dependencies } from './dependencies.ts'
 import type { DurableState } from './durable-state.ts'
 import {
@@ -67,6 +68,7 @@ import {
   succeed,
   type TaskRecord,
 } from './task.ts'
+import type { Volumes } from './volumes.ts'
 
 const RETRY: Backoff = { baseMs: 1_000, maxMs: 32_000 }
 /**
@@ -155,12 +157,14 @@ type Entry = {
 export type WorkerOptions = {
   readonly state: AgentState
   readonly durable: DurableState
+  readonly volumes: Pick<Volumes, 'findHomes'>
   readonly random: Random
   readonly log: Log
 }
 
 export class Worker {
   readonly #durable: DurableState
+  readonly #volumes: WorkerOptions['volumes']
   readonly #random: Random
   readonly #log: Log
   readonly #dependencies = new Dependencies()
@@ -207,7 +211,8 @@ export class Worker {
   #lastOperation = 0
   #preparing = 0
 
-  constructor({ state, durable, random, log }: WorkerOptions) {
+  constructor({ state, durable, volumes, random, log }: WorkerOptions) {
+    this.#volumes = volumes
     this.#durable = durable
     this.#random = random
     this.#log = log
@@ -514,6 +519,7 @@ export class Worker {
       if (step === undefined) return
       switch (step.kind) {
         case 'become':
+          if (isAboutToStart(entry.record, step.record) && !this.#mayWrite(entry)) return
           this.#update(entry, step.record)
           break
         case 'settle':
@@ -595,7 +601,24 @@ export class Worker {
     if (entry.record.failures > 0 && nowMs < entry.retryMs) return false
     if (entry.record.failures === 0 && mustDrain(entry.record) && !this.#hasDrained(entry, nowMs))
       return false
+    const usesVolumes = operation === 'prepare' || operation === 'start'
+    if (usesVolumes && this.#volumes.findHomes(entry.record.task) === undefined) return false
     return operation !== 'prepare' || this.#preparing < PREPARING_MAX
+  }
+
+  /**
+   * Returns whether the task's volumes are open, and no task that should have ended can still write
+   * to one of them. That task may belong to a removed service, which the managers do not wait for.
+   */
+  #mayWrite({ record: { task } }: Entry): boolean {
+    const names = listVolumeMounts(task).map(({ name }) => name)
+    if (names.length === 0) return true
+    const isInTheWay = ({ record }: Entry): boolean =>
+      isOverstaying(record) &&
+      listVolumeMounts(record.task).some(
+        ({ name, isWritable }) => isWritable && names.includes(name),
+      )
+    return this.#volumes.findHomes(task) !== undefined && ![...this.#busy].some(isInTheWay)
   }
 
   #hasDrained(entry: Entry, nowMs: number): boolean {
@@ -610,7 +633,9 @@ export class Worker {
     if (kind === 'prepare') this.#preparing += 1
     entry.record = begin(entry.record, id, kind)
     const contents = kind === 'start' ? this.#dependencies.find(task) : undefined
-    return { kind: 'operation', id, operation: { kind, task, ...(contents && { contents }) } }
+    const homes = kind === 'prepare' || kind === 'start' ? this.#volumes.findHomes(task) : undefined
+    const more = { ...(contents && { contents }), ...(homes?.length && { homes }) }
+    return { kind: 'operation', id, operation: { kind, task, ...more } }
   }
 
   #nextOperation(taskId: string): number {
@@ -650,6 +675,19 @@ function hasWaited(entry: Entry, ms: number, nowMs: number): boolean {
   if (nowMs < entry.waitMs) return false
   entry.waitMs = undefined
   return true
+}
+
+function isAboutToStart(before: TaskRecord, after: TaskRecord): boolean {
+  return before.status.state === 'ready' && after.status.state === 'starting'
+}
+
+/** Returns whether the task's container may be running although the task should have ended. */
+function isOverstaying(record: TaskRecord): boolean {
+  const { task, status, container, operation, ending, isForgotten } = record
+  const isOver = isForgotten || !isWanted(task.desiredState) || isTerminal(status.state)
+  return (
+    (isOver || ending !== undefined) && (container === 'running' || operation?.kind === 'start')
+  )
 }
 
 function isRunning({ status }: TaskRecord): boolean {

@@ -172,6 +172,7 @@ function toChanged({ all, ids }: LoopState): Changed {
       configs: of('configs'),
       networks: of('networks'),
       stacks: of('stacks'),
+      volumes: of('volumes'),
     },
   }
 }

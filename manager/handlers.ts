@@ -55,6 +55,8 @@ import { Scheduler } from './scheduler/scheduler.ts'
 import type { Handled, HandlerContext } from './store/handler.ts'
 import type { View } from './store/view.ts'
 import { refuseUnsupported } from './versions.ts'
+import { handleVolumeChange } from './volumes/requests.ts'
+import { newVolumeReconciler } from './volumes/volumes.ts'
 
 /**
  * Returns the changes and the reply for a request. Throws a SwarmError if the request is refused.
@@ -132,6 +134,8 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
       return handleRoleRemove(view, body.roleRemove, context)
     case 'apiCaPut':
       return handleApiCaPut(view, body.apiCaPut, context)
+    case 'volumeChange':
+      return handleVolumeChange(view, body.volumeChange, context)
     case 'memberJoin':
       throw new SwarmError('internal', 'membership is changed through Raft, not through the store')
     case undefined:
@@ -144,6 +148,8 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
 export function newLoops(): readonly Loop[] {
   const scheduler = new Scheduler()
   return [
+    // This loop is first, so that a service's volumes are stored before it gets tasks.
+    { name: 'volumes', reconcile: newVolumeReconciler() },
     {
       name: 'start-order',
       reconcile: newStartOrderReconciler(),

@@ -15,7 +15,14 @@ import { Draft } from './store/draft.ts'
 import type { View } from './store/view.ts'
 
 /** The names of the control loops that create tasks and choose nodes for them. */
-const LOOPS: readonly string[] = ['replicated', 'global', 'jobs', 'allocator', 'scheduler']
+const LOOPS: readonly string[] = [
+  'volumes',
+  'replicated',
+  'global',
+  'jobs',
+  'allocator',
+  'scheduler',
+]
 /**
  * A dry run simulates the control loops to predict task placement. It stops after this many
  * iterations, so a huge service might get an incomplete prediction.

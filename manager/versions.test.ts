@@ -29,6 +29,7 @@ const CHANGED: Changed = {
     configs: NONE,
     networks: NONE,
     stacks: NONE,
+    volumes: NONE,
   },
 }
 

@@ -6,3 +6,5 @@ export const HEARTBEAT_PERIOD_MS = 2_000
 export const CLOSED_PORTS_MAX = 64
 /** A node reports at most this many imported images (`docker load`). */
 export const LOADED_IMAGES_MAX = 64
+/** The maximum number of named volumes that a node reports. */
+export const NODE_VOLUMES_MAX = 1_000

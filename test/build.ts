@@ -191,6 +191,8 @@ export function storeWith(world: World = {}): Store {
   for (const object of world.tokens ?? []) changes.push({ kind: 'create', table: 'tokens', object })
   for (const object of world.roles ?? []) changes.push({ kind: 'create', table: 'roles', object })
   for (const object of world.apiCas ?? []) changes.push({ kind: 'create', table: 'apiCas', object })
+  for (const object of world.volumes ?? [])
+    changes.push({ kind: 'create', table: 'volumes', object })
 
   const store = new Store()
   const stamp = { timeMs: world.timeMs ?? 1_000, wallMs: world.wallMs ?? 1_700_000_000_000 }

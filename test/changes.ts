@@ -17,7 +17,7 @@ import { config, network, node, secret, service, stack, task } from './build.ts'
  * store change.
  */
 export type Wish = {
-  readonly table: Exclude<TableName, 'clusters' | AccessTableName>
+  readonly table: Exclude<TableName, 'clusters' | 'volumes' | AccessTableName>
   readonly id: number
   readonly remove: boolean
   readonly variant: number
@@ -58,6 +58,7 @@ export function modelOf(view: View): Model {
     tokens: byId(view.tokens.list()),
     roles: byId(view.roles.list()),
     apiCas: byId(view.apiCas.list()),
+    volumes: byId(view.volumes.list()),
   }
 }
 

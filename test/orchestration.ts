@@ -58,6 +58,7 @@ export function changedTasks(tasks: readonly string[]): Changed {
     configs: NO_IDS,
     networks: NO_IDS,
     stacks: NO_IDS,
+    volumes: NO_IDS,
   }
   return { all: false, ids }
 }

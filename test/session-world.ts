@@ -592,6 +592,9 @@ export class SessionWorld {
       case 'command':
       case 'node-changed':
       case 'managers-changed':
+      case 'volume-job':
+      case 'volume-cancel':
+      case 'volume-homes':
       case 'done':
         break
       default:
@@ -871,6 +874,7 @@ const NO_IDS = {
   configs: NONE,
   networks: NONE,
   stacks: NONE,
+  volumes: NONE,
 }
 
 function newContainer(taskId: string): Container {

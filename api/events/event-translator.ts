@@ -98,6 +98,7 @@ export class EventTranslator {
       case 'tokens':
       case 'roles':
       case 'apiCas':
+      case 'volumes':
       // A change to a stack emits no event. The changes to its services emit their own events.
       case 'stacks':
         return undefined

@@ -94,6 +94,7 @@ import {
   unsupported,
 } from './shape.ts'
 import { volumeDriver } from './volume-driver.ts'
+import { volumeDeclaration } from './volume-settings.ts'
 
 type Annotated = { readonly annotations: Annotations | undefined }
 
@@ -563,6 +564,7 @@ const inMilliseconds: Shape<ServiceSpec> = object<ServiceSpec>(
     EndpointSpec: ofService.some('endpoint', maybe(endpointSpec)),
     DisruptionBudget: since(OWN, ofService.some('disruptionBudget', maybe(budget))),
     Dependencies: since(OWN, ofService.some('dependencies', list(dependency))),
+    Volumes: since(OWN, ofService.some('volumes', list(volumeDeclaration))),
   },
 )
 

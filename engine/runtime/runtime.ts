@@ -29,11 +29,14 @@ import type { NetworkTable } from '../network/swarm/network-table.ts'
 import type { ImageBuilding } from './image-building.ts'
 import type { ImageSharing } from './image-sharing.ts'
 import type { ContainerHostInfo, LocalImages, LocalVolumes } from './node-stores.ts'
+import type { VolumeData } from './volume-data.ts'
 
 export interface Runtime {
   readonly name: 'containerd' | 'process'
   /** Manages this node's volumes. Undefined if the runtime has no volumes. */
   readonly volumes?: LocalVolumes
+  /** Copies and backs up volumes that have a home. Undefined if the runtime has no volumes. */
+  readonly volumeData?: VolumeData
   /** Manages this node's images. Undefined if the runtime does not support images. */
   readonly images?: LocalImages
   /**

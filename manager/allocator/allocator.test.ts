@@ -68,7 +68,13 @@ class Desk {
     const more = { tasks: ids('tasks'), secrets: ids('secrets'), configs: ids('configs') }
     this.#changed = {
       all,
-      ids: { ...of, ...more, networks: ids('networks'), stacks: ids('stacks') },
+      ids: {
+        ...of,
+        ...more,
+        networks: ids('networks'),
+        stacks: ids('stacks'),
+        volumes: ids('volumes'),
+      },
     }
   }
 

@@ -62,7 +62,7 @@ export function newCluster(
   return {
     ...emptyCluster,
     id: newId(random),
-    spec,
+    spec: { ...spec, waitsForVolumes: (spec.waitsForVolumes ?? true) || undefined },
     rootCa: newRootCa(root, random),
     epoch: 1,
     clusterVersion: CLUSTER_VERSION,

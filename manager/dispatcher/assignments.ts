@@ -19,8 +19,10 @@ import {
   emptyAssignments,
 } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'
+import { emptyVolumeOrders, type VolumeOrders } from '../../proto/gen/volumes.ts'
 import { compareTaskState } from '../../proto/task-state.ts'
 import { getState } from '../model/task.ts'
+import { listOrders } from '../model/volumes/orders.ts'
 import type { View } from '../store/view.ts'
 import { Dependencies } from './dependencies.ts'
 import type { NetworkBook, Touched } from './network-book.ts'
@@ -39,6 +41,9 @@ export class AssignmentSet {
   #mark: AssignmentMark | undefined
   /** The ids of tasks that may have changed since they were last sent to the agent. */
   #touched: Set<string> = new Set()
+  /** The orders about volumes that the agent has, and whether they may be outdated. */
+  #orders: VolumeOrders = emptyVolumeOrders
+  #areOrdersTouched = false
   readonly #dependencies = new Dependencies()
   readonly #networks: SessionNetworks
 
@@ -68,6 +73,10 @@ export class AssignmentSet {
     this.#touched.add(taskId)
   }
 
+  touchOrders(): void {
+    this.#areOrdersTouched = true
+  }
+
   /** Queues a network change for this agent. Returns false if the agent does not need it. */
   touchNetwork(networkId: string, ids: Touched): boolean {
     return this.#networks.touch(networkId, ids)
@@ -79,6 +88,7 @@ export class AssignmentSet {
    */
   touchAll(view: View): void {
     this.#networks.touchAll()
+    this.touchOrders()
     for (const taskId of this.#sent.keys()) this.#touched.add(taskId)
     for (const task of view.tasks.by('node', this.#nodeId)) this.#touched.add(task.id)
   }
@@ -132,10 +142,12 @@ export class AssignmentSet {
     const { networks, removedNetworkIds } = news
     const tasks = { updates, removedIds, dependencyIds, removedDependencyIds }
     const parts = [...Object.values(tasks), networks, removedNetworkIds]
-    if (parts.every((part) => part.length === 0)) return undefined
+    // The orders come from the same state as the tasks, so no task finds outdated ones.
+    const volumes = this.#areOrdersTouched ? this.#takeOrders(view) : undefined
+    if (volumes === undefined && parts.every((part) => part.length === 0)) return undefined
     const base = this.#mark
     this.#mark = mark
-    return { mark, full: false, base, ...tasks, ...news }
+    return { mark, full: false, base, ...tasks, ...news, volumes }
   }
 
   #full(view: View, mark: AssignmentMark): Assignments {
@@ -149,7 +161,17 @@ export class AssignmentSet {
     const { added: dependencyIds } = this.#dependencies.next(view)
     this.#networks.reset()
     const { networks } = this.#networks.next(updates)
-    return { ...emptyAssignments, mark, full: true, updates, dependencyIds, networks }
+    const volumes = this.#takeOrders(view)
+    return { ...emptyAssignments, mark, full: true, updates, dependencyIds, networks, volumes }
+  }
+
+  /** Returns the orders if they differ from those that the agent has. */
+  #takeOrders(view: View): VolumeOrders | undefined {
+    const orders = listOrders(view, this.#nodeId)
+    this.#areOrdersTouched = false
+    if (isEqual(orders, this.#orders)) return undefined
+    this.#orders = orders
+    return orders
   }
 
   #noteNeeds(taskId: string, task: Task | undefined): void {

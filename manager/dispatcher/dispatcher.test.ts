@@ -300,7 +300,11 @@ test('another instance of a node replaces the first one after the leader has acc
 
   const reads = desk.open(2, OTHER)
   const writing = desk.step({ kind: 'read-index-done', id: idOf(reads, 'read-index'), index: 10 })
-  const statuses = { sequence: 1, updates: [{ taskId: 't1', status: undefined }] }
+  const statuses = {
+    sequence: 1,
+    updates: [{ taskId: 't1', status: undefined }],
+    volumeReports: [],
+  }
   const reported = desk.say(1, { kind: 'statuses', statuses })
   const accepted = desk.commit(writing)
 
@@ -762,7 +766,7 @@ test('statuses are acknowledged when they are written, and the newest batch repl
   desk.run(1)
   const batch = (sequence: number): AgentMessage['body'] => ({
     kind: 'statuses',
-    statuses: { sequence, updates: [] },
+    statuses: { sequence, updates: [], volumeReports: [] },
   })
 
   const first = desk.say(1, batch(1))
@@ -780,7 +784,7 @@ test('statuses are acknowledged when they are written, and the newest batch repl
 test('a write without a leader is repeated, and a refused one ends the session', () => {
   const desk = new Desk()
   desk.run(1)
-  const statuses = { sequence: 1, updates: [] }
+  const statuses = { sequence: 1, updates: [], volumeReports: [] }
   const first = desk.say(1, { kind: 'statuses', statuses })
 
   const passing = desk.refuse(first, new SwarmError('unavailable', 'no leader'))
@@ -943,6 +947,7 @@ function reconcile(liveness: NodeStatus, { store, nowMs }: Desk): readonly Chang
     configs: none,
     networks: none,
     stacks: none,
+    volumes: none,
   }
   const random = { bytes: () => new Uint8Array(0), integer: () => 0 }
   const round = { view: store.view(), changed: { all: nowMs === 100, ids }, now: nowMs }

@@ -590,7 +590,7 @@ export class Dispatcher {
   }
 
   #report(session: Session, batch: StatusBatch): void {
-    const count = batch.updates.length
+    const count = Math.max(batch.updates.length, batch.volumeReports.length)
     if (count > STATUS_UPDATES_MAX)
       this.#close(
         session,

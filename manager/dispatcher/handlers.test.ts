@@ -44,7 +44,11 @@ function report(state: TaskState, reported: TaskState): Task | undefined {
   }).view()
   const status = { ...emptyTaskStatus, state: reported }
   const updates = [{ taskId: 't1', status }]
-  const { changes } = handleStatusReport(view, { nodeId: 'n1', instance: 'i1', updates }, CONTEXT)
+  const { changes } = handleStatusReport(
+    view,
+    { nodeId: 'n1', instance: 'i1', updates, volumeReports: [] },
+    CONTEXT,
+  )
   const [change] = changes
   return change?.kind === 'update' && change.table === 'tasks' ? change.object : undefined
 }
@@ -269,7 +273,11 @@ test('a report ignores unknown tasks and those of other nodes, and keeps texts s
     { taskId: 't2', status: undefined },
   ]
 
-  const { changes } = handleStatusReport(view, { nodeId: 'n1', instance: '', updates }, CONTEXT)
+  const { changes } = handleStatusReport(
+    view,
+    { nodeId: 'n1', instance: '', updates, volumeReports: [] },
+    CONTEXT,
+  )
 
   expect(changes).toMatchObject([
     { object: { id: 't2', status: { state: 'preparing', error: 'x'.repeat(1_024) } } },
@@ -285,7 +293,11 @@ test('a status with the same state is stored only if something else has changed'
   const status = view.tasks.get('t1')?.status
 
   const updates = [{ taskId: 't1', status }]
-  const { changes } = handleStatusReport(view, { nodeId: 'n1', instance: '', updates }, CONTEXT)
+  const { changes } = handleStatusReport(
+    view,
+    { nodeId: 'n1', instance: '', updates, volumeReports: [] },
+    CONTEXT,
+  )
 
   expect(changes).toEqual([])
 })
@@ -302,7 +314,11 @@ test('a delayed status with the same state does not remove the container’s dat
 
   const counts = [starting, { ...starting, container, message: 'unhealthy' }].map((status) => {
     const updates = [{ taskId: 't1', status }]
-    return handleStatusReport(view, { nodeId: 'n1', instance: '', updates }, CONTEXT).changes.length
+    return handleStatusReport(
+      view,
+      { nodeId: 'n1', instance: '', updates, volumeReports: [] },
+      CONTEXT,
+    ).changes.length
   })
 
   expect(counts).toEqual([0, 1])
@@ -312,9 +328,9 @@ test('too many statuses are refused', () => {
   const updates = Array.from({ length: 1_025 }, () => ({ taskId: 't', status: emptyTaskStatus }))
   const view = storeWith({ nodes: [node({ id: 'n1' })] }).view()
 
-  expect(() => handleStatusReport(view, { nodeId: 'n1', instance: '', updates }, CONTEXT)).toThrow(
-    'a report of 1025 statuses is more than 1024',
-  )
+  expect(() =>
+    handleStatusReport(view, { nodeId: 'n1', instance: '', updates, volumeReports: [] }, CONTEXT),
+  ).toThrow('a report of 1025 statuses is more than 1024')
 })
 
 const unheard = { ...node({ id: 'n1' }), description: undefined }

@@ -22,11 +22,15 @@ import type {
   TaskStatus,
 } from '../../proto/gen/objects.ts'
 import type { TaskState } from '../../proto/gen/types.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
 import { CLOSED_PORTS_MAX, LOADED_IMAGES_MAX } from '../../rules/node-reports.ts'
+import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { withNodeStatus } from '../model/node.ts'
 import { canAdvance, getState, withStatus } from '../model/task.ts'
+import { hasEnded } from '../model/volumes/orders.ts'
+import type { Change } from '../store/change.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { checkDescription } from './node-description.ts'
@@ -130,9 +134,32 @@ export const handleStatusReport: Handle<StatusReport> = (view, request, context)
       changed.set(taskId, withStatus(task, shorten(status), context.now))
   }
   return {
-    changes: [...changed.values()].map((object) => ({ kind: 'update', table: 'tasks', object })),
+    changes: [
+      ...[...changed.values()].map(
+        (object): Change => ({ kind: 'update', table: 'tasks', object }),
+      ),
+      ...storeVolumeReports(view, request),
+    ],
     reply: {},
   }
+}
+
+/** Writes each report into its job. The control loop for volumes takes it from there. */
+function storeVolumeReports(
+  view: View,
+  { nodeId, volumeReports }: StatusReport,
+): readonly Change[] {
+  const changed = new Map<string, SwarmVolume>()
+  for (const said of volumeReports.slice(0, STATUS_UPDATES_MAX)) {
+    const volume = changed.get(said.volumeId) ?? view.volumes.get(said.volumeId)
+    const job = volume?.jobs.find(({ id }) => id === said.jobId)
+    if (volume === undefined || job?.nodeId !== nodeId || hasEnded(job)) continue
+    const report = { ...said, error: shortenText(said.error), snapshot: shortenText(said.snapshot) }
+    if (isEqual(report, job.report)) continue
+    const jobs = volume.jobs.map((each) => (each === job ? { ...job, report } : each))
+    changed.set(volume.id, { ...volume, jobs })
+  }
+  return [...changed.values()].map((object) => ({ kind: 'update', table: 'volumes', object }))
 }
 
 /**
@@ -180,9 +207,9 @@ function toSupported(
   view: View,
   description: NodeDescription | undefined,
 ): NodeDescription | undefined {
-  return description === undefined || supportsVersion3(view)
-    ? description
-    : { ...description, ...BEFORE_VERSION_3 }
+  if (description === undefined || supportsVersion(view, VOLUMES_SINCE)) return description
+  const older = { ...description, volumeSupport: undefined }
+  return supportsVersion3(view) ? older : { ...older, ...BEFORE_VERSION_3 }
 }
 
 function toSupportedStatus(view: View, status: TaskStatus): TaskStatus {

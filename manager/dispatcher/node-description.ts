@@ -12,7 +12,9 @@ import { SwarmError } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import type { Node, NodeDescription } from '../../proto/gen/objects.ts'
 import { isPathKey } from '../../rules/encryption.ts'
+import { NODE_VOLUMES_MAX } from '../../rules/node-reports.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
+import { VOLUME_NAME } from '../../rules/volume-options.ts'
 
 const TEXT_LENGTH_MAX = 1_024
 /**
@@ -54,6 +56,7 @@ export function checkDescription(
   const wrong = description.routes.find((route) => !isRoute(route))
   if (wrong !== undefined) throw refusal('routes', `"${wrong}" is not an IPv4 subnet`)
   checkImages(description)
+  checkVolumes(description)
   checkResources(description)
   checkKeys(nodeId, description, others)
   checkAttachments(nodeId, description, others)
@@ -109,6 +112,14 @@ function checkImages({ imagePort, loadedImages }: NodeDescription): void {
   )
   if (wrong !== undefined)
     throw refusal('loaded_images', `${JSON.stringify(wrong.name)} is not an image with its digest`)
+}
+
+function checkVolumes({ volumeSupport }: NodeDescription): void {
+  const { volumes = [] } = volumeSupport ?? {}
+  if (volumes.length > NODE_VOLUMES_MAX)
+    throw refusal('volumes', `has ${volumes.length} entries, over ${NODE_VOLUMES_MAX}`)
+  const wrong = volumes.find(({ name }) => !VOLUME_NAME.test(name))
+  if (wrong !== undefined) throw refusal('volumes', `${JSON.stringify(wrong.name)} is not a name`)
 }
 
 function isRoute(text: string): boolean {

@@ -19,6 +19,7 @@ const IDS = {
   configs: NONE,
   networks: NONE,
   stacks: NONE,
+  volumes: NONE,
 }
 
 /** Simulates a leader with a store. The cluster time always equals the leader's monotonic clock. */

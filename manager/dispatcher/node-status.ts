@@ -12,7 +12,7 @@ import { LivedTime } from '../../lib/lived-time.ts'
 import type { Log } from '../../lib/log.ts'
 import type { HeartbeatRefusal, RelayReply, RelayRequest } from '../../proto/gen/control.ts'
 import { emptyNodeStatus, type Node } from '../../proto/gen/objects.ts'
-import { heartbeatPeriodOf } from '../model/heartbeat.ts'
+import { heartbeatPeriodOf, MISSED_PERIODS_MAX } from '../model/heartbeat.ts'
 import { withNodeStatus } from '../model/node.ts'
 import type { Change } from '../store/change.ts'
 import type { Outcome, Round } from '../store/round.ts'
@@ -24,8 +24,6 @@ import {
   refusalOf,
 } from './clone-detection.ts'
 
-/** A ready node is marked as down after this many heartbeat periods without a heartbeat. */
-const MISSED_PERIODS_MAX = 5
 /**
  * The grace period before a node is marked as down grows by this many milliseconds for each silent
  * node. When many nodes go silent at once, they have probably lost their manager and need time to

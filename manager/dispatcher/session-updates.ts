@@ -9,6 +9,7 @@ import type { Code } from '../../lib/errors.ts'
 import type { Assignments, ManagerAddress, SessionMessage } from '../../proto/gen/dispatcher.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { heartbeatPeriodOf } from '../model/heartbeat.ts'
+import { listConcerned } from '../model/volumes/orders.ts'
 import { type Change, changedId } from '../store/change.ts'
 import type { View } from '../store/view.ts'
 import { listDependencies } from './dependencies.ts'
@@ -96,6 +97,11 @@ export class SessionUpdates {
     this.#view = view
     let isForAll = false
     const touched = new Set<Session>()
+    const touchOrders = (nodeId: string): void => {
+      const session = this.#sessions.get(nodeId)
+      session?.assignments.touchOrders()
+      if (session !== undefined) touched.add(session)
+    }
     for (const change of changes) {
       const id = changedId(change)
       if (change.table === 'tasks') {
@@ -107,6 +113,10 @@ export class SessionUpdates {
         isForAll ||= isMember(before, id) || isMember(view, id)
         const session = this.#sessions.get(id)
         if (session !== undefined) this.#notify(session)
+        // The node may have been upgraded, and carries out orders from now on.
+        if ([...view.volumes.by('home', id)].length > 0) touchOrders(id)
+      } else if (change.table === 'volumes') {
+        for (const each of [before, view]) listConcerned(each.volumes.get(id)).forEach(touchOrders)
       } else if (change.table === 'clusters') isForAll = true
     }
     for (const [networkId, ids] of this.networks.apply(view, changes)) {

@@ -188,8 +188,8 @@ export class SessionWrites {
         return { kind: 'nodeRegister', nodeRegister: node }
       }
       case 'report': {
-        const { updates } = job.batch
-        return { kind: 'statusReport', statusReport: { nodeId, instance, updates } }
+        const { updates, volumeReports } = job.batch
+        return { kind: 'statusReport', statusReport: { nodeId, instance, updates, volumeReports } }
       }
       case 'leave':
         return { kind: 'nodeLeave', nodeLeave: job.leave.body }

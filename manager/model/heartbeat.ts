@@ -7,6 +7,8 @@
 import { HEARTBEAT_PERIOD_MS } from '../../rules/node-reports.ts'
 import type { View } from '../store/view.ts'
 
+/** A ready node is marked as down after this many heartbeat periods without a heartbeat. */
+export const MISSED_PERIODS_MAX = 5
 /**
  * The maximum number of heartbeats per second that the leader should receive. Very large clusters
  * would exceed it with the default heartbeat period, so they use a longer one.

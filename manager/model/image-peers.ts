@@ -19,7 +19,9 @@ import type { LoadedImage, Node, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
 import { imageKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { getPeerAddr } from './node.ts'
 import { getState } from './task.ts'
+import { listVolumeImages } from './volumes/orders.ts'
 
 /** The maximum number of nodes that fetch an image from one node at the same time. */
 const READERS_PER_NODE = 2
@@ -63,28 +65,28 @@ export function listImagePeers(view: View, nodeId: string, image: string): reado
 
 /**
  * Returns a node's right to fetch an image from other nodes:
- * - `allowed`: true if one of the node's tasks uses the image.
+ * - `allowed`: true if one of the node's tasks uses the image, or would after a volume's move.
  * - `credentials`: true if such a task has registry credentials. Private images require them.
  */
 export function findImageReader(view: View, nodeId: string, image: string): ImageReader {
   const key = imageKey(image)
   const isMember = view.nodes.get(nodeId) !== undefined && key !== undefined
-  const own = [...(isMember ? view.tasks.by('node', nodeId) : [])].filter(
-    (task) => !isTerminal(getState(task)) && imageKey(task.spec?.container?.image ?? '') === key,
+  const ofTasks = [...(isMember ? view.tasks.by('node', nodeId) : [])]
+    .filter((task) => !isTerminal(getState(task)))
+    .flatMap(({ spec }) => spec?.container ?? [])
+  const own = [...ofTasks, ...(isMember ? listVolumeImages(view, nodeId) : [])].filter(
+    (each) => imageKey(each.image) === key,
   )
-  return {
-    allowed: own.length > 0,
-    credentials: own.some(hasCredentials),
-  }
+  return { allowed: own.length > 0, credentials: own.some(hasCredentials) }
 }
 
 /**
  * Returns whether the task's spec contains credentials for the registry. Clients without
  * credentials send an empty object, which does not count.
  */
-function hasCredentials({ spec }: Task): boolean {
+function hasCredentials({ registryAuth }: { readonly registryAuth: string }): boolean {
   try {
-    return parseRegistryAuth(spec?.container?.registryAuth ?? '') !== undefined
+    return parseRegistryAuth(registryAuth) !== undefined
   } catch {
     return false
   }
@@ -156,11 +158,8 @@ function canServe({ status, description }: Node): boolean {
   return status?.state === 'ready' && status.addr !== '' && (description?.imagePort ?? 0) > 0
 }
 
-function toPeer({ id, status, description }: Node, holder: boolean): ImagePeer {
-  const host = status?.addr ?? ''
-  const port = description?.imagePort ?? 0
-  const addr = host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
-  return { nodeId: id, addr, holder }
+function toPeer(node: Node, holder: boolean): ImagePeer {
+  return { nodeId: node.id, addr: getPeerAddr(node), holder }
 }
 
 /**

@@ -5,7 +5,7 @@
 import type { Service } from '../../proto/gen/objects.ts'
 
 /** Returns whether the service or job has one task on each node. */
-export function isGlobal(service: Service): boolean {
+export function isGlobal(service: Pick<Service, 'spec'>): boolean {
   const kind = service.spec?.mode?.kind
   return kind === 'global' || kind === 'globalJob'
 }

@@ -43,6 +43,12 @@ export function getDataPathAddr({ description, status }: Node): string {
   return findHostAddress(description?.dataPathAddr || (status?.addr ?? '')) ?? ''
 }
 
+/** Returns the address, as host:port, at which the node sends images and volumes to other nodes. */
+export function getPeerAddr({ description, status }: Node): string {
+  const host = status?.addr ?? ''
+  return `${host.includes(':') ? `[${host}]` : host}:${description?.imagePort ?? 0}`
+}
+
 /** Returns a copy of the node with this status. `now` is the cluster time of the change. */
 export function withNodeStatus(node: Node, status: NodeStatus, now: number): Node {
   const isSame = node.status?.state === status.state

@@ -33,6 +33,7 @@ const OBJECT_BYTES_MAX: Readonly<Record<TableName, number>> = {
   tokens: CHANGES_BYTES_MAX,
   roles: CHANGES_BYTES_MAX,
   apiCas: CHANGES_BYTES_MAX,
+  volumes: CHANGES_BYTES_MAX,
 }
 
 /** Throws SwarmError `invalid-argument` if one of the changes stores an object that is too large. */

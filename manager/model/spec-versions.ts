@@ -11,6 +11,7 @@ import { isObject } from '../../lib/json/json.ts'
 import type { ClusterSpec, LogDriver, NodeSpec, ServiceSpec } from '../../proto/gen/specs.ts'
 import { findNewerFeature } from '../../rules/log-driver.ts'
 import type { View } from '../store/view.ts'
+import { VOLUMES_SINCE } from './cluster-version.ts'
 
 /**
  * A spec field or value that older versions of tsswarm do not know. `since` is the cluster version
@@ -33,6 +34,8 @@ export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
   'ServiceSpec.networksBesideTask': since(3, 'Networks'),
   'ServiceSpec.task.container.selinux': since(3, 'ContainerSpec.Privileges.SELinuxContext'),
   'ServiceSpec.task.placement.rebalance': since(3, 'Placement.Rebalance'),
+  'ServiceSpec.volumes': since(VOLUMES_SINCE, 'Volumes'),
+  'ClusterSpec.waitsForVolumes': since(VOLUMES_SINCE, 'WaitsForVolumes'),
 }
 
 /**

@@ -6,16 +6,10 @@
  * If the successor fits only on the old task's node, and only once the old task is gone,
  * `handover.ts` assigns the successor to that node.
  */
-import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
-import { emptyResources, type Resources } from '../../proto/gen/types.ts'
-import { isWanted } from '../../proto/task-state.ts'
-import { parseConstraints } from '../model/constraint.ts'
-import { findUnmetDemand, listNetworkDemands } from '../model/demands.ts'
-import { type Claims, fitsGeneric, NO_CLAIMS, withClaims } from '../model/generic-resources.ts'
-import { isNodeReady } from '../model/node.ts'
-import { hostPortsOf, isHolding } from '../model/reservations.ts'
-import { fitsResources, getExcess, getReservations, subtractResources } from '../model/resources.ts'
-import { nameKey } from '../store/schema.ts'
+import type { Task } from '../../proto/gen/objects.ts'
+import { isHolding } from '../model/reservations.ts'
+import { hasRoom, isEligible, listOthers } from '../model/room.ts'
+import { mayUseVolumes } from '../model/volumes/placement.ts'
 import type { View } from '../store/view.ts'
 import { isUnplaced } from './slots.ts'
 
@@ -40,6 +34,7 @@ export function needsRoomOf(view: View, before: Task, after: Task): boolean {
   if (node === undefined || !isUnplaced(after) || !isHolding(before)) return false
   if (after.nodeId !== '' && after.nodeId !== node.id) return false
   if (!isEligible(view, node, after) || waitsForRoom(view, before)) return false
+  if (!mayUseVolumes(view, after, node)) return false
   const others = listOthers(view, before)
   // Each old task can pass its ports and resources to only one new task.
   if (others.some(({ takesRoomOf }) => takesRoomOf === before.id)) return false
@@ -54,119 +49,4 @@ export function needsRoomOf(view: View, before: Task, after: Task): boolean {
 export function waitsForRoom(view: View, { takesRoomOf }: Task): boolean {
   const before = takesRoomOf === '' ? undefined : view.tasks.get(takesRoomOf)
   return before !== undefined && isHolding(before)
-}
-
-/** Returns all other tasks, of any service, that hold resources on the task's node. */
-export function listOthers(view: View, { id, nodeId }: Task): readonly Task[] {
-  return [...view.tasks.by('node', nodeId)].filter((task) => task.id !== id && isHolding(task))
-}
-
-/**
- * Returns the extra resources that the task needs on a node that already has the tasks in `others`.
- * Normally the task needs its whole reservation. But if it takes the place of an old task in
- * `others`, the two never run together. The new task then needs only the amount by which its
- * reservation exceeds the old task's.
- */
-export function getNeeds(task: Task, others: readonly Task[]): Resources {
-  const before = findPredecessor(task, others)
-  const reserved = getReservations(task)
-  return before === undefined ? reserved : getExcess(reserved, getReservations(before))
-}
-
-/** Returns the generic resources held by these tasks, which are all on one node. */
-export function listClaims(tasks: readonly Task[]): Claims {
-  return tasks.reduce((claims, task) => {
-    const named = task.assignedGeneric.filter(({ name }) => name !== '')
-    const counted = getNeeds(task, tasks).generic.filter(({ kind }) =>
-      task.assignedGeneric.some((each) => each.kind === kind && each.name === ''),
-    )
-    return withClaims(claims, [...named, ...counted], 1)
-  }, NO_CLAIMS)
-}
-
-function findPredecessor({ takesRoomOf }: Task, others: readonly Task[]): Task | undefined {
-  return takesRoomOf === '' ? undefined : others.find(({ id }) => id === takesRoomOf)
-}
-
-/**
- * Returns whether the node meets the task's requirements and has room for it alongside the tasks
- * already there.
- */
-export function couldRunOn(view: View, node: Node, task: Task): boolean {
-  const others = [...view.tasks.by('node', node.id)].filter(isHolding)
-  return isEligible(view, node, task) && hasRoom(view, { node, others }, task)
-}
-
-/**
- * Returns whether the node is ready and meets the task's requirements, such as constraints and
- * platform. Does not check that the node has enough free resources.
- */
-function isEligible(view: View, node: Node, task: Task): boolean {
-  return isNodeReady(node) && node.description?.diskFull !== true && meetsDemands(view, node, task)
-}
-
-function meetsDemands(view: View, node: Node, { spec, networks }: Task): boolean {
-  const own = networks.map(({ networkId }) => view.networks.get(networkId) ?? emptyNetwork)
-  const demands = {
-    constraints: parseConstraints(spec?.placement),
-    networks: listNetworkDemands(own),
-    platforms: spec?.placement?.platforms ?? [],
-  }
-  return findUnmetDemand(demands, node) === undefined
-}
-
-type Candidate = { readonly node: Node; readonly others: readonly Task[] }
-
-/**
- * Returns whether the task can run on the node together with the tasks in `others`. This depends on
- * ports, reserved resources, the maximum number of replicas per node, and affinities.
- */
-function hasRoom(view: View, { node, others }: Candidate, task: Task): boolean {
-  const ports = new Set(others.flatMap(hostPortsOf))
-  if (hostPortsOf(task).some((port) => ports.has(port))) return false
-  const total = node.description?.resources ?? emptyResources
-  const left = others.map((other) => getNeeds(other, others)).reduce(subtractResources, total)
-  const reserved = getReservations(task)
-  if (!fitsResources(reserved, left)) return false
-  if (!fitsGeneric(reserved.generic, total.generic, listClaims(others))) return false
-  const wanted = others.filter(({ desiredState }) => isWanted(desiredState))
-  const maxReplicas = task.spec?.placement?.maxReplicas ?? 0
-  const replicas = wanted.filter(
-    (other) => other.serviceId === task.serviceId && findPredecessor(other, wanted) === undefined,
-  ).length
-  return (maxReplicas === 0 || replicas < maxReplicas) && meetsAffinities(view, wanted, task)
-}
-
-function meetsAffinities(view: View, others: readonly Task[], task: Task): boolean {
-  const own = nameOf(task)
-  const names = new Set(others.map(nameOf))
-  const affinities = task.spec?.placement?.affinities ?? []
-  return (
-    !others.some((other) => listAntiAffinities(other).includes(own)) &&
-    !listAntiAffinities(task).some((name) => names.has(name)) &&
-    affinities.every(
-      ({ service, isAnti }) =>
-        isAnti || names.has(nameKey(service)) || (nameKey(service) === own && isAlone(view, task)),
-    )
-  )
-}
-
-/**
- * Returns whether the old task is the service's only active task. A task is active if it holds
- * resources on a node and has not been told to stop.
- */
-function isAlone(view: View, task: Task): boolean {
-  const placed = [...view.tasks.by('service', task.serviceId)].filter(
-    (other) => isWanted(other.desiredState) && isHolding(other),
-  )
-  return placed.length < 2
-}
-
-function listAntiAffinities({ spec }: Task): readonly string[] {
-  const { affinities = [] } = spec?.placement ?? {}
-  return affinities.filter(({ isAnti }) => isAnti).map(({ service }) => nameKey(service))
-}
-
-function nameOf({ serviceAnnotations }: Task): string {
-  return nameKey(serviceAnnotations?.name ?? '')
 }

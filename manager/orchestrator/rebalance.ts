@@ -11,12 +11,13 @@ import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { findLabel } from '../model/constraint.ts'
 import { isNodeReady } from '../model/node.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
+import { couldRunOn } from '../model/room.ts'
 import { getState, isDead } from '../model/task.ts'
 import { findCurrentStatus, isUnderWay } from '../model/update-status.ts'
+import { listTaskVolumes } from '../model/volumes/homes.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { isMoving } from './draining-tasks.ts'
-import { couldRunOn } from './overlap.ts'
 import { type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { listSlots, listWanted, type Slot, updateTask } from './slots.ts'
 import { earlier } from './timers.ts'
@@ -81,7 +82,8 @@ function reconcileKey(round: Round, serviceId: string): KeyOutcome {
   if (!isRebalanced(service) || !isSettled(view, service, slots)) return NOTHING
   const spread = newSpread(view, service, slots)
   const [sample] = spread.loads.flatMap(({ tasks }) => tasks)
-  if (sample === undefined) return NOTHING
+  // A task stays at the home of its volumes.
+  if (sample === undefined || listTaskVolumes(view, sample).length > 0) return NOTHING
   const isOpen = ({ node }: NodeLoad): boolean => couldRunOn(view, node, sample)
   const task = findMove(spread.loads, spread.levels, isOpen)
   if (task === undefined) return NOTHING

@@ -6,7 +6,8 @@
  * other reconcilers have held back are started in the same way.
  *
  *     old task ──ended──────▶ shutdown + successor held back until now + delay ─┐
- *              ──drained────▶ shutdown + successor held back, no delay ─────────┼─ slot free
+ *              ──drained────▶ shutdown + successor held back, no delay ─────────┤
+ *              ──volume─────▶ shutdown + successor held back, no delay ─────────┼─ slot free
  *              ──node lost──▶ shutdown + successor held back, no delay ─────────┤      ▼
  *              ──unseen─────▶ shutdown + successor held back, no delay ─────────┘   running
  *
@@ -24,6 +25,7 @@ import { isTaskDirty } from '../model/outdated-task.ts'
 import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
 import { isHeldBack, isWaiting, mayHaveAbandonedTasks, versionFor } from '../model/start-order.ts'
 import { getState, isExcusedFailure, newTask, wasEnforced, withDesired } from '../model/task.ts'
+import { listVolumeTasks, mustLeaveVolume } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
@@ -48,12 +50,13 @@ import {
 import { earlier } from './timers.ts'
 
 /**
- * The reason why a task must be replaced. Two values need an explanation:
+ * The reason why a task must be replaced. Three values need an explanation:
  * - `unseen`: the task died together with its daemon or host. Its end was noticed only after the
  *   daemon came back.
  * - `fenced`: the agent stopped the task after losing contact with the managers.
+ * - `volume`: one of its volumes is being moved or replaced, or has its home on another node.
  */
-type Loss = 'ended' | 'unseen' | 'fenced' | 'lost' | 'drained'
+type Loss = 'ended' | 'unseen' | 'fenced' | 'lost' | 'drained' | 'volume'
 
 type Lost = { readonly task: Task; readonly loss: Loss }
 
@@ -90,6 +93,11 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
   for (const id of changed.ids.nodes) for (const task of view.tasks.by('node', id)) touch(task)
+  const { volumes, clusters } = changed.ids
+  for (const volume of clusters.size > 0
+    ? view.volumes.list()
+    : [...volumes].map((id) => view.volumes.get(id)))
+    for (const task of volume === undefined ? [] : listVolumeTasks(view, volume)) touch(task)
   // A change to a service or a node can allow a waiting task to start, so check the waiting tasks
   // again. For example, a new task no longer waits for its predecessor to stop once the
   // predecessor's node is down.
@@ -177,6 +185,7 @@ function findLoss(view: View, task: Task, now: number): Loss | undefined {
   const state = getState(task)
   if (state === 'orphaned') return 'lost'
   if (isTerminal(state)) return wasFenced(task) ? 'fenced' : 'ended'
+  if (mustLeaveVolume(view, task)) return 'volume'
   const lostMs = findLostMs(view, task)
   if (lostMs !== undefined) return lostMs <= now ? 'lost' : undefined
   return isOnDrained(view, task) ? 'drained' : undefined
@@ -270,8 +279,9 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
 
 /**
  * Returns whether the task's replica is moving to another node. The task is then replaced
- * regardless of the restart policy. A replica is moving in three cases:
+ * regardless of the restart policy. A replica is moving in four cases:
  * - The task's node is drained.
+ * - The task follows its volume.
  * - `enforcer.ts` evicted the task from its node, and the service limits its unavailable replicas.
  * - The replica has a second task, and that task is being moved off its node.
  */
@@ -280,7 +290,7 @@ function isBeingMoved(
   { service, tasks }: SlotView,
   { task, loss }: Lost,
 ): boolean {
-  if (loss === 'drained' && isMovable(service)) return true
+  if (loss === 'volume' || (loss === 'drained' && isMovable(service))) return true
   if (wasEnforced(task) && service.spec?.disruptionBudget !== undefined) return true
   return tasks.some((other) => other !== task && isLeaving(view, service, other))
 }

@@ -19,6 +19,7 @@ import { isTaskDirty, matchesPlacement } from '../model/outdated-task.ts'
 import { isWaiting } from '../model/start-order.ts'
 import { getState } from '../model/task.ts'
 import { findCurrentStatus, isPaused, isUnderWay } from '../model/update-status.ts'
+import { mustLeaveVolume } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import { getGiveUpMs } from './lost-tasks.ts'
@@ -62,7 +63,7 @@ function decideFate(
 ): 'kept' | 'given-up' | number {
   const node = view.nodes.get(task.nodeId)
   if (node === undefined || !isKept(task) || isTerminal(getState(task))) return 'given-up'
-  if (willBeUpdated(task, service, node)) return 'given-up'
+  if (willBeUpdated(task, service, node) || mustLeaveVolume(view, task)) return 'given-up'
   switch (node.status?.state) {
     case 'down': {
       const giveUpMs = getGiveUpMs(view, task)

@@ -24,6 +24,7 @@ const KEYS: Readonly<Record<string, (item: Item) => unknown>> = {
   networks: ({ target }) => target,
   ports: ({ protocol, targetPort, publishedPort }) => [protocol, targetPort, publishedPort],
   ulimits: ({ name }) => name,
+  volumes: ({ source }) => source,
   dependencies: ({ service }) => service,
   devices: ({ pathOnHost, pathInContainer }) => [pathOnHost, pathInContainer],
 }

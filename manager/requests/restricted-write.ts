@@ -42,6 +42,12 @@ import { checkMentions, checkName, type ScopedKind, type Write } from './claimed
 import { listChanged } from './dependencies.ts'
 import { withoutHiddenNames } from './hidden-services.ts'
 import { listCopies } from './registry-auth.ts'
+import {
+  checkDeclared,
+  checkVolumeRequest,
+  getVolumePermission,
+  withScopeLabels,
+} from './restricted-volumes.ts'
 import { isStackInScope, labelsOf, scopeView } from './scoped-view.ts'
 
 type Body = Write['body']
@@ -91,7 +97,8 @@ export function handleRestricted(
   checkNamed(view, caller, request.body)
   // New credentials replace only those that the caller can see.
   const seen = request.body.kind === 'registryAuthRenew' ? scopeView(view, caller) : view
-  const handled = withoutHiddenNames(caller, () => handle(seen, request, context))
+  const { changes, reply } = withoutHiddenNames(caller, () => handle(seen, request, context))
+  const handled = { changes: changes.map((change) => withScopeLabels(caller, change)), reply }
   const draft = new Draft(view)
   draft.apply(handled.changes)
   const write = { caller, before: view, after: draft.view, body: request.body }
@@ -108,9 +115,11 @@ export function handleRestricted(
 }
 
 function checkRequest(view: View, caller: ApiCaller, body: Body): void {
-  const permission = PERMISSIONS[body.kind]
+  const isVolume = body.kind === 'volumeChange'
+  const permission = isVolume ? getVolumePermission(body.volumeChange) : PERMISSIONS[body.kind]
   if (permission === undefined) checkAdmin(caller, 'send this request')
   else checkMay(caller, permission)
+  if (isVolume) checkVolumeRequest(view, caller, body.volumeChange)
   const stack = findStack(body)
   if (stack !== undefined) checkStack(view, caller, stack)
 }
@@ -176,6 +185,11 @@ function checkChange(write: Write, change: Change): void {
         before.tasks.get(id)?.serviceAnnotations?.labels ?? new Map(),
       )
       return
+    case 'volumes':
+      // A volume takes the others that its tasks use along, and they may have another scope.
+      if (!isInScope(caller, after.volumes.get(id)?.labels))
+        throw newDenial(caller, `may not change a volume that lacks ${formatScope(caller)}`)
+      return
     case 'tokens':
     case 'roles':
     case 'apiCas':
@@ -201,6 +215,7 @@ function checkService(write: Write, was: Service | undefined, is: Service | unde
 function checkSpec(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
   const { caller, after } = write
   checkMentions(write, was, is)
+  checkDeclared(after, caller, was, is)
   // A service with privileged settings can be deployed only by a caller with special permissions
   // (grants). The caller also needs those grants to change what the containers run, because the
   // caller's code would get the service's privileges. Other changes, such as scaling or restarting,

@@ -34,6 +34,7 @@ const MAY_READ: Readers = {
   tokens: () => false,
   roles: () => false,
   apiCas: () => false,
+  volumes: (caller, { labels }) => may(caller, 'data:read', labels),
 }
 
 /** Returns whether the caller may read this stored object. */
@@ -94,6 +95,7 @@ export function scopeView(view: View, caller: ApiCaller): View {
     tokens: scope('tokens', view.tokens),
     roles: scope('roles', view.roles),
     apiCas: scope('apiCas', view.apiCas),
+    volumes: scope('volumes', view.volumes),
   }
 }
 

@@ -38,6 +38,7 @@ import type { View } from '../store/view.ts'
 import { referToVersions, withDependents } from './services.ts'
 import { ANNOTATIONS_BYTES_MAX, checkAnnotations, checkSize } from './validate.ts'
 import { checkUnused } from './validate-references.ts'
+import { checkUnusedByBackups } from './validate-volumes.ts'
 
 type Kind = FileKind
 type Content = {
@@ -191,6 +192,7 @@ function remove(view: View, kind: Kind, id: string): Handled {
   const { spec } = getObject(view, kind, id)
   const ids = listVersions(view, kind, spec?.annotations?.name ?? '').map((version) => version.id)
   checkUnused(view, kind, ids)
+  if (kind === 'secret') checkUnusedByBackups(view, spec?.annotations?.name ?? '')
   return {
     changes: ids.map((each) => ({ kind: 'remove', table: TABLES[kind], id: each })),
     reply: { id },

@@ -48,6 +48,7 @@ import { checkServiceSpec } from './validate.ts'
 import { checkStopAfter } from './validate-disconnect.ts'
 import { checkPublished, resolveNetworks } from './validate-networks.ts'
 import { checkReferenced } from './validate-references.ts'
+import { checkBackupSecrets } from './validate-volumes.ts'
 
 /**
  * Creates the service. A service can wait for other services before it starts, and the request is
@@ -182,6 +183,7 @@ function isSettled({ updateStatus, jobStatus }: Service, keepsJob: boolean): boo
 function checkAgainst(view: View, spec: ServiceSpec, id: string): ServiceSpec {
   checkStopAfter(view, spec)
   checkReferenced(view, spec)
+  checkBackupSecrets(view, spec)
   checkPublished(view, spec, id)
   return resolveNetworks(view, spec)
 }

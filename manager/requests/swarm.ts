@@ -94,9 +94,11 @@ export const handleClusterUpdate: Handle<ClusterUpdate> = (view, request, { rand
   checkClusterSpec(request.spec)
   checkHeartbeatPeriod(view, request.spec.heartbeatPeriodMs)
   const roles = { worker: request.rotateWorkerToken, manager: request.rotateManagerToken }
+  // The store never holds `false`, because an older manager would drop the field.
+  const waits = request.spec.waitsForVolumes ?? cluster.spec?.waitsForVolumes
   const object: Cluster = {
     ...cluster,
-    spec: request.spec,
+    spec: { ...request.spec, waitsForVolumes: waits || undefined },
     rootCa: rotateTokens(planRotation(cluster, request), roles, random),
     unlockKey: nextUnlockKey(cluster, request, random),
   }

@@ -40,6 +40,7 @@ import { checkMountDetails } from './validate-mounts.ts'
 import { checkPlacement } from './validate-placement.ts'
 import { checkPort } from './validate-port.ts'
 import { checkReferences } from './validate-references.ts'
+import { checkDeclarations } from './validate-volumes.ts'
 
 /**
  * The maximum size of a service's spec in bytes. A service contains its current and its previous
@@ -79,6 +80,7 @@ export function checkServiceSpec(spec: ServiceSpec): void {
   checkReplicas(spec)
   checkJob(spec)
   checkDisconnect(spec)
+  checkDeclarations(spec)
   if (spec.update !== undefined) checkUpdate(spec.update, 'UpdateConfig')
   if (spec.rollback !== undefined) checkRollback(spec.rollback)
   if (spec.endpoint !== undefined) checkEndpoint(spec.endpoint)

@@ -139,11 +139,11 @@ export function explain(counts: ReadonlyMap<Reason, number>): string {
   const texts = [...counts]
     .filter(([, count]) => count > 0)
     .sort(([a, countA], [b, countB]) => countB - countA || REASONS.indexOf(a) - REASONS.indexOf(b))
-    .map(([reason, count]) => reasonText(reason, count))
+    .map(([reason, count]) => explainReason(reason, count))
   return texts.length === 0 ? 'no suitable node' : `no suitable node (${texts.join('; ')})`
 }
 
-function reasonText(reason: Reason, count: number): string {
+export function explainReason(reason: Reason, count: number): string {
   const nodes = count === 1 ? '1 node' : `${count} nodes`
   switch (reason) {
     case 'not-ready':

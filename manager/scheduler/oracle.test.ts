@@ -447,6 +447,7 @@ class Play {
       configs: none,
       networks: none,
       stacks: none,
+      volumes: none,
       nodes: of('nodes'),
       tasks: of('tasks'),
     }

@@ -20,6 +20,7 @@ import type { Pools } from './pool.ts'
 import { PoolRanking, type Ranking } from './ranking.ts'
 import type { Group, ServiceState, TrackedTask } from './service-state.ts'
 import { BranchRanking } from './spread-tree.ts'
+import { VolumeHomes } from './volume-homes.ts'
 
 const ASSIGNED = 'scheduler assigned task to node'
 const CONFIRMED = 'scheduler confirmed task can run on preassigned node'
@@ -44,6 +45,7 @@ export type Work = {
   readonly index: ClusterIndex
   readonly pools: Pools
   readonly around: PlacementContext
+  readonly homes: VolumeHomes
   readonly changes: Change[]
   /**
    * The remaining work budget of this scheduler run. Placing a task costs one unit, and so does
@@ -67,7 +69,9 @@ export function newWork(round: Round, index: ClusterIndex, pools: Pools, left: n
     isAnyShunning: () => index.hasAntiAffinities,
     findShunning: (name) => index.nodesToAvoid(name),
   }
-  return { round, index, pools, around, changes: [], left }
+  const changes: Change[] = []
+  const homes = new VolumeHomes(round.view, index.nodes, changes)
+  return { round, index, pools, around, homes, changes, left }
 }
 
 /**
@@ -116,6 +120,13 @@ function confirm(known: TrackedTask, candidates: Candidates, work: Work): void {
     refuse(known, explain(new Map(reason === undefined ? [] : [[reason, 1]])), work)
     return
   }
+  const refusal = work.homes.concerns(known.task)
+    ? work.homes.findRefusal(known.task, info)
+    : undefined
+  if (refusal !== undefined) {
+    refuse(known, refusal, work)
+    return
+  }
   const { service } = candidates
   assign(known, { info, service, message: CONFIRMED, requirement: pool.requirement }, work)
   pool.enqueue(info.ordinal)
@@ -132,6 +143,7 @@ function placeFree(group: Group, first: Task, work: Work): GroupStatus {
     work.around,
     countLeaving(group, work),
   )
+  if (work.homes.concerns(first)) return placeAtHomes(group, candidates, work)
   if (candidates.pool.fitCount === 0) return refuseAll(group, candidates, work)
   const ranking = newRanking(candidates, first, work)
   const { service } = candidates
@@ -156,6 +168,38 @@ function placeFree(group: Group, first: Task, work: Work): GroupStatus {
   } finally {
     ranking.close()
   }
+}
+
+/** Places tasks one by one, because each slot may have volumes of its own. */
+function placeAtHomes(group: Group, candidates: Candidates, work: Work): GroupStatus {
+  const { service, pool } = candidates
+  let status: GroupStatus = 'none'
+  for (const known of group.free) {
+    if (!known.isWaiting) continue
+    const { length } = work.changes
+    const choice = work.homes.choose(known.task, candidates)
+    if (typeof choice === 'string') {
+      refuse(known, choice, work)
+      status = 'waiting'
+    } else {
+      assign(
+        known,
+        { info: choice, service, message: ASSIGNED, requirement: pool.requirement },
+        work,
+      )
+      pool.enqueue(choice.ordinal)
+    }
+    // Tasks that wait as before cost nothing, or they would keep later ones from their turn.
+    if (work.changes.length === length) continue
+    work.left -= 1 + Math.ceil(work.index.nodes.size / NODES_PER_WORK)
+    if (work.left <= 0 || (candidates.isOpening && typeof choice !== 'string')) {
+      status = 'untried'
+      break
+    }
+  }
+  group.free = group.free.filter(({ isWaiting }) => isWaiting)
+  group.sortedCount = group.free.length
+  return status
 }
 
 /** Returns, for each node, the number of active tasks that this group of new tasks will replace. */

@@ -22,6 +22,7 @@ function begin(pools: Pools, store: Store, now: number, taskIds: readonly string
     configs: NONE,
     networks: NONE,
     stacks: NONE,
+    volumes: NONE,
     tasks: new Set(taskIds),
   }
   pools.begin({ view: store.view(), changed: { all: false, ids }, now })

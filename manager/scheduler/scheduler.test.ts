@@ -55,6 +55,7 @@ const EVERYTHING: Changed = {
     configs: new Set(),
     networks: new Set(),
     stacks: new Set(),
+    volumes: new Set(),
   },
 }
 

@@ -86,6 +86,13 @@ export class Scheduler {
   #observe({ view, changed }: Round): State {
     if (this.#state !== undefined && !changed.all) {
       this.#state.index.observe(view, changed)
+      // A task may wait for a volume rather than for a node.
+      const { volumes, clusters, services } = changed.ids
+      if (
+        volumes.size + clusters.size > 0 ||
+        this.#waiting.some(({ service }) => services.has(service.id))
+      )
+        this.#seenVersion = -1
       return this.#state
     }
     const index = new ClusterIndex(view)

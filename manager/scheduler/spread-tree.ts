@@ -54,14 +54,19 @@ export class BranchRanking implements Ranking {
 
   /**
    * Builds a tree of nodes with one level per spread preference. `labels` lists the preferences'
-   * node labels, top level first.
+   * node labels, top level first. Only nodes that `admits` accepts are chosen.
    */
-  constructor(candidates: Candidates, labels: readonly string[], all: readonly NodeInfo[]) {
+  constructor(
+    candidates: Candidates,
+    labels: readonly string[],
+    all: readonly NodeInfo[],
+    admits: (info: NodeInfo) => boolean = () => true,
+  ) {
     this.#candidates = candidates
     // To save time, drop the nodes that fail the task's affinities early. With spread preferences,
     // keep all nodes, because a zone's task count must include the tasks on every node in the zone.
     const nodes = labels.length === 0 ? (candidates.affine ?? all) : all
-    this.#root = this.#finalize(buildTree(candidates, labels, nodes), labels.length)
+    this.#root = this.#finalize(buildTree(candidates, labels, nodes, admits), labels.length)
   }
 
   next(): NodeInfo | undefined {
@@ -118,11 +123,12 @@ function buildTree(
   candidates: Candidates,
   labels: readonly string[],
   nodes: Iterable<NodeInfo>,
+  admits: (info: NodeInfo) => boolean,
 ): DraftBranch {
   const root = newDraftBranch('')
   for (const info of nodes) {
     const count = candidates.countStaying(info)
-    const isUsable = candidates.isUsable(info)
+    const isUsable = candidates.isUsable(info) && admits(info)
     if (!isUsable && count === 0) continue
     let branch = root
     branch.taskCount += count

@@ -142,6 +142,8 @@ function unwrap(stored: StoreChange): Row {
       return { table: 'roles', object: body.role }
     case 'apiCa':
       return { table: 'apiCas', object: body.apiCa }
+    case 'volume':
+      return { table: 'volumes', object: body.volume }
     case undefined:
       throw new SwarmError(
         'unimplemented',

@@ -37,6 +37,7 @@ import {
 } from '../../proto/gen/objects.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
 import type { StoreChange } from '../../proto/gen/store.ts'
+import { emptySwarmVolume, encodeSwarmVolume } from '../../proto/gen/volumes.ts'
 import type { TableName, Tables } from './view.ts'
 
 export type Index<T> = {
@@ -184,6 +185,20 @@ export const SCHEMA: Schema = {
     encode: encodeApiCa,
     wrap: (apiCa) => ({ kind: 'apiCa', apiCa }),
   },
+  volumes: {
+    name: 'volumes',
+    indexes: [
+      // Two volumes may differ only in the case of their names, as on a node.
+      unique('name', ({ name, isForgotten }) => (isForgotten ? undefined : name)),
+      index('home', ({ nodeId, isForgotten }) => (isForgotten ? undefined : textOf(nodeId))),
+      index('operation', ({ operation }) => operation?.id),
+      index('phase', ({ operation }) => operation?.phase),
+      index('busy', ({ jobs }) => (jobs.length > 0 ? 'busy' : undefined)),
+    ],
+    empty: emptySwarmVolume,
+    encode: encodeSwarmVolume,
+    wrap: (volume) => ({ kind: 'volume', volume }),
+  },
 }
 
 function isManager({ spec, member }: Node): boolean {
@@ -203,6 +218,7 @@ export const TABLE_NAMES: readonly TableName[] = [
   'tokens',
   'roles',
   'apiCas',
+  'volumes',
 ]
 
 /** Returns the lookup key for a name. Name indexes are case-insensitive. */

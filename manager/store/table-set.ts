@@ -22,6 +22,7 @@ export function newTableSet(): TableSet {
     tokens: new Table(SCHEMA.tokens),
     roles: new Table(SCHEMA.roles),
     apiCas: new Table(SCHEMA.apiCas),
+    volumes: new Table(SCHEMA.volumes),
   }
 }
 
@@ -39,6 +40,7 @@ export function forkTableSet(tables: TableSet): TableSet {
     tokens: tables.tokens.fork(),
     roles: tables.roles.fork(),
     apiCas: tables.apiCas.fork(),
+    volumes: tables.volumes.fork(),
   }
 }
 
@@ -64,6 +66,7 @@ export function tablesOf(view: View): TableSet {
     tokens: tableOf(view, 'tokens'),
     roles: tableOf(view, 'roles'),
     apiCas: tableOf(view, 'apiCas'),
+    volumes: tableOf(view, 'volumes'),
   }
 }
 

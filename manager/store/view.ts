@@ -14,6 +14,7 @@ import type {
   Stack,
   Task,
 } from '../../proto/gen/objects.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 
 /** The type of the objects in each table. `schema.ts` lists the tables with their indexes. */
 export type Tables = {
@@ -28,6 +29,7 @@ export type Tables = {
   readonly tokens: Token
   readonly roles: Role
   readonly apiCas: ApiCa
+  readonly volumes: SwarmVolume
 }
 
 export type TableName = keyof Tables

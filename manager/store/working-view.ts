@@ -59,6 +59,7 @@ export class Working {
       tokens: pending.tokens.table,
       roles: pending.roles.table,
       apiCas: pending.apiCas.table,
+      volumes: pending.volumes.table,
     }
     this.view = view
     this.#head = view
@@ -161,6 +162,7 @@ function newPendingSet(base: TableSet): PendingSet {
     tokens: new PendingTable(base.tokens),
     roles: new PendingTable(base.roles),
     apiCas: new PendingTable(base.apiCas),
+    volumes: new PendingTable(base.volumes),
   }
 }
 

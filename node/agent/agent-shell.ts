@@ -38,6 +38,7 @@ import {
 import type { StateFile } from '../io/state-file.ts'
 import { LogPublisher } from '../logs/log-publisher.ts'
 import { ContainerStreams } from './container-streams.ts'
+import { VolumeJobs } from './volume-jobs.ts'
 
 const KEEPALIVE_MS = 5_000
 const PERSIST_RETRY_MS = 1_000
@@ -69,6 +70,7 @@ export class AgentShell implements LoopPart {
   /** In-flight runtime operations, including health checks. Each can be aborted. */
   #operations = new Map<number, AbortController>()
   #logs: LogPublisher
+  #volumeJobs: VolumeJobs
   readonly streams: ContainerStreams
   #credentials: TlsCredentials | undefined
   #done: (() => void) | undefined
@@ -91,6 +93,11 @@ export class AgentShell implements LoopPart {
       runtime: options.runtime,
       log: options.log,
       dial: (addr) => this.#dialChannel(addr),
+    })
+    this.#volumeJobs = new VolumeJobs({
+      data: options.runtime.volumeData,
+      log: options.log,
+      report: (jobId, report) => this.#step({ kind: 'volume-report', jobId, report }),
     })
     this.streams = new ContainerStreams({
       runtime: options.runtime,
@@ -184,6 +191,7 @@ export class AgentShell implements LoopPart {
     this.#isEnded = true
     this.#options.loop.remove(this)
     this.#logs.close()
+    this.#volumeJobs.close()
     this.streams.close()
     for (const { channel } of this.#connections.values()) channel.close()
     this.#connections = new Map()
@@ -214,6 +222,11 @@ export class AgentShell implements LoopPart {
         break
       case 'cancel':
         this.#operations.get(output.id)?.abort()
+        break
+      case 'volume-job':
+      case 'volume-cancel':
+      case 'volume-homes':
+        this.#volumeJobs.apply(output)
         break
       case 'persist':
         this.#persist(output)
@@ -384,13 +397,14 @@ export class AgentShell implements LoopPart {
   }
 
   async #run(
-    { kind, task, contents }: Operation,
+    { kind, task, contents, homes = [] }: Operation,
     options: {
       readonly signal: AbortSignal
       readonly onPull: (progress: PullProgress) => void
     },
   ): Promise<OperationResult> {
     const { runtime } = this.#options
+    for (const home of homes) await runtime.volumeData?.open(home)
     switch (kind) {
       case 'prepare':
         await runtime.prepare(task, options.signal, options.onPull)

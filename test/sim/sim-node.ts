@@ -1363,6 +1363,9 @@ export class SimNode {
         this.#daemon?.cancels.get(output.id)?.()
         break
       case 'command':
+      case 'volume-job':
+      case 'volume-cancel':
+      case 'volume-homes':
         break
       case 'networks':
         this.#setNetworks(output)

@@ -21,6 +21,8 @@ export const VERBS = {
   network: ['read', 'create', 'update', 'delete'],
   container: ['read', 'create', 'update', 'delete', 'logs', 'exec'],
   volume: ['read', 'create', 'delete'],
+  // `volume` is about the volumes of one node, and `data` about those that have a home.
+  data: ['read', 'update', 'delete', 'backup'],
   image: ['read', 'create', 'update', 'delete'],
   node: ['read', 'update', 'delete'],
   cluster: ['read', 'update'],
@@ -66,7 +68,7 @@ export const BUILT_IN_ROLES: ReadonlyMap<string, readonly string[]> = new Map([
   [
     'deploy',
     [
-      ...OPERATOR.filter((each) => /^(?:service|stack|secret|config|network):/.test(each)),
+      ...OPERATOR.filter((each) => /^(?:service|stack|secret|config|network|data):/.test(each)),
       ...['container:read', 'container:logs', 'node:read', 'cluster:read', 'registry:read'],
     ],
   ],

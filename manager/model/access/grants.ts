@@ -193,8 +193,8 @@ function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): reado
 
 /**
  * Returns whether a name belongs to one of the caller's stacks. Docker clients prefix the names of
- * a stack's objects with `<stack>_`. The managers do not store volumes, so this prefix is the only
- * way to tell a volume's stack.
+ * a stack's objects with `<stack>_`. The managers store only volumes that have a home, so only
+ * this prefix tells the stack of every volume.
  */
 export function isOwnName(
   view: View,

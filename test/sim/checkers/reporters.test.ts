@@ -64,7 +64,11 @@ class Watch {
   }
 
   report(held: Held, state: TaskState): void {
-    const statuses = { sequence: 1, updates: [{ taskId: 't1', status: statusOf(state) }] }
+    const statuses = {
+      sequence: 1,
+      updates: [{ taskId: 't1', status: statusOf(state) }],
+      volumeReports: [],
+    }
     this.checker.happened(held, { kind: 'received', body: { kind: 'statuses', statuses } })
   }
 

@@ -299,10 +299,10 @@ export class SoloAgent {
         this.#beat(link, session, body.heartbeat.sequence)
         break
       case 'statuses': {
-        const { sequence, updates } = body.statuses
+        const { sequence, ...batch } = body.statuses
         session.report = { sequence, term: link.term }
         const { nodeId, instance } = this
-        this.#submit(link, { kind: 'statusReport', statusReport: { nodeId, instance, updates } })
+        this.#submit(link, { kind: 'statusReport', statusReport: { nodeId, instance, ...batch } })
         break
       }
       default:

@@ -1,0 +1,28 @@
+/**
+ * `VolumeData` is the agent's interface to the data of volumes that have a home. The managers
+ * decide, and `proto/volumes.proto` describes each order. The simulator has its own implementation.
+ */
+import type { VolumeHome, VolumeOrder, VolumeReport } from '../../proto/gen/volumes.ts'
+
+export type JobProgress = Pick<VolumeReport, 'bytes' | 'totalBytes'>
+export type JobResult = Partial<Omit<VolumeReport, 'volumeId' | 'jobId' | 'state' | 'error'>>
+
+export type JobOptions = {
+  readonly signal: AbortSignal
+  readonly onProgress: (progress: JobProgress) => void
+}
+
+export interface VolumeData {
+  /**
+   * Names the volumes whose home is this node, and who may read them. The node puts each claimed
+   * one in place, and leaves a failure to the next call of `open`.
+   */
+  setHomes(homes: readonly VolumeHome[]): void
+  /**
+   * Makes the copy with the home's epoch the node's volume of that name, and sets another one
+   * aside. It never creates a volume: if the copy is missing, it throws a retriable SwarmError.
+   */
+  open(home: VolumeHome): Promise<void>
+  /** Carries out a job. It settles only when no program of the job runs any more. */
+  run(order: VolumeOrder, options: JobOptions): Promise<JobResult>
+}

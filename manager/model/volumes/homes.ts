@@ -1,0 +1,150 @@
+/**
+ * Says which tasks belong to the home of a volume (docs/volumes.md). The control loop in
+ * `manager/volumes` writes the objects that these functions read.
+ */
+import type {
+  Node,
+  NodeDescription,
+  NodeVolume,
+  Service,
+  Task,
+} from '../../../proto/gen/objects.ts'
+import type { VolumeDeclaration } from '../../../proto/gen/specs.ts'
+import type { SwarmVolume, VolumeUser } from '../../../proto/gen/volumes.ts'
+import { listVolumeMounts, type Mounter, type VolumeMount } from '../../../rules/volume-mounts.ts'
+import type { View } from '../../store/view.ts'
+import { isGlobal } from '../mode.ts'
+import { nameOfNode } from '../node.ts'
+import { getState, isJobTask } from '../task.ts'
+
+export function findVolume(view: Pick<View, 'volumes'>, name: string): SwarmVolume | undefined {
+  const [volume] = view.volumes.by('name', name)
+  return volume
+}
+
+/** Returns the volumes at whose home the task must run, including those that have none yet. */
+export function listTaskVolumes(view: View, task: Mounter): readonly SwarmVolume[] {
+  if (task.slot === 0) return []
+  const volumes = listVolumeMounts(task).flatMap(({ name, isMovable }) => {
+    const volume = isMovable ? findVolume(view, name) : undefined
+    // A task with an older spec is bound too, although its service is no user any more.
+    const isFree = volume?.settings?.perNode || volume?.otherServiceIds.includes(task.serviceId)
+    return volume === undefined || isFree ? [] : [volume]
+  })
+  return volumes.length < 2 ? volumes : [...new Set(volumes)]
+}
+
+/** Describes the task that the service would run in this slot. */
+export function mounterOf(service: Pick<Service, 'id' | 'spec'>, slot: number): Mounter {
+  const { id, spec } = service
+  const place = isGlobal(service) ? 0 : slot
+  return { spec: spec?.task, serviceId: id, serviceAnnotations: spec?.annotations, slot: place }
+}
+
+export function findDeclaration(
+  service: Pick<Service, 'spec'> | undefined,
+  { source }: VolumeMount,
+): VolumeDeclaration | undefined {
+  return service?.spec?.volumes.find((each) => each.source === source)
+}
+
+/** Returns whether at most one task of the service uses the volume, which gives it a home. */
+export function isSoleUser({ spec }: Pick<Service, 'spec'>, mount: VolumeMount): boolean {
+  const { mode } = spec ?? {}
+  if (mode?.kind === 'replicated') return mount.isPerSlot || mode.replicated.replicas === 1
+  if (mode?.kind !== 'replicatedJob') return false
+  const { maxConcurrent, totalCompletions } = mode.replicatedJob
+  return mount.isPerSlot || Math.min(maxConcurrent, totalCompletions) <= 1
+}
+
+/** Returns whether the volume's tasks wait if its home is down, rather than run elsewhere. */
+export function waitsForHome(view: View, { settings }: SwarmVolume): boolean {
+  const [cluster] = view.clusters.list()
+  return cluster?.spec?.waitsForVolumes === true || (settings?.standbys ?? 0) > 0
+}
+
+/** Returns whether the home is down or was removed. */
+export function isHomeLost(view: View, { nodeId }: SwarmVolume): boolean {
+  return nodeId !== '' && (view.nodes.get(nodeId)?.status?.state ?? 'down') === 'down'
+}
+
+export function isNodeUp(view: View, nodeId: string): boolean {
+  return view.nodes.get(nodeId)?.status?.state === 'ready'
+}
+
+/** Returns whether an operation needs all tasks of the volume to be stopped. */
+export function isClosed({ operation }: SwarmVolume): boolean {
+  return operation !== undefined && operation.phase !== 'preparing'
+}
+
+/** Returns whether the task must end, because its volume is closed or has its home elsewhere. */
+export function mustLeaveVolume(view: View, task: Task): boolean {
+  if (task.nodeId === '') return false
+  return listTaskVolumes(view, task).some((volume) => {
+    if (isClosed(volume)) return true
+    const isElsewhere = volume.nodeId !== '' && volume.nodeId !== task.nodeId
+    const mayFinish = isJobTask(task) && getState(task) === 'running'
+    return isElsewhere && !mayFinish && waitsForHome(view, volume)
+  })
+}
+
+export function listUserTasks(view: View, { serviceId, slot }: VolumeUser): Iterable<Task> {
+  return slot === 0
+    ? view.tasks.by('service', serviceId)
+    : view.tasks.by('slot', `${serviceId}/${slot}`)
+}
+
+/** Returns the tasks that belong to the volume's home, in any state and on any node. */
+export function listVolumeTasks(view: View, volume: SwarmVolume): readonly Task[] {
+  const tasks = new Set([
+    ...volume.users.flatMap((user) => [...listUserTasks(view, user)]),
+    // The service of such a task may be removed already, or may mount other volumes by now.
+    ...view.tasks.by('node', volume.nodeId),
+  ])
+  return [...tasks].filter((task) => listTaskVolumes(view, task).some(({ id }) => id === volume.id))
+}
+
+export function listUserServices(view: View, volumes: readonly SwarmVolume[]): readonly Service[] {
+  const ids = new Set(volumes.flatMap(({ users }) => users.map(({ serviceId }) => serviceId)))
+  return [...ids].flatMap((id) => view.services.get(id) ?? [])
+}
+
+/** Returns the volume, followed by all that must have the same home because they share tasks. */
+export function listGroup(view: View, first: SwarmVolume): readonly SwarmVolume[] {
+  const group = new Map([[first.id, first]])
+  // The loop also visits the volumes that it adds.
+  for (const { users } of group.values())
+    for (const user of users) {
+      const service = view.services.get(user.serviceId)
+      if (service === undefined) continue
+      const slots = new Set([user.slot || 1, ...[...listUserTasks(view, user)].map((t) => t.slot)])
+      for (const slot of slots)
+        for (const volume of listTaskVolumes(view, mounterOf(service, slot)))
+          if (!group.has(volume.id)) group.set(volume.id, volume)
+    }
+  return [...group.values()]
+}
+
+const listed = new WeakMap<NodeDescription, ReadonlyMap<string, NodeVolume>>()
+
+/** Returns the node's own volume of this name, if the node has reported one. */
+export function findNodeVolume({ description }: Node, name: string): NodeVolume | undefined {
+  if (description?.volumeSupport === undefined) return undefined
+  const volumes =
+    listed.get(description) ??
+    new Map(description.volumeSupport.volumes.map((volume) => [volume.name, volume]))
+  listed.set(description, volumes)
+  return volumes.get(name)
+}
+
+/** Returns false only if the node has reported all of its volumes, and this one is not there. */
+export function mayHaveVolume(node: Node, name: string): boolean {
+  const support = node.description?.volumeSupport
+  return support === undefined || support.isPartial || findNodeVolume(node, name) !== undefined
+}
+
+/** Returns the hostname of a node that may have been removed. */
+export function nameOfNodeId(view: Pick<View, 'nodes'>, id: string): string {
+  const node = view.nodes.get(id)
+  return node === undefined ? id : nameOfNode(node)
+}

@@ -1,0 +1,142 @@
+/** Turns the stored volumes into the orders for one node. */
+
+import {
+  emptyVolumeOrder,
+  type SwarmVolume,
+  type VolumeHome,
+  type VolumeJob,
+  type VolumeOrder,
+  type VolumeOrders,
+  type WantedImage,
+} from '../../../proto/gen/volumes.ts'
+import { getSizeBytes, wantsSnapshots } from '../../../rules/volume-settings.ts'
+import type { View } from '../../store/view.ts'
+import { getPeerAddr } from '../node.ts'
+import { findCommandTask, getBackupAccess } from './backups.ts'
+import { isClosed, listUserServices } from './homes.ts'
+
+export function listOrders(view: View, nodeId: string): VolumeOrders {
+  return {
+    // A node of an older version claims nothing, and runs its tasks as before.
+    homes: [...view.volumes.by('home', nodeId)]
+      .filter(({ claim }) => !claim || view.nodes.get(nodeId)?.description?.volumeSupport)
+      .map(toHome),
+    orders: [...view.volumes.by('busy', 'busy')].flatMap((volume) =>
+      volume.jobs
+        .filter((job) => job.nodeId === nodeId && !hasEnded(job))
+        .map((job) => toOrder(view, volume, job)),
+    ),
+  }
+}
+
+/** Returns the nodes whose orders depend on the volume. */
+export function listConcerned(volume: SwarmVolume | undefined): readonly string[] {
+  return volume === undefined ? [] : [volume.nodeId, ...volume.jobs.map(({ nodeId }) => nodeId)]
+}
+
+export function hasEnded({ report }: VolumeJob): boolean {
+  return report !== undefined && report.state !== 'running'
+}
+
+/** Returns the images that a node may pull, because it is or will be able to take over a volume. */
+export function listVolumeImages(view: View, nodeId: string): readonly WantedImage[] {
+  const isFor = (each: { readonly nodeId: string } | undefined): boolean => each?.nodeId === nodeId
+  return [...view.volumes.list()]
+    .filter(({ operation, standbys }) => isFor(operation) || standbys.some(isFor))
+    .flatMap((volume) => listImages(view, volume))
+}
+
+function toHome(volume: SwarmVolume): VolumeHome {
+  const { id, name, epoch, claim, jobs } = volume
+  return {
+    id,
+    name,
+    epoch,
+    isClaimed: claim === undefined,
+    isOpen: claim === undefined && !isClosed(volume),
+    readers: jobs
+      .filter(({ kind }) => kind === 'copy')
+      .map((job) => ({ jobId: job.id, nodeId: job.nodeId, isFinal: isFinal(volume, job) })),
+    keepSnapshots: listKeptSnapshots(volume),
+  }
+}
+
+function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
+  const { settings, operation } = volume
+  const isHome = job.nodeId === volume.nodeId
+  const holdsSnapshots = isHome || job.kind !== 'tidy' || volume.standbys.some(isOn(job))
+  const order: VolumeOrder = {
+    ...emptyVolumeOrder,
+    jobId: job.id,
+    volumeId: volume.id,
+    name: volume.name,
+    kind: job.kind,
+    epoch: isHome ? volume.epoch : 0,
+    wantsSnapshots: job.isOfOperation
+      ? operation?.wantsSnapshots === true
+      : job.kind === 'copy' || wantsSnapshots(settings),
+    sizeBytes: getSizeBytes(settings),
+    keepSnapshots: holdsSnapshots ? listKeptSnapshots(volume) : [],
+  }
+  const { epoch = 0, snapshot = '', backup, sourceName = '' } = operation ?? {}
+  const access = backup?.destination && getBackupAccess(view, backup.destination)
+  switch (job.kind) {
+    case 'measure':
+      return order
+    case 'claim':
+      return { ...order, claim: volume.claim }
+    case 'tidy':
+      return { ...order, discardEpochs: job.discardEpochs }
+    case 'copy':
+      return {
+        ...order,
+        epoch: isFinal(volume, job) ? epoch : 0,
+        source: toSource(view, volume),
+        images: isFinal(volume, job) ? [] : listImages(view, volume),
+        needsImages: job.isOfOperation,
+      }
+    case 'promote':
+      return { ...order, epoch, snapshot }
+    case 'restore':
+      return { ...order, epoch, snapshot, sourceName, access }
+    case 'backup': {
+      const command = backup === undefined || operation?.stopsTasks ? [] : backup.command
+      const task = backup && command.length > 0 ? findCommandTask(view, volume, backup) : undefined
+      return { ...order, access, keep: backup?.keep, command, taskId: task?.id ?? '' }
+    }
+    default:
+      return job.kind satisfies never
+  }
+}
+
+function toSource(view: View, { nodeId, epoch, hasSnapshots }: SwarmVolume): VolumeOrder['source'] {
+  const node = view.nodes.get(nodeId)
+  return { nodeId, addr: node === undefined ? '' : getPeerAddr(node), epoch, hasSnapshots }
+}
+
+function isFinal({ operation }: SwarmVolume, job: VolumeJob): boolean {
+  return job.isOfOperation && operation?.phase === 'finishing'
+}
+
+function isOn({ nodeId }: VolumeJob): (other: { readonly nodeId: string }) => boolean {
+  return (other) => other.nodeId === nodeId
+}
+
+function listKeptSnapshots(volume: SwarmVolume): readonly string[] {
+  const { baseSnapshot, standbys, operation, jobs } = volume
+  const isCopying = operation?.kind === 'move' || operation?.kind === 'promote'
+  const names = [
+    baseSnapshot,
+    isCopying ? operation.snapshot : '',
+    ...standbys.map(({ snapshot }) => snapshot),
+    ...jobs.filter(({ kind }) => kind === 'copy').map(({ id }) => id),
+  ]
+  return [...new Set(names)].filter((name) => name !== '')
+}
+
+function listImages(view: View, volume: SwarmVolume): readonly WantedImage[] {
+  const images = listUserServices(view, [volume]).flatMap(({ spec }) => spec?.task?.container ?? [])
+  return [
+    ...new Map(images.map(({ image, registryAuth }) => [image, { image, registryAuth }])).values(),
+  ]
+}

@@ -1,0 +1,138 @@
+/** Says where its volumes allow a task to run. The scheduler and rolling updates obey it. */
+import type { Node, Task } from '../../../proto/gen/objects.ts'
+import type { OperationKind, SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
+import type { View } from '../../store/view.ts'
+import { supportsVersion, VOLUMES_SINCE } from '../cluster-version.ts'
+import {
+  findDeclaration,
+  findNodeVolume,
+  findVolume,
+  isClosed,
+  isHomeLost,
+  isSoleUser,
+  listGroup,
+  listTaskVolumes,
+  mayHaveVolume,
+  mounterOf,
+  nameOfNodeId,
+  waitsForHome,
+} from './homes.ts'
+
+export type VolumeRule =
+  /** No node may get the task now. `reason` is for users. */
+  | { readonly kind: 'wait'; readonly reason: string }
+  | {
+      readonly kind: 'place'
+      /** The volume whose home is the only node allowed. */
+      readonly bound: SwarmVolume | undefined
+      /** The volumes whose home the task's node becomes. */
+      readonly homeless: readonly SwarmVolume[]
+      /** The names of external volumes that the node must have. */
+      readonly external: readonly string[]
+    }
+
+export const UNDER_WAY: Readonly<Record<OperationKind, string>> = {
+  move: 'being moved',
+  promote: 'switching to a standby',
+  restore: 'being restored',
+  adopt: 'switching to another copy',
+  backup: 'being backed up',
+}
+
+/** `latest` returns a volume with the changes that `view` does not have yet. */
+export function findVolumeRule(
+  view: View,
+  task: Task,
+  latest: (volume: SwarmVolume) => SwarmVolume = (volume) => volume,
+): VolumeRule {
+  const volumes = listTaskVolumes(view, task).map(latest)
+  const reason =
+    findUnknown(view, task) ?? volumes.map((each) => findWait(view, each)).find(Boolean)
+  if (reason !== undefined) return { kind: 'wait', reason }
+  const homeless = volumes.filter(({ nodeId }) => nodeId === '')
+  const isHomed = (volume: SwarmVolume): boolean =>
+    volume.nodeId !== '' && !isHomeLost(view, volume)
+  const homed = volumes.filter(isHomed)
+  const bound =
+    homed.find((volume) => waitsForHome(view, volume)) ??
+    homed.find(({ users }) => users[0]?.serviceId === task.serviceId) ??
+    homed[0] ??
+    homeless.flatMap((volume) => listGroup(view, volume).map(latest)).find(isHomed)
+  const apart = homed.find((each) => each.nodeId !== bound?.nodeId && waitsForHome(view, each))
+  if (bound !== undefined && apart !== undefined)
+    return {
+      kind: 'wait',
+      reason: `${describeHome(view, bound)}, but ${describeHome(view, apart)}: one of them must move`,
+    }
+  const external = listExternal(view, task).filter((name) => !homed.some((v) => v.name === name))
+  return { kind: 'place', bound, homeless, external }
+}
+
+/** Returns whether its volumes allow the task to run on the node now. */
+export function mayUseVolumes(view: View, task: Task, node: Node): boolean {
+  const rule = findVolumeRule(view, task)
+  return (
+    rule.kind === 'place' &&
+    (rule.bound?.nodeId ?? node.id) === node.id &&
+    rule.external.every((name) => mayHaveVolume(node, name))
+  )
+}
+
+export function describeHome(view: View, { name, nodeId }: SwarmVolume): string {
+  return `volume ${name} lives on ${nameOfNodeId(view, nodeId)}`
+}
+
+/** Returns whether a node has the name with driver options, so that the data is not on one node. */
+export function isShared(view: View, name: string, homeId: string): boolean {
+  const home = view.nodes.get(homeId)
+  const nodes = homeId === '' ? [...view.nodes.list()] : home === undefined ? [] : [home]
+  return nodes.some((node) => findNodeVolume(node, name)?.hasOptions)
+}
+
+/** The control loop may not have stored a volume yet that the task's service gives a home. */
+function findUnknown(view: View, task: Task): string | undefined {
+  const service = view.services.get(task.serviceId)
+  if (service === undefined || !supportsVersion(view, VOLUMES_SINCE)) return undefined
+  const unknown = listVolumeMounts(mounterOf(service, task.slot)).find(
+    (mount) =>
+      mount.isMovable &&
+      isSoleUser(service, mount) &&
+      findVolume(view, mount.name) === undefined &&
+      !isShared(view, mount.name, ''),
+  )
+  return unknown && `volume ${unknown.name} is being set up`
+}
+
+function findWait(view: View, volume: SwarmVolume): string | undefined {
+  const { name, operation, needsRestore, nodeId } = volume
+  if (operation !== undefined && (isClosed(volume) || nodeId === ''))
+    return `volume ${name} is ${UNDER_WAY[operation.kind]}`
+  if (needsRestore)
+    return `the restore of volume ${name} failed: repeat it, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`
+  if (!isHomeLost(view, volume) || !waitsForHome(view, volume)) return undefined
+  const state = view.nodes.get(nodeId) === undefined ? 'was removed' : 'is down'
+  return `${describeHome(view, volume)}, which ${state}: ${adviseOnLostHome(view, volume)}`
+}
+
+/** Says what a user can do about a volume whose home is down or was removed. */
+export function adviseOnLostHome(view: View, volume: SwarmVolume): string {
+  const { name, nodeId, standbys, backups } = volume
+  const hasCopy = standbys.some(({ snapshot }) => snapshot !== '')
+  const command = hasCopy
+    ? `switch to its standby with 'tsswarm volume promote ${name}'`
+    : backups?.snapshot
+      ? `restore its backup with 'tsswarm volume restore ${name} --replace'`
+      : `give up its data with 'tsswarm volume adopt ${name} NODE --empty'`
+  return view.nodes.get(nodeId) === undefined
+    ? `if the host has joined again, run 'tsswarm volume adopt ${name} NODE', or else ${command}`
+    : `start that node, or ${command}`
+}
+
+function listExternal(view: View, task: Task): readonly string[] {
+  const service = view.services.get(task.serviceId)
+  if (service === undefined || service.spec?.volumes.length === 0) return []
+  return listVolumeMounts(task)
+    .filter((mount) => mount.isMovable && findDeclaration(service, mount)?.external)
+    .map(({ name }) => name)
+}

@@ -1,0 +1,53 @@
+/** Validates what a service declares about its volumes. */
+import { refusal, withErrorContext } from '../../lib/errors.ts'
+import type { ServiceSpec } from '../../proto/gen/specs.ts'
+import { listVolumeMounts } from '../../rules/volume-mounts.ts'
+import { checkVolumeSettings, listSecretNames, needsHome } from '../../rules/volume-settings.ts'
+import { listVersions } from '../model/references.ts'
+import { mounterOf } from '../model/volumes/homes.ts'
+import type { View } from '../store/view.ts'
+
+export function checkDeclarations(spec: ServiceSpec): void {
+  if (spec.volumes.length === 0) return
+  const mounts = listVolumeMounts(mounterOf({ id: 'service', spec }, 1))
+  const seen = new Set<string>()
+  for (const { source, settings } of spec.volumes)
+    withErrorContext(`volume ${source}`, () => {
+      const mount = mounts.find((each) => each.source === source)
+      if (mount === undefined) throw refusal('the service does not mount it')
+      if (seen.has(source)) throw refusal('it is declared twice')
+      seen.add(source)
+      if (settings !== undefined) checkVolumeSettings(settings)
+      if (needsHome(settings) && !mount.isMovable)
+        throw refusal(
+          'snapshots, standbys and backups need a home, and a volume has none if it has driver options or a name per node or task',
+        )
+      const isGlobal = spec.mode?.kind === 'global' || spec.mode?.kind === 'globalJob'
+      if (needsHome(settings) && isGlobal)
+        throw refusal('snapshots, standbys and backups need a home, which a global service lacks')
+      if (settings?.maxLossMs && !spec.task?.disconnect?.stopAfterMs)
+        throw refusal('max-loss needs --disconnect-stop-after, or two tasks could write at once')
+    })
+}
+
+/** Returns the names of the secrets that the backups of the service's volumes need. */
+export function listBackupSecrets(spec: ServiceSpec | undefined): readonly string[] {
+  return (spec?.volumes ?? []).flatMap(({ settings }) =>
+    listSecretNames(settings?.backup?.destination),
+  )
+}
+
+export function checkBackupSecrets(view: View, spec: ServiceSpec): void {
+  const missing = listBackupSecrets(spec).filter((name) => !listVersions(view, 'secret', name)[0])
+  if (missing.length > 0) throw refusal(`secret for backups not found: ${missing.join(', ')}`)
+}
+
+/** Throws if the backups of a volume that a service mounts need the secret. */
+export function checkUnusedByBackups(view: View, secretName: string): void {
+  for (const { name, settings, users } of view.volumes.list()) {
+    const names = listSecretNames(settings?.backup?.destination).map((each) => each.toLowerCase())
+    const isMounted = users.some(({ serviceId }) => view.services.get(serviceId) !== undefined)
+    if (isMounted && names.includes(secretName.toLowerCase()))
+      throw refusal(`secret '${secretName}' is in use by the backups of volume ${name}`)
+  }
+}

@@ -1,0 +1,139 @@
+/**
+ * Chooses the node for a task that mounts volumes with a home. The task goes to that home or waits.
+ * The first task of a new volume makes its node the home, in the same log entry.
+ */
+import type { Task } from '../../proto/gen/objects.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { listVolumeMounts } from '../../rules/volume-mounts.ts'
+import { wantsSnapshots } from '../../rules/volume-settings.ts'
+import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
+import { matchesPlacement } from '../model/outdated-task.ts'
+import { couldAllRunOn } from '../model/room.ts'
+import { withFirstHome } from '../model/volumes/home-change.ts'
+import {
+  listGroup,
+  listUserServices,
+  listVolumeTasks,
+  mayHaveVolume,
+} from '../model/volumes/homes.ts'
+import { describeHome, findVolumeRule, type VolumeRule } from '../model/volumes/placement.ts'
+import type { Change } from '../store/change.ts'
+import type { View } from '../store/view.ts'
+import type { Candidates } from './candidates.ts'
+import { explainReason } from './filters.ts'
+import type { NodeInfo } from './node-info.ts'
+import type { Nodes } from './nodes.ts'
+import { BranchRanking } from './spread-tree.ts'
+
+type Placing = Extract<VolumeRule, { readonly kind: 'place' }>
+type Admits = (info: NodeInfo) => boolean
+
+/** A node for the task, or the error for its status. */
+export type Choice = NodeInfo | string
+
+/** The choices of one run of the scheduler. */
+export class VolumeHomes {
+  readonly #view: View
+  readonly #nodes: Nodes
+  readonly #changes: Change[]
+  /** The volumes that got their home in this run, by id. */
+  readonly #homed = new Map<string, SwarmVolume>()
+
+  constructor(view: View, nodes: Nodes, changes: Change[]) {
+    this.#view = view
+    this.#nodes = nodes
+    this.#changes = changes
+  }
+
+  /** Returns whether volumes may restrict this task, or another one with its spec. */
+  concerns(task: Task): boolean {
+    const mounts = listVolumeMounts(task)
+    if (mounts.length === 0 || !supportsVersion(this.#view, VOLUMES_SINCE)) return false
+    if (mounts.some(({ isPerSlot }) => isPerSlot)) return true
+    const rule = this.#findRule(task)
+    return rule.kind === 'wait' || !!rule.bound || rule.homeless.length + rule.external.length > 0
+  }
+
+  /** Returns why a task cannot run on the node that it was created for. */
+  findRefusal(task: Task, { node }: NodeInfo): string | undefined {
+    const rule = this.#findRule(task)
+    const missing =
+      rule.kind === 'place' && rule.external.find((name) => !mayHaveVolume(node, name))
+    return missing
+      ? refusalOf(`the external volume ${missing} does not exist on its node`)
+      : undefined
+  }
+
+  /** The caller must assign the task to the node that it gets. */
+  choose(task: Task, candidates: Candidates): Choice {
+    const rule = this.#findRule(task)
+    if (rule.kind === 'wait') return refusalOf(rule.reason)
+    const choice =
+      rule.bound === undefined
+        ? this.#chooseFirst(task, rule, candidates)
+        : this.#confirmHome(rule.bound, rule, candidates)
+    if (typeof choice === 'string') return choice
+    for (const volume of rule.homeless) {
+      const mode = rule.external.includes(volume.name) ? 'existing' : 'any'
+      const isFirstUse = !mayHaveVolume(choice.node, volume.name)
+      const object = withFirstHome(volume, choice.node.id, { mode, isFirstUse })
+      this.#homed.set(volume.id, object)
+      this.#changes.push({ kind: 'update', table: 'volumes', object })
+    }
+    return choice
+  }
+
+  #findRule(task: Task): VolumeRule {
+    return findVolumeRule(this.#view, task, (volume) => this.#homed.get(volume.id) ?? volume)
+  }
+
+  #confirmHome(volume: SwarmVolume, { external }: Placing, candidates: Candidates): Choice {
+    const info = this.#nodes.get(volume.nodeId)
+    const home = describeHome(this.#view, volume)
+    if (info === undefined) return refusalOf(home)
+    const missing = external.find((name) => !mayHaveVolume(info.node, name))
+    if (missing !== undefined)
+      return refusalOf(`${home}, which lacks the external volume ${missing}`)
+    const reason = candidates.pool.reasonOf(info) ?? candidates.reasonOf(info)
+    if (reason === undefined) return info
+    if (volume.operation?.kind === 'move') return refusalOf(`volume ${volume.name} is being moved`)
+    const { availability } = info.node.spec ?? {}
+    const state =
+      availability === 'active' ? 'is not ready' : `has the availability ${availability}`
+    return refusalOf(
+      reason === 'not-ready' ? `${home}, which ${state}` : `${home}; ${explainReason(reason, 1)}`,
+    )
+  }
+
+  #chooseFirst(task: Task, { homeless, external }: Placing, candidates: Candidates): Choice {
+    const view = this.#view
+    const nodes = this.#nodes.list()
+    const labels = (task.spec?.placement?.preferences ?? []).map(({ label }) => label)
+    const pick = (...rules: readonly Admits[]): NodeInfo | undefined =>
+      new BranchRanking(candidates, labels, nodes, (info) =>
+        rules.every((rule) => rule(info)),
+      ).next()
+    if (pick() === undefined) return candidates.explain()
+    const hasExternal: Admits = ({ node }) => external.every((name) => mayHaveVolume(node, name))
+    if (pick(hasExternal) === undefined)
+      return refusalOf(`no usable node has the external volume ${external.join(' and ')}`)
+    const picky = homeless.find(({ settings }) => wantsSnapshots(settings))
+    const hasTools: Admits = ({ node }) => !picky || node.description?.volumeSupport?.btrfs === true
+    // The other users must follow this task, so their needs count too, as far as a node meets them.
+    const group = homeless.flatMap((volume) => listGroup(view, volume))
+    const services = listUserServices(view, group)
+    const suitsAll: Admits = ({ node }) => services.every((each) => matchesPlacement(each, node))
+    const tasks = services.length < 2 ? [] : group.flatMap((each) => listVolumeTasks(view, each))
+    const hasRoom: Admits = ({ node }) => tasks.length === 0 || couldAllRunOn(view, node, tasks)
+    return (
+      pick(hasExternal, hasTools, suitsAll, hasRoom) ??
+      pick(hasExternal, hasTools, suitsAll) ??
+      pick(hasExternal, hasTools) ??
+      refusalOf(`volume ${picky?.name} needs snapshots, and no usable node has btrfs`)
+    )
+  }
+}
+
+function refusalOf(reason: string): string {
+  return `no suitable node (${reason})`
+}

@@ -1,0 +1,226 @@
+/**
+ * Gives each node its next job for a volume, and takes in the results. A node has at most one job
+ * for a volume, so its jobs cannot disturb each other. `model/volumes/orders.ts` adds the details.
+ */
+import { type Backoff, backoffMs } from '../../lib/backoff.ts'
+import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { newId } from '../../lib/id.ts'
+import {
+  emptyVolumeJob,
+  emptyVolumeReport,
+  emptyVolumeUsage,
+  type KeptCopy,
+  type SwarmVolume,
+  type VolumeJob,
+  type VolumeJobKind,
+} from '../../proto/gen/volumes.ts'
+import { getIntervalMs } from '../../rules/volume-settings.ts'
+import { isClosed, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
+import { hasEnded } from '../model/volumes/orders.ts'
+import { earlier } from '../orchestrator/timers.ts'
+import type { Round } from '../store/round.ts'
+import type { View } from '../store/view.ts'
+import { findOperationJob } from './operations.ts'
+import type { Step } from './step.ts'
+
+const RETRY: Backoff = { baseMs: 2 * SECOND_MS, maxMs: 30 * SECOND_MS }
+/** A new volume is measured early, because its first task fills it. */
+const FIRST_MEASURE_MS = 20 * SECOND_MS
+const MEASURE_MS = 5 * MINUTE_MS
+/**
+ * A move copies again while the tasks run, until a round is this short. The round after it then has
+ * little to copy.
+ */
+const SHORT_ROUND_MS = 3 * SECOND_MS
+const ROUNDS_MAX = 4
+
+/** A job that a node should have from `atMs` on. */
+type Wish = {
+  readonly nodeId: string
+  readonly kind: VolumeJobKind
+  readonly atMs: number
+  readonly isOfOperation?: true
+}
+
+export const takeReports: Step = (round, volume) => ({
+  volumes: [
+    volume.jobs.filter(hasEnded).reduce((each, job) => takeReport(round, each, job), volume),
+  ],
+})
+
+export const issueJobs: Step = (round, stored) => {
+  const { view, now, wallMs, random } = round
+  const volume = withoutRemovedNodes(view, stored)
+  const wishes = listWishes(view, volume).filter(({ nodeId }) => takesOrders(view, nodeId))
+  const isFor = (job: VolumeJob, wish: Wish): boolean =>
+    job.nodeId === wish.nodeId &&
+    job.kind === wish.kind &&
+    job.isOfOperation === (wish.isOfOperation ?? false)
+  const jobs = volume.jobs.filter((job) => wishes.some((wish) => isFor(job, wish)))
+  let nextMs: number | undefined
+  for (const wish of wishes) {
+    const { nodeId, kind, isOfOperation = false } = wish
+    if (jobs.some((job) => job.nodeId === nodeId)) continue
+    const failure = volume.failures.find((each) => each.nodeId === nodeId && each.kind === kind)
+    const atMs = isOfOperation ? 0 : Math.max(wish.atMs, failure?.retryMs ?? 0)
+    if (atMs > now) {
+      nextMs = earlier(nextMs, atMs)
+      continue
+    }
+    const expired = listExpiring(volume, nodeId).filter(({ untilMs = 0 }) => untilMs <= now)
+    jobs.push({
+      ...emptyVolumeJob,
+      id: newId(random),
+      nodeId,
+      kind,
+      isOfOperation,
+      startedMs: now,
+      startedWallMs: wallMs,
+      discardEpochs: kind === 'tidy' ? expired.map(({ epoch }) => epoch) : [],
+    })
+  }
+  return { volumes: [{ ...volume, jobs }], nextMs }
+}
+
+/** Lists the jobs that the volume needs, the more urgent ones first. */
+function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
+  const { nodeId: homeId, claim, operation, standbys, usage, settings } = volume
+  const kind = operation?.isStepDone === false ? findOperationJob(operation) : undefined
+  const isLive = homeId !== '' && claim === undefined && !volume.isForgotten
+  const isCopied = isLive && volume.hasSnapshots && !isClosed(volume) && isNodeUp(view, homeId)
+  const isResized = usage?.askedBytes !== (settings?.sizeBytes ?? 0)
+  const chores: readonly Wish[] = [
+    ...volume.untidyNodeIds.map((nodeId): Wish => ({ nodeId, kind: 'tidy', atMs: 0 })),
+    ...listExpiring(volume).map(
+      ({ nodeId, untilMs = 0 }): Wish => ({ nodeId, kind: 'tidy', atMs: untilMs }),
+    ),
+    ...(isCopied ? standbys : []).map(({ nodeId, snapshot, takenMs }): Wish => {
+      const atMs = snapshot === '' ? 0 : takenMs + getIntervalMs(settings)
+      return { nodeId, kind: 'copy', atMs }
+    }),
+    ...(isLive && operation === undefined
+      ? [{ nodeId: homeId, kind: 'measure', atMs: isResized ? 0 : (usage?.nextMs ?? 0) } as const]
+      : []),
+  ]
+  // A chore would delete what the operation has copied so far, or the copy that is to be claimed.
+  const reserved = [operation?.nodeId, claim && homeId]
+  return [
+    ...(operation && kind
+      ? [{ nodeId: operation.nodeId, kind, atMs: 0, isOfOperation: true } as const]
+      : []),
+    ...(claim && operation === undefined
+      ? [{ nodeId: homeId, kind: 'claim', atMs: 0 } as const]
+      : []),
+    ...chores.filter(({ nodeId }) => !reserved.includes(nodeId)),
+  ]
+}
+
+function takesOrders(view: View, nodeId: string): boolean {
+  return isNodeUp(view, nodeId) && view.nodes.get(nodeId)?.description?.volumeSupport !== undefined
+}
+
+function listExpiring({ copies }: SwarmVolume, nodeId?: string): readonly KeptCopy[] {
+  return copies.filter(
+    (copy) => copy.untilMs !== undefined && (nodeId ?? copy.nodeId) === copy.nodeId,
+  )
+}
+
+function withoutRemovedNodes(view: View, volume: SwarmVolume): SwarmVolume {
+  const exists = (id: string): boolean => view.nodes.get(id) !== undefined
+  const isStandby = (id: string): boolean => volume.standbys.some(({ nodeId }) => nodeId === id)
+  return {
+    ...volume,
+    copies: volume.copies.filter(({ nodeId }) => exists(nodeId)),
+    untidyNodeIds: volume.untidyNodeIds.filter(exists),
+    failures: volume.failures.filter(
+      ({ nodeId, kind }) => exists(nodeId) && (kind !== 'copy' || isStandby(nodeId)),
+    ),
+  }
+}
+
+function takeReport(round: Round, stored: SwarmVolume, job: VolumeJob): SwarmVolume {
+  const { nodeId, kind, report = emptyVolumeReport } = job
+  const last = stored.failures.find((each) => each.nodeId === nodeId && each.kind === kind)
+  const volume = {
+    ...stored,
+    jobs: stored.jobs.filter(({ id }) => id !== job.id),
+    failures: stored.failures.filter((each) => each !== last),
+  }
+  if (job.isOfOperation) return takeOperationReport(round, volume, job)
+  if (report.state === 'done') return takeSuccess(round, volume, job)
+  const count = (last?.count ?? 0) + 1
+  const retryMs = round.now + backoffMs(count, round.random, RETRY)
+  const failure = { nodeId, kind, error: report.error, count, retryMs }
+  return { ...volume, failures: [...volume.failures, failure] }
+}
+
+function takeOperationReport(
+  { view, now }: Round,
+  volume: SwarmVolume,
+  job: VolumeJob,
+): SwarmVolume {
+  const { operation } = volume
+  const { report = emptyVolumeReport } = job
+  if (operation === undefined) return volume
+  if (report.state === 'failed') {
+    const error = operation.error || `${nameOfNodeId(view, job.nodeId)}: ${report.error}`
+    return { ...volume, operation: { ...operation, error } }
+  }
+  const isRound = job.kind === 'copy' && operation.phase === 'preparing'
+  const rounds = operation.rounds + Number(isRound)
+  const copied = job.kind === 'copy' && volume.hasSnapshots ? job.id : ''
+  return {
+    ...volume,
+    operation: {
+      ...operation,
+      rounds,
+      isStepDone: !isRound || rounds >= ROUNDS_MAX || now - job.startedMs <= SHORT_ROUND_MS,
+      snapshot: copied || report.snapshot || operation.snapshot,
+      bytes: operation.bytes + report.bytes,
+    },
+  }
+}
+
+function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob): SwarmVolume {
+  const { nodeId, report = emptyVolumeReport } = job
+  const askedBytes = volume.settings?.sizeBytes ?? 0
+  const without = (epochs: readonly (number | undefined)[]): readonly KeptCopy[] =>
+    volume.copies.filter((copy) => copy.nodeId !== nodeId || !epochs.includes(copy.epoch))
+  switch (job.kind) {
+    case 'claim':
+      return {
+        ...volume,
+        claim: undefined,
+        hasSnapshots: report.hasSnapshots,
+        copies: without([volume.claim?.fromEpoch]),
+        usage: { ...emptyVolumeUsage, askedBytes, nextMs: now + FIRST_MEASURE_MS },
+      }
+    case 'copy': {
+      const { id: snapshot, startedMs: takenMs, startedWallMs: takenWallMs } = job
+      const standbys = volume.standbys.map((standby) =>
+        standby.nodeId === nodeId ? { nodeId, snapshot, takenMs, takenWallMs } : standby,
+      )
+      // A snapshot holds on to deleted data, so the base goes when no standby can need it.
+      const isBaseNeeded = standbys.some((standby) => standby.snapshot === '')
+      return { ...volume, standbys, baseSnapshot: isBaseNeeded ? volume.baseSnapshot : '' }
+    }
+    case 'tidy':
+      return {
+        ...volume,
+        copies: without(job.discardEpochs),
+        untidyNodeIds: volume.untidyNodeIds.filter((id) => id !== nodeId),
+      }
+    case 'measure': {
+      const { usedBytes, capacityBytes } = report
+      const nextMs = now + MEASURE_MS
+      const usage = { usedBytes, capacityBytes, measuredWallMs: wallMs, nextMs, askedBytes }
+      return { ...volume, usage }
+    }
+    case 'promote':
+    case 'backup':
+    case 'restore':
+      return volume
+    default:
+      return job.kind satisfies never
+  }
+}

@@ -1,0 +1,122 @@
+/**
+ * Begins the moves that nobody has to ask for: away from a drained node, to a node that the
+ * constraints allow, and onto a file system with snapshots.
+ */
+import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { sortByRank } from '../../lib/sort-by-rank.ts'
+import type { Node } from '../../proto/gen/objects.ts'
+import type { OperationCause, SwarmVolume } from '../../proto/gen/volumes.ts'
+import { wantsSnapshots } from '../../rules/volume-settings.ts'
+import { matchesPlacement } from '../model/outdated-task.ts'
+import { isNodeUp, listGroup, listUserServices, waitsForHome } from '../model/volumes/homes.ts'
+import type { View } from '../store/view.ts'
+import { beginOperation } from './operations.ts'
+import type { Moment, Step } from './step.ts'
+import { countTasks, findCopyObstacle, findSourceObstacle, findUnfitness } from './targets.ts'
+
+/** What hinders a move may be any object, so the volume is checked again after this time. */
+const RECHECK_MS = 2 * SECOND_MS
+const RETRY_MS = 5 * SECOND_MS
+const RETRY_MAX_MS = 10 * MINUTE_MS
+
+export const moveIfDue: Step = (round, volume) => {
+  const { view, now } = round
+  const home = view.nodes.get(volume.nodeId)
+  if (home === undefined || !isNodeUp(view, home.id) || volume.operation || volume.claim) return {}
+  const group = listGroup(view, volume).filter(({ nodeId }) => nodeId !== '')
+  const cause = findCause(view, group, home)
+  if (cause === undefined) return {}
+  const retryMs = Math.max(...group.map(getRetryMs))
+  if (now < retryMs) return { nextMs: retryMs }
+  const targets = cause === 'snapshots' ? [home] : listTargets(view, group)
+  let obstacle: string | undefined
+  for (const node of targets) {
+    const plan = planMove(view, group, node)
+    if (typeof plan === 'string') obstacle ??= plan
+    else if (isCrowded(view, plan)) return { nextMs: now + RECHECK_MS }
+    else return { volumes: beginMove(round, plan, cause) }
+  }
+  const what = cause === 'snapshots' ? 'get snapshots' : 'move'
+  const hindrance = `it cannot ${what}, because ${obstacle ?? 'there is no other node'}`
+  return { hindrance, nextMs: now + 5 * RECHECK_MS }
+}
+
+export type MovePlan = { readonly volumes: readonly SwarmVolume[]; readonly target: Node }
+
+/** Returns the volumes of the group that must be copied to the node, or why they cannot be. */
+export function planMove(
+  view: View,
+  group: readonly SwarmVolume[],
+  target: Node,
+): MovePlan | string {
+  const volumes = group.filter((each) => each.nodeId !== target.id || lacksSnapshots(each))
+  const isArriving = volumes.some(({ nodeId }) => nodeId !== target.id)
+  const obstacle =
+    volumes.map((each) => findSourceObstacle(view, each)).find(Boolean) ??
+    (isArriving ? findUnfitness(view, group, target) : undefined) ??
+    findCopyObstacle(view, volumes, target)
+  return obstacle ?? { volumes, target }
+}
+
+export function beginMove(
+  moment: Moment,
+  { volumes, target }: MovePlan,
+  cause: OperationCause,
+): ReturnType<typeof beginOperation> {
+  return beginOperation(moment, volumes, () => ({ kind: 'move', cause, nodeId: target.id }))
+}
+
+/** Returns the nodes that could take the group, the best one first. */
+export function listTargets(view: View, group: readonly SwarmVolume[]): readonly Node[] {
+  const last = group[0]?.outcomes.at(-1)
+  const rankOf = (node: Node): readonly number[] => [
+    Number(!isNodeUp(view, node.id) || node.spec?.availability !== 'active'),
+    Number(last?.toNodeId === node.id && last.error !== ''),
+    Number(!group.some(({ nodeId }) => nodeId === node.id)),
+    Number(!group.some(({ standbys }) => standbys.some(({ nodeId }) => nodeId === node.id))),
+    countTasks(view, node),
+  ]
+  return sortByRank(
+    [...view.nodes.list()].filter(({ id }) => group.some(({ nodeId }) => nodeId !== id)),
+    rankOf,
+  )
+}
+
+function findCause(
+  view: View,
+  group: readonly SwarmVolume[],
+  home: Node,
+): OperationCause | undefined {
+  const services = listUserServices(view, group)
+  const [volume] = group
+  if (services.length > 0 && home.spec?.availability === 'drain') return 'drain'
+  if (services.some((service) => !matchesPlacement(service, home))) return 'placement'
+  if (volume === undefined) return undefined
+  if (waitsForHome(view, volume) && group.some(({ nodeId }) => nodeId !== home.id))
+    return 'placement'
+  return lacksSnapshots(volume) ? 'snapshots' : undefined
+}
+
+function lacksSnapshots({ settings, hasSnapshots }: SwarmVolume): boolean {
+  return wantsSnapshots(settings) && !hasSnapshots
+}
+
+/** Each failed move may have stopped the tasks, so the pause doubles. */
+function getRetryMs({ outcomes }: SwarmVolume): number {
+  const moves = outcomes.filter(({ kind }) => kind === 'move')
+  const failures = moves.length - 1 - moves.findLastIndex(({ error }) => error === '')
+  if (failures === 0) return 0
+  return (moves.at(-1)?.endedMs ?? 0) + Math.min(RETRY_MS * 2 ** (failures - 1), RETRY_MAX_MS)
+}
+
+/** A node takes part in one such move at a time, which spares its disk and counts its room once. */
+function isCrowded(view: View, { volumes, target }: MovePlan): boolean {
+  const nodeIds = [target.id, ...volumes.map(({ nodeId }) => nodeId)]
+  return ['preparing', 'stopping', 'finishing']
+    .flatMap((phase) => [...view.volumes.by('phase', phase)])
+    .some(
+      ({ nodeId, operation }) =>
+        operation?.kind === 'move' &&
+        (nodeIds.includes(nodeId) || nodeIds.includes(operation.nodeId)),
+    )
+}

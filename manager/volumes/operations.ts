@@ -1,0 +1,231 @@
+/**
+ * Carries out moves, promotions, restores, adoptions and backups. All go through the same phases:
+ *
+ *     preparing ──▶ stopping ──▶ finishing ──▶ one log entry names the new home and epoch
+ *         └────────────┴─────────────┴───────▶ any failure: the volume stays as it was
+ *
+ * The jobs only make a new copy beside the current one, so an operation can end at any moment.
+ * Volumes that share a task have the same operation id, and go through the phases together.
+ */
+import { MINUTE_MS } from '../../lib/clock.ts'
+import { newId } from '../../lib/id.ts'
+import type { Task } from '../../proto/gen/objects.ts'
+import {
+  emptyBackupStatus,
+  emptyVolumeOperation,
+  type SwarmVolume,
+  type VolumeJobKind,
+  type VolumeOperation,
+  type VolumeOutcome,
+} from '../../proto/gen/volumes.ts'
+import { compareTaskState, isWanted } from '../../proto/task-state.ts'
+import { wantsSnapshots } from '../../rules/volume-settings.ts'
+import { getStopGraceMs } from '../model/disconnect.ts'
+import { isHolding } from '../model/reservations.ts'
+import { getState, isDead, isJobTask } from '../model/task.ts'
+import { type NextHome, withNextHome, withUntidy } from '../model/volumes/home-change.ts'
+import { isNodeUp, listVolumeTasks, nameOfNodeId } from '../model/volumes/homes.ts'
+import { countDisruptionsLeft, isServing } from '../orchestrator/disruption.ts'
+import { isDrainOver } from '../orchestrator/draining-tasks.ts'
+import { getFencedUntilMs } from '../orchestrator/lost-tasks.ts'
+import type { Round } from '../store/round.ts'
+import type { View } from '../store/view.ts'
+import type { Moment, Step, StepResult } from './step.ts'
+
+const OUTCOMES_MAX = 8
+/** An operation fails if a task on a node that is up outlasts its grace period by this much. */
+const STOP_LATE_MS = MINUTE_MS
+
+type Plan = Pick<VolumeOperation, 'kind' | 'cause' | 'nodeId'> & Partial<VolumeOperation>
+type Member = SwarmVolume & { readonly operation: VolumeOperation }
+
+/** Returns the volumes with one new operation. */
+export function beginOperation(
+  { now, wallMs, random }: Moment,
+  volumes: readonly SwarmVolume[],
+  planFor: (volume: SwarmVolume) => Plan,
+): readonly Member[] {
+  const id = newId(random)
+  return volumes.map((volume) => {
+    const plan = planFor(volume)
+    const epoch = plan.kind === 'backup' ? 0 : volume.lastEpoch + 1
+    const begun = { id, epoch, stopsTasks: true, startedWallMs: wallMs, phaseMs: now }
+    return {
+      ...volume,
+      lastEpoch: Math.max(epoch, volume.lastEpoch),
+      operation: {
+        ...emptyVolumeOperation,
+        ...begun,
+        wantsSnapshots: wantsSnapshots(volume.settings),
+        ...plan,
+      },
+    }
+  })
+}
+
+/** Returns the job that the operation's phase consists of, if it has one. */
+export function findOperationJob(operation: VolumeOperation): VolumeJobKind | undefined {
+  const { kind, phase, stopsTasks } = operation
+  if (phase === 'stopping' || kind === 'adopt') return undefined
+  if (kind === 'move') return 'copy'
+  const isLate = kind === 'backup' && stopsTasks
+  return isLate === (phase === 'finishing') ? kind : undefined
+}
+
+export function withOutcome(volume: SwarmVolume, outcome: VolumeOutcome): SwarmVolume {
+  return { ...volume, outcomes: [...volume.outcomes, outcome].slice(-OUTCOMES_MAX) }
+}
+
+export const advanceOperation: Step = (round, { operation }) => {
+  if (operation === undefined) return {}
+  const members = [...round.view.volumes.by('operation', operation.id)].filter(isMember)
+  const error = members.map((member) => findError(round.view, member)).find(Boolean)
+  if (error !== undefined) return { volumes: members.map((each) => fail(round, each, error)) }
+  if (operation.phase === 'stopping') return awaitStop(round, members)
+  const isDone = ({ operation }: Member): boolean =>
+    operation.isStepDone || findOperationJob(operation) === undefined
+  if (!members.every(isDone)) return {}
+  if (operation.phase === 'finishing' || !operation.stopsTasks)
+    return { volumes: members.map((member) => commit(round, member)) }
+  const hindrance = members.map((member) => findReasonToWait(round, member)).find(Boolean)
+  if (hindrance !== undefined) return { hindrance, nextMs: round.now + MINUTE_MS }
+  return { volumes: members.map((member) => withPhase(member, 'stopping', round.now)) }
+}
+
+function isMember(volume: SwarmVolume): volume is Member {
+  return volume.operation !== undefined
+}
+
+function findError(view: View, { nodeId, operation }: Member): string | undefined {
+  const { kind, cause, error } = operation
+  if (error !== '') return error
+  if (cause === 'lost-home' && isNodeUp(view, nodeId))
+    return `${nameOfNodeId(view, nodeId)} has come back with newer data`
+  const needed = kind === 'move' ? [nodeId, operation.nodeId] : [operation.nodeId]
+  const missing = needed.find((id) => !isNodeUp(view, id))
+  return missing && `${nameOfNodeId(view, missing)} is not available any more`
+}
+
+/** A planned operation stops no job halfway, and keeps to the disruption budgets. */
+function findReasonToWait(round: Round, member: Member): string | undefined {
+  const { view, now } = round
+  if (member.operation.kind !== 'move' && member.operation.kind !== 'backup') return undefined
+  for (const task of listVolumeTasks(view, member)) {
+    const service = view.services.get(task.serviceId)
+    if (service === undefined || isDrainOver(view, task, now)) continue
+    const name = service.spec?.annotations?.name
+    if (isJobTask(task) && task.desiredState === 'running' && isHolding(task))
+      return `the job ${name} must end first`
+    if (isServing(view, task) && countDisruptionsLeft(round, service) <= 0)
+      return `the disruption budget of ${name} allows no stop now`
+  }
+  return undefined
+}
+
+function awaitStop(round: Round, members: readonly Member[]): StepResult {
+  const { view, now } = round
+  const tasks = members.flatMap((member) => listVolumeTasks(view, member))
+  const waits = tasks.map((task) => ({ task, quietMs: findQuietMs(view, task) }))
+  const quietMs = Math.max(0, ...waits.map((wait) => wait.quietMs ?? 0))
+  const running = waits.filter((wait) => wait.quietMs === undefined).map(({ task }) => task)
+  const [first] = running
+  if (first === undefined)
+    return quietMs > now
+      ? { nextMs: quietMs }
+      : { volumes: members.map((member) => withPhase(member, 'finishing', now)) }
+  const graceMs = Math.max(...running.map(({ spec }) => getStopGraceMs(spec)))
+  const lateMs = (members[0]?.operation.phaseMs ?? 0) + graceMs + STOP_LATE_MS
+  if (now < lateMs) return { nextMs: lateMs }
+  const error = `task ${first.id} on ${nameOfNodeId(view, first.nodeId)} did not stop`
+  return { volumes: members.map((member) => fail(round, member, error)) }
+}
+
+/**
+ * Returns the time from which the task no longer writes, or undefined if that is not known. A task
+ * without a fence on a lost node counts as ended. Only a user can ask to go on beside such a task.
+ */
+function findQuietMs(view: View, task: Task): number | undefined {
+  if (compareTaskState(getState(task), 'assigned') < 0) return 0
+  if (isDead(task)) return getFencedUntilMs(view, task)
+  const isLost = (view.nodes.get(task.nodeId)?.status?.state ?? 'down') === 'down'
+  return isLost && !isWanted(task.desiredState) ? getFencedUntilMs(view, task) : undefined
+}
+
+function withPhase(member: Member, phase: VolumeOperation['phase'], now: number): SwarmVolume {
+  const stoppedMs = member.operation.stoppedMs || now
+  const operation = { ...member.operation, phase, phaseMs: now, stoppedMs, isStepDone: false }
+  return { ...member, operation }
+}
+
+function commit(round: Round, member: Member): SwarmVolume {
+  const { operation, backups = emptyBackupStatus } = member
+  const ended = end(round, member, '')
+  if (operation.kind !== 'backup') return withNextHome(ended, getNextHome(member), round)
+  if (!isScheduledKind(member)) return ended
+  const { startedWallMs: succeededWallMs, snapshot } = operation
+  return {
+    ...ended,
+    backups: { ...backups, succeededWallMs, snapshot, failedWallMs: 0, error: '' },
+  }
+}
+
+/** A backup to some other place says nothing about the volume's own backups. */
+function isScheduledKind({ settings, operation }: Member): boolean {
+  const own = settings?.backup?.destination?.repository
+  return own === undefined || own === operation.backup?.destination?.repository
+}
+
+function getNextHome(member: Member): NextHome {
+  const { nodeId, epoch, kind, claim, snapshot } = member.operation
+  const hasSnapshots = kind === 'promote' || (kind !== 'adopt' && member.operation.wantsSnapshots)
+  const home = { nodeId, epoch, claim, hasSnapshots }
+  if (kind === 'move')
+    return { ...home, baseSnapshot: snapshot, standbys: member.standbys, former: 'moved' }
+  // A standby whose copy has writes that the new home lacks must copy again before it counts.
+  const takenMs = member.standbys.find((each) => each.snapshot === snapshot)?.takenMs ?? -1
+  const standbys = member.standbys.map((standby) =>
+    kind === 'promote' && standby.takenMs < takenMs
+      ? standby
+      : { nodeId: standby.nodeId, snapshot: '', takenMs: 0, takenWallMs: 0 },
+  )
+  const isSameFiles = nodeId === member.nodeId && claim?.mode === 'existing' && !claim.fromEpoch
+  const baseSnapshot = kind === 'promote' ? snapshot : ''
+  return { ...home, baseSnapshot, standbys, former: isSameFiles ? undefined : 'diverged' }
+}
+
+function fail(round: Round, member: Member, error: string): SwarmVolume {
+  const { now, wallMs } = round
+  const { kind, nodeId, epoch } = member.operation
+  const ended = end(round, member, error)
+  if (kind === 'adopt') return ended
+  if (kind === 'backup') {
+    const backups = { ...(member.backups ?? emptyBackupStatus), failedWallMs: wallMs, error }
+    return isScheduledKind(member) ? { ...ended, backups } : ended
+  }
+  const left = { nodeId, epoch, reason: 'unfinished' as const, sinceWallMs: wallMs, untilMs: now }
+  return withUntidy({ ...ended, copies: [...ended.copies, left] }, [nodeId, member.nodeId])
+}
+
+function end({ now, wallMs }: Round, member: Member, error: string): SwarmVolume {
+  const { id, kind, cause, nodeId, startedWallMs, stoppedMs, snapshot, bytes, ageMs } =
+    member.operation
+  const jobs = member.jobs.filter(({ isOfOperation }) => !isOfOperation)
+  return withOutcome(
+    { ...member, operation: undefined, jobs },
+    {
+      id,
+      kind,
+      cause,
+      fromNodeId: member.nodeId,
+      toNodeId: nodeId,
+      error,
+      startedWallMs,
+      endedWallMs: wallMs,
+      endedMs: now,
+      stoppedForMs: stoppedMs === 0 ? 0 : now - stoppedMs,
+      snapshot: kind === 'backup' || kind === 'restore' ? snapshot : '',
+      bytes,
+      ageMs,
+    },
+  )
+}

@@ -1,0 +1,302 @@
+/**
+ * Handles users' requests about one volume. A handler checks all that is known beforehand, and then
+ * only stores the operation. `operations.ts` carries it out.
+ */
+import { refusal, SwarmError } from '../../lib/errors.ts'
+import { newId } from '../../lib/id.ts'
+import type { Node } from '../../proto/gen/objects.ts'
+import { emptyBackupSettings, type VolumeSettings } from '../../proto/gen/specs.ts'
+import {
+  emptySwarmVolume,
+  type SwarmVolume,
+  type VolumeAdopt,
+  type VolumeBackup,
+  type VolumeChange,
+  type VolumeClaim,
+  type VolumePromote,
+  type VolumeRestore,
+} from '../../proto/gen/volumes.ts'
+import { checkVolume } from '../../rules/volume-options.ts'
+import {
+  checkBackupSettings,
+  checkDestination,
+  checkVolumeSettings,
+  listSecretNames,
+  wantsSnapshots,
+} from '../../rules/volume-settings.ts'
+import { nameOfNode } from '../model/node.ts'
+import { withUntidy } from '../model/volumes/home-change.ts'
+import {
+  findVolume,
+  isNodeUp,
+  listGroup,
+  listUserServices,
+  mayHaveVolume,
+  nameOfNodeId,
+} from '../model/volumes/homes.ts'
+import { UNDER_WAY } from '../model/volumes/placement.ts'
+import type { Handle, Handled } from '../store/handler.ts'
+import type { View } from '../store/view.ts'
+import { beginPromotion, findUnfenced, listUnended, planPromotion } from './failover.ts'
+import { beginMove, listTargets, planMove } from './moves.ts'
+import { beginOperation } from './operations.ts'
+import { findMissingSecret, planBackup } from './schedule.ts'
+import type { Moment } from './step.ts'
+import { findMissingTool, findUnfitness } from './targets.ts'
+
+/** The id of a backup, or enough of its beginning. */
+const BACKUP_ID = /^(?:[\da-f]{4,64})?$/
+
+export const handleVolumeChange: Handle<VolumeChange> = (view, { name, action }, context) => {
+  const moment = { ...context, view }
+  checkVolume({ name, labels: new Map(), options: new Map() })
+  switch (action?.kind) {
+    case 'set':
+      return store(view, [set(moment, name, action.set)])
+    case 'move':
+      return store(view, move(moment, getVolume(view, name), getNode(view, action.move.nodeId)))
+    case 'promote':
+      return promote(moment, getVolume(view, name), action.promote)
+    case 'adopt':
+      return adopt(moment, findOrMake(moment, name), action.adopt)
+    case 'backup':
+      return store(view, backUp(moment, getVolume(view, name), action.backup))
+    case 'restore':
+      return restore(moment, findOrMake(moment, name), action.restore)
+    case 'cancel':
+      return store(view, [cancel(getVolume(view, name))])
+    case 'discard':
+      return store(view, [discard(moment, getVolume(view, name), action.discard.nodeId)])
+    case 'forget':
+      return store(view, [forget(moment, getVolume(view, name), action.forget.force)])
+    case undefined:
+      throw refusal('this version does not know the request about a volume')
+    default:
+      return action satisfies never
+  }
+}
+
+function set(moment: Moment, name: string, settings: VolumeSettings): SwarmVolume {
+  const { view } = moment
+  const volume = findOrMake(moment, name)
+  checkVolumeSettings(settings)
+  refuseIf(findMissingSecret(view, listSecretNames(settings.backup?.destination)))
+  if (settings.perNode) refuseBusy(volume)
+  const unfenced = listUserServices(view, [volume]).find(
+    ({ spec }) => !spec?.task?.disconnect?.stopAfterMs,
+  )?.spec?.annotations?.name
+  if (settings.maxLossMs > 0 && unfenced !== undefined)
+    refuseIf(
+      `max-loss needs a fence, or two tasks could write at once: first run 'tsswarm service update --disconnect-stop-after 10s ${unfenced}'`,
+    )
+  return { ...volume, settings }
+}
+
+function move(moment: Moment, volume: SwarmVolume, target: Node): readonly SwarmVolume[] {
+  const group = listGroup(moment.view, volume).filter((each) => each === volume || each.nodeId)
+  const plan = planMove(moment.view, group, target)
+  const what = `volume ${volume.name} cannot move to ${nameOfNode(target)}`
+  if (typeof plan === 'string') throw refusal(`${what}: ${plan}`, 'failed-precondition')
+  if (plan.volumes.length === 0) refuseIf(`${what}: it is there already`)
+  return beginMove(moment, plan, 'request')
+}
+
+function promote(moment: Moment, volume: SwarmVolume, request: VolumePromote): Handled {
+  const { view } = moment
+  const asked = request.nodeId === '' ? undefined : getNode(view, request.nodeId)
+  const group = listGroup(view, volume).filter(({ nodeId }) => nodeId === volume.nodeId)
+  const plan = planPromotion(moment, group, { nodeId: asked?.id })
+  if (typeof plan === 'string')
+    throw refusal(`volume ${volume.name} cannot be promoted: ${plan}`, 'failed-precondition')
+  if (isNodeUp(view, volume.nodeId) && !request.force)
+    return store(view, move(moment, volume, plan.target))
+  return store(view, beginPromotion(moment, plan, 'request'), warnOfWriters(view, volume))
+}
+
+function adopt(moment: Moment, volume: SwarmVolume, request: VolumeAdopt): Handled {
+  const { view } = moment
+  const node = getNode(view, request.nodeId)
+  refuseBusy(volume)
+  refuseIf(findMissingTool(node, []) ?? findUnfitness(view, [volume], node))
+  const claim = findClaim(volume, node, request)
+  if (claim === undefined)
+    throw refusal(
+      `${nameOfNode(node)} has no such copy of volume ${volume.name}: name a node that has one, or begin without data with --empty`,
+      'failed-precondition',
+    )
+  const plan = { kind: 'adopt', cause: 'request', nodeId: node.id, claim } as const
+  return store(
+    view,
+    beginOperation(moment, [volume], () => plan),
+    warnOfWriters(view, volume),
+  )
+}
+
+function findClaim(volume: SwarmVolume, node: Node, request: VolumeAdopt): VolumeClaim | undefined {
+  const claim = { mode: 'existing', fromEpoch: 0, isFirstUse: false } as const
+  if (request.empty) return request.epoch === 0 ? { ...claim, mode: 'empty' } : undefined
+  const kept = volume.copies.findLast(
+    ({ nodeId, epoch, reason }) =>
+      nodeId === node.id && reason !== 'unfinished' && (request.epoch || epoch) === epoch,
+  )
+  const isOwnFolder = node.id === volume.nodeId && request.epoch === 0
+  if (kept !== undefined && !isOwnFolder) return { ...claim, fromEpoch: kept.epoch }
+  return request.epoch === 0 && mayHaveVolume(node, volume.name) ? claim : undefined
+}
+
+function backUp(
+  moment: Moment,
+  volume: SwarmVolume,
+  request: VolumeBackup,
+): readonly SwarmVolume[] {
+  const backup = request.settings ?? volume.settings?.backup
+  if (backup === undefined)
+    throw refusal(`volume ${volume.name} has no destination for backups: name one with --to`)
+  checkBackupSettings(backup)
+  const plan = planBackup(moment.view, volume, backup)
+  if (typeof plan === 'string') throw refusal(plan, 'failed-precondition')
+  return beginOperation(moment, [volume], () => ({ ...plan, cause: 'request' }))
+}
+
+function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): Handled {
+  const { view } = moment
+  const { sourceName, snapshot, replace } = request
+  const source = findVolume(view, sourceName)
+  checkVolume({ name: sourceName, labels: new Map(), options: new Map() })
+  const destination = request.destination ?? source?.settings?.backup?.destination
+  if (destination === undefined)
+    throw refusal(`volume ${sourceName} has no destination for backups: name one with --from`)
+  checkDestination(destination)
+  if (!BACKUP_ID.test(snapshot)) throw refusal(`"${snapshot}" is not the id of a backup`)
+  refuseBusy(volume)
+  refuseIf(findMissingSecret(view, listSecretNames(destination)))
+  if (volume.nodeId !== '' && !replace)
+    throw refusal(
+      `volume ${volume.name} exists: restore into a new name, or add --replace, which keeps the present data aside`,
+      'already-exists',
+    )
+  const tools = wantsSnapshots(volume.settings)
+    ? (['restic', 'btrfs'] as const)
+    : (['restic'] as const)
+  const findObstacle = (node: Node): string | undefined =>
+    findUnfitness(view, [volume], node) ?? findMissingTool(node, tools)
+  const nodes =
+    request.nodeId === '' ? listRestoreNodes(view, volume, source) : [getNode(view, request.nodeId)]
+  const target = nodes.find((node) => findObstacle(node) === undefined)
+  if (target === undefined)
+    throw refusal(
+      `volume ${volume.name} cannot be restored: ${nodes.map(findObstacle)[0]}`,
+      'failed-precondition',
+    )
+  const labels = volume.labels.size === 0 ? (source?.labels ?? volume.labels) : volume.labels
+  const backup = { ...emptyBackupSettings, destination }
+  const plan = { kind: 'restore', cause: 'request', nodeId: target.id } as const
+  const begun = beginOperation(
+    moment,
+    [{ ...volume, labels, needsRestore: volume.nodeId === '' }],
+    () => ({ ...plan, backup, sourceName, snapshot }),
+  )
+  return store(view, begun, warnOfWriters(view, volume))
+}
+
+/** A backup to a folder is most likely to be found on the node that made it. */
+function listRestoreNodes(
+  view: View,
+  volume: SwarmVolume,
+  source: SwarmVolume | undefined,
+): readonly Node[] {
+  const group = listGroup(view, volume)
+  const homes = [...group, source].flatMap((each) => view.nodes.get(each?.nodeId ?? '') ?? [])
+  return [...homes, ...listTargets(view, group)]
+}
+
+function cancel(volume: SwarmVolume): SwarmVolume {
+  if (volume.operation === undefined)
+    throw refusal(`no operation on volume ${volume.name} is under way`, 'failed-precondition')
+  return { ...volume, operation: { ...volume.operation, error: 'it was cancelled' } }
+}
+
+function discard({ view, now }: Moment, volume: SwarmVolume, nodeId: string): SwarmVolume {
+  const isMeant = (copy: { readonly nodeId: string }): boolean =>
+    (nodeId || copy.nodeId) === copy.nodeId
+  const where = nodeId === '' ? '' : ` on ${nameOfNodeId(view, nodeId)}`
+  if (!volume.copies.some(isMeant)) refuseIf(`volume ${volume.name} has no kept copy${where}`)
+  const copies = volume.copies.map((copy) => (isMeant(copy) ? { ...copy, untilMs: now } : copy))
+  return { ...volume, copies }
+}
+
+function forget({ view, now }: Moment, volume: SwarmVolume, force: boolean): SwarmVolume {
+  const { name, nodeId, users, otherServiceIds, standbys, copies } = volume
+  const isMounted = [...users.map(({ serviceId }) => serviceId), ...otherServiceIds].some(
+    (id) => view.services.get(id) !== undefined,
+  )
+  if (isMounted) refuseIf(`a service mounts volume ${name}: remove or change the service first`)
+  refuseBusy(volume)
+  if (!force && !isNodeUp(view, nodeId) && standbys.length + copies.length > 0)
+    refuseIf(
+      `the home of volume ${name} is not up, so its other copies may be the last ones: add --force to delete them`,
+    )
+  const forgotten: SwarmVolume = {
+    ...volume,
+    isForgotten: true,
+    claim: undefined,
+    baseSnapshot: '',
+    standbys: [],
+    jobs: [],
+    copies: copies.map((copy) => ({ ...copy, untilMs: now })),
+  }
+  return withUntidy(
+    forgotten,
+    standbys.map((standby) => standby.nodeId),
+  )
+}
+
+function warnOfWriters(view: View, volume: SwarmVolume): readonly string[] {
+  const unfenced = isNodeUp(view, volume.nodeId)
+    ? undefined
+    : findUnfenced(listUnended(view, [volume]))
+  const home = nameOfNodeId(view, volume.nodeId)
+  return unfenced === undefined ? [] : [`${unfenced} on ${home}: make sure that ${home} is off`]
+}
+
+function store(
+  view: View,
+  volumes: readonly SwarmVolume[],
+  warnings: readonly string[] = [],
+): Handled {
+  return {
+    changes: volumes.map((object) => ({
+      kind: view.volumes.get(object.id) === undefined ? 'create' : 'update',
+      table: 'volumes',
+      object,
+    })),
+    reply: { id: volumes[0]?.operation?.id ?? '', warnings },
+  }
+}
+
+function findOrMake({ view, random }: Moment, name: string): SwarmVolume {
+  return findVolume(view, name) ?? { ...emptySwarmVolume, id: newId(random), name }
+}
+
+function getVolume(view: View, name: string): SwarmVolume {
+  const volume = findVolume(view, name)
+  if (volume === undefined) throw new SwarmError('not-found', `volume ${name} has no home`)
+  return volume
+}
+
+function getNode(view: View, id: string): Node {
+  const node = view.nodes.get(id)
+  if (node === undefined) throw new SwarmError('not-found', `node ${id} not found`)
+  return node
+}
+
+function refuseBusy({ name, operation }: SwarmVolume): void {
+  refuseIf(
+    operation &&
+      `volume ${name} is ${UNDER_WAY[operation.kind]}: wait, or run 'tsswarm volume cancel ${name}'`,
+  )
+}
+
+function refuseIf(reason: string | undefined): void {
+  if (reason !== undefined) throw refusal(reason, 'failed-precondition')
+}

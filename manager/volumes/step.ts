@@ -1,0 +1,22 @@
+/** The form of one step of the control loop in `volumes.ts`. */
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import type { Change } from '../store/change.ts'
+import type { Round } from '../store/round.ts'
+
+export type StepResult = {
+  /** The volumes as they should be. Those that equal the stored ones cause no change. */
+  readonly volumes?: readonly SwarmVolume[]
+  /** The cluster time at which the step must run again. */
+  readonly nextMs?: number | undefined
+  /** Why something that is due cannot begin. The text must not change with the time. */
+  readonly hindrance?: string | undefined
+}
+
+export type Step = (round: Round, volume: SwarmVolume) => StepResult
+
+/** What handlers and the control loop both have. */
+export type Moment = Pick<Round, 'view' | 'now' | 'wallMs' | 'random'>
+
+export function updateVolume(object: SwarmVolume): Change {
+  return { kind: 'update', table: 'volumes', object }
+}

@@ -1,0 +1,112 @@
+/** Says whether a node can become the home of a group of volumes, and why not. */
+import type { Node } from '../../proto/gen/objects.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { listVolumeMounts } from '../../rules/volume-mounts.ts'
+import { wantsSnapshots } from '../../rules/volume-settings.ts'
+import { nameOfNode } from '../model/node.ts'
+import { matchesPlacement } from '../model/outdated-task.ts'
+import { isHolding } from '../model/reservations.ts'
+import { couldAllRunOn } from '../model/room.ts'
+import {
+  isNodeUp,
+  listUserServices,
+  listVolumeTasks,
+  nameOfNodeId,
+} from '../model/volumes/homes.ts'
+import { UNDER_WAY } from '../model/volumes/placement.ts'
+import type { View } from '../store/view.ts'
+
+type Tool = 'rsync' | 'btrfs' | 'restic'
+
+const PACKAGES: Readonly<Record<Tool, string>> = {
+  rsync: 'rsync: install it there',
+  btrfs: 'btrfs: it needs the package btrfs-progs and a kernel with btrfs',
+  restic: 'restic: install it there',
+}
+
+export function findMissingTool(node: Node, tools: readonly Tool[]): string | undefined {
+  const support = node.description?.volumeSupport
+  if (support === undefined)
+    return `${nameOfNode(node)} cannot manage volumes: upgrade it, and let it use containerd`
+  const missing = tools.find((tool) => !support[tool])
+  return missing && `${nameOfNode(node)} lacks ${PACKAGES[missing]}`
+}
+
+/** Returns why no new operation can read the volume at its home. */
+export function findSourceObstacle(view: View, volume: SwarmVolume): string | undefined {
+  const { name, nodeId, operation, claim } = volume
+  const home = view.nodes.get(nodeId)
+  if (operation !== undefined) return `volume ${name} is ${UNDER_WAY[operation.kind]}`
+  if (nodeId === '') return `volume ${name} has no home yet, because no task has used it`
+  if (home === undefined || !isNodeUp(view, nodeId))
+    return `the home of volume ${name}, ${nameOfNodeId(view, nodeId)}, is not up`
+  if (claim === undefined) return undefined
+  return findMissingTool(home, []) ?? `${nameOfNode(home)} has not set up volume ${name} yet`
+}
+
+/** Returns why the tasks of the volumes could not use them on the node. */
+export function findUnfitness(
+  view: View,
+  volumes: readonly SwarmVolume[],
+  node: Node,
+): string | undefined {
+  const name = nameOfNode(node)
+  if (!isNodeUp(view, node.id)) return `${name} is not up`
+  if (node.spec?.availability !== 'active')
+    return `${name} has the availability ${node.spec?.availability}`
+  if (node.description?.diskFull) return `the disk of ${name} is full`
+  const excluded = listUserServices(view, volumes).find((each) => !matchesPlacement(each, node))
+  if (excluded !== undefined)
+    return `the constraints of service ${excluded.spec?.annotations?.name} exclude ${name}`
+  if (
+    !couldAllRunOn(
+      view,
+      node,
+      volumes.flatMap((volume) => listVolumeTasks(view, volume)),
+    )
+  )
+    return `the tasks do not fit on ${name}: check its reservations, ports, networks and affinities`
+  return volumes.map((volume) => findOtherUser(view, volume, node.id)).find(Boolean)
+}
+
+/** Returns why the volumes cannot be copied to the node. */
+export function findCopyObstacle(
+  view: View,
+  volumes: readonly SwarmVolume[],
+  target: Node,
+): string | undefined {
+  return volumes
+    .flatMap((volume) => {
+      const home = view.nodes.get(volume.nodeId)
+      const wants = wantsSnapshots(volume.settings)
+      const tool = wants && volume.hasSnapshots ? 'btrfs' : 'rsync'
+      const isClosed = home !== target && home?.description?.imagePort === 0
+      return [
+        home && findMissingTool(home, [tool]),
+        findMissingTool(target, wants ? [tool, 'btrfs'] : [tool]),
+        isClosed ? `${nameOfNode(home)} has not opened its port for other nodes` : undefined,
+        findOtherUser(view, volume, volume.nodeId),
+      ]
+    })
+    .find(Boolean)
+}
+
+export function countTasks(view: View, { id }: Node): number {
+  return [...view.tasks.by('node', id)].filter(isHolding).length
+}
+
+/** Such a task is not stopped for an operation, so it would write to a copy that is set aside. */
+function findOtherUser(view: View, volume: SwarmVolume, nodeId: string): string | undefined {
+  const task = volume.otherServiceIds
+    .flatMap((id) => [...view.tasks.by('service', id)])
+    .find(
+      (each) =>
+        each.nodeId === nodeId &&
+        isHolding(each) &&
+        listVolumeMounts(each).some(({ name }) => name === volume.name),
+    )
+  return (
+    task &&
+    `a service that keeps a copy on each node uses volume ${volume.name} on ${nameOfNodeId(view, nodeId)}`
+  )
+}

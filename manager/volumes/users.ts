@@ -1,0 +1,112 @@
+/**
+ * Keeps a stored volume in line with the services that mount its name. It creates the object, takes
+ * over declared settings, and decides which services are bound to the home.
+ */
+import { isEqual } from '../../lib/equal.ts'
+import { newId } from '../../lib/id.ts'
+import { sortByRank } from '../../lib/sort-by-rank.ts'
+import type { Node } from '../../proto/gen/objects.ts'
+import type { VolumeSettings } from '../../proto/gen/specs.ts'
+import { emptySwarmVolume, type SwarmVolume } from '../../proto/gen/volumes.ts'
+import { needsHome } from '../../rules/volume-settings.ts'
+import { isGlobal, isJob } from '../model/mode.ts'
+import { matchesPlacement } from '../model/outdated-task.ts'
+import { findDeclaration, findVolume, isSoleUser, waitsForHome } from '../model/volumes/homes.ts'
+import { isShared } from '../model/volumes/placement.ts'
+import type { Change } from '../store/change.ts'
+import type { Round } from '../store/round.ts'
+import type { View } from '../store/view.ts'
+import type { Use } from './mount-index.ts'
+import { updateVolume } from './step.ts'
+
+/** Returns the change that the volume of this name needs, if any. */
+export function reconcileUsers(
+  { view, random }: Round,
+  name: string,
+  mounted: readonly Use[],
+): Change | undefined {
+  const stored = findVolume(view, name)
+  const known = stored ?? { ...emptySwarmVolume, name }
+  const uses = sortUses(known, mounted)
+  const declared = uses.length === 0 ? known.declared : findDeclared(uses)
+  const settings = isEqual(declared, known.declared) ? known.settings : declared
+  const bound = listBound(view, { ...known, settings }, uses)
+  const volume: SwarmVolume = {
+    ...known,
+    declared,
+    settings,
+    labels: uses[0]?.service.spec?.annotations?.labels ?? known.labels,
+    users: bound.map(({ service, slot }) => ({ serviceId: service.id, slot })),
+    otherServiceIds: uses.filter((use) => !bound.includes(use)).map(({ service }) => service.id),
+  }
+  const isNeeded =
+    bound.length > 0 ||
+    volume.lastEpoch > 0 ||
+    !isEqual(settings, declared) ||
+    (uses.length > 0 && settings !== undefined)
+  if (stored === undefined)
+    return isNeeded
+      ? { kind: 'create', table: 'volumes', object: { ...volume, id: newId(random) } }
+      : undefined
+  if (!isNeeded) return { kind: 'remove', table: 'volumes', id: stored.id }
+  return isEqual(volume, stored) ? undefined : updateVolume(volume)
+}
+
+/** The first use is the one that matters most: usually the database, not its helper. */
+function sortUses(volume: SwarmVolume, uses: readonly Use[]): readonly Use[] {
+  const positions = new Map(volume.users.map(({ serviceId }, at) => [serviceId, at]))
+  const rankOf = (use: Use): readonly number[] => [
+    Number(isGlobal(use.service)),
+    Number(isJob(use.service)),
+    Number(!isOwner(volume, use)),
+    positions.get(use.service.id) ?? positions.size,
+    Number(!use.mount.isWritable),
+  ]
+  return sortByRank(
+    uses.toSorted((a, b) => (a.service.id < b.service.id ? -1 : 1)),
+    rankOf,
+  )
+}
+
+/** A service that is scaled to 0 keeps the home that it has, but asks for none. */
+function isOwner(volume: SwarmVolume, { service, mount }: Use): boolean {
+  const mode = service.spec?.mode
+  const isStopped = mode?.kind === 'replicated' && mode.replicated.replicas === 0
+  if (!isStopped) return isSoleUser(service, mount)
+  return volume.users[0]?.serviceId === service.id
+}
+
+function findDeclared(uses: readonly Use[]): VolumeSettings | undefined {
+  return uses.map(({ service, mount }) => findDeclaration(service, mount)?.settings).find(Boolean)
+}
+
+/**
+ * Returns the uses that are bound to the home. A service is left out if its constraints allow no
+ * node that the services before it allow.
+ */
+function listBound(view: View, volume: SwarmVolume, uses: readonly Use[]): readonly Use[] {
+  const { name, nodeId, settings } = volume
+  const [first, ...others] = uses.filter(({ service }) => !isGlobal(service))
+  if (first === undefined || settings?.perNode) return []
+  const isOwned = needsHome(settings) || uses.some((use) => isOwner(volume, use))
+  if (!isOwned || isShared(view, name, nodeId)) return []
+  const bound = [first]
+  let nodes: readonly Node[] | undefined
+  for (const use of others) {
+    if ((use.service.spec?.task?.placement?.constraints.length ?? 0) > 0) {
+      nodes ??= listHomes(view, volume).filter((node) => matchesPlacement(first.service, node))
+      const common = nodes.filter((node) => matchesPlacement(use.service, node))
+      const isElsewhere = [...view.nodes.list()].some((node) => matchesPlacement(use.service, node))
+      if (common.length > 0) nodes = common
+      else if (isElsewhere) continue
+    }
+    bound.push(use)
+  }
+  return bound
+}
+
+/** An upgrade must move no data, so the home of an upgraded swarm gives way to no second user. */
+function listHomes(view: View, volume: SwarmVolume): readonly Node[] {
+  const home = view.nodes.get(volume.nodeId)
+  return home === undefined || waitsForHome(view, volume) ? [...view.nodes.list()] : [home]
+}

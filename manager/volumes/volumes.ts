@@ -1,0 +1,113 @@
+/**
+ * The control loop for volumes that have a home (docs/contributing/volumes.md). It checks one volume
+ * at a time, and makes the first change that one of `STEPS` asks for. That change brings the volume
+ * back to the loop, so each step sees a settled result of the steps before it.
+ */
+import { isEqual } from '../../lib/equal.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
+import { findVolume } from '../model/volumes/homes.ts'
+import { type KeyOutcome, NOTHING, newReconciler } from '../orchestrator/reconciler.ts'
+import { earlier } from '../orchestrator/timers.ts'
+import type { Reconcile, Round } from '../store/round.ts'
+import { adoptCopy } from './adoption.ts'
+import { failOver } from './failover.ts'
+import { issueJobs, takeReports } from './jobs.ts'
+import { MountIndex } from './mount-index.ts'
+import { moveIfDue } from './moves.ts'
+import { advanceOperation } from './operations.ts'
+import { backUpIfDue } from './schedule.ts'
+import { chooseStandbys } from './standbys.ts'
+import { type Step, updateVolume } from './step.ts'
+import { reconcileUsers } from './users.ts'
+
+const STEPS: readonly Step[] = [
+  takeReports,
+  advanceOperation,
+  adoptCopy,
+  failOver,
+  moveIfDue,
+  backUpIfDue,
+  chooseStandbys,
+  issueJobs,
+]
+/** Marks the key of a forgotten volume, whose name another volume may have taken. */
+const FORGOTTEN = '/'
+
+export function newVolumeReconciler(): Reconcile {
+  const index = new MountIndex()
+  /** The round in which a move last began. Two moves of one round would not know of each other. */
+  let movedIn: Round | undefined
+  return newReconciler({
+    listTouched: (round) => listTouched(round, index),
+    reconcileKey: (round, key) => {
+      if (key.startsWith(FORGOTTEN)) return reconcileForgotten(round, key.slice(FORGOTTEN.length))
+      const volume = findVolume(round.view, key)
+      const change = reconcileUsers(round, key, index.listUses(round.view, key))
+      if (change !== undefined) return { changes: [change] }
+      if (volume === undefined) return NOTHING
+      const outcome = takeStep(round, volume, STEPS)
+      if (volume.operation !== undefined || !beginsMove(outcome)) return outcome
+      if (movedIn === round) return { changes: [], nextMs: round.now }
+      movedIn = round
+      return outcome
+    },
+    subjectOf: (id) => ({ table: 'volumes', id }),
+    keysPerRound: 100,
+  })
+}
+
+function listTouched(round: Round, index: MountIndex): Iterable<string> {
+  const { view, changed } = round
+  if (!supportsVersion(view, VOLUMES_SINCE)) return []
+  const isAll = changed.all || changed.ids.clusters.size > 0
+  const keys = new Set(index.update(view, { ...changed, all: isAll }))
+  const touch = (volume: SwarmVolume | undefined): void => {
+    if (volume === undefined) return
+    keys.add(volume.name)
+    if (volume.isForgotten) keys.add(FORGOTTEN + volume.id)
+  }
+  if (isAll || changed.ids.nodes.size > 0) {
+    for (const name of index.listNames()) keys.add(name)
+    for (const volume of view.volumes.list()) touch(volume)
+  }
+  for (const id of changed.ids.volumes) touch(view.volumes.get(id))
+  // An operation can wait for any task, also for one whose service is gone.
+  if (changed.ids.tasks.size > 0)
+    for (const phase of ['preparing', 'stopping'])
+      for (const volume of view.volumes.by('phase', phase)) touch(volume)
+  return keys
+}
+
+function takeStep(round: Round, volume: SwarmVolume, steps: readonly Step[]): KeyOutcome {
+  let nextMs: number | undefined
+  let hindrance = ''
+  for (const step of steps) {
+    const result = step(round, volume)
+    const changed = (result.volumes ?? []).filter(
+      (each) => !isEqual(each, round.view.volumes.get(each.id)),
+    )
+    if (changed.length > 0) return { changes: changed.map(updateVolume) }
+    nextMs = earlier(nextMs, result.nextMs)
+    hindrance ||= result.hindrance ?? ''
+  }
+  const changes = hindrance === volume.hindrance ? [] : [updateVolume({ ...volume, hindrance })]
+  return { changes, nextMs }
+}
+
+function beginsMove({ changes }: KeyOutcome): boolean {
+  return changes.some(
+    (change) =>
+      change.kind === 'update' &&
+      change.table === 'volumes' &&
+      change.object.operation?.kind === 'move',
+  )
+}
+
+function reconcileForgotten(round: Round, id: string): KeyOutcome {
+  const volume = round.view.volumes.get(id)
+  if (volume === undefined) return NOTHING
+  if (volume.copies.length + volume.untidyNodeIds.length === 0)
+    return { changes: [{ kind: 'remove', table: 'volumes', id }] }
+  return takeStep(round, volume, [takeReports, issueJobs])
+}

@@ -1,0 +1,58 @@
+/** Finds the named volumes that a task mounts, before the task has a node. */
+import { SwarmError } from '../lib/errors.ts'
+import { emptyTask, type Task } from '../proto/gen/objects.ts'
+import { emptyContainerSpec, type Mount } from '../proto/gen/specs.ts'
+import { expandContainer } from './task-template.ts'
+
+export type VolumeMount = {
+  /** The name after its templates are expanded. */
+  readonly name: string
+  readonly source: string
+  readonly isWritable: boolean
+  /** Whether each slot of the service has its own name. */
+  readonly isPerSlot: boolean
+  /**
+   * Whether the volume can have a home. It cannot if it has driver options, or if its name depends
+   * on the node or the task. A name of the second kind is only good for comparisons on one node.
+   */
+  readonly isMovable: boolean
+}
+
+export type Mounter = Pick<Task, 'spec' | 'serviceId' | 'serviceAnnotations' | 'slot'> & {
+  readonly id?: string
+}
+
+const NONE: readonly VolumeMount[] = []
+
+export function listVolumeMounts(task: Mounter): readonly VolumeMount[] {
+  const mounts = task.spec?.container?.mounts
+  if (mounts === undefined || mounts.length === 0) return NONE
+  return mounts.flatMap((mount) => {
+    if (mount.type !== 'volume' || mount.source === '') return []
+    const { source, readOnly, volumeOptions } = mount
+    const name = expand(mount, task, 'a')
+    if (name === undefined) return []
+    const isFixed = name === expand(mount, { ...task, id: 'other' }, 'b')
+    return {
+      name,
+      source,
+      isWritable: !readOnly,
+      isPerSlot: isFixed && name !== expand(mount, { ...task, slot: task.slot + 1 }, 'a'),
+      isMovable: isFixed && volumeOptions.size === 0,
+    }
+  })
+}
+
+/** Returns undefined if a template fails. The agent then rejects the task with the reason. */
+function expand(mount: Mount, task: Mounter, node: string): string | undefined {
+  if (!mount.source.includes('{{')) return mount.source
+  const host = { hostname: node, platform: { architecture: node, os: node } }
+  const container = { ...emptyContainerSpec, mounts: [mount] }
+  try {
+    const placed = { ...emptyTask, ...task, nodeId: node }
+    return expandContainer(container, placed, host).mounts[0]?.source
+  } catch (error) {
+    if (error instanceof SwarmError) return undefined
+    throw error
+  }
+}

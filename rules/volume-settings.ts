@@ -1,0 +1,124 @@
+/** The defaults and limits of a volume's settings (docs/volumes.md, docs/backups.md). */
+import { formatBytes, formatMilliseconds, MIB } from '../lib/amount.ts'
+import { DAY_MS, MINUTE_MS, SECOND_MS } from '../lib/clock.ts'
+import { refusal } from '../lib/errors.ts'
+import type { BackupDestination, BackupSettings, VolumeSettings } from '../proto/gen/specs.ts'
+
+const SIZE_BYTES = 10 * 1_024 * MIB
+/** btrfs reserves about 100 MiB for itself. */
+const SIZE_BYTES_MIN = 256 * MIB
+const STANDBYS_MAX = 4
+const INTERVAL_MS = MINUTE_MS
+const INTERVAL_MIN_MS = 5 * SECOND_MS
+const BACKUP_EVERY_MIN_MS = MINUTE_MS
+/** The API counts nanoseconds, and a JSON number holds only 104 days of them exactly. */
+const DURATION_MAX_MS = 100 * DAY_MS
+const TEXT_LENGTH_MAX = 4_096
+
+export type RepositoryKind = 'folder' | 'sftp' | 's3'
+
+export function wantsSnapshots(settings: VolumeSettings | undefined): boolean {
+  return settings !== undefined && (settings.snapshots || settings.standbys > 0)
+}
+
+/** Returns whether the settings work only if the volume has a home. */
+export function needsHome(settings: VolumeSettings | undefined): boolean {
+  return wantsSnapshots(settings) || settings?.backup !== undefined
+}
+
+export function getSizeBytes(settings: VolumeSettings | undefined): number {
+  return settings?.sizeBytes || SIZE_BYTES
+}
+
+export function getIntervalMs(settings: VolumeSettings | undefined): number {
+  return settings?.intervalMs || INTERVAL_MS
+}
+
+export function getKeepOldMs(settings: VolumeSettings | undefined): number {
+  return settings?.keepOldMs ?? DAY_MS
+}
+
+/** Returns where a repository is stored, or undefined if tsswarm does not support it. */
+export function findRepositoryKind(repository: string): RepositoryKind | undefined {
+  if (/\p{Cc}/u.test(repository)) return undefined
+  if (/^\/./.test(repository)) return 'folder'
+  // `ssh` would read a user or host that starts with a dash as an option.
+  if (/^sftp:(?:\w[\w.-]*@)?\w[\w.-]*:[^/]*\/?.+$/.test(repository)) return 'sftp'
+  if (/^sftp:\/\/(?:\w[\w.-]*@)?(?:\w[\w.-]*|\[[\da-f:]+\])(?::\d{1,5})?\/.+$/i.test(repository))
+    return 'sftp'
+  return /^s3:(?:https?:\/\/)?[\w[][^/@\s]*\/[^/\s]\S*$/.test(repository) ? 's3' : undefined
+}
+
+/** Throws SwarmError `invalid-argument` if the settings contradict each other or exceed a limit. */
+export function checkVolumeSettings(settings: VolumeSettings): void {
+  const { perNode, sizeBytes, standbys, intervalMs, maxLossMs, keepOldMs = 0, backup } = settings
+  if (perNode && needsHome(settings))
+    throw refusal('per-node excludes snapshots, standbys and backups, because they need a home')
+  if (sizeBytes > 0 && !wantsSnapshots(settings))
+    throw refusal('size needs snapshots or standbys: a plain volume has no size of its own')
+  if (sizeBytes > 0 && sizeBytes < SIZE_BYTES_MIN)
+    throw refusal(`size must be at least ${formatBytes(SIZE_BYTES_MIN)}`)
+  if (standbys > STANDBYS_MAX) throw refusal(`standbys must be at most ${STANDBYS_MAX}`)
+  if (standbys === 0 && intervalMs + maxLossMs > 0)
+    throw refusal('interval and max-loss need at least one standby')
+  if (intervalMs > 0) checkDuration('interval', intervalMs, INTERVAL_MIN_MS)
+  // A copy is one interval old when the next one begins, and that one takes time too.
+  if (maxLossMs > 0) checkDuration('max-loss', maxLossMs, 2 * getIntervalMs(settings))
+  checkDuration('keep-old', keepOldMs, 0)
+  if (backup === undefined) return
+  checkBackupSettings(backup)
+  if (
+    backup.everyMs > 0 &&
+    !wantsSnapshots(settings) &&
+    !backup.stop &&
+    backup.command.length === 0
+  )
+    throw refusal(
+      'a scheduled backup would read files while they change: turn on snapshots, give a command that writes a dump, or let it stop the tasks',
+    )
+}
+
+export function checkBackupSettings(backup: BackupSettings): void {
+  const { everyMs, atMs, keep, command, service, stop } = backup
+  checkDestination(backup.destination)
+  if (everyMs > 0) checkDuration('the time between backups', everyMs, BACKUP_EVERY_MIN_MS)
+  if (atMs > 0 && everyMs === 0) throw refusal('a time of day needs a schedule: add "every"')
+  if (atMs >= DAY_MS) throw refusal('the time of day must be before 24:00')
+  if (keep !== undefined && keep.last + keep.daily + keep.weekly + keep.monthly === 0)
+    throw refusal('the retention would keep no backup: raise one of its numbers, or leave it out')
+  if (stop && command.length > 0)
+    throw refusal('a command needs a running task, so it cannot be combined with "stop"')
+  if (service !== '' && command.length === 0) throw refusal('a service needs a command to run')
+  const text = command.join(' ') + service
+  if (command[0] === '' || text.includes('\0') || text.length > TEXT_LENGTH_MAX)
+    throw refusal(
+      `the command must name a program, and have no zero byte and at most ${TEXT_LENGTH_MAX} characters`,
+    )
+}
+
+export function checkDestination(destination: BackupDestination | undefined): void {
+  const { repository = '', passwordSecret = '', credentialsSecret = '' } = destination ?? {}
+  const kind = repository.length > TEXT_LENGTH_MAX ? undefined : findRepositoryKind(repository)
+  // The message leaves the value out, because a URL may contain a password.
+  if (kind === undefined)
+    throw refusal(
+      'the destination of a backup must be /PATH, sftp:USER@HOST:PATH or s3:HOST/BUCKET[/PATH]',
+    )
+  if (passwordSecret === '')
+    throw refusal('backups are encrypted: name the secret that holds the password')
+  if (kind === 'folder' && credentialsSecret !== '')
+    throw refusal('a backup to a folder takes no credentials')
+  if (kind !== 'folder' && credentialsSecret === '')
+    throw refusal(`a backup to ${kind.toUpperCase()} needs a secret with its credentials`)
+}
+
+/** Returns the names of the secrets that a destination needs. */
+export function listSecretNames(destination: BackupDestination | undefined): readonly string[] {
+  const { passwordSecret = '', credentialsSecret = '' } = destination ?? {}
+  return [passwordSecret, credentialsSecret].filter((name) => name !== '')
+}
+
+function checkDuration(what: string, ms: number, minMs: number): void {
+  if (ms < minMs) throw refusal(`${what} must be at least ${formatMilliseconds(minMs)}`)
+  if (ms > DURATION_MAX_MS) throw refusal(`${what} must be at most 100 days`)
+}
