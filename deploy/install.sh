@@ -212,6 +212,16 @@ version=$("$here/bin/node" -p 'require(process.argv[1]).version' "$here/package.
 "$here/deploy/packages.sh" wg:wireguard-tools ||
   say 'Without wg this host runs no tasks on encrypted networks.'
 
+# Each package is installed by itself, because some distributions lack one. RHEL has no btrfs.
+"$here/deploy/packages.sh" rsync:rsync ||
+  say 'Without rsync this host cannot move volumes or keep standbys of them.'
+"$here/deploy/packages.sh" btrfs:btrfs-progs mkfs.btrfs:btrfs-progs losetup:mount ||
+  say 'Without btrfs this host has no volumes with snapshots.'
+"$here/deploy/packages.sh" restic:restic ||
+  say 'Without restic this host cannot back up or restore volumes.'
+"$here/deploy/packages.sh" ssh:openssh-client ssh-agent:openssh-client ||
+  say 'Without ssh this host cannot reach backups over SFTP.'
+
 if [ "$(cat /sys/module/apparmor/parameters/enabled 2>/dev/null)" = Y ]; then
   "$here/deploy/packages.sh" apparmor_parser:apparmor ||
     say 'Without apparmor_parser this host runs containers without an AppArmor profile.'

@@ -66,7 +66,8 @@ if ! command -v apt-get >/dev/null 2>&1; then
   common='conntrack=conntrack-tools xz-utils=xz tini=catatonit tini-static=catatonit mount=util-linux'
   if command -v dnf >/dev/null 2>&1; then
     # shellcheck disable=SC2086
-    names=$(translate $common iproute2=iproute busybox-static=busybox passwd=shadow-utils)
+    names=$(translate $common iproute2=iproute busybox-static=busybox passwd=shadow-utils \
+      openssh-client=openssh-clients)
     case " $names " in
       *' containerd '*) hint="RHEL has no containerd: add Docker's repository and install containerd.io" ;;
       *) hint= ;;
@@ -75,7 +76,8 @@ if ! command -v apt-get >/dev/null 2>&1; then
   fi
   if command -v zypper >/dev/null 2>&1; then
     # shellcheck disable=SC2086
-    names=$(translate $common apparmor=apparmor-parser passwd=shadow)
+    names=$(translate $common apparmor=apparmor-parser passwd=shadow btrfs-progs=btrfsprogs \
+      openssh-client=openssh-clients)
     fail 2 "missing: $names" "as root: zypper install $names"
   fi
   fail 2 "missing: $missing" "install these with this system's package manager"

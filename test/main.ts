@@ -64,6 +64,13 @@ const E2E_COMMANDS = [
   'setpriv:util-linux',
   'xz:xz-utils',
   'bzip2:bzip2',
+  'rsync:rsync',
+  'restic:restic',
+  'btrfs:btrfs-progs',
+  'losetup:mount',
+  'ssh:openssh-client',
+  'sshd:openssh-server',
+  'setfattr:attr',
 ]
 /** Exit status of `deploy/packages.sh` if commands are missing and the system has no apt-get. */
 const NO_APT_STATUS = 2

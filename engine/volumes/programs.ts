@@ -22,7 +22,7 @@ export type ProgramExit = {
 export type Program = {
   /** Writes to the program's input, and reads its output. `end()` closes only the input. */
   readonly io: Duplex
-  /** Settles when no process of the program is left. It rejects only if the keeper is lost. */
+  /** Settles when no process of the program is left. It never rejects. */
   readonly ended: Promise<ProgramExit>
 }
 

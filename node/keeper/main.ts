@@ -27,6 +27,7 @@ import { ProcessProbes } from './process-probes.ts'
 import { ProcessTable } from './process-table.ts'
 import { type KeeperRequest, PROTOCOL_VERSION } from './protocol.ts'
 import { KeeperServer } from './server.ts'
+import { startProgram } from './start-program.ts'
 import { writeSysctl } from './sysctl.ts'
 
 const { values } = parseArgs({
@@ -110,6 +111,9 @@ async function runKeeper(paths: HostPaths): Promise<void> {
         return {}
       case 'run':
         return commands.run(request)
+      case 'start-program':
+        await startProgram(request)
+        return {}
       case 'sysctl':
         writeSysctl(request.path, request.value)
         return {}

@@ -20,12 +20,18 @@ import type { LogLimits } from '../../rules/log-driver.ts'
  * replaces a running keeper only if their versions differ. The version must therefore be increased
  * whenever the meaning of a message changes, and whenever a bug fix must reach running keepers.
  */
-export const PROTOCOL_VERSION = 8
+export const PROTOCOL_VERSION = 9
 /**
  * The maximum size of a frame between the daemon and the keeper. A larger frame closes the
  * connection. For comparison, an `nft` script for 1,000 tasks is 200 KiB.
  */
 export const FRAME_BYTES_MAX: number = 8 * 1024 * 1024
+
+/**
+ * How often the keeper connects to the daemon for a program. The connections are, in this order:
+ * the program's input and output, the control connection, and the program's standard error.
+ */
+export const PROGRAM_CONNECTIONS = 3
 
 const LENGTH_BYTES = 4
 const TASK_ID = /^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$/
@@ -44,6 +50,7 @@ export type KeeperRequest =
   | { readonly kind: 'probe'; readonly isNew?: boolean }
   | { readonly kind: 'containerd' }
   | CommandRequest
+  | StartProgramRequest
   | { readonly kind: 'sysctl'; readonly path: string; readonly value: string }
   | { readonly kind: 'open-logs'; readonly taskId: string; readonly logs: LogLimits }
   | { readonly kind: 'close-logs'; readonly taskId: string }
@@ -87,6 +94,15 @@ export type CommandRequest = {
   readonly argv: readonly string[]
   readonly input: string
   readonly timeoutMs: number
+}
+
+export type StartProgramRequest = {
+  readonly kind: 'start-program'
+  readonly argv: readonly string[]
+  readonly env: readonly string[]
+  readonly directory: string
+  /** The path of the socket on which the daemon waits for the program's connections. */
+  readonly socket: string
 }
 
 export type OpenPortsRequest = TaskPorts & { readonly kind: 'open-ports' }
@@ -204,6 +220,14 @@ export function decodeRequest(fields: Fields): KeeperRequest {
         argv: fields.texts('argv'),
         input: fields.text('input'),
         timeoutMs: fields.integer('timeoutMs'),
+      }
+    case 'start-program':
+      return {
+        kind,
+        argv: fields.texts('argv'),
+        env: fields.texts('env'),
+        directory: fields.text('directory'),
+        socket: fields.text('socket'),
       }
     case 'sysctl':
       return { kind, path: fields.text('path'), value: fields.text('value') }

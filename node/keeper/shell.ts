@@ -161,7 +161,7 @@ function textOf({ pieces, end }: Output): string {
  * Returns the full path of a program by searching PATH. With a full path, the shell cannot run a
  * builtin of the same name instead.
  */
-function findProgram(name: string): string {
+export function findProgram(name: string): string {
   const folders = name.includes('/') ? [''] : (process.env['PATH'] ?? DEFAULT_PATH).split(':')
   const found = folders.map((folder) => join(folder, name)).find(isProgram)
   if (name !== '' && found !== undefined) return found

@@ -13,6 +13,7 @@ export type System = {
 const BOOT = ['linux-image-amd64', 'initramfs-tools', 'kmod', 'qemu-guest-agent', 'busybox-static']
 const NETWORK_TOOLS = ['iproute2', 'nftables', 'conntrack', 'wireguard-tools', 'iptables']
 const RUNTIME = ['containerd', 'runc', 'tini']
+const VOLUME_TOOLS = ['rsync', 'restic', 'btrfs-progs', 'openssh-client']
 const SERVER = ['systemd', 'systemd-sysv', 'dbus', 'udev', 'apparmor', 'procps', 'libstdc++6']
 
 /** Debian 12's kernel and network tools, without systemd. */
@@ -27,7 +28,7 @@ export const KERNEL_ONLY: System = {
 export const DEBIAN_11: System = {
   name: 'debian-11',
   suite: 'bullseye',
-  packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME],
+  packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME, ...VOLUME_TOOLS],
   downloads: [],
 }
 
@@ -36,13 +37,21 @@ export const DEBIAN_12: System = {
   name: 'debian-12',
   suite: 'bookworm',
   packages: [...BOOT, ...SERVER, 'iproute2', 'ufw'],
-  downloads: [...RUNTIME, ...NETWORK_TOOLS],
+  downloads: [...RUNTIME, ...NETWORK_TOOLS, ...VOLUME_TOOLS],
 }
 
 export const DEBIAN_13: System = {
   name: 'debian-13',
   suite: 'trixie',
-  packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME, 'firewalld', 'nfs-kernel-server'],
+  packages: [
+    ...BOOT,
+    ...NETWORK_TOOLS,
+    ...SERVER,
+    ...RUNTIME,
+    ...VOLUME_TOOLS,
+    'firewalld',
+    'nfs-kernel-server',
+  ],
   downloads: [],
 }
 
@@ -50,6 +59,6 @@ export const DEBIAN_13: System = {
 export const UNSTABLE: System = {
   name: 'debian-unstable',
   suite: 'unstable',
-  packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME],
+  packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME, ...VOLUME_TOOLS],
   downloads: ['passwd', 'mount', 'tini-static'],
 }

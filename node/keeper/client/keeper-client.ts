@@ -18,6 +18,7 @@ import {
   readProcessStatus,
   readTaskPorts,
   type StartProcessRequest,
+  type StartProgramRequest,
   type TaskPorts,
 } from '../protocol.ts'
 import { reportWait } from '../waiting.ts'
@@ -108,6 +109,11 @@ export class KeeperClient {
       stdout: result.text('stdout'),
       stderr: result.text('stderr'),
     }
+  }
+
+  /** Starts a program that talks to the daemon directly. Only `node/programs.ts` calls this. */
+  async startProgram(request: Omit<StartProgramRequest, 'kind'>): Promise<void> {
+    await this.#connection.call({ kind: 'start-program', ...request })
   }
 
   /** Sets a kernel setting below /proc/sys, e.g. `net/ipv4/ip_forward`. */
