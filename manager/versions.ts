@@ -58,6 +58,8 @@ export function findDowngrade(view: View, version: number = CLUSTER_VERSION): st
  * support yet (see `model/spec-versions.ts`).
  */
 export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmError | undefined {
+  if (body?.kind === 'stackDeploy' && body.stackDeploy.services.some(({ volumes }) => volumes[0]))
+    return refuseNewFeature(view, { name: 'x-tsswarm on a volume', since: VOLUMES_SINCE })
   if (isAboutStacks(body)) return refuseNewFeature(view, { name: 'tsswarm stack', since: 3 })
   // An older leader would not enforce the quota.
   if (body?.kind === 'tokenCreate' && body.tokenCreate.token?.quota !== undefined)

@@ -19,6 +19,14 @@ export const fileMode: Shape = {
   },
 }
 
+export const timeOfDay: Shape = {
+  check: (node, path) => {
+    if (!/^(?:[01]?\d|2[0-3]):[0-5]\d$/.test(valueText(node)))
+      throw refuseNode(node, path, `invalid time "${valueText(node)}": write 03:00 or 22:30`)
+  },
+  print: valueText,
+}
+
 export const ulimit: Shape = either({
   value: integer({ keepsZero: true }),
   map: object({ soft: integer(), hard: integer() }, { required: ['soft', 'hard'] }),

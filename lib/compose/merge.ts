@@ -29,6 +29,7 @@ const MERGERS = newPathTable<Merger>({
   'networks.*.ipam.config': mergePools,
   'networks.*.labels': joinPairs,
   'volumes.*.labels': joinPairs,
+  'volumes.*.x-tsswarm.backup.command': replace,
   'services.*.annotations': joinPairs,
   'services.*.build': mergeBuild,
   'services.*.build.additional_contexts': joinPairs,

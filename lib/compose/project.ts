@@ -313,6 +313,11 @@ function withoutUnused(model: JsonObject): JsonObject {
     for (const [, volume] of entriesAt(service, 'volumes'))
       if (at(volume, 'type') === 'volume') use('volumes', at(volume, 'source'))
   }
+  for (const name of used.get('volumes') ?? [])
+    for (const key of ['password_secret', 'credentials_secret']) {
+      const secret = at(model, 'volumes', name, 'x-tsswarm', 'backup', key)
+      if (secret !== undefined) use('secrets', secret)
+    }
   const kept = Object.entries(model).map(([section, value]) => {
     if (!['networks', 'volumes', 'secrets', 'configs', 'models'].includes(section))
       return [section, value] as const

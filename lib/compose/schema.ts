@@ -12,6 +12,7 @@ import {
   providerOptions,
   sshKeys,
   storageOptions,
+  timeOfDay,
   ulimit,
 } from './attribute-shapes.ts'
 import {
@@ -293,6 +294,40 @@ const extensionKeys = object(
   { isClosed: true },
 )
 
+const copies = integer({ min: 0 })
+
+const backupKeys = object(
+  {
+    to: text(),
+    password_secret: text(),
+    credentials_secret: text(),
+    every: duration(),
+    at: timeOfDay,
+    keep: object(
+      { last: copies, daily: copies, weekly: copies, monthly: copies },
+      { isClosed: true },
+    ),
+    command: { check: command.check, print: command.print },
+    service: text(),
+    stop: flag(),
+  },
+  { required: ['to', 'password_secret'], isClosed: true },
+)
+
+const volumeExtensionKeys = object(
+  {
+    per_node: flag(),
+    snapshots: flag(),
+    size: size({ types: ['integer', 'string'], min: 0 }),
+    standbys: copies,
+    interval: duration(),
+    max_loss: duration(),
+    keep_old: duration({ keepsZero: true }),
+    backup: backupKeys,
+  },
+  { isClosed: true },
+)
+
 export const SERVICE_KEYS: Readonly<Record<string, Shape>> = {
   profiles: texts,
   annotations: pairs(),
@@ -485,7 +520,14 @@ export const PROJECT_SHAPE: Shape = object({
   networks: mapOf(optional(network)),
   volumes: mapOf(
     optional(
-      object({ name: text(), driver: text(), driver_opts: options(), external, labels: pairs() }),
+      object({
+        name: text(),
+        driver: text(),
+        driver_opts: options(),
+        external,
+        labels: pairs(),
+        'x-tsswarm': volumeExtensionKeys,
+      }),
     ),
   ),
   secrets: mapOf(object({ ...fileObject, driver: text(), driver_opts: options() })),

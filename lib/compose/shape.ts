@@ -364,8 +364,20 @@ export function withDefault(shape: Shape, absent: Json = {}): Shape {
 
 function suggest(name: string, known: readonly string[]): string {
   const normal = (word: string): string => word.toLowerCase().replaceAll(/[^a-z]|s$/g, '')
-  const close = known.find((each) => normal(each) === normal(name))
+  const close =
+    known.find((each) => normal(each) === normal(name)) ??
+    known.find((each) => isOneSlipAway(normal(each), normal(name)))
   return close === undefined ? '' : `: did you mean "${close}"?`
+}
+
+/** Returns whether the words differ only in one letter, or in the order of two neighbours. */
+function isOneSlipAway(left: string, right: string): boolean {
+  if (left.length < 4 || Math.abs(left.length - right.length) > 1) return false
+  let at = 0
+  while (at < left.length && left[at] === right[at]) at++
+  const [a, b] = [left.slice(at), right.slice(at)]
+  const swapped = a.charAt(1) + a.charAt(0) + a.slice(2)
+  return a.slice(1) === b.slice(1) || a.slice(1) === b || a === b.slice(1) || swapped === b
 }
 
 const PAIR_VALUES: readonly ValueType[] = ['string', 'number', 'boolean', 'null']

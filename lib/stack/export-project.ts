@@ -9,6 +9,7 @@ import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } fro
 import type { VolumeSections } from './export-mounts.ts'
 import { stripStack } from './export-names.ts'
 import { exportService } from './export-service.ts'
+import { exportVolumeSettings, listBackupSecrets } from './export-volumes.ts'
 import { unlessEmpty } from './mapping.ts'
 
 /**
@@ -24,12 +25,22 @@ export function exportProject(stack: string, objects: Json): string {
  */
 export function listOmissions(changes: readonly Json[]): readonly string[] {
   return changes
-    .filter((change) => textAt(change, 'Action') !== 'none')
+    .filter((change) => textAt(change, 'Action') !== 'none' && !onlyMarksExternal(change))
     .map((change) => {
       const paths = [...new Set(listAt(change, 'Fields').map((field) => textAt(field, 'Path')))]
       const what = `${textAt(change, 'Kind')} ${textAt(change, 'Name')}`
       return `the file does not describe ${what} completely: a deployment would change ${paths.join(', ') || 'it'}`
     })
+}
+
+/** Docker clients and older versions do not tell the managers that a volume is external. */
+function onlyMarksExternal(change: Json): boolean {
+  const fields = listAt(change, 'Fields')
+  const isMark = (field: Json): boolean =>
+    textAt(field, 'Path') === 'Volumes' &&
+    at(field, 'After', 'External') === true &&
+    at(field, 'After', 'Settings') === undefined
+  return fields.length > 0 && fields.every(isMark)
 }
 
 function toModel(stack: string, objects: Json): JsonObject {
@@ -48,7 +59,8 @@ function toModel(stack: string, objects: Json): JsonObject {
   const sources = services.flatMap((spec) =>
     listAt(spec, 'TaskTemplate', 'ContainerSpec', 'Mounts').map((mount) => textAt(mount, 'Source')),
   )
-  const all = new Set([...networks, ...sources, ...used('Secret'), ...used('Config')])
+  const secrets = [...used('Secret'), ...services.flatMap(listBackupSecrets)]
+  const all = new Set([...networks, ...sources, ...secrets, ...used('Config')])
   // An object's key in the Compose file is normally its name without the stack prefix: in the stack
   // `shop`, `shop_data` gets the key `data`. If the stack also uses an external object named
   // `data`, the keys would collide. In that case, `shop_data` keeps its full name as the key.
@@ -59,7 +71,13 @@ function toModel(stack: string, objects: Json): JsonObject {
   const named = services.map((spec) => {
     const service = stripStack(textAt(spec, 'Name'), stack)
     const names = { stack, service, services: serviceNames, keyOf }
-    return [service, exportService(spec, names, volumes)] as const
+    const exported = exportService(spec, names, volumes)
+    for (const declaration of listAt(spec, 'Volumes')) {
+      const key = keyOf(textAt(declaration, 'Source'))
+      const settings = exportVolumeSettings(at(declaration, 'Settings'), names)
+      if (settings !== undefined) volumes.set(key, { ...volumes.get(key), 'x-tsswarm': settings })
+    }
+    return [service, exported] as const
   })
   const section = (
     names: readonly string[],
@@ -81,7 +99,7 @@ function toModel(stack: string, objects: Json): JsonObject {
     volumes: unlessEmpty(Object.fromEntries([...volumes].sort(([a], [b]) => (a < b ? -1 : 1)))),
     // The API never returns secret data, so the exported file lists secrets by name and marks them
     // as external.
-    secrets: section(used('Secret'), [], () => undefined),
+    secrets: section(secrets, [], () => undefined),
     configs: section(used('Config'), listAt(objects, 'Configs'), exportConfig),
   })
 }

@@ -5,7 +5,7 @@
  */
 import type { Project } from '../compose/project.ts'
 import { SwarmError } from '../errors.ts'
-import { at, type Json, textAt } from '../json/json.ts'
+import { at, type Json, objectAt, textAt } from '../json/json.ts'
 
 export type Origin = {
   readonly project: Project
@@ -21,7 +21,8 @@ export type Origin = {
 const SUBJECT = /^(?:Error response from daemon: )?(?:Services\[(\d+)\]\.Spec\.|service ([\w-]+): )/
 
 /**
- * Adds the Compose file and line to an error about a service. Other errors are returned unchanged.
+ * Adds the Compose file and line to an error about a service or one of its volumes. Other errors
+ * are returned unchanged.
  */
 export function locateError(error: unknown, { project, stack, services }: Origin): unknown {
   if (!(error instanceof SwarmError)) return error
@@ -32,6 +33,15 @@ export function locateError(error: unknown, { project, stack, services }: Origin
     (each) => at(project.model, 'services', each) !== undefined,
   )
   if (key === undefined) return error
-  const { message } = project.refuse(['services', key], error.message.slice(subject.length))
+  const reason = error.message.slice(subject.length)
+  const [about = '', source] = /^volume (.+?): /.exec(reason) ?? []
+  const [volume] =
+    Object.entries(objectAt(project.model, 'volumes')).find(
+      ([, each]) => textAt(each, 'name') === source,
+    ) ?? []
+  const { message } =
+    volume === undefined
+      ? project.refuse(['services', key], reason)
+      : project.refuse(['volumes', volume], reason.slice(about.length))
   return new SwarmError(error.code, message, { cause: error, facts: error.facts })
 }

@@ -7,6 +7,7 @@
  */
 import { at, compact, type Json, type JsonObject, listAt, objectAt, setAt } from '../json/json.ts'
 import { mapService } from './map-service.ts'
+import { withVolumes } from './map-volumes.ts'
 import type { ServiceContext } from './mapping.ts'
 
 /**
@@ -35,12 +36,13 @@ const SHARED: readonly string[] = [
 export function mapWithHooks(context: ServiceContext): readonly Json[] {
   const { name, service, stack } = context
   const { budget } = context.project
-  const spec = budget.spendJson(mapService(context))
+  const spec = withVolumes(budget.spendJson(mapService(context)), context)
   const hooks = listAt(service, 'pre_start')
   const names = hooks.map((_hook, index) => `${name}-pre-start-${index + 1}`)
   const jobs = hooks.map((hook, index) => {
     const job = { ...context, name: names[index] ?? '', service: toService(service, hook) }
-    return withDependency(budget.spendJson(mapService(job)), stack, names[index - 1])
+    const own = withVolumes(budget.spendJson(mapService(job)), context)
+    return withDependency(own, stack, names[index - 1])
   })
   return [...jobs, withDependency(spec, stack, names.at(-1))]
 }

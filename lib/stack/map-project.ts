@@ -12,6 +12,7 @@ import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } fro
 import { imageOf } from './map-build.ts'
 import { listAwaited } from './map-deploy.ts'
 import { mapWithHooks } from './map-hooks.ts'
+import { noteUnmounted } from './map-volumes.ts'
 import { note, type StackContext, unlessEmpty } from './mapping.ts'
 
 export type StackObjects = {
@@ -35,6 +36,7 @@ export function mapProject(context: StackContext): StackObjects {
     Object.entries(objectAt(project.model, section)).filter(
       ([, object]) => at(object, 'external') !== true,
     )
+  noteUnmounted(context)
   const awaited = listAwaited(project.model)
   return {
     Networks: own('networks').map(([key, network]) => mapNetwork(key, network, context)),

@@ -48,7 +48,7 @@ import { checkServiceSpec } from './validate.ts'
 import { checkStopAfter } from './validate-disconnect.ts'
 import { checkPublished, resolveNetworks } from './validate-networks.ts'
 import { checkReferenced } from './validate-references.ts'
-import { checkBackupSecrets } from './validate-volumes.ts'
+import { checkBackupSecrets, withoutUnmounted } from './validate-volumes.ts'
 
 /**
  * Creates the service. A service can wait for other services before it starts, and the request is
@@ -140,8 +140,9 @@ export function changeSpec(
 ): readonly Change[] {
   const { service, registryAuthFrom = 0, keepsJob = false } = change
   const before = service.spec ?? emptyServiceSpec
-  checkServiceSpec(change.spec)
-  const asked = checkAgainst(view, change.spec, service.id)
+  const given = withoutUnmounted(before, change.spec)
+  checkServiceSpec(given)
+  const asked = checkAgainst(view, given, service.id)
   if (nameOf(asked) !== nameOf(before))
     throw new SwarmError('unimplemented', 'renaming services is not supported')
   if (asked.mode?.kind !== before.mode?.kind)
@@ -151,10 +152,11 @@ export function changeSpec(
   const isOfStack = findStackName(service) !== undefined
   const spec = isOfStack ? keepEquivalent(before, complete) : complete
   if (isEqual(spec, before) && isSettled(service, keepsJob)) return []
-  // If `keepsJob` is set, do not rerun a job just for new registry credentials or a new
-  // `tsswarm.build` label. That label only records which source files the image was built from. The
-  // new values are still stored.
-  const isSameJob = keepsJob && isSameSpec(withoutBuild(spec), withoutBuild(before))
+  // If `keepsJob` is set, do not rerun a job just for new registry credentials, new settings of its
+  // volumes or a new `tsswarm.build` label. That label only records which source files the image was
+  // built from. The new values are still stored.
+  const isSameJob =
+    keepsJob && isSameSpec(withoutBuild({ ...spec, volumes: before.volumes }), withoutBuild(before))
   const jobStatus = isSameJob
     ? service.jobStatus
     : nextJobStatus(asked, service.jobStatus, context.wallMs)

@@ -41,6 +41,7 @@ import { putVersion } from './secrets.ts'
 import { changeSpec, createService, referToVersions } from './services.ts'
 import { addRevision, finishRollback, listFormerSpecs } from './stack-revisions.ts'
 import { checkUnused } from './validate-references.ts'
+import { checkExternalVolumes, checkUnusedByBackups } from './validate-volumes.ts'
 
 const STACK_NAME = /^[a-z0-9A-Z][a-zA-Z0-9_-]{0,61}$/
 
@@ -199,6 +200,7 @@ export const handleStackRemove: Handle<StackRemove> = (view, { name, expectedRev
     for (const { id, spec } of [...view[TABLES[kind]].list()]) {
       if (spec?.annotations?.labels.get(STACK_LABEL) !== name) continue
       checkUnused(draft.view, kind, [id])
+      if (kind === 'secret') checkUnusedByBackups(draft.view, nameOf(spec))
       draft.apply([{ kind: 'remove', table: TABLES[kind], id }])
       const isListed = outcomes.some((each) => each.kind === kind && each.name === nameOf(spec))
       // All versions of a secret or config share a name, so list that name only once in the result.
@@ -404,6 +406,7 @@ function deployService(
   const name = nameOf(spec)
   const [known] = view.services.by('name', nameKey(name))
   try {
+    checkExternalVolumes(view, spec)
     if (known === undefined) {
       const { changes, reply } = createService(others, { spec }, context)
       return { changes, outcome: outcomeOf('service', name, reply.id ?? '', 'create') }

@@ -1,9 +1,11 @@
 /** Validates what a service declares about its volumes. */
+import { isEqual } from '../../lib/equal.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { checkVolumeSettings, listSecretNames, needsHome } from '../../rules/volume-settings.ts'
 import { listVersions } from '../model/references.ts'
+import { findMissingVolume } from '../model/volumes/external.ts'
 import { mounterOf } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
 
@@ -28,6 +30,23 @@ export function checkDeclarations(spec: ServiceSpec): void {
       if (settings?.maxLossMs && !spec.task?.disconnect?.stopAfterMs)
         throw refusal('max-loss needs --disconnect-stop-after, or two tasks could write at once')
     })
+}
+
+/** Drops the stored declarations whose mounts an update removes. Most clients do not know them. */
+export function withoutUnmounted(before: ServiceSpec, spec: ServiceSpec): ServiceSpec {
+  const sources = new Set(spec.task?.container?.mounts.map(({ source }) => source))
+  const volumes = spec.volumes.filter(
+    (each) => sources.has(each.source) || !before.volumes.some((old) => isEqual(old, each)),
+  )
+  return volumes.length === spec.volumes.length ? spec : { ...spec, volumes }
+}
+
+export function checkExternalVolumes(view: View, spec: ServiceSpec): void {
+  const name = findMissingVolume(view, spec)
+  if (name !== undefined)
+    throw refusal(
+      `volume ${name}: it is external, but no node has it: run "tsswarm volume create ${name}" on the node that is to hold it, restore it from a backup, or remove "external"`,
+    )
 }
 
 /** Returns the names of the secrets that the backups of the service's volumes need. */

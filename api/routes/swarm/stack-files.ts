@@ -24,6 +24,7 @@ import {
   type Shape,
   text,
 } from '../../shape/shape.ts'
+import { prepareVolumes } from '../../stacks/external-volumes.ts'
 import {
   applyDeployment,
   CHANGES_SCHEMA,
@@ -153,7 +154,10 @@ async function answerEdit(
     ask.params['name'] ?? '',
     edit.read(ask.body ?? {}, ''),
     async (given, notices) => {
-      const { request, warnings } = await pinNewImages(api, given)
+      const { request, warnings } = await pinNewImages(
+        api,
+        await prepareVolumes(api.backend, given),
+      )
       return json({ ...(await act(request)), Notices: [...notices, ...warnings] })
     },
   )

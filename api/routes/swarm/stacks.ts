@@ -14,6 +14,7 @@ import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, type Route, readView } from '../../route.ts'
 import { formatTime } from '../../shape/objects.ts'
 import type { JsonObject } from '../../shape/shape.ts'
+import { prepareVolumes } from '../../stacks/external-volumes.ts'
 import {
   applyDeployment,
   CHANGES_SCHEMA,
@@ -173,7 +174,7 @@ async function showStack(api: Api, ask: ApiRequest): Promise<Answer> {
 }
 
 async function deployStack(api: Api, ask: ApiRequest): Promise<Answer> {
-  const request = readDeployment(nameOf(ask), ask.body ?? {})
+  const request = await prepareVolumes(api.backend, readDeployment(nameOf(ask), ask.body ?? {}))
   if (!isSet(ask.query, 'plan')) return json(await applyDeployment(api, request))
   return json(describeDeployment(api, await api.backend.read('linearizable'), request))
 }

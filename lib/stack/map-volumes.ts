@@ -1,0 +1,105 @@
+/**
+ * Converts what a Compose file says about its named volumes, `external` and `x-tsswarm`, to
+ * declarations of the services that mount them. `export-volumes.ts` does the opposite.
+ */
+import { entriesOf, findNode } from '../compose/node.ts'
+import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
+import {
+  applyAll,
+  nameOfObject,
+  nanoseconds,
+  note,
+  type ServiceContext,
+  type StackContext,
+  unlessEmpty,
+} from './mapping.ts'
+
+/** After this time without a manager, a node stops the tasks of a volume with automatic failover. */
+const STOP_AFTER = '10s'
+
+/** Adds the declarations of the service's volumes to its spec, or to that of one of its hooks. */
+export function withVolumes(spec: Json, context: ServiceContext): Json {
+  const declarations = listVolumeKeys(context.service).flatMap((key) => declare(key, context))
+  // Two keys of the file can name the same volume.
+  const bySource = new Map<string, JsonObject>()
+  for (const each of declarations)
+    bySource.set(textAt(each, 'Source'), { ...bySource.get(textAt(each, 'Source')), ...each })
+  const failsOver = declarations.some((each) => at(each, 'Settings', 'MaxLoss') !== undefined)
+  const stopAfter = at(context.service, 'x-tsswarm', 'disconnect', 'stop_after') ?? STOP_AFTER
+  return applyAll(spec, [
+    [['Volumes'], unlessEmpty(context.project.budget.spendJson([...bySource.values()]))],
+    [['TaskTemplate', 'Disconnect', 'StopAfter'], failsOver ? nanoseconds(stopAfter) : undefined],
+  ])
+}
+
+/** Adds a note for each volume whose settings reach no service. */
+export function noteUnmounted({ project, notes }: StackContext): void {
+  for (const [key, volume] of entriesOf(findNode(project.source, 'volumes')))
+    if (findNode(volume, 'x-tsswarm') && at(project.model, 'volumes', key) === undefined)
+      note({ notes, name: `volumes.${key}` }, 'x-tsswarm', 'has no effect: no service mounts it')
+}
+
+function listVolumeKeys(service: Json): readonly string[] {
+  const mounts = listAt(service, 'volumes').filter((mount) => textAt(mount, 'type') === 'volume')
+  return [...new Set(mounts.map((mount) => textAt(mount, 'source')))].filter(Boolean).sort()
+}
+
+function declare(key: string, context: StackContext): readonly JsonObject[] {
+  const volume = at(context.project.model, 'volumes', key)
+  const given = at(volume, 'x-tsswarm')
+  const size = at(given, 'size')
+  const settings = compact({
+    PerNode: at(given, 'per_node'),
+    Snapshots: at(given, 'snapshots'),
+    Size: size === undefined ? undefined : Number(size),
+    Standbys: at(given, 'standbys'),
+    Interval: nanoseconds(at(given, 'interval')),
+    MaxLoss: nanoseconds(at(given, 'max_loss')),
+    KeepOld: nanoseconds(at(given, 'keep_old')),
+    Backup: mapBackup(key, at(given, 'backup'), context),
+  })
+  const declared = compact({ External: at(volume, 'external'), Settings: unlessEmpty(settings) })
+  const Source = nameOfObject(context, 'volumes', key)
+  return unlessEmpty(declared) === undefined ? [] : [{ Source, ...declared }]
+}
+
+function mapBackup(key: string, backup: Json, context: StackContext): JsonObject | undefined {
+  if (backup === undefined) return undefined
+  const { project, stack } = context
+  const path = ['volumes', key, 'x-tsswarm', 'backup']
+  const secretOf = (member: string): string | undefined => {
+    const secret = textAt(backup, member)
+    if (secret === '') return undefined
+    if (at(project.model, 'secrets', secret) === undefined)
+      throw project.refuse([...path, member], `"${secret}" is not defined in secrets`)
+    return nameOfObject(context, 'secrets', secret)
+  }
+  const service = textAt(backup, 'service')
+  if (service !== '' && !listVolumeKeys(at(project.model, 'services', service)).includes(key))
+    throw project.refuse(
+      [...path, 'service'],
+      `"${service}" is not an active service that mounts the volume`,
+    )
+  const time = textAt(backup, 'at')
+  const keep = objectAt(backup, 'keep')
+  return compact({
+    Destination: compact({
+      Repository: textAt(backup, 'to'),
+      PasswordSecret: secretOf('password_secret'),
+      CredentialsSecret: secretOf('credentials_secret'),
+    }),
+    Every: nanoseconds(at(backup, 'every')),
+    At: time === '' ? undefined : nanoseconds(`${time.replace(':', 'h')}m`),
+    Keep:
+      at(backup, 'keep') &&
+      compact({
+        Last: keep['last'],
+        Daily: keep['daily'],
+        Weekly: keep['weekly'],
+        Monthly: keep['monthly'],
+      }),
+    Command: unlessEmpty(listAt(backup, 'command')),
+    Service: service === '' ? undefined : `${stack}_${service}`,
+    Stop: at(backup, 'stop'),
+  })
+}
