@@ -100,7 +100,7 @@ export const ENTRIES: readonly Entry[] = [
   },
   {
     name: 'volume',
-    summary: 'Manage volumes on this node',
+    summary: 'Manage volumes, their standbys and backups',
     load: async () => (await import('./command/volume.ts')).volumeCommands,
   },
   {

@@ -36,6 +36,8 @@ import { serviceRoutes } from './swarm/services.ts'
 import { stackRoutes } from './swarm/stacks.ts'
 import { swarmRoutes } from './swarm/swarm.ts'
 import { taskRoutes } from './swarm/tasks.ts'
+import { volumeChangeRoutes } from './swarm/volume-changes.ts'
+import { volumeStatusRoutes } from './swarm/volume-status.ts'
 import { systemRoutes } from './system.ts'
 import { volumeRoutes } from './volumes.ts'
 
@@ -52,6 +54,8 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...secretRoutes,
   ...networkRoutes,
   ...volumeRoutes,
+  ...volumeStatusRoutes,
+  ...volumeChangeRoutes,
   ...imageTransferRoutes,
   ...imageRoutes,
   ...buildRoutes,

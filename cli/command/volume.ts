@@ -20,6 +20,7 @@ import {
   sortByName,
 } from '../text/list.ts'
 import type { TemplateValue } from '../text/template.ts'
+import { volumeDataCommands } from './volume-data.ts'
 
 const HEADINGS = {
   Name: 'VOLUME NAME',
@@ -180,4 +181,5 @@ const pruneCommand: CommandSpec = {
 
 export const volumeCommands: readonly CommandSpec[] = [
   ...[createCommand, inspectCommand, lsCommand, pruneCommand, rmCommand],
+  ...volumeDataCommands,
 ]

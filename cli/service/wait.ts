@@ -5,7 +5,7 @@
  * decides when the wait ends.
  */
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { type Json, listAt, textAt } from '../../lib/json/json.ts'
+import { type Json, listAt, setAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { World } from '../command.ts'
 import { canRedraw, newPaint } from '../text/colour.ts'
@@ -82,6 +82,9 @@ export async function watchService(
     readonly isOver?: (service: Json) => boolean
     /** Returns the reason why the service can no longer reach its desired state, or undefined. */
     readonly findObstacle?: (service: Json) => string | undefined
+    /** Whether the tasks restart without an update, so that the last update's status says nothing. */
+    readonly isRestart?: boolean
+    readonly onTasks?: (tasks: readonly Json[]) => void
   },
 ): Promise<{ readonly name: string; readonly hasConverged: boolean }> {
   const look = newPoller(world, client, wait.id)
@@ -93,7 +96,11 @@ export async function watchService(
       if (wait.isOver?.(sight.service) === true) return { name, hasConverged: true }
       const obstacle = wait.findObstacle?.(sight.service)
       if (obstacle !== undefined) throw new SwarmError('failed-precondition', obstacle)
-      const progress = progressOf(watch, sight, name)
+      wait.onTasks?.(sight.tasks)
+      const service = wait.isRestart
+        ? setAt(sight.service, ['UpdateStatus'], undefined)
+        : sight.service
+      const progress = progressOf(watch, { ...sight, service }, name)
       wait.show(new Map([...progress.lines, ...listClosedWarnings(sight.service)]))
       if (progress.end?.kind === 'failed')
         throw await explainFailure(client, { ...wait, message: progress.end.message, sight })

@@ -1,0 +1,214 @@
+/** Converts a stored volume to JSON. `volume-status-schema.ts` describes the fields. */
+import { MILLISECOND_NS } from '../../lib/clock.ts'
+import { findStackName } from '../../manager/model/stacks.ts'
+import { findAttemptWallMs, isBackupOverdue } from '../../manager/model/volumes/backups.ts'
+import { getCopyAgeMs } from '../../manager/model/volumes/copy-age.ts'
+import {
+  findNodeVolume,
+  isHomeLost,
+  listGroup,
+  nameOfNodeId,
+  waitsForHome,
+} from '../../manager/model/volumes/homes.ts'
+import { adviseOnLostHome } from '../../manager/model/volumes/placement.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { Service } from '../../proto/gen/objects.ts'
+import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
+import {
+  emptyBackupStatus,
+  type OperationKind,
+  type Standby,
+  type SwarmVolume,
+  type VolumeOutcome,
+} from '../../proto/gen/volumes.ts'
+import { formatTime } from './objects.ts'
+import type { JsonObject } from './shape.ts'
+import { volumeSettings } from './volume-settings.ts'
+
+/** A volume and who has or mounts its name. One that the managers do not store has no id. */
+export type KnownVolume = {
+  readonly volume: SwarmVolume
+  /** The nodes that report a volume of this name. */
+  readonly nodeIds: readonly string[]
+  readonly services: readonly Service[]
+}
+
+const BUSY_STATES: Readonly<Record<OperationKind, string>> = {
+  move: 'moving',
+  promote: 'promoting',
+  restore: 'restoring',
+  adopt: 'adopting',
+  backup: 'backing-up',
+}
+
+export const VOLUME_STATES: readonly string[] = [
+  ...['ready', 'new', 'setting-up', 'home-down', 'home-removed', 'needs-restore'],
+  ...['per-node', 'external-storage', ...Object.values(BUSY_STATES)],
+]
+
+export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: number): JsonObject {
+  const { volume, nodeIds } = known
+  const { name, nodeId, usage, declared } = volume
+  const state = getState(view, known)
+  return {
+    Name: name,
+    State: state,
+    Home: nodeId === '' ? undefined : placeToJson(view, nodeId),
+    Nodes: nodeIds.map((id) => placeToJson(view, id)),
+    Labels: Object.fromEntries(volume.labels),
+    Users: usersToJson(known),
+    Group: listGroup(view, volume)
+      .slice(1)
+      .map((each) => each.name),
+    Settings: volumeSettings.write(volume.settings ?? emptyVolumeSettings),
+    Declared: declared && volumeSettings.write(declared),
+    HasSnapshots: volume.hasSnapshots,
+    WaitsForHome: waitsForHome(view, volume),
+    Usage: usage?.measuredWallMs
+      ? {
+          UsedBytes: usage.usedBytes,
+          CapacityBytes: usage.capacityBytes,
+          MeasuredAt: formatTime(usage.measuredWallMs),
+        }
+      : undefined,
+    Standbys: volume.standbys.map((standby) => standbyToJson(view, volume, standby, wallMs)),
+    Copies: volume.copies.map((copy) => ({
+      ...placeToJson(view, copy.nodeId),
+      Epoch: copy.epoch,
+      Reason: copy.reason,
+      Since: formatTime(copy.sinceWallMs),
+      // While such a time is pending, the log's cluster time is at most a few seconds behind.
+      Until:
+        copy.untilMs === undefined ? undefined : formatTime(wallMs + copy.untilMs - view.timeMs),
+    })),
+    Operation: operationToJson(view, volume),
+    Outcomes: volume.outcomes.map((outcome) => outcomeToJson(view, outcome)),
+    Failures: volume.failures.map((failure) => ({
+      ...placeToJson(view, failure.nodeId),
+      Job: failure.kind,
+      Error: failure.error,
+      Count: failure.count,
+    })),
+    Backups: backupsToJson(volume, wallMs),
+    Hindrance: volume.hindrance || undefined,
+    Advice: advise(view, volume, state),
+  }
+}
+
+function getState(view: View, { volume, nodeIds, services }: KnownVolume): string {
+  const { name, nodeId, operation, settings, users } = volume
+  if (operation !== undefined) return BUSY_STATES[operation.kind]
+  if (volume.needsRestore) return 'needs-restore'
+  const isUnbound = users.length === 0 && (nodeId === '' ? nodeIds : services).length > 0
+  if (settings?.perNode || isUnbound || volume.id === '') {
+    const nodes = nodeIds.flatMap((id) => view.nodes.get(id) ?? [])
+    const hasOptions = nodes.some((node) => findNodeVolume(node, name)?.hasOptions)
+    return hasOptions ? 'external-storage' : 'per-node'
+  }
+  if (nodeId === '') return 'new'
+  if (isHomeLost(view, volume)) return view.nodes.get(nodeId) ? 'home-down' : 'home-removed'
+  return volume.claim === undefined ? 'ready' : 'setting-up'
+}
+
+function advise(view: View, volume: SwarmVolume, state: string): string | undefined {
+  const { name } = volume
+  if (state === 'home-down' || state === 'home-removed') return adviseOnLostHome(view, volume)
+  if (state === 'needs-restore')
+    return `repeat the restore, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`
+  const diverged = volume.copies.findLast(({ reason }) => reason === 'diverged')
+  const node = diverged && nameOfNodeId(view, diverged.nodeId)
+  return (
+    node &&
+    `the copy on ${node} may have writes that the home lacks: switch to it with 'tsswarm volume adopt ${name} ${node}', or delete it with 'tsswarm volume discard ${name} ${node}'`
+  )
+}
+
+function placeToJson(view: View, nodeId: string): JsonObject {
+  const node = view.nodes.get(nodeId)
+  return {
+    NodeID: nodeId,
+    Node: nameOfNodeId(view, nodeId),
+    NodeState: node === undefined ? 'removed' : (node.status?.state ?? 'unknown'),
+  }
+}
+
+function usersToJson({ volume, services }: KnownVolume): readonly JsonObject[] {
+  return services.map((service) => {
+    const user = volume.users.find(({ serviceId }) => serviceId === service.id)
+    return {
+      ServiceID: service.id,
+      Service: service.spec?.annotations?.name ?? '',
+      Stack: findStackName(service),
+      Slot: user?.slot || undefined,
+      RunsAtHome: user !== undefined,
+    }
+  })
+}
+
+function standbyToJson(
+  view: View,
+  volume: SwarmVolume,
+  { nodeId, snapshot, takenMs, takenWallMs }: Standby,
+  wallMs: number,
+): JsonObject {
+  if (snapshot === '') return placeToJson(view, nodeId)
+  // The cluster time stands still without a leader, and the wall clocks of managers may differ.
+  const ageMs = Math.max(0, wallMs - takenWallMs, view.timeMs - takenMs)
+  const lossMs = getCopyAgeMs(view, volume, takenMs, takenMs + ageMs)
+  return {
+    ...placeToJson(view, nodeId),
+    TakenAt: formatTime(takenWallMs),
+    Age: ageMs * MILLISECOND_NS,
+    Loss: lossMs * MILLISECOND_NS,
+  }
+}
+
+function operationToJson(view: View, volume: SwarmVolume): JsonObject | undefined {
+  const { operation, nodeId, jobs } = volume
+  if (operation === undefined) return undefined
+  const report = jobs.find(({ isOfOperation }) => isOfOperation)?.report
+  return {
+    ID: operation.id,
+    Kind: operation.kind,
+    Cause: operation.cause,
+    From: nodeId === '' ? undefined : placeToJson(view, nodeId),
+    To: placeToJson(view, operation.nodeId),
+    StartedAt: formatTime(operation.startedWallMs),
+    Phase: operation.phase,
+    Rounds: operation.rounds,
+    Bytes: operation.bytes + (report?.bytes ?? 0),
+    StepBytes: report?.bytes ?? 0,
+    StepTotalBytes: report?.totalBytes ?? 0,
+  }
+}
+
+function outcomeToJson(view: View, outcome: VolumeOutcome): JsonObject {
+  const { kind, fromNodeId } = outcome
+  return {
+    ID: outcome.id,
+    Kind: kind,
+    Cause: outcome.cause,
+    From: fromNodeId === '' ? undefined : placeToJson(view, fromNodeId),
+    To: placeToJson(view, outcome.toNodeId),
+    StartedAt: formatTime(outcome.startedWallMs),
+    EndedAt: formatTime(outcome.endedWallMs),
+    Error: outcome.error || undefined,
+    StoppedFor: outcome.stoppedForMs * MILLISECOND_NS,
+    Bytes: outcome.bytes,
+    Backup: outcome.snapshot || undefined,
+    Loss: kind === 'promote' ? outcome.ageMs * MILLISECOND_NS : undefined,
+  }
+}
+
+function backupsToJson(volume: SwarmVolume, wallMs: number): JsonObject {
+  const { succeededWallMs, snapshot, failedWallMs, error } = volume.backups ?? emptyBackupStatus
+  const format = (ms: number | undefined): string | undefined => (ms ? formatTime(ms) : undefined)
+  return {
+    LastID: snapshot || undefined,
+    LastAt: format(succeededWallMs),
+    FailedAt: format(failedWallMs),
+    Error: error || undefined,
+    NextAt: format(findAttemptWallMs(volume)),
+    IsOverdue: isBackupOverdue(volume, wallMs),
+  }
+}

@@ -1,0 +1,177 @@
+/**
+ * Declares the `tsswarm volume` commands that work on the whole swarm (docs/volumes.md). Their code
+ * is in `cli/volume`, and loads only when one of them runs.
+ */
+import type { CommandSpec, FlagSpec } from '../command.ts'
+import { YES_FLAG } from '../confirm.ts'
+import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
+
+const DETACH_FLAG: FlagSpec = { flags: '-d, --detach', help: 'Do not wait for the operation' }
+const WAIT_FLAGS: readonly FlagSpec[] = [
+  DETACH_FLAG,
+  { flags: '-q, --quiet', help: 'Do not show progress' },
+]
+const SECRET_FLAGS: readonly FlagSpec[] = [
+  { flags: '--password-secret <SECRET>', help: 'Secret with the password of the repository' },
+  { flags: '--credentials-secret <SECRET>', help: 'Secret with the keys for S3 or SFTP' },
+]
+const REPOSITORIES = '/PATH, sftp:USER@HOST:PATH or s3:HOST/BUCKET'
+
+const statusCommand: CommandSpec = {
+  name: 'status',
+  summary: 'List the volumes of all nodes, or show the details of some',
+  args: '[volume...]',
+  flags: [FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG],
+  examples: [
+    'tsswarm volume status',
+    'tsswarm volume status shop_data',
+    "tsswarm volume status shop_data --format '{{.Home}}'",
+  ],
+  run: async (given) => (await import('../volume/status.ts')).showStatus(given),
+}
+
+const setCommand: CommandSpec = {
+  name: 'set',
+  summary: 'Change the settings of a volume: snapshots, standbys and backups',
+  args: '<volume>',
+  flags: [
+    { flags: '--per-node', help: 'Let each node keep its own copy, as Docker does' },
+    { flags: '--snapshots', help: 'Store the volume on btrfs, for short moves and live backups' },
+    { flags: '--size <BYTES>', help: 'Size of the btrfs file system (0 for the default, 10g)' },
+    { flags: '--standbys <COUNT>', help: 'Number of other nodes that keep a copy' },
+    { flags: '--interval <DURATION>', help: 'Time between copies (0 for the default, 1m)' },
+    { flags: '--max-loss <DURATION>', help: 'Fail over to a copy at most this old (0 for never)' },
+    { flags: '--keep-old <DURATION>', help: 'How long a move keeps the old copy (default 24h)' },
+    { flags: '--backup-to <REPOSITORY>', help: `Destination of backups: ${REPOSITORIES}` },
+    ...SECRET_FLAGS,
+    { flags: '--backup-every <DURATION>', help: 'Time between backups (0 for no schedule)' },
+    { flags: '--backup-at <HH:MM>', help: 'Time of day from which the schedule counts, in UTC' },
+    { flags: '--keep-last <COUNT>', help: 'Keep this many of the newest backups' },
+    { flags: '--keep-daily <COUNT>', help: 'Keep one backup a day for this many days' },
+    { flags: '--keep-weekly <COUNT>', help: 'Keep one backup a week for this many weeks' },
+    { flags: '--keep-monthly <COUNT>', help: 'Keep one backup a month for this many months' },
+    {
+      flags: '--backup-command <COMMAND>',
+      help: "Run this in a task before a backup ('' for none)",
+    },
+    { flags: '--backup-service <SERVICE>', help: 'Service in whose task the command runs' },
+    { flags: '--backup-stop', help: 'Stop the tasks during a backup' },
+    { flags: '--no-backup', help: 'Remove all backup settings; existing backups stay' },
+  ],
+  examples: [
+    'tsswarm volume set shop_data --standbys 1 --interval 5s',
+    'tsswarm volume set shop_data --snapshots --backup-to /mnt/backups --password-secret pw --backup-every 24h',
+    'tsswarm volume set shop_cache --per-node=false',
+  ],
+  run: async (given) => (await import('../volume/settings.ts')).changeSettings(given),
+}
+
+const moveCommand: CommandSpec = {
+  name: 'move',
+  summary: 'Move a volume and its tasks to another node',
+  args: '<volume> <node>',
+  flags: WAIT_FLAGS,
+  examples: ['tsswarm volume move shop_data node2'],
+  run: async (given) => (await import('../volume/requests.ts')).move(given),
+}
+
+const promoteCommand: CommandSpec = {
+  name: 'promote',
+  summary: 'Make a standby the home of a volume',
+  args: '<volume> [node]',
+  flags: [
+    { flags: '-f, --force', help: "Take the standby's copy as it is, even if the home is up" },
+    YES_FLAG,
+    ...WAIT_FLAGS,
+  ],
+  examples: ['tsswarm volume promote shop_data'],
+  run: async (given) => (await import('../volume/promote.ts')).promote(given),
+}
+
+const backupCommand: CommandSpec = {
+  name: 'backup',
+  summary: 'Back up a volume now',
+  args: '<volume>',
+  flags: [
+    { flags: '--to <REPOSITORY>', help: `Another destination than the volume's: ${REPOSITORIES}` },
+    ...SECRET_FLAGS,
+    { flags: '--stop', help: 'Stop the tasks during the backup' },
+    { flags: '--command <COMMAND>', help: 'Run this in a task first, for example to write a dump' },
+    { flags: '--service <SERVICE>', help: 'Service in whose task the command runs' },
+    ...WAIT_FLAGS,
+  ],
+  examples: [
+    'tsswarm volume backup shop_data',
+    'tsswarm volume backup shop_data --to /mnt/backups --password-secret pw --stop',
+  ],
+  run: async (given) => (await import('../volume/requests.ts')).backUp(given),
+}
+
+const restoreCommand: CommandSpec = {
+  name: 'restore',
+  summary: 'Restore a backup of a volume',
+  args: '<volume>',
+  flags: [
+    { flags: '--as <NAME>', help: 'Restore into a volume of this name' },
+    { flags: '--from <REPOSITORY>', help: `Another repository than the volume's: ${REPOSITORIES}` },
+    ...SECRET_FLAGS,
+    { flags: '--backup <ID>', help: 'Backup to restore (default: the newest)' },
+    { flags: '--node <NODE>', help: 'Node that becomes the home' },
+    { flags: '--replace', help: 'Restore into a volume that has data, and keep that data aside' },
+    ...WAIT_FLAGS,
+  ],
+  examples: [
+    'tsswarm volume restore shop_data --as shop_data_copy',
+    'tsswarm volume restore shop_data --from /mnt/backups --password-secret pw --node node2',
+  ],
+  run: async (given) => (await import('../volume/requests.ts')).restore(given),
+}
+
+const adoptCommand: CommandSpec = {
+  name: 'adopt',
+  summary: "Make a node's copy of a volume the current one",
+  args: '<volume> <node>',
+  flags: [
+    { flags: '--empty', help: 'Begin with an empty volume on the node' },
+    { flags: '--copy <NUMBER>', help: "Kept copy to take, as 'volume status' numbers it" },
+    YES_FLAG,
+    ...WAIT_FLAGS,
+  ],
+  examples: [
+    'tsswarm volume adopt shop_data node1',
+    'tsswarm volume adopt shop_data node2 --empty',
+  ],
+  run: async (given) => (await import('../volume/requests.ts')).adopt(given),
+}
+
+const cancelCommand: CommandSpec = {
+  name: 'cancel',
+  summary: 'End the move, promotion, backup or restore of a volume',
+  args: '<volume>',
+  flags: [DETACH_FLAG],
+  examples: ['tsswarm volume cancel shop_data'],
+  run: async (given) => (await import('../volume/requests.ts')).cancel(given),
+}
+
+const discardCommand: CommandSpec = {
+  name: 'discard',
+  summary: 'Delete the old and diverged copies of a volume',
+  args: '<volume> [node]',
+  flags: [YES_FLAG],
+  examples: ['tsswarm volume discard shop_data node1'],
+  run: async (given) => (await import('../volume/requests.ts')).discard(given),
+}
+
+const forgetCommand: CommandSpec = {
+  name: 'forget',
+  summary: 'Give up the home of an unused volume, and delete its other copies',
+  args: '<volume>',
+  flags: [{ flags: '-f, --force', help: 'Delete the copies even if the home is not up' }, YES_FLAG],
+  examples: ['tsswarm volume forget shop_data'],
+  run: async (given) => (await import('../volume/requests.ts')).forget(given),
+}
+
+export const volumeDataCommands: readonly CommandSpec[] = [
+  ...[statusCommand, setCommand, moveCommand, promoteCommand, backupCommand, restoreCommand],
+  ...[adoptCommand, cancelCommand, discardCommand, forgetCommand],
+]

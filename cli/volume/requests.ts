@@ -1,0 +1,126 @@
+/** The commands that send one request about a volume. `wait.ts` follows the operation. */
+import { SwarmError } from '../../lib/errors.ts'
+import { at, type Json, listAt, objectAt, textAt } from '../../lib/json/json.ts'
+import type { Invocation } from '../command.ts'
+import { confirmIfInteractive } from '../confirm.ts'
+import { parseCount } from '../text/units.ts'
+import { usageError } from '../usage-error.ts'
+import { readDestination, withMethod } from './backup-flags.ts'
+import { findVolume, getVolume, sendChange } from './calls.ts'
+import { runOperation, waitForEnd } from './wait.ts'
+
+export function move(given: Invocation): Promise<void> {
+  const [name = '', node] = given.args
+  return runOperation(given, name, 'move', { Node: node })
+}
+
+export async function backUp(given: Invocation): Promise<void> {
+  const { args, flags, client } = given
+  const name = args[0] ?? ''
+  const own = objectAt(await getVolume(client, name), 'Settings', 'Backup')
+  const destination = readDestination(flags, 'to', own['Destination'])
+  if (destination === undefined)
+    throw usageError(
+      `volume ${name} has no destination for backups: name one with --to, or store one with 'tsswarm volume set ${name} --backup-to REPOSITORY --password-secret SECRET'`,
+    )
+  // The retention must not delete backups in another repository.
+  const isOwn = destination['Repository'] === at(own, 'Destination', 'Repository')
+  const settings = {
+    ...withMethod(own, flags, { command: 'command', service: 'service', stop: 'stop' }),
+    Destination: destination,
+    Keep: isOwn ? own['Keep'] : undefined,
+  }
+  await runOperation(given, name, 'backup', { Settings: settings })
+}
+
+export async function restore(given: Invocation): Promise<void> {
+  const { args, flags, client } = given
+  const source = args[0] ?? ''
+  const own = at(await findVolume(client, source), 'Settings', 'Backup', 'Destination')
+  const isNamed = ['from', 'password-secret', 'credentials-secret'].some(flags.isGiven)
+  await runOperation(given, readName(flags.text('as'), '--as') ?? source, 'restore', {
+    Source: source,
+    Destination: isNamed ? readDestination(flags, 'from', own) : undefined,
+    Backup: readName(flags.text('backup'), '--backup'),
+    Node: readName(flags.text('node'), '--node'),
+    Replace: flags.has('replace'),
+  })
+}
+
+export async function adopt(given: Invocation): Promise<void> {
+  const { args, flags, world } = given
+  const [name = '', node] = args
+  const copy = flags.text('copy')
+  const isEmpty = flags.has('empty')
+  if (isEmpty && copy !== undefined) throw usageError('--empty cannot be combined with --copy')
+  const body = {
+    Node: node,
+    Empty: isEmpty,
+    Epoch: copy === undefined ? 0 : parseCount(copy, 'copy'),
+  }
+  const next = isEmpty ? `an empty volume on ${node}` : `the copy on ${node}`
+  const warning = `The tasks that use volume ${name} will restart with ${next}. The present data is kept aside.`
+  await confirmIfInteractive(world, flags, { command: 'volume adopt', warning })
+  await runOperation(given, name, 'adopt', body)
+}
+
+export async function cancel(given: Invocation): Promise<void> {
+  const { args, flags } = given
+  const name = args[0] ?? ''
+  const id = await sendChange(given, name, 'cancel', {})
+  const hasEnded = !flags.has('detach') && (await waitForEnd(given, id))
+  const text = hasEnded
+    ? `The operation was cancelled, and volume ${name} is as it was.`
+    : `The operation on volume ${name} is being cancelled.`
+  report(given, { Name: name, ID: id }, text)
+}
+
+export async function discard(given: Invocation): Promise<void> {
+  const { args, flags, world, client } = given
+  const [name = '', ref] = args
+  const node =
+    readName(ref, 'the node') === undefined
+      ? undefined
+      : textAt(await client.get(`/nodes/${encodeURIComponent(ref ?? '')}`), 'ID')
+  const copies = listAt(await getVolume(client, name), 'Copies').filter(
+    (copy) => node === undefined || textAt(copy, 'NodeID') === node,
+  )
+  if (copies.length === 0)
+    throw new SwarmError('not-found', `volume ${name} has no kept copy${ref ? ` on ${ref}` : ''}`)
+  const what = `the kept ${copies.length === 1 ? 'copy' : 'copies'} of volume ${name} on ${listNodes(copies)}`
+  const warning = `This will delete ${what}.`
+  await confirmIfInteractive(world, flags, { command: 'volume discard', warning })
+  await sendChange(given, name, 'discard', { Node: node })
+  report(given, { Name: name, Copies: copies }, `Deleting ${what}.`)
+}
+
+export async function forget(given: Invocation): Promise<void> {
+  const { args, flags, world, client } = given
+  const name = args[0] ?? ''
+  const volume = await getVolume(client, name)
+  const others = listNodes([...listAt(volume, 'Standbys'), ...listAt(volume, 'Copies')])
+  const warning = `This will delete the copies of volume ${name} on ${others}.`
+  if (others !== '') await confirmIfInteractive(world, flags, { command: 'volume forget', warning })
+  await sendChange(given, name, 'forget', { Force: flags.has('force') })
+  const home = textAt(volume, 'Home', 'Node')
+  const sentences = [
+    `Volume ${name} has no home and no settings any more.`,
+    home && `Its files on ${home} stay.`,
+    others && `Its copies on ${others} are being deleted.`,
+  ]
+  report(given, { Name: name }, sentences.filter(Boolean).join(' '))
+}
+
+/** An unset variable in a script must not select the default, such as all nodes. */
+function readName(text: string | undefined, what: string): string | undefined {
+  if (text === '') throw usageError(`${what} must not be empty`)
+  return text
+}
+
+function listNodes(places: readonly Json[]): string {
+  return [...new Set(places.map((place) => textAt(place, 'Node')))].join(', ')
+}
+
+function report({ flags, world }: Invocation, json: Json, text: string): void {
+  world.print(flags.has('json') ? JSON.stringify(json) : text)
+}

@@ -1,0 +1,106 @@
+/** `volume status` lists the volumes of all nodes. `details.ts` formats those that it names. */
+import { flagAt, type Json, listAt, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
+import { forEachArgument, type Invocation } from '../command.ts'
+import { formatAgo } from '../text/ago.ts'
+import type { Colour } from '../text/colour.ts'
+import { escapeTexts } from '../text/control-characters.ts'
+import { printListing, sortByName } from '../text/list.ts'
+import type { TemplateObject } from '../text/template.ts'
+import { getVolume, VOLUMES_PATH } from './calls.ts'
+import { describeSize, formatDetails } from './details.ts'
+import { formatSpan } from './phrases.ts'
+
+const HEADINGS = {
+  Name: 'NAME',
+  Home: 'HOME',
+  Nodes: 'NODES',
+  Size: 'SIZE',
+  Users: 'USERS',
+  Standbys: 'STANDBYS',
+  LastBackup: 'LAST BACKUP',
+  State: 'STATE',
+  Notes: 'NOTES',
+}
+
+export async function showStatus(given: Invocation): Promise<void> {
+  const { args, flags, world, client } = given
+  if (args.length === 0)
+    return printList(given, sortByName(listAt(await client.get(VOLUMES_PATH)), 'Name'))
+  const found: Json[] = []
+  try {
+    await forEachArgument(args, async (name) => {
+      found.push(await getVolume(client, name))
+    })
+  } finally {
+    const details = found.map((volume) => formatDetails(escapeTexts(volume), world.nowMs()))
+    if (flags.isGiven('format') || flags.has('quiet') || flags.has('json')) printList(given, found)
+    else if (found.length > 0) world.print(details.join('\n\n'))
+  }
+}
+
+function printList({ flags, world }: Invocation, volumes: readonly Json[]): void {
+  printListing(world, flags, {
+    rows: volumes.map((volume) => rowOf(volume, world.nowMs())),
+    headings: HEADINGS,
+    columns: [
+      { cell: '{{.Name}}', weight: 8, widthMin: 16, cut: 'middle' },
+      { cell: '{{.Home}}', weight: 7, widthMin: 10, cut: 'middle' },
+      { cell: '{{.Size}}', weight: 2 },
+      { cell: '{{.Users}}', weight: 1, widthMin: 12 },
+      { cell: '{{.Standbys}}', weight: 4, widthMin: 14 },
+      { cell: '{{.LastBackup}}', weight: 3 },
+      { cell: '{{.State}}', weight: 6, colourOf },
+      { cell: '{{.Notes}}', weight: 5, widthMin: 14, colourOf: () => 'yellow' },
+    ],
+    quiet: '{{.Name}}',
+    raw: { name: 'Name', home: 'Home', size: 'Size', users: 'Users', state: 'State' },
+    configKey: 'volumeStatusFormat',
+    objects: volumes,
+  })
+}
+
+function rowOf(volume: Json, nowMs: number): TemplateObject {
+  const state = textAt(volume, 'State')
+  const nodes = listAt(volume, 'Nodes').map((each) => textAt(each, 'Node'))
+  const names = nodes.toSorted().join(',')
+  const isSpread = state === 'per-node' || state === 'external-storage'
+  return {
+    Name: textAt(volume, 'Name'),
+    Home: isSpread ? names && `(${names})` : textAt(volume, 'Home', 'Node'),
+    Nodes: names,
+    Size: describeSize(volume),
+    Users: listAt(volume, 'Users')
+      .map((user) => textAt(user, 'Service'))
+      .join(','),
+    Standbys: listAt(volume, 'Standbys').map(describeStandby).join(', '),
+    LastBackup: formatAgo(timeAt(volume, 'Backups', 'LastAt'), nowMs),
+    State: state,
+    Notes: listNotes(volume).join(', '),
+  }
+}
+
+function describeStandby(standby: Json): string {
+  const age = textAt(standby, 'TakenAt') === '' ? 'no copy' : formatSpan(numberAt(standby, 'Age'))
+  return `${textAt(standby, 'Node')} (${age})`
+}
+
+/** Names in a word or two what the details explain. */
+function listNotes(volume: Json): readonly string[] {
+  const isDiverged = listAt(volume, 'Copies').some((copy) => textAt(copy, 'Reason') === 'diverged')
+  const last = listAt(volume, 'Outcomes').at(-1)
+  const hasFailed = textAt(last, 'Error') !== '' && textAt(last, 'Kind') !== 'backup'
+  return [
+    ...new Set(listAt(volume, 'Failures').map((each) => `${textAt(each, 'Job')} fails`)),
+    ...(hasFailed ? [`${textAt(last, 'Kind')} failed`] : []),
+    ...(textAt(volume, 'Backups', 'Error') === '' ? [] : ['backup failed']),
+    ...(flagAt(volume, 'Backups', 'IsOverdue') ? ['backup overdue'] : []),
+    ...(isDiverged ? ['diverged copy'] : []),
+    ...(textAt(volume, 'Hindrance') === '' ? [] : ['held up']),
+  ]
+}
+
+function colourOf(state: string): Colour | undefined {
+  if (/^(?:home-|needs-)/.test(state)) return 'red'
+  if (state === 'ready') return 'green'
+  return state.includes('ing') ? 'yellow' : undefined
+}

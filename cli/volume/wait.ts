@@ -1,0 +1,207 @@
+/**
+ * Follows an operation on a volume until it has ended and the tasks run again, and then says what
+ * happened. Ctrl-C ends only the waiting.
+ */
+import { MILLISECOND_NS } from '../../lib/clock.ts'
+import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
+import {
+  at,
+  flagAt,
+  type Json,
+  type JsonObject,
+  listAt,
+  numberAt,
+  objectAt,
+  textAt,
+  timeAt,
+} from '../../lib/json/json.ts'
+import { encodeFilters } from '../client.ts'
+import type { Invocation } from '../command.ts'
+import { untilInterrupted } from '../interrupt.ts'
+import { newWatch } from '../service/progress.ts'
+import { newDisplay, UNAVAILABLE_MAX_MS, watchService } from '../service/wait.ts'
+import { canRedraw } from '../text/colour.ts'
+import { sendChange, VOLUMES_PATH } from './calls.ts'
+import {
+  describeBytes,
+  describeKeeping,
+  describeStep,
+  describeSuccess,
+  formatSpan,
+  nameOfOperation,
+} from './phrases.ts'
+
+const POLL_INTERVAL_MS = 200
+/** Without a terminal, each report of the bytes takes a line of its own. */
+const PLAIN_INTERVAL_MS = 10_000
+
+type Lines = ReadonlyMap<string, string>
+type Wait = Invocation & {
+  readonly id: string
+  readonly signal: AbortSignal
+  readonly show: (lines: Lines) => void
+}
+
+/** Sends the request, and waits for its operation unless `--detach` is given. */
+export async function runOperation(
+  given: Invocation,
+  name: string,
+  action: string,
+  body: JsonObject,
+): Promise<void> {
+  const { flags, world } = given
+  const id = await sendChange(given, name, action, body)
+  const isJson = flags.has('json')
+  const show = isJson || flags.has('quiet') ? () => undefined : newDisplay(world)
+  let last = isJson
+    ? JSON.stringify({ Name: name, ID: id })
+    : `Operation continuing in background.\nUse \`tsswarm volume status ${name}\` to check progress.`
+  if (!flags.has('detach'))
+    await untilInterrupted(world, async (signal) => {
+      last = await follow({ ...given, id, signal, show }, name)
+    })
+  world.print(last)
+}
+
+/** Waits for the end of a cancelled operation. Returns false if the user stopped waiting. */
+export async function waitForEnd(given: Invocation, id: string): Promise<boolean> {
+  let hasEnded = false
+  await untilInterrupted(given.world, async (signal) => {
+    await pollUntil({ ...given, id, signal, show: () => undefined }, (each) => !isBusy(each, id))
+    hasEnded = true
+  })
+  return hasEnded
+}
+
+async function follow(wait: Wait, name: string): Promise<string> {
+  const { id, flags } = wait
+  const isSettled = (each: Json): boolean =>
+    !isBusy(each, id) &&
+    (textAt(each, 'State') !== 'setting-up' ||
+      textAt(findOutcome(each, id), 'Error') !== '' ||
+      findClaimError(each) !== '')
+  const found = await pollUntil(wait, isSettled)
+  const isNamed = (each: Json): number => Number(textAt(each, 'Name') === name)
+  const volumes = found.toSorted((a, b) => isNamed(b) - isNamed(a))
+  const outcome = objectAt(findOutcome(volumes[0], id))
+  const error = textAt(outcome, 'Error') || volumes.map(findClaimError).find(Boolean)
+  if (error) throw fail(`the ${nameOfOperation(outcome)} of volume ${name} failed: ${error}`)
+  const summary = `Volume ${textAt(volumes[0], 'Name')} ${describeSuccess(outcome)}`
+  const hasStopped = textAt(outcome, 'Kind') !== 'backup' || numberAt(outcome, 'StoppedFor') > 0
+  const runningMs = hasStopped
+    ? await waitForTasks(wait, volumes).catch((cause: unknown) => {
+        throw fail(`${summary}, but its tasks do not run: ${messageOf(cause)}`)
+      })
+    : undefined
+  const startMs = Math.max(0, (runningMs ?? 0) - (timeAt(outcome, 'EndedAt') ?? 0))
+  const downtime = runningMs && numberAt(outcome, 'StoppedFor') + startMs * MILLISECOND_NS
+  const names = volumes.map((each) => textAt(each, 'Name'))
+  if (flags.has('json'))
+    return JSON.stringify({ Name: name, ...outcome, Volumes: names, Downtime: downtime })
+  const kept = listAt(volumes[0], 'Copies').findLast(
+    (copy) => textAt(copy, 'Since') === textAt(outcome, 'EndedAt'),
+  )
+  // After the loss of a home, the tasks had ended long before the operation stopped them.
+  const wasUp = textAt(outcome, 'From', 'NodeState') === 'ready'
+  const sentences = [
+    names.length > 1 ? `${summary}, together with ${names.slice(1).join(', ')}.` : `${summary}.`,
+    downtime && wasUp && `Its tasks were stopped for ${formatSpan(downtime)}.`,
+    kept && `The old copy is kept on ${textAt(kept, 'Node')} ${describeKeeping(kept)}.`,
+  ]
+  return sentences.filter(Boolean).join(' ')
+}
+
+/** Shows the progress of the operation's volumes, and returns them when all are `isOver`. */
+async function pollUntil(wait: Wait, isOver: (volume: Json) => boolean): Promise<readonly Json[]> {
+  const { id, world, client, signal } = wait
+  const describe = newDescriber(wait)
+  const filters = encodeFilters({ operation: [id] })
+  for (let seenMs = world.nowMs(); ; await world.sleep(POLL_INTERVAL_MS, signal)) {
+    signal.throwIfAborted()
+    let trouble = 'the managers no longer know it'
+    const volumes = await client.get(VOLUMES_PATH, { filters }).then(listAt, (error: unknown) => {
+      if (!isCode(error, 'unavailable')) throw error
+      trouble = messageOf(error)
+      return []
+    })
+    if (volumes.length === 0 && world.nowMs() - seenMs > UNAVAILABLE_MAX_MS)
+      throw fail(`cannot follow the operation, see 'tsswarm volume status': ${trouble}`)
+    if (volumes.length === 0) continue
+    seenMs = world.nowMs()
+    const isDone = volumes.every(isOver)
+    wait.show(new Map(isDone ? [] : volumes.map((each) => [textAt(each, 'Name'), describe(each)])))
+    if (isDone) return volumes
+  }
+}
+
+function newDescriber({ id, world }: Wait): (volume: Json) => string {
+  const shown = new Map<string, { step: string; line: string; atMs: number }>()
+  return (volume) => {
+    const name = textAt(volume, 'Name')
+    const hindrance = textAt(volume, 'Hindrance')
+    const doing = isBusy(volume, id) ? describeStep(volume) : 'setting up'
+    const step = hindrance === '' ? doing : `${doing} (${hindrance})`
+    const last = shown.get(name)
+    const atMs = world.nowMs()
+    if (!canRedraw(world) && last?.step === step && atMs < last.atMs + PLAIN_INTERVAL_MS)
+      return last.line
+    const line = [name, step, describeBytes(volume)].filter(Boolean).join(': ')
+    shown.set(name, { step, line, atMs })
+    return line
+  }
+}
+
+/** Waits for the volumes' services, and returns the time at which their last task began to run. */
+async function waitForTasks(wait: Wait, volumes: readonly Json[]): Promise<number | undefined> {
+  const { world, client, signal } = wait
+  const users = volumes.flatMap((each) => listAt(each, 'Users'))
+  const bound = users.filter((user) => flagAt(user, 'RunsAtHome'))
+  const services = new Map(
+    bound.map((user) => [textAt(user, 'ServiceID'), textAt(user, 'Service')]),
+  )
+  const lines = new Map<string, string>()
+  const failed = new AbortController()
+  const watch = async ([id, ref]: readonly [string, string]): Promise<readonly number[]> => {
+    let tasks: readonly Json[] = []
+    await watchService(world, client, {
+      id,
+      ref,
+      first: newWatch,
+      signal: AbortSignal.any([signal, failed.signal]),
+      isRestart: true,
+      isOver: (service) => numberAt(service, 'Spec', 'Mode', 'Replicated', 'Replicas') === 0,
+      onTasks: (seen) => {
+        tasks = seen
+      },
+      show: (own) => {
+        const text = own.get('verify') ?? own.get('overall') ?? ''
+        wait.show(
+          lines.set(`/${id}`, `${ref}: ${text.replace(/^(?:verify|overall progress): /, '')}`),
+        )
+      },
+    })
+    return tasks
+      .filter((task) => textAt(task, 'Status', 'State') === 'running')
+      .flatMap((task) => timeAt(task, 'Status', 'Timestamp') ?? [])
+  }
+  const times = (await Promise.all([...services].map(watch)).finally(() => failed.abort())).flat()
+  signal.throwIfAborted()
+  return times.length === 0 ? undefined : Math.max(...times)
+}
+
+function isBusy(volume: Json, id: string): boolean {
+  return at(volume, 'Operation', 'ID') === id
+}
+
+function findOutcome(volume: Json, id: string): Json {
+  return listAt(volume, 'Outcomes').find((each) => textAt(each, 'ID') === id)
+}
+
+function findClaimError(volume: Json): string {
+  const failure = listAt(volume, 'Failures').find((each) => textAt(each, 'Job') === 'claim')
+  return failure === undefined ? '' : `${textAt(failure, 'Node')}: ${textAt(failure, 'Error')}`
+}
+
+function fail(message: string): SwarmError {
+  return new SwarmError('failed-precondition', message)
+}
