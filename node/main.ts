@@ -11,6 +11,7 @@ import { join } from 'node:path'
 import { newApi } from '../api/server/server.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { systemClock } from '../lib/io/clock.ts'
+import { CoalescedRuns } from '../lib/io/coalesced-runs.ts'
 import type { Log } from '../lib/log.ts'
 import { listenerOf } from './api-listener.ts'
 import { AuditFiles } from './audit/audit-files.ts'
@@ -135,6 +136,9 @@ async function main(config: Config, log: Log): Promise<void> {
   }
   const tryRefresh = (): void => void refresh()
   if (config.exchangesImages) runtime.sharing?.watchLoaded(refresh)
+  // A stack creates many volumes at once, and one description covers them all.
+  const volumeChanges = new CoalescedRuns(refresh)
+  runtime.volumes?.watch?.(() => volumeChanges.request())
   setInterval(tryRefresh, DESCRIBE_MS)
   runtime.networks?.watch(tryRefresh)
   standalone?.watchAttachments(tryRefresh)

@@ -155,6 +155,7 @@ export async function describeNode(
     dataPathAddr: record.dataPathAddr,
     imagePort: sharing === undefined ? 0 : port,
     loadedImages: loadedImages.slice(0, LOADED_IMAGES_MAX),
+    volumeSupport: described.volumeSupport,
     version: CLUSTER_VERSION,
   }
 }

@@ -6,7 +6,7 @@
  */
 import { get, type IncomingMessage } from 'node:http'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
-import { type Json, labelsAt, parseJson, textAt } from '../../lib/json/json.ts'
+import { type Json, labelsAt, objectsAt, parseJson, textAt } from '../../lib/json/json.ts'
 import { readDocument } from '../files/document.ts'
 
 export type EngineVolume = {
@@ -55,6 +55,17 @@ export class DockerEngine {
       ? own
       : new Map(Object.entries({ type: 'none', o: 'bind', device: textAt(volume, 'Mountpoint') }))
     return { labels: labelsAt(volume, 'Labels'), options }
+  }
+
+  /** Returns the volumes of the driver `local`, each with the options that it has in the Engine. */
+  async listVolumes(): Promise<readonly (EngineVolume & { readonly name: string })[]> {
+    return objectsAt(await this.#find('/volumes'), 'Volumes')
+      .filter((volume) => textAt(volume, 'Driver') === 'local')
+      .map((volume) => ({
+        name: textAt(volume, 'Name'),
+        labels: labelsAt(volume, 'Labels'),
+        options: labelsAt(volume, 'Options'),
+      }))
   }
 
   async #find(path: string): Promise<Json> {

@@ -62,6 +62,9 @@ import type {
   StandaloneRuntime,
   Started,
 } from '../runtime/runtime.ts'
+import { NodeVolumeData } from '../volumes/data/node-volume-data.ts'
+import { Pools } from '../volumes/data/pools.ts'
+import { Support } from '../volumes/data/support.ts'
 import { readMountHost } from '../volumes/mount-host.ts'
 import { Subpaths } from '../volumes/subpaths.ts'
 import { VolumeStore } from '../volumes/volume-store.ts'
@@ -137,6 +140,7 @@ export class ContainerdRuntime implements Runtime {
   readonly findPlace: (taskId: string) => ContainerHostInfo
   readonly name = 'containerd'
   readonly volumes: VolumeStore
+  readonly volumeData: NodeVolumeData
   readonly images: LocalImages
   readonly sharing: ImageSharing
   readonly building: ImageBuilding
@@ -155,6 +159,7 @@ export class ContainerdRuntime implements Runtime {
   readonly inspection: ContainerInspection
   readonly #airgap: AirgapFolder | undefined
   readonly #pruner: Pruner
+  readonly #volumeSupport: Support
 
   /**
    * Do not call this constructor directly. Use `openContainerd`, which first creates the necessary
@@ -216,11 +221,16 @@ export class ContainerdRuntime implements Runtime {
       files: listTaskFiles(join(taskDirectory, taskId)),
     })
     const runDirectory = dirname(host.facts.runtimeRoot)
+    const directory = join(stateDirectory, 'volumes')
+    const pools = new Pools(host, directory, log)
     const store = new VolumeStore(host, {
-      directory: join(stateDirectory, 'volumes'),
+      directory,
+      attach: (folder) => pools.attach(folder),
       listUsers: () => listVolumeUsers(client),
       engine,
     })
+    this.volumeData = new NodeVolumeData({ host, directory, store, pools, log })
+    this.#volumeSupport = new Support({ host, directory, engine })
     const subpaths = new Subpaths(host, join(runDirectory, 'subpaths'))
     const volumes = new ContainerVolumes({
       host,
@@ -364,6 +374,7 @@ export class ContainerdRuntime implements Runtime {
       dataPathMtu: host.facts.mtu,
       routes: await host.readSiteRoutes(),
       pathKeys: paths.keys,
+      volumeSupport: await this.#volumeSupport.describe(),
       closedPorts: host.listClosedPorts(),
       warnings: [
         ...host.facts.warnings,

@@ -33,6 +33,8 @@ export interface LocalVolumes {
   remove(name: string): Promise<void>
   /** Returns the size of the volume's own files on disk, in bytes. */
   measure(name: string): Promise<number>
+  /** Calls `onChange` when a named volume has come or gone. `create` and `remove` wait for it. */
+  watch?(onChange: () => Promise<void>): void
 }
 
 /**

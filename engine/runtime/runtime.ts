@@ -18,7 +18,14 @@ import type {
   ProcessTable,
   WriteFiles,
 } from '../../proto/gen/container-streams.ts'
-import type { ClosedPort, NetworkAddress, PathKey, Plugin, Task } from '../../proto/gen/objects.ts'
+import type {
+  ClosedPort,
+  NetworkAddress,
+  PathKey,
+  Plugin,
+  Task,
+  VolumeSupport,
+} from '../../proto/gen/objects.ts'
 import type { Healthcheck } from '../../proto/gen/specs.ts'
 import type { StandaloneOptions } from '../../proto/gen/standalone.ts'
 import type { Platform, PortConfig, Resources } from '../../proto/gen/types.ts'
@@ -298,6 +305,8 @@ export type RuntimeDescription = {
   readonly pathKeys?: readonly PathKey[]
   /** The swarm's published ports that this host could not open. */
   readonly closedPorts?: readonly ClosedPort[]
+  /** Absent if the runtime has no volumes. */
+  readonly volumeSupport?: VolumeSupport
   readonly warnings: readonly string[]
 }
 

@@ -3,10 +3,10 @@
  * created by older tsswarm versions lack this file and are treated as having no labels.
  */
 
-import { readFile, stat, writeFile } from 'node:fs/promises'
+import { readFile, rename, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { at, integerAt, isObject, labelsAt, parseJson } from '../../lib/json/json.ts'
+import { at, flagAt, integerAt, isObject, labelsAt, parseJson } from '../../lib/json/json.ts'
 import { ignoreMissing } from '../../lib/system-error.ts'
 import type { DamagedRecord } from '../../proto/gen/container-streams.ts'
 
@@ -20,11 +20,18 @@ export type VolumeRecord = {
    */
   readonly engineOptions?: ReadonlyMap<string, string> | undefined
   readonly createdMs: number
+  /** Whether the volume was made before its first use, and still gets that mount's labels. */
+  readonly awaitsLabels?: boolean
 }
 
 const FILE = 'volume.json'
 const DAMAGE_ADVICE =
   'restore the file from a backup, or remove the file to keep the data as a volume without labels and options'
+
+/** Returns the record of a volume that is made before a container mounts it. */
+export function newBlankRecord(): VolumeRecord {
+  return { labels: new Map(), options: new Map(), createdMs: Date.now(), awaitsLabels: true }
+}
 
 /** Describes the damage to a volume's record. Returns undefined if the record is intact. */
 export async function findRecordDamage(
@@ -60,6 +67,7 @@ export async function findRecord(folder: string): Promise<VolumeRecord | undefin
     const engineOptions = labelsAt(json, 'engineOptions')
     return {
       ...(engineOptions.size === 0 ? {} : { engineOptions }),
+      ...(flagAt(json, 'awaitsLabels') ? { awaitsLabels: true } : {}),
       labels: labelsAt(json, 'labels'),
       options: labelsAt(json, 'options'),
       createdMs: integerAt(json, 'createdMs'),
@@ -87,14 +95,17 @@ export async function findShownRecord(folder: string): Promise<VolumeRecord | un
 
 /** Writes a volume's metadata record to its folder. */
 export async function writeRecord(folder: string, record: VolumeRecord): Promise<void> {
-  const { labels, options, engineOptions, createdMs } = record
+  const { labels, options, engineOptions, createdMs, awaitsLabels } = record
   const json = {
     labels: Object.fromEntries(labels),
     options: Object.fromEntries(options),
     engineOptions: engineOptions && Object.fromEntries(engineOptions),
     createdMs,
+    awaitsLabels: awaitsLabels || undefined,
   }
+  const path = join(folder, FILE)
   // Make the file readable only by root, because the volume's options may contain a network share's
   // password.
-  await writeFile(join(folder, FILE), JSON.stringify(json), { mode: 0o600, flush: true })
+  await writeFile(`${path}.new`, JSON.stringify(json), { mode: 0o600, flush: true })
+  await rename(`${path}.new`, path)
 }

@@ -10,7 +10,16 @@
 
 import { randomUUID } from 'node:crypto'
 import { lookup } from 'node:dns/promises'
-import { type FileHandle, mkdir, open, readdir, rename, rm, writeFile } from 'node:fs/promises'
+import {
+  type FileHandle,
+  lstat,
+  mkdir,
+  open,
+  readdir,
+  rename,
+  rm,
+  writeFile,
+} from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { sha256 } from '../../lib/crypto.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -37,6 +46,7 @@ import {
   findRecord,
   findRecordDamage,
   findShownRecord,
+  newBlankRecord,
   type VolumeRecord,
   writeRecord,
 } from './volume-record.ts'
@@ -57,6 +67,20 @@ export type VolumeStoreOptions = {
    * Docker volume, it reuses that volume's files.
    */
   readonly engine?: Pick<DockerEngine, 'findVolume'> | undefined
+  /** Mounts the file system of a volume with snapshots. Does nothing for any other volume. */
+  readonly attach?: (folder: string) => Promise<unknown>
+  /** Called before an unused volume is removed. It may refuse, or delete the folder itself. */
+  readonly beforeRemove?: (name: string, folder: string) => Promise<void>
+}
+
+/** A named volume's folder, which may not exist, while no other operation can use it. */
+export type LockedVolume = {
+  readonly folder: string
+  /** Returns whether the node has the volume. A volume of the Docker Engine is taken over. */
+  readonly adopt: () => Promise<boolean>
+  readonly unmount: () => Promise<void>
+  /** Says that the folder has come or gone. */
+  readonly changed: () => void
 }
 
 export type VolumeFiles = {
@@ -66,6 +90,8 @@ export type VolumeFiles = {
    * may be changing its files concurrently.
    */
   readonly isDevice: boolean
+  /** Whether `data` is a link to a btrfs subvolume, which a rename cannot replace. */
+  readonly isSubvolume: boolean
 }
 
 export type NewVolume = Pick<VolumeRequest, 'labels' | 'options'>
@@ -90,6 +116,9 @@ export class VolumeStore implements LocalVolumes {
    * false, as on most nodes, the search for unused mounts is skipped.
    */
   #hasMounts = false
+  /** The volumes whose files a copy or a backup reads. */
+  readonly #holds = new Set<{ readonly folder: string }>()
+  #onChange: () => Promise<void> = () => Promise.resolve()
 
   constructor(host: Host, options: VolumeStoreOptions) {
     this.#host = host
@@ -128,8 +157,42 @@ export class VolumeStore implements LocalVolumes {
     return this.#lock.run(folder, async () => {
       const record = await this.#ensure(folder, wanted)
       const isDevice = await this.#mount(folder, record)
-      return work({ data: join(folder, '_data'), isDevice })
+      const data = join(folder, '_data')
+      const isSubvolume = !isDevice && (await lstat(data)).isSymbolicLink()
+      return work({ data, isDevice, isSubvolume })
     })
+  }
+
+  /** Calls `onChange` when a named volume has come or gone. `create` waits for it. */
+  watch(onChange: () => Promise<void>): void {
+    this.#onChange = onChange
+  }
+
+  withLock<T>(name: string, work: (volume: LockedVolume) => Promise<T>): Promise<T> {
+    const folder = this.folderOf(name)
+    const adopt = async (): Promise<boolean> => {
+      if ((await findRecord(folder)) !== undefined) return true
+      const ofEngine = await this.#options.engine?.findVolume(name)
+      if (ofEngine === undefined) return false
+      const { labels, options: engineOptions } = ofEngine
+      await this.#add(folder, { ...newBlankRecord(), labels, engineOptions })
+      return true
+    }
+    const unmount = (): Promise<void> => this.#unmount(folder)
+    const changed = (): void => void this.#onChange()
+    return this.#lock.run(folder, () => work({ folder, adopt, unmount, changed }))
+  }
+
+  /** Mounts a named volume's device, and keeps it mounted until the returned function is called. */
+  async hold(name: string): Promise<() => Promise<void>> {
+    const hold = { folder: this.folderOf(name) }
+    await this.#lock.run(hold.folder, async () => {
+      const record = await findRecord(hold.folder)
+      if (record !== undefined && (await this.#mount(hold.folder, record))) this.#holds.add(hold)
+    })
+    return async () => {
+      if (this.#holds.delete(hold)) await this.unmountUnused()
+    }
   }
 
   /**
@@ -174,7 +237,7 @@ export class VolumeStore implements LocalVolumes {
     const staged = join(directory, 'staged')
     for (const name of await readFolders(staged))
       this.#erase(join(staged, name)).catch(() => undefined)
-    this.#hasMounts = (await listMountPoints(directory)).length > 0
+    this.#hasMounts = (await this.#listDevices()).length > 0
     await this.unmountUnused()
   }
 
@@ -185,7 +248,7 @@ export class VolumeStore implements LocalVolumes {
   async unmountUnused(): Promise<void> {
     if (!this.#hasMounts) return
     const { directory } = this.#options
-    const points = await listMountPoints(directory)
+    const points = await this.#listDevices()
     const folders = points.map((point) => point.slice(0, point.indexOf('/_data', directory.length)))
     for (const folder of new Set(folders)) {
       // Check whether the volume is in use before taking its lock, to avoid a needless wait.
@@ -265,6 +328,7 @@ export class VolumeStore implements LocalVolumes {
     checkVolume(wanted)
     const folder = this.folderOf(name)
     await this.#lock.run(folder, () => this.#ensure(folder, wanted))
+    await this.#onChange()
     return this.get(name)
   }
 
@@ -277,16 +341,26 @@ export class VolumeStore implements LocalVolumes {
         const taskIds = users.map(({ taskId }) => taskId).join(', ')
         throw new SwarmError('already-exists', `remove ${name}: volume is in use - [${taskIds}]`)
       }
+      if (folder === this.folderOf(name)) await this.#options.beforeRemove?.(name, folder)
       await this.#delete(folder)
     })
+    await this.#onChange()
   }
 
   async measure(name: string): Promise<number> {
     const { mountpoint } = await this.get(name)
-    return measureFiles(this.#host, mountpoint)
+    return measureFiles(this.#host, `${mountpoint}/`)
+  }
+
+  /** Returns the mount points in volumes' folders. The pools of volumes with snapshots stay. */
+  async #listDevices(): Promise<readonly string[]> {
+    const { directory } = this.#options
+    const points = await listMountPoints(directory)
+    return points.filter((point) => !isWithin(point, join(directory, 'pools')))
   }
 
   async #isUsed(folder: string): Promise<boolean> {
+    if ([...this.#holds].some((hold) => hold.folder === folder)) return true
     return (await this.usersOf(folder)).some(({ state }) => state !== 'ended')
   }
 
@@ -308,6 +382,10 @@ export class VolumeStore implements LocalVolumes {
   async #ensure(folder: string, { labels, options }: NewVolume): Promise<VolumeRecord> {
     const known = await findRecord(folder)
     if (known !== undefined) {
+      if (options.size === 0 && known.awaitsLabels) {
+        const all = new Map([...known.labels, ...labels])
+        await writeRecord(folder, { ...known, labels: all, awaitsLabels: false })
+      }
       if (options.size === 0 || isEqual(options, known.options)) return known
       const name = basename(folder)
       throw new SwarmError(
@@ -322,12 +400,18 @@ export class VolumeStore implements LocalVolumes {
       engineOptions: ofEngine?.options,
       createdMs: Date.now(),
     }
+    await this.#add(folder, record)
+    return record
+  }
+
+  async #add(folder: string, record: VolumeRecord): Promise<void> {
     const staged = join(this.#options.directory, 'staged', randomUUID())
     await mkdir(join(staged, '_data'), { recursive: true })
     await writeRecord(staged, record)
     await mkdir(dirname(folder), { recursive: true })
     await rename(staged, folder)
-    return record
+    const isNamed = folder === this.folderOf(basename(folder))
+    if (isNamed && !record.labels.has(ANONYMOUS_LABEL)) void this.#onChange()
   }
 
   /**
@@ -344,7 +428,10 @@ export class VolumeStore implements LocalVolumes {
   /** Mounts the device specified in the volume's options. Returns false if there is none. */
   async #mount(folder: string, { options, engineOptions }: VolumeRecord): Promise<boolean> {
     const device = findVolumeDevice(engineOptions ?? options)
-    if (device === undefined) return false
+    if (device === undefined) {
+      await this.#options.attach?.(folder)
+      return false
+    }
     this.#hasMounts = true
     const data = join(folder, '_data')
     const isMounted = (await listMountPoints(folder)).length > 0

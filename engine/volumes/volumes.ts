@@ -134,11 +134,12 @@ export class ContainerVolumes {
     const { taskId, at, chainId, part } = id
     const { name, copyUp, subpath } = mount
     const folder = store.folderOf(name ?? { taskId, at })
-    return store.use(folder, mount, async ({ data, isDevice }) => {
+    return store.use(folder, mount, async ({ data, isDevice, isSubvolume }) => {
       if (copyUp && chainId !== '' && (await this.#mayFill(folder))) {
         if (subpath !== '') await this.#fillSubpath(mount, id, data)
         else if (isDevice) await this.#fillInPlace(mount, chainId, data)
-        else await this.#fill(mount, chainId, data)
+        else if (!isSubvolume) await this.#fill(mount, chainId, data)
+        else if ((await readdir(data)).length === 0) await this.#fillInPlace(mount, chainId, data)
       }
       return subpath === '' ? data : subpaths.mountPointOf(taskId, part)
     })

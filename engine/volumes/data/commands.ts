@@ -1,0 +1,72 @@
+/** Runs the short commands that manage copies of volumes, and makes changes to folders durable. */
+import { open, readdir, statfs } from 'node:fs/promises'
+import { formatDiskSize, MIB } from '../../../lib/amount.ts'
+import { HOUR_MS } from '../../../lib/clock.ts'
+import { SwarmError } from '../../../lib/errors.ts'
+import { ignoreMissing } from '../../../lib/system-error.ts'
+import type { Host } from '../../runtime/host.ts'
+
+export type Commands = Pick<Host, 'run'>
+export type Space = { readonly freeBytes: number; readonly totalBytes: number }
+
+/** A copy leaves this much room on the node's disk, because the Raft log may be there too. */
+const RESERVE_BYTES = 128 * MIB
+
+/** Returns the command's output. Throws a SwarmError if the command fails. */
+export async function runCommand(host: Commands, argv: readonly string[]): Promise<string> {
+  // A sync or a deletion takes as long as the disk needs.
+  const { exitCode, stdout, stderr } = await host.run(argv, { timeoutMs: HOUR_MS })
+  if (exitCode !== 0) throw newFailure(argv[0] ?? '', exitCode, stderr)
+  return stdout
+}
+
+/** Returns the error for a program that failed. Its code is `resource-exhausted` for a full disk. */
+export function newFailure(program: string, code: number, stderr: string): SwarmError {
+  const lines = stderr.split('\n').filter((line) => line.trim() !== '')
+  const full = lines.find((line) => /No space left|quota exceeded/i.test(line))
+  if (full !== undefined)
+    return new SwarmError(
+      'resource-exhausted',
+      `there is no space left for the volume: free up space on the node, or raise the volume's size (${full})`,
+    )
+  const reason = lines.slice(-3).join('; ') || `exit code ${code}`
+  return new SwarmError('internal', `${program} failed: ${reason}`)
+}
+
+/** Writes everything that the file system of `path` still holds in memory to its disk. */
+export async function syncFileSystem(host: Commands, path: string): Promise<void> {
+  await runCommand(host, ['sync', '--file-system', path])
+}
+
+export async function syncFolders(...paths: readonly string[]): Promise<void> {
+  for (const path of paths) {
+    await using folder = await open(path, 'r')
+    await folder.sync()
+  }
+}
+
+export async function listEntries(folder: string): Promise<readonly string[]> {
+  return (await readdir(folder).catch(ignoreMissing)) ?? []
+}
+
+/** Returns the room that the files take on the disk. Files that vanish meanwhile do not count. */
+export async function measureDiskUse(host: Commands, folder: string): Promise<number> {
+  const argv = ['du', '--summarize', '--one-file-system', '--block-size=1', `${folder}/`]
+  const { stdout } = await host.run(argv, { timeoutMs: HOUR_MS })
+  return Number.parseInt(stdout, 10) || 0
+}
+
+export async function readSpace(path: string): Promise<Space> {
+  const { bavail, blocks, bsize } = await statfs(path)
+  return { freeBytes: bavail * bsize, totalBytes: blocks * bsize }
+}
+
+/** Throws SwarmError `resource-exhausted` unless the disk of `path` has room for `bytes` more. */
+export async function requireRoom(path: string, bytes: number, name: string): Promise<void> {
+  const { freeBytes } = await readSpace(path)
+  if (bytes + RESERVE_BYTES <= freeBytes) return
+  throw new SwarmError(
+    'resource-exhausted',
+    `volume ${name} needs ${formatDiskSize(bytes + RESERVE_BYTES)} in ${path}, but only ${formatDiskSize(freeBytes)} are free: free up space on the node`,
+  )
+}

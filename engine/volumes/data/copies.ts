@@ -1,0 +1,192 @@
+/**
+ * The copies of volumes that tasks do not use. Each is a folder in `copies/` that has the form of a
+ * volume's folder, so one rename puts it in place or sets it aside. A job builds its copy in the
+ * volume's staging folder, which gets the copy's name when all of it is on the disk.
+ */
+import { randomUUID } from 'node:crypto'
+import { mkdir, rename, symlink } from 'node:fs/promises'
+import { basename, dirname, join, relative } from 'node:path'
+import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
+import { type VolumeRecord, writeRecord } from '../volume-record.ts'
+import { type Commands, listEntries, runCommand, syncFileSystem, syncFolders } from './commands.ts'
+import { findMarker, writeMarker } from './marker.ts'
+import { exists, type Pool, type Pools, type Subvolume } from './pools.ts'
+import { deleteSnapshots, deleteSubvolume, findSnapshotNamed } from './snapshots.ts'
+
+export type CopiesOptions = {
+  readonly host: Commands
+  /** The folder of the node's volumes. */
+  readonly directory: string
+  readonly pools: Pools
+  readonly log: Log
+}
+
+/** The beginnings of the names of folders that are being deleted, without and with snapshots. */
+const DISCARDED = '.discarded.'
+const REMOVED = '.removed.'
+const NAME_LENGTH_MAX = 200
+
+export class Copies {
+  readonly directory: string
+  readonly #options: CopiesOptions
+  readonly #erasing = new KeyedLock()
+
+  constructor(options: CopiesOptions) {
+    this.#options = options
+    this.directory = join(options.directory, 'copies')
+  }
+
+  folderOf(volumeId: string, epoch: number | 'staging'): string {
+    return join(this.directory, `${volumeId}.${epoch}`)
+  }
+
+  /** Returns whether the job has made its copy already, before a restart. */
+  async isMade({ volumeId, epoch, jobId }: VolumeOrder): Promise<boolean> {
+    return (await findMarker(this.folderOf(volumeId, epoch)))?.jobId === jobId
+  }
+
+  /** Returns whether the staging folder exists in the form that the order asks for. */
+  async hasStaging({ volumeId, wantsSnapshots }: VolumeOrder): Promise<boolean> {
+    const { pools } = this.#options
+    const folder = this.folderOf(volumeId, 'staging')
+    const isInPool = await pools.attach(folder).catch(() => undefined)
+    return isInPool === wantsSnapshots && (await exists(join(folder, '_data')))
+  }
+
+  /** Replaces the staging folder with an empty one. Returns the path of its files. */
+  async stageEmpty({ volumeId, name, wantsSnapshots, sizeBytes }: VolumeOrder): Promise<string> {
+    const { host, pools } = this.#options
+    const data = join(await this.#clearStaging(volumeId), '_data')
+    if (!wantsSnapshots) await mkdir(data)
+    else
+      await pools.withNew(name, sizeBytes, async (pool) => {
+        await runCommand(host, ['btrfs', 'subvolume', 'create', await link(data, pool)])
+      })
+    return data
+  }
+
+  /** Replaces the staging folder with a writable snapshot of a snapshot. */
+  async stageFrom(volumeId: string, snapshot: Subvolume): Promise<void> {
+    const path = await link(join(await this.#clearStaging(volumeId), '_data'), snapshot.pool)
+    // A received snapshot that is made writable would corrupt later sends, so it stays as it is.
+    await runCommand(this.#options.host, ['btrfs', 'subvolume', 'snapshot', snapshot.path, path])
+  }
+
+  /** Makes the staging folder the copy with the order's epoch, for good. */
+  async seal(order: VolumeOrder, record: VolumeRecord): Promise<void> {
+    const staging = this.folderOf(order.volumeId, 'staging')
+    const data = join(staging, '_data')
+    // An empty folder needs no sync of the whole disk.
+    const isBare = !order.wantsSnapshots && order.kind === 'claim'
+    await (isBare ? syncFolders(data) : syncFileSystem(this.#options.host, `${data}/`))
+    await writeRecord(staging, record)
+    await writeMarker(staging, order)
+    await this.#moveTo(staging, this.folderOf(order.volumeId, order.epoch))
+    await syncFolders(this.#options.directory)
+  }
+
+  /** Moves a volume's folder to the copies. */
+  async setAside(folder: string): Promise<void> {
+    const marker = await findMarker(folder)
+    const volume = basename(folder)
+    const to =
+      marker === undefined
+        ? join(this.directory, `${volume.slice(0, NAME_LENGTH_MAX)}.unknown.${Date.now()}`)
+        : this.folderOf(marker.volumeId, marker.epoch)
+    await this.#moveTo(folder, to)
+    this.#options.log.info({ volume, folder: to }, 'set a copy of a volume aside')
+  }
+
+  /** Deletes a copy, if it exists. */
+  discard(folder: string): Promise<void> {
+    return this.#delete(folder, DISCARDED)
+  }
+
+  /** Deletes a volume's folder, and the snapshots that lead up to it. */
+  remove(folder: string): Promise<void> {
+    return this.#delete(folder, REMOVED)
+  }
+
+  /** Finishes the deletions that a crash or a failure has interrupted. */
+  async sweep(): Promise<void> {
+    for (const entry of await listEntries(this.directory))
+      if (entry.startsWith(DISCARDED) || entry.startsWith(REMOVED))
+        await this.#erase(join(this.directory, entry))
+  }
+
+  /** Removes a pool that cannot be mounted, unless a folder links to it. */
+  async removeIfUnlinked(pool: Pool): Promise<void> {
+    const { pools, directory } = this.#options
+    const entries = (await listEntries(this.directory)).filter((each) => !each.startsWith('.'))
+    const folders = entries.map((entry) => join(this.directory, entry))
+    for (const folder of [join(directory, 'named', pool.name), ...folders])
+      if ((await pools.findSubvolume(folder))?.pool.folder === pool.folder) return
+    await pools.remove(pool)
+  }
+
+  async #clearStaging(volumeId: string): Promise<string> {
+    const folder = this.folderOf(volumeId, 'staging')
+    await this.discard(folder)
+    await mkdir(this.directory, { recursive: true, mode: 0o700 })
+    await mkdir(folder)
+    return folder
+  }
+
+  async #moveTo(from: string, to: string): Promise<void> {
+    await mkdir(this.directory, { recursive: true, mode: 0o700 })
+    // Managers that were restored from a backup can give out an epoch for the second time.
+    if (await exists(to)) await rename(to, `${to}.${Date.now()}`)
+    await rename(from, to)
+    await syncFolders(...new Set([this.directory, dirname(from)]))
+  }
+
+  async #delete(folder: string, prefix: string): Promise<void> {
+    if (!(await exists(folder))) return
+    const doomed = join(this.directory, prefix + randomUUID())
+    await this.#moveTo(folder, doomed)
+    await this.#erase(doomed)
+  }
+
+  #erase(folder: string): Promise<void> {
+    const { host, pools } = this.#options
+    return this.#erasing.run(folder, async () => {
+      const subvolume = await pools.findSubvolume(folder)
+      if (subvolume !== undefined) await this.#eraseInPool(folder, subvolume)
+      await runCommand(host, ['rm', '-rf', '--one-file-system', folder])
+    })
+  }
+
+  async #eraseInPool(folder: string, { pool, path }: Subvolume): Promise<void> {
+    const { host, pools } = this.#options
+    try {
+      await pools.mount(pool)
+    } catch {
+      return this.removeIfUnlinked(pool)
+    }
+    await deleteSubvolume(host, path)
+    const marker = basename(folder).startsWith(REMOVED) ? await findMarker(folder) : undefined
+    // A snapshot of a later epoch belongs to a standby on this node.
+    if (marker !== undefined)
+      await deleteSnapshots(
+        host,
+        pool,
+        (name) =>
+          name.startsWith(`${marker.volumeId}.`) &&
+          (findSnapshotNamed(pool, name)?.epoch ?? 0) <= marker.epoch,
+      )
+    await pools.removeIfEmpty(pool)
+  }
+}
+
+/**
+ * Links `data` to a new place in the pool, and returns that place. The link comes before the
+ * subvolume, so that a crash leaves no subvolume of which nothing knows.
+ */
+async function link(data: string, pool: Pool): Promise<string> {
+  const path = join(pool.root, 'data', randomUUID())
+  await symlink(relative(dirname(data), path), data)
+  await syncFolders(dirname(data), dirname(dirname(data)))
+  return path
+}

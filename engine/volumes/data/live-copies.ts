@@ -1,0 +1,169 @@
+/**
+ * Decides which copy is the node's volume of a name, the live copy. A switch is two renames under
+ * the volume's lock. After a crash between them, the next call finds the copy and finishes.
+ */
+import { mkdir, rename } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
+import type { VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
+import { newBlankRecord } from '../volume-record.ts'
+import type { LockedVolume, VolumeStore } from '../volume-store.ts'
+import { type Commands, syncFolders } from './commands.ts'
+import type { Copies } from './copies.ts'
+import { findMarker, writeMarker } from './marker.ts'
+import { exists, type Pools, type Subvolume } from './pools.ts'
+import { deleteSnapshots } from './snapshots.ts'
+
+export type LiveCopiesOptions = {
+  readonly host: Commands
+  readonly store: VolumeStore
+  readonly copies: Copies
+  readonly pools: Pools
+}
+
+export type CopyName = Pick<VolumeHome, 'id' | 'name' | 'epoch'>
+
+export type LiveCopy = {
+  readonly folder: string
+  /** The path of the files. It is no symbolic link. */
+  readonly data: string
+  readonly subvolume: Subvolume | undefined
+}
+
+export class LiveCopies {
+  readonly #options: LiveCopiesOptions
+
+  constructor(options: LiveCopiesOptions) {
+    this.#options = options
+  }
+
+  /** Puts the copy in place. Throws a retriable SwarmError if that is not possible. */
+  async open(wanted: CopyName): Promise<void> {
+    await this.#options.store
+      .withLock(wanted.name, async (volume) => {
+        const present = await findMarker(volume.folder)
+        if (present?.volumeId === wanted.id && present.epoch > wanted.epoch)
+          throw new SwarmError(
+            'failed-precondition',
+            `this node has a newer copy of volume ${wanted.name} than the managers know: to use it, run 'tsswarm volume adopt ${wanted.name} NODE' with this node`,
+          )
+        await this.#putInPlace(volume, wanted)
+        await this.#requireFiles(volume, wanted.name)
+      })
+      .catch((cause: unknown) => {
+        throw new SwarmError('unavailable', messageOf(cause), { cause, retriable: true })
+      })
+  }
+
+  /** Opens the copy, and keeps its files mounted while `work` runs. */
+  async read(wanted: CopyName): Promise<LiveCopy & AsyncDisposable> {
+    const { store, pools } = this.#options
+    await this.open(wanted)
+    const folder = store.folderOf(wanted.name)
+    const subvolume = await pools.findSubvolume(folder)
+    const release = await store.hold(wanted.name)
+    const data = subvolume?.path ?? join(folder, '_data')
+    return { folder, data, subvolume, [Symbol.asyncDispose]: release }
+  }
+
+  /** Carries out a `claim` job. Returns whether the copy can have snapshots. */
+  claim(order: VolumeOrder): Promise<boolean> {
+    const { host, store, pools } = this.#options
+    const { volumeId: id, name, epoch } = order
+    return store.withLock(name, async (volume) => {
+      const { folder } = volume
+      if (!(await holds(folder, { id, name, epoch }))) await this.#provide(volume, order)
+      await this.#requireFiles(volume, name)
+      const before = await findMarker(folder)
+      const subvolume = await pools.findSubvolume(folder)
+      // No job will ever come for the snapshots of a volume that the managers have forgotten.
+      if (subvolume !== undefined && before !== undefined && before.volumeId !== id)
+        await deleteSnapshots(host, subvolume.pool, (each) =>
+          each.startsWith(`${before.volumeId}.`),
+        )
+      await writeMarker(folder, order)
+      await syncFolders(dirname(folder), dirname(dirname(folder)))
+      return subvolume !== undefined
+    })
+  }
+
+  /** Sets the live copy aside if it belongs to the volume, and `isWanted` refuses its epoch. */
+  retire(order: VolumeOrder, isWanted: (epoch: number) => boolean): Promise<void> {
+    return this.#options.store.withLock(order.name, async (volume) => {
+      const marker = await findMarker(volume.folder)
+      if (marker?.volumeId === order.volumeId && !isWanted(marker.epoch))
+        await this.#setAside(volume, order.name)
+    })
+  }
+
+  /** Makes the files that the claim asks for the node's volume of this name. */
+  async #provide(volume: LockedVolume, order: VolumeOrder): Promise<void> {
+    const { copies } = this.#options
+    const { volumeId: id, name, epoch, claim } = order
+    const { mode = 'existing', fromEpoch = 0 } = claim ?? {}
+    if (fromEpoch !== 0) return this.#putInPlace(volume, { id, name, epoch: fromEpoch })
+    if (mode !== 'empty' && (await volume.adopt())) return
+    if (mode === 'existing') throw newMissing(name, 'it has no volume of this name')
+    if (!(await copies.isMade(order))) {
+      await copies.stageEmpty(order)
+      await copies.seal(order, newBlankRecord())
+    }
+    await this.#putInPlace(volume, { id, name, epoch })
+  }
+
+  async #putInPlace(volume: LockedVolume, wanted: CopyName): Promise<void> {
+    const { copies } = this.#options
+    const { folder } = volume
+    if (await holds(folder, wanted)) return
+    const copy = copies.folderOf(wanted.id, wanted.epoch)
+    if (!(await holds(copy, wanted)))
+      throw newMissing(wanted.name, 'its disk may have been replaced')
+    if (await exists(folder)) await this.#setAside(volume, wanted.name)
+    await mkdir(dirname(folder), { recursive: true })
+    await rename(copy, folder)
+    await syncFolders(dirname(folder), copies.directory)
+    volume.changed()
+  }
+
+  async #setAside(volume: LockedVolume, name: string): Promise<void> {
+    await refuseWriters(this.#options.store, name)
+    await volume.unmount()
+    await this.#options.copies.setAside(volume.folder)
+    volume.changed()
+  }
+
+  async #requireFiles({ folder }: LockedVolume, name: string): Promise<void> {
+    await this.#options.pools.attach(folder).catch((error: unknown) => {
+      const reason = messageOf(error)
+      throw newMissing(
+        name,
+        isCode(error, 'not-found') ? reason : `it cannot be mounted: ${reason}`,
+      )
+    })
+    const data = join(folder, '_data')
+    if (!(await exists(data))) throw newMissing(name, `${data} is gone`)
+  }
+}
+
+/** Throws if a running container uses the volume. Containers that have ended do not count. */
+export async function refuseWriters(store: VolumeStore, name: string): Promise<void> {
+  const users = await store.usersOf(store.folderOf(name))
+  const writer = users.find(({ state }) => state === 'started')
+  if (writer === undefined) return
+  throw new SwarmError(
+    'failed-precondition',
+    `container ${writer.taskId} still runs with volume ${name}: stop it first`,
+  )
+}
+
+async function holds(folder: string, { id, epoch }: CopyName): Promise<boolean> {
+  const marker = await findMarker(folder)
+  return marker?.volumeId === id && marker.epoch === epoch
+}
+
+function newMissing(name: string, reason: string): SwarmError {
+  return new SwarmError(
+    'failed-precondition',
+    `the data of volume ${name} is missing on this node (${reason}): bring the disk back, or run 'tsswarm volume promote ${name} --force' for a standby, 'tsswarm volume restore ${name} --replace' for a backup, or 'tsswarm volume adopt ${name} NODE --empty' to begin without data`,
+  )
+}

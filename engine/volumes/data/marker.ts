@@ -1,0 +1,36 @@
+/**
+ * The marker says which copy of which volume a folder holds. It lies beside the folder `_data`, so
+ * containers cannot change it, and a rename moves both at once.
+ */
+import { readFile, rename, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { integerAt, parseJson, textAt } from '../../../lib/json/json.ts'
+import { ignoreMissing } from '../../../lib/system-error.ts'
+import { syncFolders } from './commands.ts'
+
+export type Marker = {
+  readonly volumeId: string
+  readonly epoch: number
+  /** The job that made the copy. */
+  readonly jobId: string
+}
+
+/** The form of the ids of volumes and jobs. They become parts of paths. */
+export const ID: RegExp = /^[\w-]{1,64}$/
+const FILE = 'copy.json'
+
+/** Returns undefined if the folder has no marker, or a damaged one. */
+export async function findMarker(folder: string): Promise<Marker | undefined> {
+  const json = parseJson((await readFile(join(folder, FILE), 'utf8').catch(ignoreMissing)) ?? '')
+  const volumeId = textAt(json, 'volumeId')
+  if (!ID.test(volumeId)) return undefined
+  return { volumeId, epoch: integerAt(json, 'epoch'), jobId: textAt(json, 'jobId') }
+}
+
+export async function writeMarker(folder: string, marker: Marker): Promise<void> {
+  const { volumeId, epoch, jobId } = marker
+  const path = join(folder, FILE)
+  await writeFile(`${path}.new`, JSON.stringify({ volumeId, epoch, jobId }), { flush: true })
+  await rename(`${path}.new`, path)
+  await syncFolders(folder)
+}

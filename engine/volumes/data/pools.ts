@@ -1,0 +1,205 @@
+/**
+ * A pool is a place on btrfs for the copies and snapshots of one volume that share their data. It
+ * is a folder if the node's disk has btrfs, and otherwise a file system in a preallocated loop file.
+ * Data that shares nothing with a pool gets a new one, so that it cannot fill the old one.
+ */
+import { randomBytes } from 'node:crypto'
+import { mkdir, readlink, rename, rm, rmdir, stat, statfs, writeFile } from 'node:fs/promises'
+import { basename, dirname, join, resolve } from 'node:path'
+import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
+import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
+import type { Log } from '../../../lib/log.ts'
+import { ignoreMissing } from '../../../lib/system-error.ts'
+import {
+  type Commands,
+  listEntries,
+  requireRoom,
+  runCommand,
+  syncFileSystem,
+  syncFolders,
+} from './commands.ts'
+
+export type Pool = {
+  /** The name of the volume. */
+  readonly name: string
+  readonly folder: string
+  /** The folder on btrfs. It has the subfolders `data` and `snapshots`. */
+  readonly root: string
+  /** The loop file, if the pool has one. */
+  readonly image: string | undefined
+}
+
+export type Subvolume = { readonly pool: Pool; readonly path: string }
+
+const BTRFS_MAGIC = 0x9123683e
+/** A discard would punch holes into the file, and a later write could then find the disk full. */
+const MOUNT_OPTIONS = 'loop,noatime,nodiscard'
+const BLOCK_BYTES = 512
+
+export class Pools {
+  readonly #host: Commands
+  readonly #directory: string
+  readonly #log: Log
+  readonly #lock = new KeyedLock()
+  /** The folders of new pools that a job is about to fill. */
+  readonly #fresh = new Set<string>()
+
+  /** `directory` is the folder of the node's volumes. */
+  constructor(host: Commands, directory: string, log: Log) {
+    this.#host = host
+    this.#directory = join(directory, 'pools')
+    this.#log = log
+  }
+
+  async list(name: string): Promise<readonly Pool[]> {
+    const parent = join(this.#directory, name)
+    return (await listEntries(parent)).map((entry) => toPool(join(parent, entry)))
+  }
+
+  /** Returns the subvolume that a volume's folder links to, or undefined for a plain volume. */
+  async findSubvolume(folder: string): Promise<Subvolume | undefined> {
+    const target = await readlink(join(folder, '_data')).catch(() => undefined)
+    const path = resolve(folder, target ?? '')
+    const pool = resolve(path, '../../..')
+    return resolve(pool, '../..') === this.#directory ? { pool: toPool(pool), path } : undefined
+  }
+
+  /** Makes the files of a volume's folder available. Returns whether they are in a pool. */
+  async attach(folder: string): Promise<boolean> {
+    const subvolume = await this.findSubvolume(folder)
+    if (subvolume !== undefined) await this.mount(subvolume.pool)
+    return subvolume !== undefined
+  }
+
+  /** Mounts the pool if necessary. Throws SwarmError `not-found` if its loop file is gone. */
+  mount(pool: Pool): Promise<void> {
+    return this.#lock.run(pool.folder, () => this.#mount(pool))
+  }
+
+  /** Creates a pool for `fill`. The pool is removed again if it stays empty. */
+  async withNew<T>(name: string, sizeBytes: number, fill: (pool: Pool) => Promise<T>): Promise<T> {
+    await mkdir(this.#directory, { recursive: true, mode: 0o711 })
+    const kind = (await isOnBtrfs(this.#directory)) ? 'host' : 'loop'
+    const pool = toPool(join(this.#directory, name, `${kind}-${randomBytes(4).toString('hex')}`))
+    this.#fresh.add(pool.folder)
+    try {
+      await this.#create(pool, sizeBytes)
+      return await fill(pool)
+    } finally {
+      this.#fresh.delete(pool.folder)
+      await this.removeIfEmpty(pool).catch((error: unknown) =>
+        this.#log.warn({ pool: pool.folder, error }, 'could not remove an empty pool'),
+      )
+    }
+  }
+
+  /** Grows a loop file to `sizeBytes`, and allocates what `fstrim` has taken from it. */
+  grow(pool: Pool, sizeBytes: number): Promise<void> {
+    return this.#lock.run(pool.folder, async () => {
+      const { image, root, folder, name } = pool
+      if (image === undefined) return
+      const { size, blocks } = await stat(image)
+      const wanted = Math.max(size, sizeBytes)
+      const missing = wanted - blocks * BLOCK_BYTES
+      // The note outlasts a crash between the growth of the file and that of its file system.
+      const note = join(folder, 'growing')
+      if (missing > 0) await requireRoom(folder, missing, name)
+      if (wanted > size) await writeFile(note, '', { flush: true })
+      if (missing > 0 || wanted > size)
+        await runCommand(this.#host, ['fallocate', '--length', String(wanted), image])
+      if (!(await exists(note))) return
+      await runCommand(this.#host, ['sync', image])
+      await runCommand(this.#host, ['losetup', '--set-capacity', await this.#findDevice(pool)])
+      await runCommand(this.#host, ['btrfs', 'filesystem', 'resize', 'max', root])
+      await syncFileSystem(this.#host, root)
+      await rm(note)
+    })
+  }
+
+  /** Removes a pool that holds nothing, or whose loop file is gone. */
+  removeIfEmpty(pool: Pool): Promise<void> {
+    return this.#lock.run(pool.folder, async () => {
+      if (this.#fresh.has(pool.folder)) return
+      try {
+        await this.#mount(pool)
+        for (const part of ['data', 'snapshots'])
+          if ((await listEntries(join(pool.root, part))).length > 0) return
+      } catch (error) {
+        if (!isCode(error, 'not-found')) throw error
+      }
+      await this.#remove(pool)
+    })
+  }
+
+  /** Removes a loop file with all that it holds. It need not be possible to mount it. */
+  remove(pool: Pool): Promise<void> {
+    return this.#lock.run(pool.folder, () => this.#remove(pool))
+  }
+
+  async #create(pool: Pool, sizeBytes: number): Promise<void> {
+    const { name, folder, root, image } = pool
+    if (image !== undefined) await requireRoom(this.#directory, sizeBytes, name)
+    await mkdir(root, { recursive: true })
+    if (image !== undefined) {
+      const unfinished = `${image}.new`
+      await writeFile(unfinished, '', { mode: 0o600 })
+      await runCommand(this.#host, ['fallocate', '--length', String(sizeBytes), unfinished])
+      // Without -K, mkfs would give the allocated room back.
+      await runCommand(this.#host, ['mkfs.btrfs', '-q', '-K', '-m', 'single', unfinished])
+      await rename(unfinished, image)
+      await this.mount(pool)
+    }
+    for (const part of ['data', 'snapshots']) await mkdir(join(root, part), { mode: 0o711 })
+    await syncFolders(folder, dirname(folder), this.#directory, dirname(this.#directory))
+  }
+
+  async #mount(pool: Pool): Promise<void> {
+    const { name, image, root } = pool
+    if (image === undefined) return
+    if (!(await exists(image)))
+      throw new SwarmError('not-found', `${image}, the file system of volume ${name}, is gone`)
+    if (await isMounted(pool)) return
+    await mkdir(root, { recursive: true })
+    // `mount` reuses a loop device that the file still has, and the device ends with its last user.
+    await runCommand(this.#host, ['mount', '-t', 'btrfs', '-o', MOUNT_OPTIONS, image, root])
+    try {
+      await runCommand(this.#host, ['losetup', '--direct-io=on', await this.#findDevice(pool)])
+    } catch (error) {
+      const reason = messageOf(error)
+      this.#log.warn(
+        { volume: name, reason },
+        'the disk has no direct I/O, so data is cached twice',
+      )
+    }
+  }
+
+  async #findDevice({ root }: Pool): Promise<string> {
+    const argv = ['findmnt', '--noheadings', '--first-only', '--output', 'SOURCE', '--mountpoint']
+    return (await runCommand(this.#host, [...argv, root])).trim()
+  }
+
+  async #remove(pool: Pool): Promise<void> {
+    if (await isMounted(pool)) await runCommand(this.#host, ['umount', '--lazy', pool.root])
+    await runCommand(this.#host, ['rm', '-rf', '--one-file-system', pool.folder])
+    // The folder stays if the volume has another pool.
+    await rmdir(dirname(pool.folder)).catch(() => undefined)
+  }
+}
+
+export async function isOnBtrfs(path: string): Promise<boolean> {
+  return (await statfs(path)).type >>> 0 === BTRFS_MAGIC
+}
+
+export async function exists(path: string): Promise<boolean> {
+  return (await stat(path).catch(ignoreMissing)) !== undefined
+}
+
+function toPool(folder: string): Pool {
+  const image = basename(folder).startsWith('loop-') ? join(folder, 'image') : undefined
+  return { name: basename(dirname(folder)), folder, root: join(folder, 'root'), image }
+}
+
+async function isMounted({ folder, root, image }: Pool): Promise<boolean> {
+  const inner = image === undefined ? undefined : await stat(root).catch(ignoreMissing)
+  return inner !== undefined && inner.dev !== (await stat(folder)).dev
+}

@@ -1,0 +1,86 @@
+/** Finds out which programs for volumes the node has, and lists its volumes for the managers. */
+import { access, constants, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { NodeVolume, VolumeSupport } from '../../../proto/gen/objects.ts'
+import { NODE_VOLUMES_MAX } from '../../../rules/node-reports.ts'
+import { ANONYMOUS_LABEL, VOLUME_NAME } from '../../../rules/volume-options.ts'
+import type { DockerEngine } from '../../containerd/docker-engine.ts'
+import { findShownRecord } from '../volume-record.ts'
+import { type Commands, listEntries } from './commands.ts'
+import { exists, isOnBtrfs } from './pools.ts'
+
+export type SupportOptions = {
+  readonly host: Commands
+  readonly directory: string
+  readonly engine?: Pick<DockerEngine, 'listVolumes'> | undefined
+}
+
+type Listed = { readonly name: string } & Record<'labels' | 'options', ReadonlyMap<string, string>>
+
+export class Support {
+  readonly #options: SupportOptions
+  /** Whether the kernel has a module for btrfs. That changes only with a reboot. */
+  #hasModule: Promise<boolean> | undefined
+
+  constructor(options: SupportOptions) {
+    this.#options = options
+  }
+
+  async describe(): Promise<VolumeSupport> {
+    const { engine } = this.#options
+    const [rsync, restic, btrfs, own, ofEngine] = await Promise.all([
+      isInstalled('rsync'),
+      isInstalled('restic'),
+      this.#hasBtrfs(),
+      this.#listOwn(),
+      engine === undefined ? [] : engine.listVolumes().catch(() => undefined),
+    ])
+    const names = new Set(own.map(({ name }) => name))
+    const all = [...own, ...(ofEngine ?? []).filter(({ name }) => !names.has(name))]
+      .filter(({ name, labels }) => VOLUME_NAME.test(name) && !labels.has(ANONYMOUS_LABEL))
+      .map(toNodeVolume)
+      .sort((a, b) => (a.name < b.name ? -1 : 1))
+    const isPartial = ofEngine === undefined || all.length > NODE_VOLUMES_MAX
+    return { rsync, btrfs, restic, volumes: all.slice(0, NODE_VOLUMES_MAX), isPartial }
+  }
+
+  async #listOwn(): Promise<readonly Listed[]> {
+    const named = join(this.#options.directory, 'named')
+    const listed: Listed[] = []
+    for (const name of await listEntries(named)) {
+      const record = await findShownRecord(join(named, name)).catch(() => undefined)
+      if (record !== undefined)
+        listed.push({
+          name,
+          labels: record.labels,
+          options: record.engineOptions ?? record.options,
+        })
+    }
+    return listed
+  }
+
+  async #hasBtrfs(): Promise<boolean> {
+    const { host, directory } = this.#options
+    if (!(await isInstalled('btrfs'))) return false
+    if (await isOnBtrfs(directory)) return true
+    if (!(await isInstalled('mkfs.btrfs')) || !(await exists('/dev/loop-control'))) return false
+    if (/\bbtrfs$/m.test(await readFile('/proc/filesystems', 'utf8'))) return true
+    this.#hasModule ??= host.run(['modprobe', '--dry-run', 'btrfs']).then(
+      ({ exitCode }) => exitCode === 0,
+      () => false,
+    )
+    return this.#hasModule
+  }
+}
+
+function toNodeVolume({ name, options }: Listed): NodeVolume {
+  // A plain volume of a Docker Engine is a bind mount of the Engine's own folder.
+  const isOfEngine = options.get('device')?.endsWith(`/volumes/${name}/_data`) === true
+  return { name, hasOptions: options.size > 0 && !isOfEngine }
+}
+
+async function isInstalled(program: string): Promise<boolean> {
+  const folders = [...(process.env['PATH'] ?? '').split(':'), '/usr/sbin', '/sbin']
+  const checks = folders.map((folder) => access(join(folder, program), constants.X_OK))
+  return (await Promise.allSettled(checks)).some(({ status }) => status === 'fulfilled')
+}
