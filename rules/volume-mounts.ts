@@ -3,6 +3,7 @@ import { SwarmError } from '../lib/errors.ts'
 import { emptyTask, type Task } from '../proto/gen/objects.ts'
 import { emptyContainerSpec, type Mount } from '../proto/gen/specs.ts'
 import { expandContainer } from './task-template.ts'
+import { VOLUME_NAME } from './volume-options.ts'
 
 export type VolumeMount = {
   /** The name after its templates are expanded. */
@@ -31,7 +32,8 @@ export function listVolumeMounts(task: Mounter): readonly VolumeMount[] {
     if (mount.type !== 'volume' || mount.source === '') return []
     const { source, readOnly, volumeOptions } = mount
     const name = expand(mount, task, 'a')
-    if (name === undefined) return []
+    // The node refuses an invalid name, and says why.
+    if (name === undefined || !VOLUME_NAME.test(name)) return []
     const isFixed = name === expand(mount, { ...task, id: 'other' }, 'b')
     return {
       name,

@@ -94,6 +94,8 @@ export class Orchestration {
    * test must send that report itself.
    */
   isPreparing = true
+  /** If true, the wall clock advances with the cluster time. */
+  isWallMoving = false
   readonly #newLoops: () => readonly Loop[]
   #loops: ControlLoops
 
@@ -114,6 +116,10 @@ export class Orchestration {
 
   get view(): View {
     return this.store.view()
+  }
+
+  get wallMs(): number {
+    return this.isWallMoving ? WALL_MS + this.now : WALL_MS
   }
 
   /** Runs the leader's control loops until they are all idle. */
@@ -260,7 +266,7 @@ export class Orchestration {
   }
 
   #roundOptions(): Omit<Round, 'changed'> {
-    return { view: this.view, now: this.now, wallMs: WALL_MS, random: this.random }
+    return { view: this.view, now: this.now, wallMs: this.wallMs, random: this.random }
   }
 
   #commit(changes: readonly Change[]): void {

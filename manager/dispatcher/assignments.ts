@@ -44,6 +44,8 @@ export class AssignmentSet {
   /** The orders about volumes that the agent has, and whether they may be outdated. */
   #orders: VolumeOrders = emptyVolumeOrders
   #areOrdersTouched = false
+  /** The ids of the volumes that may have new jobs for the node. */
+  readonly #touchedVolumes = new Set<string>()
   readonly #dependencies = new Dependencies()
   readonly #networks: SessionNetworks
 
@@ -73,8 +75,9 @@ export class AssignmentSet {
     this.#touched.add(taskId)
   }
 
-  touchOrders(): void {
+  touchOrders(volumeId?: string): void {
     this.#areOrdersTouched = true
+    if (volumeId !== undefined) this.#touchedVolumes.add(volumeId)
   }
 
   /** Queues a network change for this agent. Returns false if the agent does not need it. */
@@ -88,7 +91,7 @@ export class AssignmentSet {
    */
   touchAll(view: View): void {
     this.#networks.touchAll()
-    this.touchOrders()
+    this.#touchAllOrders(view)
     for (const taskId of this.#sent.keys()) this.#touched.add(taskId)
     for (const task of view.tasks.by('node', this.#nodeId)) this.#touched.add(task.id)
   }
@@ -161,13 +164,23 @@ export class AssignmentSet {
     const { added: dependencyIds } = this.#dependencies.next(view)
     this.#networks.reset()
     const { networks } = this.#networks.next(updates)
+    this.#touchAllOrders(view)
     const volumes = this.#takeOrders(view)
     return { ...emptyAssignments, mark, full: true, updates, dependencyIds, networks, volumes }
   }
 
+  #touchAllOrders(view: View): void {
+    this.touchOrders()
+    for (const { id, jobs } of view.volumes.by('busy', 'busy'))
+      if (jobs.some(({ nodeId }) => nodeId === this.#nodeId)) this.touchOrders(id)
+  }
+
   /** Returns the orders if they differ from those that the agent has. */
   #takeOrders(view: View): VolumeOrders | undefined {
-    const orders = listOrders(view, this.#nodeId)
+    for (const { volumeId } of this.#orders.orders) this.#touchedVolumes.add(volumeId)
+    const busy = [...this.#touchedVolumes].sort().flatMap((id) => view.volumes.get(id) ?? [])
+    const orders = listOrders(view, this.#nodeId, busy)
+    this.#touchedVolumes.clear()
     this.#areOrdersTouched = false
     if (isEqual(orders, this.#orders)) return undefined
     this.#orders = orders

@@ -24,6 +24,7 @@ import type {
   StatusBatch,
 } from '../../proto/gen/dispatcher.ts'
 import type { NodeDescription } from '../../proto/gen/objects.ts'
+import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
 import { heartbeatPeriodOf } from '../model/heartbeat.ts'
 import type { Change } from '../store/change.ts'
 import type { View } from '../store/view.ts'
@@ -538,13 +539,19 @@ export class Dispatcher {
   /**
    * Returns whether the node must register again. That is the case if the leader has wrongly set
    * its state to `down` or `disconnected`. This check runs only when a heartbeat arrives, which
-   * proves that the agent is alive.
+   * proves that the agent is alive. It is also the case if an earlier cluster version could not
+   * store what the node said about volumes.
    */
   #needsRegistration(session: Session): boolean {
     if (session.phase !== 'running' || this.#updates.view.index < session.registeredIndex)
       return false
-    const node = this.#updates.view.nodes.get(session.nodeId)
-    return node !== undefined && node.status?.state !== 'ready'
+    const { view } = this.#updates
+    const node = view.nodes.get(session.nodeId)
+    if (node === undefined) return false
+    const isDropped =
+      session.description?.volumeSupport !== undefined &&
+      node.description?.volumeSupport === undefined
+    return node.status?.state !== 'ready' || (isDropped && supportsVersion(view, VOLUMES_SINCE))
   }
 
   #relayHeartbeats(): void {

@@ -97,9 +97,9 @@ export class SessionUpdates {
     this.#view = view
     let isForAll = false
     const touched = new Set<Session>()
-    const touchOrders = (nodeId: string): void => {
+    const touchOrders = (nodeId: string, volumeId?: string): void => {
       const session = this.#sessions.get(nodeId)
-      session?.assignments.touchOrders()
+      session?.assignments.touchOrders(volumeId)
       if (session !== undefined) touched.add(session)
     }
     for (const change of changes) {
@@ -116,7 +116,8 @@ export class SessionUpdates {
         // The node may have been upgraded, and carries out orders from now on.
         if ([...view.volumes.by('home', id)].length > 0) touchOrders(id)
       } else if (change.table === 'volumes') {
-        for (const each of [before, view]) listConcerned(each.volumes.get(id)).forEach(touchOrders)
+        for (const each of [before, view])
+          for (const nodeId of listConcerned(each.volumes.get(id))) touchOrders(nodeId, id)
       } else if (change.table === 'clusters') isForAll = true
     }
     for (const [networkId, ids] of this.networks.apply(view, changes)) {

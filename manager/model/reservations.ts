@@ -32,7 +32,7 @@ export function isHolding(task: Task): boolean {
  * Returns the task's host-mode ports, which are open only on its own node. Ports whose number is
  * assigned later are omitted.
  */
-export function hostPortsOf(task: Task): readonly string[] {
+export function hostPortsOf(task: Pick<Task, 'endpoint'>): readonly string[] {
   const ports = task.endpoint?.ports
   return ports === undefined || ports.length === 0 ? NONE : ports.filter(isHostPort).map(portKey)
 }

@@ -13,6 +13,7 @@ import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
 import { isHeldBack, versionFor } from '../model/start-order.ts'
 import { newTask } from '../model/task.ts'
+import { isResuming, waitsForOperation } from '../model/volumes/placement.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
@@ -162,7 +163,10 @@ function migrateSlot(
   if (best === undefined) return []
   const changes = [...endTasks(others, 'shutdown', round.now)]
   if (staying.some(isUp)) return [...changes, ...endTasks([best], 'shutdown', round.now)]
-  if (isUp(best) && !isDrainOver(round.view, best, round.now)) {
+  const isOver = isDrainOver(round.view, best, round.now)
+  // The task's volume could not move, so the task first starts again where it was.
+  if (!isUp(best) && !isOver && isResuming(round.view, best)) return changes
+  if (isUp(best) && !isOver) {
     const [successor] = listBestFirst(staying)
     if (successor === undefined) return [...changes, prepareSuccessor(drain, slot, best)]
     if (!mustStopFirst(drain, best, successor)) return changes
@@ -190,6 +194,7 @@ function mustStopFirst({ round, service }: Drain, task: Task, successor: Task): 
     return (
       !isMoving(task) &&
       now >= getPlaceDeadlineMs(successor) &&
+      !waitsForOperation(view, successor) &&
       !mayWaitForRoom(view, service, task)
     )
   return (

@@ -13,6 +13,7 @@
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { getState, newTask } from '../model/task.ts'
+import { mustLeaveVolume } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
@@ -79,7 +80,7 @@ function keepSlots(
   count: number,
 ): readonly Slot[] {
   const isStaying = (task: Task): boolean =>
-    isServing(view, task) && !isLeaving(view, service, task)
+    isServing(view, task) && !isLeaving(view, service, task) && !mustLeaveVolume(view, task)
   const perNode = new Map<string, number>()
   const ranked = slots.map((slot) => {
     const running = listWanted(slot.tasks).filter((task) => getState(task) === 'running')

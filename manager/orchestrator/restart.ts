@@ -25,7 +25,12 @@ import { isTaskDirty } from '../model/outdated-task.ts'
 import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
 import { isHeldBack, isWaiting, mayHaveAbandonedTasks, versionFor } from '../model/start-order.ts'
 import { getState, isExcusedFailure, newTask, wasEnforced, withDesired } from '../model/task.ts'
-import { listVolumeTasks, mustLeaveVolume } from '../model/volumes/homes.ts'
+import {
+  isClosed,
+  listUserTasks,
+  listVolumeTasks,
+  mustLeaveVolume,
+} from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
@@ -94,10 +99,11 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
   for (const id of changed.ids.nodes) for (const task of view.tasks.by('node', id)) touch(task)
   const { volumes, clusters } = changed.ids
-  for (const volume of clusters.size > 0
-    ? view.volumes.list()
-    : [...volumes].map((id) => view.volumes.get(id)))
-    for (const task of volume === undefined ? [] : listVolumeTasks(view, volume)) touch(task)
+  const changedVolumes = [...volumes].flatMap((id) => view.volumes.get(id) ?? [])
+  for (const volume of clusters.size > 0 ? view.volumes.list() : changedVolumes) {
+    for (const user of volume.users) for (const task of listUserTasks(view, user)) touch(task)
+    if (isClosed(volume)) for (const task of listVolumeTasks(view, volume)) touch(task)
+  }
   // A change to a service or a node can allow a waiting task to start, so check the waiting tasks
   // again. For example, a new task no longer waits for its predecessor to stop once the
   // predecessor's node is down.

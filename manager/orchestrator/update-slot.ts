@@ -26,6 +26,7 @@ import { isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
 import { getState, isDead, isExcusedFailure, newTask, wasEnforced } from '../model/task.ts'
 import { findCurrentStatus } from '../model/update-status.ts'
+import { waitsForOperation } from '../model/volumes/placement.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
@@ -83,7 +84,8 @@ export function assessSlot(slot: Slot, context: SlotContext): SlotWork {
   if (keep === undefined) return { ...work, kind: kindWithoutNext(left, context), surplus, old }
   const kind = kindWithNext(left, keep, view)
   const hopelessMs = isUnplaced(keep) ? getPlaceDeadlineMs(keep) : findRetryEndMs(view, keep)
-  const isHopeless = kind === 'waiting' && tasks.isOldUp && now >= (hopelessMs ?? Infinity)
+  const isLate = kind === 'waiting' && tasks.isOldUp && now >= (hopelessMs ?? Infinity)
+  const isHopeless = isLate && !waitsForOperation(view, keep)
   return { ...work, kind, surplus, old, hopeless: isHopeless ? keep : undefined }
 }
 
@@ -238,10 +240,10 @@ function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
  * might free resources for this task.
  *
  * Returns Infinity if the task's predecessor is stopping or about to stop, because its resources
- * will soon be free.
+ * will soon be free, or if the task waits for an operation on its volume.
  */
 function getUnplacedMs({ slot, isOldUp, isMakingRoom }: SlotTasks, task: Task, view: View): number {
-  if (isMakingRoom) return Number.POSITIVE_INFINITY
+  if (isMakingRoom || waitsForOperation(view, task)) return Number.POSITIVE_INFINITY
   if (isOldUp) return slot.number > 0 ? getPlaceDeadlineMs(task) : 0
   const ended = slot.tasks.filter(({ desiredState }) => !isWanted(desiredState))
   const lastMs = Math.max(0, ...ended.map(({ endedClusterMs }) => endedClusterMs))

@@ -70,7 +70,7 @@ export function newWork(round: Round, index: ClusterIndex, pools: Pools, left: n
     findShunning: (name) => index.nodesToAvoid(name),
   }
   const changes: Change[] = []
-  const homes = new VolumeHomes(round.view, index.nodes, changes)
+  const homes = new VolumeHomes(round, index.nodes, changes)
   return { round, index, pools, around, homes, changes, left }
 }
 

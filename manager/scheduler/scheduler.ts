@@ -10,6 +10,7 @@
  * notified of them (`Loop.knowsOwn`).
  */
 import { messageOf } from '../../lib/errors.ts'
+import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import type { Outcome, Problem, Round } from '../store/round.ts'
 import { ClusterIndex } from './cluster-index.ts'
 import { type GroupStatus, newWork, placeGroup } from './pick-nodes.ts'
@@ -49,6 +50,8 @@ export class Scheduler {
   #queueNext = 0
   /** Groups of identical tasks that fit on no node. They are retried when nodes change. */
   #waiting: Group[] = []
+  /** The same for tasks that mount volumes. They are also retried when volumes or services change. */
+  #mounting: Group[] = []
   /**
    * The value of the node change counter (`Nodes.version`) when the unschedulable tasks were last
    * tried. A different value means that a node has changed, so the tasks are tried again.
@@ -86,13 +89,8 @@ export class Scheduler {
   #observe({ view, changed }: Round): State {
     if (this.#state !== undefined && !changed.all) {
       this.#state.index.observe(view, changed)
-      // A task may wait for a volume rather than for a node.
       const { volumes, clusters, services } = changed.ids
-      if (
-        volumes.size + clusters.size > 0 ||
-        this.#waiting.some(({ service }) => services.has(service.id))
-      )
-        this.#seenVersion = -1
+      if (volumes.size + clusters.size + services.size > 0) this.#retryMounting()
       return this.#state
     }
     const index = new ClusterIndex(view)
@@ -100,8 +98,14 @@ export class Scheduler {
     this.#queue = []
     this.#queueNext = 0
     this.#waiting = []
+    this.#mounting = []
     this.#seenVersion = -1
     return this.#state
+  }
+
+  #retryMounting(): void {
+    for (const group of this.#mounting) this.#enqueue(group)
+    this.#mounting = []
   }
 
   #enqueue(group: Group): void {
@@ -122,6 +126,7 @@ export class Scheduler {
         this.#seenVersion = nodes.version
         for (const group of this.#waiting) this.#enqueue(group)
         this.#waiting = []
+        this.#retryMounting()
       }
     }
     if (this.#queueNext % AHEAD === 0) this.#readAhead()
@@ -146,12 +151,18 @@ export class Scheduler {
 
   #keep(group: Group, rest: GroupStatus, index: ClusterIndex): void {
     if (rest === 'untried') this.#enqueue(group)
-    else if (rest === 'waiting') this.#waiting.push(group)
-    else index.drop(group)
+    else if (rest !== 'waiting') index.drop(group)
+    else if (isMounting(group)) this.#mounting.push(group)
+    else this.#waiting.push(group)
   }
 
   #isDone({ nodes }: ClusterIndex): boolean {
     if (this.#queueNext < this.#queue.length) return false
-    return this.#waiting.length === 0 || this.#seenVersion === nodes.version
+    return this.#waiting.length + this.#mounting.length === 0 || this.#seenVersion === nodes.version
   }
+}
+
+function isMounting({ free, fixed }: Group): boolean {
+  const first = free[0] ?? fixed[0]
+  return first !== undefined && listVolumeMounts(first.task).length > 0
 }

@@ -8,7 +8,8 @@ import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { wantsSnapshots } from '../../rules/volume-settings.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
-import { couldAllRunOn } from '../model/room.ts'
+import { isHolding } from '../model/reservations.ts'
+import { couldAllRunOn, couldRunOn } from '../model/room.ts'
 import { withFirstHome } from '../model/volumes/home-change.ts'
 import {
   listGroup,
@@ -16,8 +17,14 @@ import {
   listVolumeTasks,
   mayHaveVolume,
 } from '../model/volumes/homes.ts'
-import { describeHome, findVolumeRule, type VolumeRule } from '../model/volumes/placement.ts'
+import {
+  describeHome,
+  findVolumeRule,
+  isResuming,
+  type VolumeRule,
+} from '../model/volumes/placement.ts'
 import type { Change } from '../store/change.ts'
+import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import type { Candidates } from './candidates.ts'
 import { explainReason } from './filters.ts'
@@ -34,12 +41,14 @@ export type Choice = NodeInfo | string
 /** The choices of one run of the scheduler. */
 export class VolumeHomes {
   readonly #view: View
+  readonly #now: number
   readonly #nodes: Nodes
   readonly #changes: Change[]
   /** The volumes that got their home in this run, by id. */
   readonly #homed = new Map<string, SwarmVolume>()
 
-  constructor(view: View, nodes: Nodes, changes: Change[]) {
+  constructor({ view, now }: Round, nodes: Nodes, changes: Change[]) {
+    this.#now = now
     this.#view = view
     this.#nodes = nodes
     this.#changes = changes
@@ -71,7 +80,7 @@ export class VolumeHomes {
     const choice =
       rule.bound === undefined
         ? this.#chooseFirst(task, rule, candidates)
-        : this.#confirmHome(rule.bound, rule, candidates)
+        : this.#confirmHome(task, rule.bound, rule, candidates)
     if (typeof choice === 'string') return choice
     for (const volume of rule.homeless) {
       const mode = rule.external.includes(volume.name) ? 'existing' : 'any'
@@ -87,7 +96,12 @@ export class VolumeHomes {
     return findVolumeRule(this.#view, task, (volume) => this.#homed.get(volume.id) ?? volume)
   }
 
-  #confirmHome(volume: SwarmVolume, { external }: Placing, candidates: Candidates): Choice {
+  #confirmHome(
+    task: Task,
+    volume: SwarmVolume,
+    { external }: Placing,
+    candidates: Candidates,
+  ): Choice {
     const info = this.#nodes.get(volume.nodeId)
     const home = describeHome(this.#view, volume)
     if (info === undefined) return refusalOf(home)
@@ -95,13 +109,26 @@ export class VolumeHomes {
     if (missing !== undefined)
       return refusalOf(`${home}, which lacks the external volume ${missing}`)
     const reason = candidates.pool.reasonOf(info) ?? candidates.reasonOf(info)
-    if (reason === undefined) return info
-    if (volume.operation?.kind === 'move') return refusalOf(`volume ${volume.name} is being moved`)
+    if (reason === undefined || (reason === 'not-ready' && this.#mayResume(task, info))) return info
+    const isMoving = volume.operation?.kind === 'move'
+    if (isMoving && volume.hindrance === '')
+      return refusalOf(`volume ${volume.name} is being moved`)
+    const hindrance =
+      volume.hindrance && `; ${isMoving ? 'its move waits, because ' : ''}${volume.hindrance}`
     const { availability } = info.node.spec ?? {}
     const state =
       availability === 'active' ? 'is not ready' : `has the availability ${availability}`
-    return refusalOf(
-      reason === 'not-ready' ? `${home}, which ${state}` : `${home}; ${explainReason(reason, 1)}`,
+    const why = reason === 'not-ready' ? `, which ${state}` : `; ${explainReason(reason, 1)}`
+    return refusalOf(`${home}${why}${hindrance}`)
+  }
+
+  #mayResume(task: Task, { node }: NodeInfo): boolean {
+    const view = this.#view
+    const isOver = node.spec?.availability === 'drain' && this.#now >= node.drainUntilMs
+    const spec = node.spec && { ...node.spec, availability: 'active' as const }
+    const isBeside = [...view.tasks.by('slot', `${task.serviceId}/${task.slot}`)].some(isHolding)
+    return (
+      !isOver && !isBeside && isResuming(view, task) && couldRunOn(view, { ...node, spec }, task)
     )
   }
 

@@ -5,22 +5,13 @@
  */
 
 import { newId } from '../../lib/id.ts'
-import type { Task } from '../../proto/gen/objects.ts'
 import { emptyVolumeOutcome, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isWanted } from '../../proto/task-state.ts'
-import { matchesPlacement } from '../model/outdated-task.ts'
-import { isHolding } from '../model/reservations.ts'
-import { compareAge, getState } from '../model/task.ts'
+import { getState } from '../model/task.ts'
+import { findFirstCopy } from '../model/volumes/first-copy.ts'
 import { withFirstHome, withNextHome } from '../model/volumes/home-change.ts'
-import {
-  findNodeVolume,
-  isHomeLost,
-  isNodeUp,
-  listUserServices,
-  listVolumeTasks,
-  mayHaveVolume,
-  waitsForHome,
-} from '../model/volumes/homes.ts'
+import { isHomeLost, isNodeUp, listVolumeTasks, waitsForHome } from '../model/volumes/homes.ts'
+import { isShared } from '../model/volumes/placement.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { withOutcome } from './operations.ts'
@@ -36,44 +27,19 @@ export const adoptCopy: Step = (round, volume) => {
 }
 
 function adoptFirst(view: View, volume: SwarmVolume): SwarmVolume | undefined {
-  if (volume.users.length === 0) return undefined
-  const tasks = listVolumeTasks(view, volume)
-  const [live] = tasks
-    .filter((task) => isHolding(task) && isWanted(task.desiredState) && view.nodes.get(task.nodeId))
-    .toSorted(
-      (a, b) =>
-        Number(isRunning(b)) - Number(isRunning(a)) ||
-        rankOf(volume, a) - rankOf(volume, b) ||
-        a.slot - b.slot ||
-        compareAge(b, a),
-    )
-  if (live !== undefined && isRunning(live))
-    return withFirstHome(volume, live.nodeId, { mode: 'existing', isFirstUse: false })
-  const nodeId = findLastUsed(view, volume, tasks) ?? findHolder(view, volume) ?? live?.nodeId
-  return nodeId === undefined
-    ? undefined
-    : withFirstHome(volume, nodeId, { mode: 'any', isFirstUse: false })
+  const copy = findFirstCopy(view, volume)
+  return copy && withFirstHome(volume, copy.nodeId, { mode: copy.mode, isFirstUse: false })
 }
 
-function findLastUsed(view: View, volume: SwarmVolume, tasks: readonly Task[]): string | undefined {
-  return tasks
-    .filter(({ status, nodeId }) => {
-      const node = view.nodes.get(nodeId)
-      return status?.container !== undefined && node && mayHaveVolume(node, volume.name)
-    })
-    .toSorted((a, b) => rankOf(volume, a) - rankOf(volume, b) || compareAge(b, a))[0]?.nodeId
-}
-
-function findHolder(view: View, volume: SwarmVolume): string | undefined {
-  const services = listUserServices(view, [volume])
-  const holders = [...view.nodes.list()].filter((node) => findNodeVolume(node, volume.name))
-  const allowed = holders.filter((node) => services.every((each) => matchesPlacement(each, node)))
-  return (allowed.find(({ id }) => isNodeUp(view, id)) ?? allowed[0] ?? holders[0])?.id
-}
-
-/** No task starts before the first claim succeeds, so such a home has no data to wait for. */
+/**
+ * No task starts before the first claim succeeds, so such a home has no data to wait for. After an
+ * upgrade, a node may say only now that its volume has driver options.
+ */
 function giveUpUnused(view: View, volume: SwarmVolume): SwarmVolume | undefined {
-  if (volume.claim?.isFirstUse !== true || !isHomeLost(view, volume)) return undefined
+  const { claim, name, nodeId } = volume
+  if (claim === undefined) return undefined
+  const isUnused = claim.isFirstUse && isHomeLost(view, volume)
+  if (!isUnused && !(volume.epoch === 1 && isShared(view, name, nodeId))) return undefined
   return { ...volume, nodeId: '', epoch: 0, claim: undefined, jobs: [], failures: [] }
 }
 
@@ -85,10 +51,17 @@ function followTask(round: Round, volume: SwarmVolume): SwarmVolume | undefined 
   const { view, wallMs, random } = round
   if (waitsForHome(view, volume)) return undefined
   const tasks = listVolumeTasks(view, volume).filter(
-    (task) => rankOf(volume, task) === 0 && isWanted(task.desiredState),
+    ({ serviceId }) => serviceId === volume.users[0]?.serviceId,
   )
-  const stray = tasks.find((task) => isRunning(task) && isNodeUp(view, task.nodeId))
-  if (stray === undefined || tasks.some(({ nodeId }) => nodeId === volume.nodeId)) return undefined
+  const atHome = tasks.filter(({ nodeId }) => nodeId === volume.nodeId)
+  if (atHome.some(({ desiredState }) => isWanted(desiredState))) return undefined
+  // A helper that always ran elsewhere becomes the first user when the database is removed.
+  if (atHome.length === 0 && !isHomeLost(view, volume)) return undefined
+  const stray = tasks.find(
+    (task) =>
+      isWanted(task.desiredState) && getState(task) === 'running' && isNodeUp(view, task.nodeId),
+  )
+  if (stray === undefined) return undefined
   const next = withNextHome(
     volume,
     {
@@ -113,13 +86,4 @@ function followTask(round: Round, volume: SwarmVolume): SwarmVolume | undefined 
     endedWallMs: wallMs,
     endedMs: round.now,
   })
-}
-
-function isRunning(task: Task): boolean {
-  return getState(task) === 'running'
-}
-
-function rankOf({ users }: SwarmVolume, task: Task): number {
-  const at = users.findIndex(({ serviceId }) => serviceId === task.serviceId)
-  return at < 0 ? users.length + 1 : at
 }

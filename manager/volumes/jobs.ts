@@ -98,7 +98,7 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
       const atMs = snapshot === '' ? 0 : takenMs + getIntervalMs(settings)
       return { nodeId, kind: 'copy', atMs }
     }),
-    ...(isLive && operation === undefined
+    ...(isLive && operation === undefined && !settings?.perNode
       ? [{ nodeId: homeId, kind: 'measure', atMs: isResized ? 0 : (usage?.nextMs ?? 0) } as const]
       : []),
   ]
@@ -108,7 +108,7 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
     ...(operation && kind
       ? [{ nodeId: operation.nodeId, kind, atMs: 0, isOfOperation: true } as const]
       : []),
-    ...(claim && operation === undefined
+    ...(claim && operation === undefined && !settings?.perNode
       ? [{ nodeId: homeId, kind: 'claim', atMs: 0 } as const]
       : []),
     ...chores.filter(({ nodeId }) => !reserved.includes(nodeId)),

@@ -5,7 +5,7 @@
 import type { Service } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { listVolumeMounts, type VolumeMount } from '../../rules/volume-mounts.ts'
-import { mounterOf } from '../model/volumes/homes.ts'
+import { isSoleUser, mounterOf } from '../model/volumes/homes.ts'
 import type { Changed } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 
@@ -17,6 +17,8 @@ export class MountIndex {
   /** For each service that mounts a volume, its mounts by their names. */
   readonly #byService = new Map<string, ReadonlyMap<string, Place>>()
   readonly #byName = new Map<string, Set<string>>()
+  /** For each service, the names that only one of its tasks mounts. */
+  readonly #owned = new Map<string, readonly string[]>()
   /** The services that have a name per slot. */
   readonly #perSlot = new Set<string>()
 
@@ -27,7 +29,7 @@ export class MountIndex {
     )
     for (const id of ids.services) serviceIds.add(id)
     const names: string[] = []
-    for (const id of this.#byService.size + this.#perSlot.size === 0 ? [] : ids.tasks) {
+    for (const id of this.#byService.size === 0 ? [] : ids.tasks) {
       const task = view.tasks.get(id)
       if (task === undefined) continue
       if (this.#perSlot.has(task.serviceId) && task.slot > countSlots(view, task.serviceId))
@@ -38,8 +40,9 @@ export class MountIndex {
     return [...names, ...[...serviceIds].flatMap((id) => this.#read(view, id))]
   }
 
-  listNames(): Iterable<string> {
-    return this.#byName.keys()
+  /** Returns the names that some service would give a home. */
+  listOwnedNames(): readonly string[] {
+    return [...this.#owned.values()].flat()
   }
 
   listUses(view: View, name: string): readonly Use[] {
@@ -57,6 +60,7 @@ export class MountIndex {
     }
     this.#byService.delete(id)
     this.#perSlot.delete(id)
+    this.#owned.delete(id)
     const service = view.services.get(id)
     const mounts = service === undefined ? [] : listMovable(service, 1)
     if (service === undefined || mounts.length === 0) return before
@@ -70,6 +74,12 @@ export class MountIndex {
             places.set(mount.name, { slot: places.has(mount.name) ? 0 : slot, mount })
     }
     this.#byService.set(id, places)
+    const owned = [...places.values()].filter(({ mount }) => isSoleUser(service, mount))
+    if (owned.length > 0)
+      this.#owned.set(
+        id,
+        owned.map(({ mount }) => mount.name),
+      )
     for (const name of places.keys())
       this.#byName.set(name, (this.#byName.get(name) ?? new Set<string>()).add(id))
     return [...before, ...places.keys()]

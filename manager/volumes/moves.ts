@@ -27,7 +27,7 @@ export const moveIfDue: Step = (round, volume) => {
   const cause = findCause(view, group, home)
   if (cause === undefined) return {}
   const retryMs = Math.max(...group.map(getRetryMs))
-  if (now < retryMs) return { nextMs: retryMs }
+  if (now < retryMs) return { hindrance: describeFailure(group), nextMs: retryMs }
   const targets = cause === 'snapshots' ? [home] : listTargets(view, group)
   let obstacle: string | undefined
   for (const node of targets) {
@@ -107,6 +107,13 @@ function getRetryMs({ outcomes }: SwarmVolume): number {
   const failures = moves.length - 1 - moves.findLastIndex(({ error }) => error === '')
   if (failures === 0) return 0
   return (moves.at(-1)?.endedMs ?? 0) + Math.min(RETRY_MS * 2 ** (failures - 1), RETRY_MAX_MS)
+}
+
+function describeFailure(group: readonly SwarmVolume[]): string {
+  const errors = group.map(
+    ({ outcomes }) => outcomes.findLast(({ kind }) => kind === 'move')?.error,
+  )
+  return `its last move failed and will be repeated: ${errors.find(Boolean)}`
 }
 
 /** A node takes part in one such move at a time, which spares its disk and counts its room once. */

@@ -9,7 +9,7 @@
  */
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { newId } from '../../lib/id.ts'
-import type { Task } from '../../proto/gen/objects.ts'
+import type { Service, Task } from '../../proto/gen/objects.ts'
 import {
   emptyBackupStatus,
   emptyVolumeOperation,
@@ -24,7 +24,7 @@ import { getStopGraceMs } from '../model/disconnect.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead, isJobTask } from '../model/task.ts'
 import { type NextHome, withNextHome, withUntidy } from '../model/volumes/home-change.ts'
-import { isNodeUp, listVolumeTasks, nameOfNodeId } from '../model/volumes/homes.ts'
+import { isNodeUp, listVolumeTasks, mustLeaveVolume, nameOfNodeId } from '../model/volumes/homes.ts'
 import { countDisruptionsLeft, isServing } from '../orchestrator/disruption.ts'
 import { isDrainOver } from '../orchestrator/draining-tasks.ts'
 import { getFencedUntilMs } from '../orchestrator/lost-tasks.ts'
@@ -72,6 +72,12 @@ export function findOperationJob(operation: VolumeOperation): VolumeJobKind | un
   return isLate === (phase === 'finishing') ? kind : undefined
 }
 
+/** Returns whether a change to any task can let the operation go on. */
+export function waitsForTasks({ operation }: SwarmVolume): boolean {
+  if (operation?.stopsTasks !== true) return false
+  return operation.isStepDone || findOperationJob(operation) === undefined
+}
+
 export function withOutcome(volume: SwarmVolume, outcome: VolumeOutcome): SwarmVolume {
   return { ...volume, outcomes: [...volume.outcomes, outcome].slice(-OUTCOMES_MAX) }
 }
@@ -103,7 +109,10 @@ function findError(view: View, { nodeId, operation }: Member): string | undefine
     return `${nameOfNodeId(view, nodeId)} has come back with newer data`
   const needed = kind === 'move' ? [nodeId, operation.nodeId] : [operation.nodeId]
   const missing = needed.find((id) => !isNodeUp(view, id))
-  return missing && `${nameOfNodeId(view, missing)} is not available any more`
+  if (missing !== undefined) return `${nameOfNodeId(view, missing)} is not available any more`
+  const availability = view.nodes.get(operation.nodeId)?.spec?.availability
+  if (operation.nodeId === nodeId || availability === 'active') return undefined
+  return `${nameOfNodeId(view, operation.nodeId)} has got the availability ${availability}`
 }
 
 /** A planned operation stops no job halfway, and keeps to the disruption budgets. */
@@ -116,10 +125,22 @@ function findReasonToWait(round: Round, member: Member): string | undefined {
     const name = service.spec?.annotations?.name
     if (isJobTask(task) && task.desiredState === 'running' && isHolding(task))
       return `the job ${name} must end first`
-    if (isServing(view, task) && countDisruptionsLeft(round, service) <= 0)
+    if (
+      isServing(view, task) &&
+      countDisruptionsLeft(round, service) <= countLeaving(view, service)
+    )
       return `the disruption budget of ${name} allows no stop now`
   }
   return undefined
+}
+
+/** Counts the tasks that other operations are about to stop. */
+function countLeaving(view: View, { id, spec }: Service): number {
+  if (spec?.disruptionBudget === undefined) return 0
+  return [...view.tasks.by('service', id)].filter(
+    (task) =>
+      task.desiredState === 'running' && isServing(view, task) && mustLeaveVolume(view, task),
+  ).length
 }
 
 function awaitStop(round: Round, members: readonly Member[]): StepResult {

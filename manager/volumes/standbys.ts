@@ -24,7 +24,7 @@ export const chooseStandbys: Step = (round, volume) => {
   const isIdle = volume.operation === undefined && isNodeUp(view, volume.nodeId)
   if (!isIdle || (count > 0 && (!volume.hasSnapshots || volume.claim !== undefined)))
     return { volumes: [{ ...volume, standbys }] }
-  const chosen = count === 0 ? [] : listCandidates(round, volume).slice(0, count)
+  const chosen = count === 0 ? [] : listCandidates(round, volume, count).slice(0, count)
   const wanted = chosen.map(
     ({ id }) => standbys.find(({ nodeId }) => nodeId === id) ?? { ...emptyStandby, nodeId: id },
   )
@@ -52,8 +52,9 @@ export const chooseStandbys: Step = (round, volume) => {
   }
 }
 
-function listCandidates({ view, now }: Round, volume: SwarmVolume): readonly Node[] {
+function listCandidates({ view, now }: Round, volume: SwarmVolume, count: number): readonly Node[] {
   const group = listGroup(view, volume)
+  const first = group.reduce((a, b) => (a.id < b.id ? a : b))
   const services = listUserServices(view, group)
   const isStandbyOf = ({ standbys }: SwarmVolume, { id }: Node): boolean =>
     standbys.some(({ nodeId }) => nodeId === id)
@@ -62,25 +63,26 @@ function listCandidates({ view, now }: Round, volume: SwarmVolume): readonly Nod
       ? node.spec?.availability !== 'drain' &&
         (isNodeUp(view, node.id) || now < node.stateSinceMs + ABSENCE_MAX_MS)
       : isNodeReady(node) && node.description?.diskFull !== true
-  const nodes = [...view.nodes.list()].filter(
-    (node) =>
-      node.id !== volume.nodeId &&
-      node.description?.volumeSupport?.btrfs === true &&
-      isUsable(node) &&
-      services.every((service) => matchesPlacement(service, node)),
-  )
+  const isFit = (node: Node): boolean =>
+    node.id !== volume.nodeId &&
+    node.description?.volumeSupport?.btrfs === true &&
+    isUsable(node) &&
+    services.every((service) => matchesPlacement(service, node))
+  // These nodes rank before all others, so a volume that has enough of them reads no other node.
+  const diverged = volume.copies.filter(({ reason }) => reason === 'diverged')
+  const ids = [...volume.standbys, ...first.standbys, ...diverged].map(({ nodeId }) => nodeId)
+  const known = [...new Set(ids)]
+    .sort()
+    .flatMap((id) => view.nodes.get(id) ?? [])
+    .filter(isFit)
+  const nodes = known.length >= count ? known : [...view.nodes.list()].filter(isFit)
   return sortByRank(nodes, (node) => {
     const kept = volume.copies.filter(({ nodeId }) => nodeId === node.id)
     return [
       // A former home takes its place as a standby when it returns.
       Number(!kept.some(({ reason }) => reason === 'diverged')),
       // Volumes that share a task can fail over only to a node that has them all.
-      Number(
-        !isStandbyOf(
-          group.reduce((a, b) => (a.id < b.id ? a : b)),
-          node,
-        ),
-      ),
+      Number(!isStandbyOf(first, node)),
       Number(!isStandbyOf(volume, node)),
       Number(kept.length === 0),
       [...view.volumes.by('home', node.id)].length,

@@ -1,5 +1,5 @@
 /** Says whether a node can become the home of a group of volumes, and why not. */
-import type { Node } from '../../proto/gen/objects.ts'
+import type { Node, Task } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { wantsSnapshots } from '../../rules/volume-settings.ts'
@@ -58,11 +58,12 @@ export function findUnfitness(
   const excluded = listUserServices(view, volumes).find((each) => !matchesPlacement(each, node))
   if (excluded !== undefined)
     return `the constraints of service ${excluded.spec?.annotations?.name} exclude ${name}`
+  const tasks = volumes.flatMap((volume) => listVolumeTasks(view, volume))
   if (
     !couldAllRunOn(
       view,
       node,
-      volumes.flatMap((volume) => listVolumeTasks(view, volume)),
+      tasks.map((task) => withCurrentSpec(view, task)),
     )
   )
     return `the tasks do not fit on ${name}: check its reservations, ports, networks and affinities`
@@ -93,6 +94,12 @@ export function findCopyObstacle(
 
 export function countTasks(view: View, { id }: Node): number {
   return [...view.tasks.by('node', id)].filter(isHolding).length
+}
+
+/** The task's successor gets the service's spec, whose constraints may ask for the move. */
+function withCurrentSpec(view: View, task: Task): Task {
+  const spec = view.services.get(task.serviceId)?.spec
+  return spec === undefined ? task : { ...task, spec: spec.task, endpoint: spec.endpoint }
 }
 
 /** Such a task is not stopped for an operation, so it would write to a copy that is set aside. */

@@ -11,10 +11,12 @@ import { emptySwarmVolume, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { needsHome } from '../../rules/volume-settings.ts'
 import { isGlobal, isJob } from '../model/mode.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
+import { hostPortsOf } from '../model/reservations.ts'
 import { findDeclaration, findVolume, isSoleUser, waitsForHome } from '../model/volumes/homes.ts'
 import { isShared } from '../model/volumes/placement.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
+import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import type { Use } from './mount-index.ts'
 import { updateVolume } from './step.ts'
@@ -82,11 +84,13 @@ function findDeclared(uses: readonly Use[]): VolumeSettings | undefined {
 
 /**
  * Returns the uses that are bound to the home. A service is left out if its constraints allow no
- * node that the services before it allow.
+ * node that the services before it allow, or if its replicas cannot share a node.
  */
 function listBound(view: View, volume: SwarmVolume, uses: readonly Use[]): readonly Use[] {
   const { name, nodeId, settings } = volume
-  const [first, ...others] = uses.filter(({ service }) => !isGlobal(service))
+  const replicated = uses.filter(({ service }) => !isGlobal(service))
+  const together = replicated.filter((use) => !isSpread(use))
+  const [first, ...others] = together.length > 0 ? together : replicated
   if (first === undefined || settings?.perNode) return []
   const isOwned = needsHome(settings) || uses.some((use) => isOwner(volume, use))
   if (!isOwned || isShared(view, name, nodeId)) return []
@@ -103,6 +107,18 @@ function listBound(view: View, volume: SwarmVolume, uses: readonly Use[]): reado
     bound.push(use)
   }
   return bound
+}
+
+function isSpread({ service: { spec }, mount }: Use): boolean {
+  const replicas = spec?.mode?.kind === 'replicated' ? spec.mode.replicated.replicas : 0
+  if (replicas < 2 || mount.isPerSlot) return false
+  const { maxReplicas = 0, affinities = [] } = spec?.task?.placement ?? {}
+  const name = nameKey(spec?.annotations?.name ?? '')
+  return (
+    (maxReplicas > 0 && maxReplicas < replicas) ||
+    hostPortsOf({ endpoint: spec?.endpoint }).length > 0 ||
+    affinities.some(({ isAnti, service }) => isAnti && nameKey(service) === name)
+  )
 }
 
 /** An upgrade must move no data, so the home of an upgraded swarm gives way to no second user. */

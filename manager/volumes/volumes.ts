@@ -15,7 +15,7 @@ import { failOver } from './failover.ts'
 import { issueJobs, takeReports } from './jobs.ts'
 import { MountIndex } from './mount-index.ts'
 import { moveIfDue } from './moves.ts'
-import { advanceOperation } from './operations.ts'
+import { advanceOperation, waitsForTasks } from './operations.ts'
 import { backUpIfDue } from './schedule.ts'
 import { chooseStandbys } from './standbys.ts'
 import { type Step, updateVolume } from './step.ts'
@@ -36,8 +36,8 @@ const FORGOTTEN = '/'
 
 export function newVolumeReconciler(): Reconcile {
   const index = new MountIndex()
-  /** The round in which a move last began. Two moves of one round would not know of each other. */
-  let movedIn: Round | undefined
+  /** The last round that began a move or a stop. Two of one round would not know of each other. */
+  let disruptedIn: Round | undefined
   return newReconciler({
     listTouched: (round) => listTouched(round, index),
     reconcileKey: (round, key) => {
@@ -47,9 +47,9 @@ export function newVolumeReconciler(): Reconcile {
       if (change !== undefined) return { changes: [change] }
       if (volume === undefined) return NOTHING
       const outcome = takeStep(round, volume, STEPS)
-      if (volume.operation !== undefined || !beginsMove(outcome)) return outcome
-      if (movedIn === round) return { changes: [], nextMs: round.now }
-      movedIn = round
+      if (!isDisruptive(volume, outcome)) return outcome
+      if (disruptedIn === round) return { changes: [], nextMs: round.now }
+      disruptedIn = round
       return outcome
     },
     subjectOf: (id) => ({ table: 'volumes', id }),
@@ -67,16 +67,30 @@ function listTouched(round: Round, index: MountIndex): Iterable<string> {
     keys.add(volume.name)
     if (volume.isForgotten) keys.add(FORGOTTEN + volume.id)
   }
-  if (isAll || changed.ids.nodes.size > 0) {
-    for (const name of index.listNames()) keys.add(name)
-    for (const volume of view.volumes.list()) touch(volume)
+  const { nodes } = changed.ids
+  if (isAll || nodes.size > 0) {
+    // A name that asks for a home lacks its object if some node has it with driver options.
+    for (const name of index.listOwnedNames()) if (!findVolume(view, name)) keys.add(name)
+    for (const volume of view.volumes.list()) if (isAll || dependsOn(volume, nodes)) touch(volume)
   }
   for (const id of changed.ids.volumes) touch(view.volumes.get(id))
   // An operation can wait for any task, also for one whose service is gone.
   if (changed.ids.tasks.size > 0)
     for (const phase of ['preparing', 'stopping'])
-      for (const volume of view.volumes.by('phase', phase)) touch(volume)
+      for (const volume of view.volumes.by('phase', phase)) if (waitsForTasks(volume)) touch(volume)
   return keys
+}
+
+/** A settled volume with one user depends only on the nodes that hold something of it. */
+function dependsOn(volume: SwarmVolume, nodeIds: ReadonlySet<string>): boolean {
+  const { nodeId, hindrance, operation, users, otherServiceIds, standbys, copies } = volume
+  const isSettled = nodeId !== '' && hindrance === '' && operation === undefined
+  return (
+    !isSettled ||
+    users.length + otherServiceIds.length > 1 ||
+    [volume, ...standbys, ...copies].some((each) => nodeIds.has(each.nodeId)) ||
+    volume.untidyNodeIds.some((id) => nodeIds.has(id))
+  )
 }
 
 function takeStep(round: Round, volume: SwarmVolume, steps: readonly Step[]): KeyOutcome {
@@ -95,13 +109,13 @@ function takeStep(round: Round, volume: SwarmVolume, steps: readonly Step[]): Ke
   return { changes, nextMs }
 }
 
-function beginsMove({ changes }: KeyOutcome): boolean {
-  return changes.some(
-    (change) =>
-      change.kind === 'update' &&
-      change.table === 'volumes' &&
-      change.object.operation?.kind === 'move',
-  )
+function isDisruptive({ operation: before }: SwarmVolume, { changes }: KeyOutcome): boolean {
+  return changes.some((change) => {
+    const after = change.kind === 'update' && change.table === 'volumes' && change.object.operation
+    if (!after) return false
+    if (before === undefined) return after.kind === 'move'
+    return before.phase === 'preparing' && after.phase === 'stopping'
+  })
 }
 
 function reconcileForgotten(round: Round, id: string): KeyOutcome {

@@ -11,6 +11,7 @@ import type {
 } from '../../../proto/gen/objects.ts'
 import type { VolumeDeclaration } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume, VolumeUser } from '../../../proto/gen/volumes.ts'
+import { compareTaskState } from '../../../proto/task-state.ts'
 import { listVolumeMounts, type Mounter, type VolumeMount } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
 import { isGlobal } from '../mode.ts'
@@ -77,14 +78,25 @@ export function isClosed({ operation }: SwarmVolume): boolean {
   return operation !== undefined && operation.phase !== 'preparing'
 }
 
-/** Returns whether the task must end, because its volume is closed or has its home elsewhere. */
+/** Returns why the home could not mark its copy. No task starts there until it has. */
+export function findClaimError({ claim, failures, nodeId }: SwarmVolume): string | undefined {
+  return claim && failures.find((each) => each.kind === 'claim' && each.nodeId === nodeId)?.error
+}
+
+/**
+ * Returns whether the task must end, because its volume is closed or has its home elsewhere. A task
+ * that waits for a failing claim ends too, so that its successor can show the reason.
+ */
 export function mustLeaveVolume(view: View, task: Task): boolean {
   if (task.nodeId === '') return false
   return listTaskVolumes(view, task).some((volume) => {
+    const hasStarted = compareTaskState(getState(task), 'starting') >= 0
+    if (volume.nodeId === task.nodeId)
+      return isClosed(volume) || (!hasStarted && findClaimError(volume) !== undefined)
+    // If the service no longer mounts the volume, its update replaces the task.
+    if (!volume.users.some(({ serviceId }) => serviceId === task.serviceId)) return false
     if (isClosed(volume)) return true
-    const isElsewhere = volume.nodeId !== '' && volume.nodeId !== task.nodeId
-    const mayFinish = isJobTask(task) && getState(task) === 'running'
-    return isElsewhere && !mayFinish && waitsForHome(view, volume)
+    return volume.nodeId !== '' && !(isJobTask(task) && hasStarted) && waitsForHome(view, volume)
   })
 }
 

@@ -15,13 +15,19 @@ import { getPeerAddr } from '../node.ts'
 import { findCommandTask, getBackupAccess } from './backups.ts'
 import { isClosed, listUserServices } from './homes.ts'
 
-export function listOrders(view: View, nodeId: string): VolumeOrders {
+/** `busy` must include the volumes that have a job for the node. */
+export function listOrders(
+  view: View,
+  nodeId: string,
+  busy: Iterable<SwarmVolume> = view.volumes.by('busy', 'busy'),
+): VolumeOrders {
+  const takesOrders = view.nodes.get(nodeId)?.description?.volumeSupport !== undefined
   return {
     // A node of an older version claims nothing, and runs its tasks as before.
     homes: [...view.volumes.by('home', nodeId)]
-      .filter(({ claim }) => !claim || view.nodes.get(nodeId)?.description?.volumeSupport)
+      .filter(({ claim, settings }) => (!claim || takesOrders) && !settings?.perNode)
       .map(toHome),
-    orders: [...view.volumes.by('busy', 'busy')].flatMap((volume) =>
+    orders: [...busy].flatMap((volume) =>
       volume.jobs
         .filter((job) => job.nodeId === nodeId && !hasEnded(job))
         .map((job) => toOrder(view, volume, job)),

@@ -4,12 +4,17 @@ import type { OperationKind, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../cluster-version.ts'
+import { matchesPlacement } from '../outdated-task.ts'
+import { isJobTask } from '../task.ts'
+import { findFirstCopy } from './first-copy.ts'
 import {
+  findClaimError,
   findDeclaration,
   findNodeVolume,
   findVolume,
   isClosed,
   isHomeLost,
+  isNodeUp,
   isSoleUser,
   listGroup,
   listTaskVolumes,
@@ -79,6 +84,32 @@ export function mayUseVolumes(view: View, task: Task, node: Node): boolean {
   )
 }
 
+/** Returns whether the task has no node only until an operation on one of its volumes has ended. */
+export function waitsForOperation(view: View, task: Task): boolean {
+  const service = view.services.get(task.serviceId)
+  return listTaskVolumes(view, task).some((volume) => {
+    if (volume.operation?.kind === 'move' || isClosed(volume)) return true
+    // The move that the constraints ask for may wait for its turn.
+    const home = isNodeUp(view, volume.nodeId) ? view.nodes.get(volume.nodeId) : undefined
+    const isDue = home && service && !matchesPlacement(service, home)
+    return isDue && volume.hindrance === '' && volume.claim === undefined
+  })
+}
+
+/**
+ * Returns whether the task stands in for one that an operation stopped, and the volume has kept its
+ * home. Such a task may run there even if the home is paused, or drained and before its deadline.
+ */
+export function isResuming(view: View, task: Task): boolean {
+  return (
+    !isJobTask(task) &&
+    listTaskVolumes(view, task).some(({ nodeId, outcomes }) => {
+      const { fromNodeId, stoppedForMs = 0, endedMs = 0 } = outcomes.at(-1) ?? {}
+      return fromNodeId === nodeId && stoppedForMs > 0 && task.createdClusterMs <= endedMs
+    })
+  )
+}
+
 export function describeHome(view: View, { name, nodeId }: SwarmVolume): string {
   return `volume ${name} lives on ${nameOfNodeId(view, nodeId)}`
 }
@@ -110,7 +141,12 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
     return `volume ${name} is ${UNDER_WAY[operation.kind]}`
   if (needsRestore)
     return `the restore of volume ${name} failed: repeat it, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`
-  if (!isHomeLost(view, volume) || !waitsForHome(view, volume)) return undefined
+  if (nodeId === '') return findFirstCopy(view, volume) && `volume ${name} is being set up`
+  if (!isHomeLost(view, volume)) {
+    const error = findClaimError(volume)
+    return error && `${describeHome(view, volume)}, which cannot set it up: ${error}`
+  }
+  if (!waitsForHome(view, volume)) return undefined
   const state = view.nodes.get(nodeId) === undefined ? 'was removed' : 'is down'
   return `${describeHome(view, volume)}, which ${state}: ${adviseOnLostHome(view, volume)}`
 }
