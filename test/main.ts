@@ -24,6 +24,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
+import { installS3Server } from './e2e/s3-server.ts'
 import { formatSummary, type Phase, sumUp } from './summary.ts'
 import type { Report } from './summary-reporter.ts'
 import { BIOME, ROOT, type Step, TYPES, VITEST } from './tools.ts'
@@ -175,6 +176,9 @@ async function runE2eAndSimulator(): Promise<readonly Phase[]> {
   }
   if (status !== 0)
     return [await runSimulator(false), { name: 'e2e', passed: 0, failed: 1, tookMs: 0 }]
+  // The tests that need the server fail with the same words, and all others still run.
+  const s3Obstacle = installS3Server()
+  if (s3Obstacle !== undefined) say(s3Obstacle)
   const simulator = runSimulator(true)
   const counts = [
     ...['e2e', 'e2e-waiting', 'e2e-alone'].map((name) => runProject(name)),

@@ -25,7 +25,19 @@ export type RestoreRequest = {
 
 export type BackupResult = { readonly snapshot: string; readonly bytes: number }
 
+export type ListRequest = Pick<RestoreRequest, 'access' | 'name'>
+
+export type StoredBackup = {
+  /** The first eight characters of restic's id, as in `BackupResult.snapshot`. */
+  readonly id: string
+  readonly wallMs: number
+  /** The size of the files, or 0 if the restic that made the backup did not record it. */
+  readonly bytes: number
+}
+
 export interface Backups {
+  /** Lists the backups of all volumes that had this name, oldest first. */
+  list(request: ListRequest, signal: AbortSignal): Promise<readonly StoredBackup[]>
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult>
   restore(request: RestoreRequest, options: JobOptions): Promise<BackupResult>
 }

@@ -1,0 +1,104 @@
+/**
+ * Removes backups from repositories. restic does that only under an exclusive lock, which it does
+ * not get while any node backs up, and freeing the space can take long. The volume's tasks may be
+ * stopped for the backup, so a job makes only one quick attempt, and the rest happens after the job.
+ * A failure is only logged: it leaves more backups than were asked for, and the next job tries again.
+ */
+import { setTimeout as delay } from 'node:timers/promises'
+import { type Backoff, backoffMs } from '../../../lib/backoff.ts'
+import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
+import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
+import { systemRandom } from '../../../lib/io/random.ts'
+import { type Json, listAt } from '../../../lib/json/json.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { BackupAccess } from '../../../proto/gen/volumes.ts'
+import { hasCause } from './failures.ts'
+import { type Repository, type ResticHost, withRepository } from './repository.ts'
+
+const RETRY: Backoff = { baseMs: 2 * SECOND_MS, maxMs: 10 * MINUTE_MS }
+/** The attempts last for about six hours. */
+const ATTEMPTS_MAX = 56
+
+export class Removals {
+  readonly #host: ResticHost
+  readonly #log: Log
+  readonly #turns = new KeyedLock()
+  /** The commands that wait or run, by repository and subject. A newer one replaces its like. */
+  readonly #wanted = new Map<string, readonly string[]>()
+  readonly #loops = new Set<Promise<void>>()
+
+  constructor(host: ResticHost, log: Log) {
+    this.#host = host
+    this.#log = log
+  }
+
+  /** Runs `restic forget` with `choice` now if it can, and otherwise later. It never throws. */
+  async forget(
+    repository: Repository,
+    access: BackupAccess,
+    subject: string,
+    choice: readonly string[],
+  ): Promise<void> {
+    let isAnyRemoved = true
+    const onJson = (groups: Json): void => {
+      isAnyRemoved = listAt(groups).some((group) => listAt(group, 'remove').length > 0)
+    }
+    this.#wanted.delete(keyOf(access, subject))
+    try {
+      await repository.run(['forget', '--json', ...choice], { onJson })
+      if (isAnyRemoved) this.prune(access)
+    } catch {
+      this.#runLater(access, subject, ['forget', '--prune', ...choice])
+    }
+  }
+
+  /** Frees the space that no backup needs, as soon as no other restic uses the repository. */
+  prune(access: BackupAccess): void {
+    this.#runLater(access, 'prune', ['prune'])
+  }
+
+  /** Resolves when nothing is left to remove. */
+  async settle(): Promise<void> {
+    while (this.#loops.size > 0) await Promise.all(this.#loops)
+  }
+
+  #runLater(access: BackupAccess, subject: string, args: readonly string[]): void {
+    const key = keyOf(access, subject)
+    this.#wanted.set(key, args)
+    const loop = this.#repeat(access, args, () => this.#wanted.get(key) === args)
+      .catch((error) => {
+        const { repository } = access
+        this.#log.warn({ repository, error }, 'old backups could not be removed')
+      })
+      .finally(() => {
+        if (this.#wanted.get(key) === args) this.#wanted.delete(key)
+        this.#loops.delete(loop)
+      })
+    this.#loops.add(loop)
+  }
+
+  async #repeat(
+    access: BackupAccess,
+    args: readonly string[],
+    isWanted: () => boolean,
+  ): Promise<void> {
+    // The end of the daemon ends the programs, and nothing else needs to.
+    const { signal } = new AbortController()
+    const run = async (): Promise<void> => {
+      if (isWanted())
+        await withRepository(this.#host, access, signal, (each) => each.runUnlocking(args))
+    }
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.#turns.run(access.repository, run)
+      } catch (error) {
+        if (!hasCause(error, 'locked') || attempt === ATTEMPTS_MAX) throw error
+      }
+      await delay(backoffMs(attempt, systemRandom, RETRY), undefined, { ref: false })
+    }
+  }
+}
+
+function keyOf({ repository }: BackupAccess, subject: string): string {
+  return `${repository}\n${subject}`
+}

@@ -1,0 +1,233 @@
+/**
+ * Runs restic 0.11 or later on one repository. restic repeats a failed request for up to 15 minutes,
+ * whatever the cause, so this file reads along and ends restic when waiting cannot help.
+ */
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
+import { setTimeout as delay } from 'node:timers/promises'
+import { formatMilliseconds, MIB } from '../../../lib/amount.ts'
+import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
+import { isObject, type Json, parseJson, textAt } from '../../../lib/json/json.ts'
+import type { BackupAccess } from '../../../proto/gen/volumes.ts'
+import { findRepositoryKind } from '../../../rules/volume-settings.ts'
+import type { Programs } from '../programs.ts'
+import { parsePassword, parseS3Credentials, parseSftpCredentials } from './credentials.ts'
+import { findCause, hasCause, newFailure } from './failures.ts'
+import { withSsh } from './ssh-access.ts'
+
+const OLDEST_MINOR = 11
+const LINE_LENGTH_MAX: number = 32 * MIB
+const COMPLAINTS_MAX = 100
+const PROBE_RETRIES_MAX = 3
+const PROXY_VARIABLES = /^(?:https?|no)_proxy$/i
+
+export type ResticHost = {
+  readonly programs: Programs
+  /** For restic's cache and temporary files, which are all encrypted. */
+  readonly cacheDirectory: string
+  /** For the sockets of ssh's agents. */
+  readonly sshDirectory: string
+  /** How long a server may take to show the repository, and the pause between two such checks. */
+  readonly answerMs: number
+}
+
+export type RunOptions = {
+  readonly cwd?: string
+  /** Gets each line that is JSON. If it throws, restic is ended. */
+  readonly onJson?: (json: Json) => void
+  /** Gets each other line. If it throws, restic is ended. */
+  readonly onText?: (line: string) => void
+  /** An exit code that is no failure. */
+  readonly allowedCode?: number
+}
+
+type Session = {
+  readonly host: ResticHost
+  readonly address: string
+  readonly minor: number
+  readonly flags: readonly string[]
+  readonly env: Readonly<Record<string, string>>
+  readonly signal: AbortSignal
+}
+
+/** Calls `use` with a repository, which may not exist. No program is left when this settles. */
+export async function withRepository<T>(
+  host: ResticHost,
+  access: BackupAccess,
+  signal: AbortSignal,
+  use: (repository: Repository) => Promise<T>,
+): Promise<T> {
+  const { programs, cacheDirectory, sshDirectory: directory } = host
+  const address = access.repository
+  const kind = findRepositoryKind(address)
+  if (kind === undefined) throw refusal('the repository must be a folder, sftp:… or s3:…')
+  const env = {
+    RESTIC_REPOSITORY: address,
+    RESTIC_PASSWORD: parsePassword(access.password),
+    RESTIC_PROGRESS_FPS: '1',
+    TMPDIR: join(cacheDirectory, 'tmp'),
+    ...(kind === 's3'
+      ? { ...readProxyVariables(), ...parseS3Credentials(access.credentials) }
+      : {}),
+  }
+  const credentials = kind === 'sftp' ? parseSftpCredentials(access.credentials) : undefined
+  const minor = await readMinorVersion(programs, signal)
+  await mkdir(env.TMPDIR, { recursive: true, mode: 0o700 })
+  const cache =
+    kind === 'folder' ? ['--no-cache'] : [`--cache-dir=${cacheDirectory}`, '--cleanup-cache']
+  const open = (flags: readonly string[]): Promise<T> =>
+    use(new Repository({ host, address, minor, flags: [...cache, ...flags], env, signal }))
+  if (credentials === undefined) return open([])
+  return withSsh({ programs, directory, repository: address, credentials, signal }, open)
+}
+
+export class Repository {
+  readonly #session: Session
+
+  constructor(session: Session) {
+    this.#session = session
+  }
+
+  get address(): string {
+    return this.#session.address
+  }
+
+  /** Returns whether restic has at least the version 0.`minor`. */
+  isAtLeast(minor: number): boolean {
+    return this.#session.minor >= minor
+  }
+
+  /** Throws, within a bounded time, unless the repository exists and the password opens it. */
+  async probe(signal: AbortSignal = this.#session.signal): Promise<void> {
+    const { address, host } = this.#session
+    const late = new AbortController()
+    const lines = [`timed out after ${formatMilliseconds(host.answerMs)}`]
+    const timer = setTimeout(() => late.abort(newFailure(address, lines)), host.answerMs)
+    let retries = 0
+    const onText = (line: string): void => {
+      if (isRetry(line) && ++retries >= PROBE_RETRIES_MAX) throw newFailure(address, [line])
+    }
+    try {
+      const args = ['cat', 'config', '--no-lock', '-o', 's3.retries=3']
+      await this.#run(args, { onText }, AbortSignal.any([signal, late.signal]))
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+
+  /** Runs a command of restic, and returns its exit code. A failure throws its cause. */
+  async run(args: readonly string[], options: RunOptions = {}): Promise<number> {
+    const { address, signal } = this.#session
+    if (findRepositoryKind(address) !== 's3') return this.#run(args, options, signal)
+    const over = new AbortController()
+    const both = AbortSignal.any([signal, over.signal])
+    const watching = this.#watchServer(both).catch((error) => over.abort(error))
+    try {
+      return await this.#run(args, options, both)
+    } finally {
+      over.abort()
+      await watching
+    }
+  }
+
+  /** Like `run`, but tries again after it has removed the locks of restics that are dead. */
+  async runUnlocking(args: readonly string[], options: RunOptions = {}): Promise<number> {
+    try {
+      return await this.run(args, options)
+    } catch (error) {
+      if (!hasCause(error, 'locked')) throw error
+    }
+    await this.run(['unlock'])
+    return this.run(args, options)
+  }
+
+  /** Throws when the server has missed two checks in a row. ssh does the same by itself. */
+  async #watchServer(signal: AbortSignal): Promise<never> {
+    for (let misses = 0; ; ) {
+      await delay(this.#session.host.answerMs, undefined, { signal })
+      try {
+        await this.probe(signal)
+        misses = 0
+      } catch (error) {
+        if (hasCause(error, 'unreachable') && ++misses === 2) throw error
+      }
+    }
+  }
+
+  async #run(args: readonly string[], options: RunOptions, signal: AbortSignal): Promise<number> {
+    const { host, address, flags, env } = this.#session
+    const { cwd = '/', onJson, onText, allowedCode = 0 } = options
+    const over = new AbortController()
+    const argv = ['sh', '-c', 'exec restic "$@" 2>&1', 'restic', ...flags, ...args]
+    const both = AbortSignal.any([signal, over.signal])
+    const { io, ended } = await host.programs.start(argv, { signal: both, env, cwd })
+    const complaints: string[] = []
+    try {
+      for await (const line of readLines(io.end())) {
+        const json = /^[[{]/.test(line) ? parseJson(line) : undefined
+        if (json !== undefined) onJson?.(json)
+        const complaint = json === undefined ? line : findComplaint(json)
+        if (complaint === '') continue
+        onText?.(complaint)
+        if (complaints.push(complaint) > COMPLAINTS_MAX) complaints.shift()
+        if (isHopeless(complaint)) throw newFailure(address, [complaint])
+      }
+    } catch (error) {
+      over.abort(error)
+    }
+    const { code } = await ended
+    both.throwIfAborted()
+    if (code === 0 || code === allowedCode) return code
+    throw newFailure(address, complaints)
+  }
+}
+
+function isRetry(line: string): boolean {
+  return line.includes('returned error, retrying')
+}
+
+/** A failed removal does not count, because it can follow a backup that is complete. */
+function isHopeless(line: string): boolean {
+  if (!isRetry(line) || line.startsWith('Remove(')) return false
+  return !['unreachable', 'damaged', undefined].includes(findCause([line]))
+}
+
+/** Returns the text of an error that ends restic, or an empty string for any other JSON. */
+function findComplaint(json: Json): string {
+  return isObject(json) && json['message_type'] === 'exit_error' ? textAt(json, 'message') : ''
+}
+
+async function* readLines(output: Readable): AsyncGenerator<string> {
+  let rest = ''
+  for await (const piece of output.setEncoding('utf8')) {
+    const lines = String(piece).split('\n')
+    lines[0] = rest + lines[0]
+    rest = lines.pop() ?? ''
+    if (rest.length > LINE_LENGTH_MAX)
+      throw refusal('restic lists too many backups: delete some', 'resource-exhausted')
+    // Old versions clear the terminal's line before they print, even without a terminal.
+    yield* lines.map((line) => line.replace(/^(?:\p{Cc}\[2K|\r)+/u, ''))
+  }
+  yield rest
+}
+
+async function readMinorVersion(programs: Programs, signal: AbortSignal): Promise<number> {
+  const { io, ended } = await programs.start(['restic', 'version'], { signal }).catch((cause) => {
+    if (!isCode(cause, 'not-found')) throw cause
+    throw new SwarmError('failed-precondition', 'backups need restic: install it on this node')
+  })
+  const [output] = await Promise.all([text(io), ended])
+  signal.throwIfAborted()
+  const [, major = '0', minor = '0'] = /^restic (\d+)\.(\d+)/.exec(output) ?? []
+  if (major !== '0') return Number.POSITIVE_INFINITY
+  if (Number(minor) >= OLDEST_MINOR) return Number(minor)
+  const message = `backups need restic 0.${OLDEST_MINOR} or later, but 'restic version' prints "${output.trim()}"`
+  throw new SwarmError('failed-precondition', message)
+}
+
+function readProxyVariables(): Readonly<Record<string, string>> {
+  const variables = Object.entries(process.env).filter(([name]) => PROXY_VARIABLES.test(name))
+  return Object.fromEntries(variables.map(([name, value = '']) => [name, value]))
+}

@@ -1,0 +1,264 @@
+/** Tests backups with the real restic, to a folder, an SFTP server and an S3 server on one host. */
+import { execFileSync, spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { existsSync, mkdtempSync, readdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import type { BackupRequest, BackupResult } from '../../engine/volumes/backup/backups.ts'
+import { ResticBackups } from '../../engine/volumes/backup/restic-backups.ts'
+import type { Programs } from '../../engine/volumes/programs.ts'
+import { MIB } from '../../lib/amount.ts'
+import { silentLog } from '../../lib/log.ts'
+import { emptyBackupRetention } from '../../proto/gen/specs.ts'
+import type { BackupAccess } from '../../proto/gen/volumes.ts'
+import { newLocalPrograms } from '../local-programs.ts'
+import { findFreePorts, type S3Server, startS3Server } from './s3-server.ts'
+import { newKeyPair, type SftpServer, startSftpServer } from './sftp-server.ts'
+
+const PASSWORD = 'correct horse'
+const KEEP_ONE = { ...emptyBackupRetention, last: 1 }
+const FILL = `
+mkdir sub; echo rows >sub/table; ln sub/table link; ln -s sub/table symlink; mkfifo pipe
+echo odd >"$(printf 'n\\377me')"; echo dash >./-x; truncate -s 3M sparse; echo end >>sparse
+chown -hR 70:71 .; chmod 4750 sub/table; chmod 700 .
+setfattr -n user.file -v one sub/table; setfattr -n user.top -v two .`
+const DESCRIBE = `
+find . -printf '%p %y %U:%G %m %l' ! -type d -printf ' %n %s %T@' -printf '\\n' , -type d -printf '\\n' | sort
+find . -type f -exec md5sum {} + | sort; getfattr -d . sub/table`
+
+const root = mkdtempSync(join(tmpdir(), 'tsswarm-restic-'))
+const local = newLocalPrograms(root)
+const options = { signal: new AbortController().signal, onProgress: () => undefined }
+const commandLines: string[] = []
+const mounts: string[] = []
+const backups = newBackups()
+const source = newFolder(FILL)
+
+afterEach(() => backups.settle())
+
+afterAll(() => {
+  for (const path of mounts) execFileSync('umount', [path])
+  rmSync(root, { recursive: true })
+})
+
+function newBackups(prefix: readonly string[] = [], answerMs = 120_000): ResticBackups {
+  const programs: Programs = {
+    start: (argv, options) => {
+      commandLines.push(argv.join(' '))
+      return local.start([...prefix, ...argv], options)
+    },
+  }
+  const folders = { stateDirectory: join(root, 'state'), runDirectory: join(root, 'run') }
+  return new ResticBackups({ programs, ...folders, log: silentLog, answerMs })
+}
+
+function sh(cwd: string, script: string): string {
+  return execFileSync('sh', ['-ec', script], { cwd, encoding: 'latin1' })
+}
+
+function newFolder(script = ''): string {
+  const folder = mkdtempSync(join(root, 'folder-'))
+  sh(folder, script)
+  return folder
+}
+
+function newSmallDisk(): string {
+  const folder = newFolder()
+  execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', folder])
+  mounts.push(folder)
+  return folder
+}
+
+function to(repository: string, credentials = '', password = `${PASSWORD}\r\n`): BackupAccess {
+  return { repository, password: Buffer.from(password), credentials: Buffer.from(credentials) }
+}
+
+function requestFor(access: BackupAccess, more: Partial<BackupRequest> = {}): BackupRequest {
+  return { access, name: 'db', volumeId: 'first', folder: source, keep: undefined, ...more }
+}
+
+function backUp(access: BackupAccess, more: Partial<BackupRequest> = {}): Promise<BackupResult> {
+  return backups.backUp(requestFor(access, more), options)
+}
+
+async function restore(access: BackupAccess, snapshot = '', folder = newFolder()): Promise<string> {
+  await backups.restore({ access, name: 'db', snapshot, folder }, options)
+  return folder
+}
+
+async function listIds(access: BackupAccess, name = 'db'): Promise<readonly string[]> {
+  return (await backups.list({ access, name }, options.signal)).map(({ id }) => id)
+}
+
+async function expectRoundTrip(access: BackupAccess): Promise<void> {
+  await backUp(access)
+  expect(sh(await restore(access), DESCRIBE)).toBe(sh(source, DESCRIBE))
+}
+
+describe('a folder', () => {
+  const path = join(root, 'new', 'repository')
+  const access = to(path)
+
+  test('two volumes create one repository at once, and a restore gives identical files', async () => {
+    const progress: number[] = []
+    const onProgress = ({ bytes }: { bytes: number }): void => void progress.push(bytes)
+
+    const [made, empty] = await Promise.all([
+      backups.backUp(requestFor(access), { ...options, onProgress }),
+      backUp(access, { name: 'empty', folder: newFolder() }),
+    ])
+
+    expect(readdirSync(join(path, 'keys'))).toHaveLength(1)
+    expect(made.bytes).toBeGreaterThan(3 * MIB)
+    expect(progress.at(-1)).toBe(made.bytes)
+    expect(empty.bytes).toBe(0)
+    const restored = await restore(to(path, '', PASSWORD), made.snapshot.slice(0, 4))
+    expect(sh(restored, DESCRIBE)).toBe(sh(source, DESCRIBE))
+    await expect(restore(access, empty.snapshot)).rejects.toThrow(
+      `has no backup ${empty.snapshot} of volume db`,
+    )
+  })
+
+  test('a wrong password and a missing repository are named, and create nothing', async () => {
+    const missing = join(root, 'missing')
+
+    await expect(backUp(to(path, '', 'wrong'))).rejects.toThrow(`the password of ${path} is wrong`)
+    await expect(restore(to(missing))).rejects.toThrow(`there is no repository at ${missing}`)
+    await expect(backUp(to(join(path, 'config', 'x')))).rejects.toThrow('is a file')
+    await expect(backUp(to(newFolder('mkdir snapshots; touch snapshots/a')))).rejects.toThrow(
+      'its file "config" is missing',
+    )
+
+    expect(readdirSync(join(path, 'keys'))).toHaveLength(1)
+    expect(existsSync(missing)).toBe(false)
+  })
+
+  test('a backup that lacks a file fails, and is not kept', async () => {
+    const unprivileged = newBackups(['setpriv', '--bounding-set=-dac_override,-dac_read_search'])
+    const folder = newFolder('touch fine secret; chmod 0 secret')
+
+    const result = unprivileged.backUp(requestFor(access, { name: 'partial', folder }), options)
+
+    await expect(result).rejects.toThrow(/a file could not be read.*secret/)
+    await unprivileged.settle()
+    expect(await listIds(access, 'partial')).toEqual([])
+  })
+
+  test('retention waits out the lock of a killed restic, and spares a former volume', async () => {
+    const former = await listIds(access)
+    const old = await backUp(access, { volumeId: 'second', folder: newFolder('echo old >file') })
+    const other = spawn('restic', ['--no-cache', '-r', path, 'backup', '--stdin'], {
+      env: { ...process.env, RESTIC_PASSWORD: PASSWORD },
+    })
+    const isLocked = (): boolean => readdirSync(join(path, 'locks')).some((id) => id.length === 64)
+    await expect.poll(isLocked).toBe(true)
+
+    const made = await backUp(access, { volumeId: 'second', keep: KEEP_ONE })
+
+    expect(await listIds(access)).toEqual([...former, old.snapshot, made.snapshot])
+    other.kill('SIGKILL')
+    await once(other, 'exit')
+    await backups.settle()
+    expect(await listIds(access)).toEqual([...former, made.snapshot])
+  })
+
+  test('a full disk fails a backup or a restore, and loses nothing', async () => {
+    const disk = newSmallDisk()
+    const small = to(disk)
+    const big = newFolder()
+    writeFileSync(join(big, 'noise'), randomBytes(4 * MIB))
+    await backUp(small)
+
+    await expect(backUp(small, { folder: big, keep: KEEP_ONE })).rejects.toThrow(
+      `there is no space left for ${disk}`,
+    )
+
+    await backups.settle()
+    sh(disk, 'cat /dev/zero >filler 2>&- || true')
+    expect(statfsSync(disk).bfree).toBe(0)
+    expect(sh(await restore(small), DESCRIBE)).toBe(sh(source, DESCRIBE))
+    await backUp(access, { folder: big })
+    await expect(restore(access, '', newSmallDisk())).rejects.toThrow(
+      'there is no space left for the restored files',
+    )
+  })
+})
+
+describe('SFTP', () => {
+  let server: SftpServer
+  const at = (credentials: string): BackupAccess => to(`${server.address}${root}/sftp`, credentials)
+
+  beforeAll(async () => {
+    server = await startSftpServer(newFolder())
+  })
+
+  afterAll(() => server.stop())
+
+  test('a restore gives identical files, and the keys leave no trace', async () => {
+    const { privateKey, hostKey } = server
+
+    await expectRoundTrip(at(`\ufeff${hostKey}${privateKey}`.replaceAll('\n', '\r\n')))
+
+    expect(readdirSync(join(root, 'run', 'ssh'))).toEqual([])
+    for (const secret of [PASSWORD, 'PRIVATE KEY'])
+      expect(commandLines.join()).not.toContain(secret)
+  })
+
+  test('a refused key, an unknown server and an unreachable one are told apart', async () => {
+    const { privateKey, hostKey } = server
+    const other = newKeyPair(join(root, 'other'))
+    const [port] = await findFreePorts(1)
+
+    await expect(backUp(at(other.privateKey + hostKey))).rejects.toThrow('refused the private key')
+    await expect(backUp(at(privateKey + other.publicKey))).rejects.toThrow(
+      'has a key that is not in the secret',
+    )
+    await expect(backUp(to(`sftp://127.0.0.1:${port}/x`, privateKey + hostKey))).rejects.toThrow(
+      'cannot be reached',
+    )
+  })
+})
+
+describe('S3', () => {
+  let server: S3Server
+  const at = (credentials = server.credentials): BackupAccess =>
+    to(`${server.repository}/swarm`, credentials)
+
+  beforeAll(async () => {
+    server = await startS3Server()
+  })
+
+  afterAll(() => server.stop())
+
+  test('a restore gives identical files', async () => {
+    await expectRoundTrip(at())
+
+    expect(commandLines.join()).not.toContain(server.credentials.trim().split('KEY=').at(-1))
+  })
+
+  test('wrong keys, a missing bucket and a closed port are told apart', async () => {
+    const { credentials, endpoint } = server
+    const [port] = await findFreePorts(1)
+
+    for (const name of ['_ID=', '_KEY='])
+      await expect(backUp(at(credentials.replace(name, `${name}x`)))).rejects.toThrow(
+        'refused the S3 keys',
+      )
+    await expect(backUp(to(`${endpoint}/other`, credentials))).rejects.toThrow(
+      /the bucket of .* does not exist/,
+    )
+    await expect(backUp(to(`s3:http://127.0.0.1:${port}/backups`, credentials))).rejects.toThrow(
+      'cannot be reached',
+    )
+  })
+
+  test('a server that does not answer fails the backup', async () => {
+    process.kill(server.pid, 'SIGSTOP')
+
+    const result = newBackups([], 500).backUp(requestFor(at()), options)
+
+    await expect(result).rejects.toThrow(/cannot be reached.*timed out after 500ms/)
+  })
+})
