@@ -3,7 +3,7 @@
  * actions that are not allowed.
  */
 
-import { may, VERBS } from '../../../manager/model/access/access.ts'
+import { holds, may, VERBS } from '../../../manager/model/access/access.ts'
 import { newUsageMeter } from '../../../manager/model/access/quota.ts'
 import { quotaToJson } from '../../../rules/quota.ts'
 import type { ApiRequest } from '../../request.ts'
@@ -44,7 +44,7 @@ export const whoamiRoute: Route = {
 async function showCaller(api: Api, { caller }: ApiRequest): Promise<Answer> {
   const allowed = Object.entries(VERBS).map(([kind, verbs]) => [
     kind,
-    verbs.filter((verb) => caller.allowed.has(`${kind}:${verb}`)),
+    verbs.filter((verb) => holds(caller, `${kind}:${verb}`)),
   ])
   // The usage is computed from the services and nodes, so the caller must be able to read them.
   const isMeasured = caller.quota && may(caller, 'service:read') && may(caller, 'node:read')

@@ -60,15 +60,27 @@ export const PERMISSIONS: readonly string[] = Object.entries(VERBS).flatMap(([ki
   verbs.map((verb) => `${kind}:${verb}`),
 )
 
-const OPERATOR = PERMISSIONS.filter((permission) => permission !== 'audit:read')
+/**
+ * The permission that includes each of these. Whoever may change a service can read and overwrite
+ * its volumes anyway. A role names `data` only to allow less than that.
+ */
+const INCLUDED_IN: ReadonlyMap<string, Permission> = new Map([
+  ['data:read', 'service:read'],
+  ['data:update', 'service:update'],
+  ['data:backup', 'service:update'],
+  ['data:delete', 'service:delete'],
+])
+
+const EVERYTHING = PERMISSIONS.filter((permission) => !INCLUDED_IN.has(permission))
+const OPERATOR = EVERYTHING.filter((permission) => permission !== 'audit:read')
 
 export const BUILT_IN_ROLES: ReadonlyMap<string, readonly string[]> = new Map([
-  ['admin', PERMISSIONS],
+  ['admin', EVERYTHING],
   ['operator', OPERATOR],
   [
     'deploy',
     [
-      ...OPERATOR.filter((each) => /^(?:service|stack|secret|config|network|data):/.test(each)),
+      ...OPERATOR.filter((each) => /^(?:service|stack|secret|config|network):/.test(each)),
       ...['container:read', 'container:logs', 'node:read', 'cluster:read', 'registry:read'],
     ],
   ],
@@ -179,20 +191,29 @@ function withRights(
   caller: Omit<ApiCaller, 'isAdmin' | 'allowed'>,
   permissions: readonly string[],
 ): ApiCaller {
-  const limit = BUILT_IN_ROLES.get(caller.narrowedTo || 'admin') ?? []
+  const limit = new Set(BUILT_IN_ROLES.get(caller.narrowedTo || 'admin'))
   // A limit that takes nothing away from the caller's own role does not change its name.
-  const isNarrowed = permissions.some((permission) => !limit.includes(permission))
+  const isNarrowed = permissions.some((permission) => !includes(limit, permission))
   const role = isNarrowed ? caller.narrowedTo : caller.role
   const isAdmin = role === 'admin' && caller.role === 'admin'
   const isPrivileged = isAdmin || caller.grants.includes('privileged')
   const allowed = permissions.filter(
     (permission) =>
-      limit.includes(permission) &&
+      includes(limit, permission) &&
       (isPrivileged || !NEEDS_PRIVILEGED.test(permission)) &&
       !(caller.quota !== undefined && permission === NEEDS_NO_QUOTA) &&
       !(isScoped(caller) && NEEDS_NO_SCOPE.test(permission)),
   )
   return { ...caller, role, isAdmin, allowed: new Set(allowed) }
+}
+
+function includes(permissions: ReadonlySet<string>, permission: string): boolean {
+  return permissions.has(permission) || permissions.has(INCLUDED_IN.get(permission) ?? permission)
+}
+
+/** Returns whether the caller's role has the permission, or one that includes it. */
+export function holds(caller: ApiCaller, permission: string): boolean {
+  return includes(caller.allowed, permission)
 }
 
 export function isExpired({ expiresMs }: Token, wallMs: number): boolean {
@@ -228,7 +249,7 @@ export function isInScope(caller: Scope, labels: Labels = NO_LABELS): boolean {
  */
 export function may(caller: ApiCaller, permission: Permission, labels?: Labels): boolean {
   if (caller.isAdmin) return true
-  return caller.allowed.has(permission) && (labels === undefined || isInScope(caller, labels))
+  return holds(caller, permission) && (labels === undefined || isInScope(caller, labels))
 }
 
 /**
@@ -237,7 +258,7 @@ export function may(caller: ApiCaller, permission: Permission, labels?: Labels):
  */
 export function checkMay(caller: ApiCaller, permission: Permission, labels?: Labels): void {
   if (may(caller, permission, labels)) return
-  if (caller.allowed.has(permission))
+  if (holds(caller, permission))
     throw newDenial(caller, `may only change objects with ${formatScope(caller)}`)
   if (caller.quota !== undefined && permission === NEEDS_NO_QUOTA)
     throw newDenial(caller, `lacks the permission ${permission}, because it has a quota`)
