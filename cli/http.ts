@@ -1,6 +1,6 @@
 /**
  * A minimal HTTP/1.1 client that makes one request per connection. It exists because loading Node's
- * HTTP client takes longer than running a whole command (docs/contributing/performance.md). It
+ * HTTP client takes longer than running a whole command (docs/performance.md). It
  * supports only the necessary parts of RFC 9112: bodies with a Content-Length, chunked bodies, and
  * bodies that end when the connection closes.
  */
