@@ -289,7 +289,7 @@ export class VolumeSwarm extends Orchestration {
       jobId,
       state: error === '' ? 'done' : 'failed',
       error,
-      hasSnapshots: wantsSnapshots && isNew,
+      hasSnapshots: wantsSnapshots && (isNew || Boolean(claim?.fromEpoch)),
       snapshot: kind === 'backup' || kind === 'restore' ? 'abcd1234' : '',
       ...said,
     }

@@ -7,7 +7,9 @@ import type { AgentMessage, Hello, SessionMessage } from '../../proto/gen/dispat
 import { emptyNodeDescription } from '../../proto/gen/objects.ts'
 import { emptyFileReference } from '../../proto/gen/specs.ts'
 import { emptyMember } from '../../proto/gen/types.ts'
+import { emptySwarmVolume, emptyVolumeJob, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { applyTo, cluster, config, node, storeWith, task } from '../../test/build.ts'
+import { volumeNode } from '../../test/volume-swarm.ts'
 import type { Change } from '../store/change.ts'
 import type { Store } from '../store/store.ts'
 import { Dispatcher, type DispatcherInput, type DispatcherOutput } from './dispatcher.ts'
@@ -995,4 +997,39 @@ test('secrets and configs sent to many nodes at once are throttled', () => {
   for (const session of [...given].slice(0, 3)) desk.step({ kind: 'drained', session })
   note(desk.wait(200))
   expect(given.size).toBe(70)
+})
+
+test('a node registers again when the cluster can store what it said about volumes', () => {
+  const nodes = [node({ id: 'n1' })]
+  const desk = new Desk(storeWith({ index: 10, clusters: [cluster({ clusterVersion: 3 })], nodes }))
+  desk.run(1, { ...HELLO, description: volumeNode('n1').description })
+  const before = desk.beat(1, 1)
+
+  desk.apply([{ kind: 'update', table: 'clusters', object: cluster() }])
+
+  expect([writes(before), writes(desk.beat(1, 2))]).toMatchObject([[], [{ kind: 'nodeRegister' }]])
+})
+
+test('a node gets all of its orders about volumes whenever they change', () => {
+  const volume = (id: string, ...nodeIds: readonly string[]): SwarmVolume => {
+    const jobs = nodeIds.map((nodeId) => ({ ...emptyVolumeJob, id: `${id}-${nodeId}`, nodeId }))
+    return { ...emptySwarmVolume, id, name: id, nodeId: 'n2', jobs }
+  }
+  const nodes = [volumeNode('n1'), volumeNode('n2')]
+  const volumes = [volume('a', 'n1'), volume('b', 'n2')]
+  const desk = new Desk(storeWith({ index: 10, clusters: [cluster()], nodes, volumes }))
+  const jobsIn = (outputs: readonly DispatcherOutput[]): unknown =>
+    messages([...outputs, ...desk.wait(500)], 'assignments').map(({ assignments }) =>
+      assignments.volumes?.orders.map(({ jobId }) => jobId),
+    )
+  const put = (object: SwarmVolume): unknown =>
+    jobsIn(desk.apply([{ kind: 'update', table: 'volumes', object }]))
+
+  expect([
+    jobsIn(desk.run(1)),
+    put(volume('b', 'n1')),
+    put(volume('b', 'n1', 'n2')),
+    put(volume('a')),
+    put(volume('b')),
+  ]).toEqual([[['a-n1']], [['a-n1', 'b-n1']], [], [['b-n1']], [[]]])
 })

@@ -11,6 +11,7 @@ import {
   type Task,
 } from '../../proto/gen/objects.ts'
 import { emptyGenericResource, emptyResources, type TaskState } from '../../proto/gen/types.ts'
+import { emptySwarmVolume, emptyVolumeJob, emptyVolumeReport } from '../../proto/gen/volumes.ts'
 import { cluster, node, storeWith, task } from '../../test/build.ts'
 import type { HandlerContext } from '../store/handler.ts'
 import {
@@ -359,4 +360,18 @@ test.each([
   expect(changes).toMatchObject([
     { object: { status: { state, addr: '10.0.0.1' }, returnUntilMs } },
   ])
+})
+
+test.each([
+  ['its own job', 'n1', 'running', 1],
+  ["another node's job", 'n2', 'running', 0],
+  ['a job that has ended', 'n1', 'failed', 0],
+] as const)("a node's report about %s for a volume", (_name, nodeId, state, count) => {
+  const job = { ...emptyVolumeJob, id: 'j', nodeId, report: { ...emptyVolumeReport, state } }
+  const volumes = [{ ...emptySwarmVolume, id: 'v', name: 'data', jobs: [job] }]
+  const view = storeWith({ nodes: [node({ id: 'n1' })], volumes }).view()
+  const said = { ...emptyVolumeReport, volumeId: 'v', jobId: 'j', state: 'done' } as const
+  const request = { nodeId: 'n1', instance: 'i1', updates: [], volumeReports: [said, said] }
+
+  expect(handleStatusReport(view, request, CONTEXT).changes).toHaveLength(count)
 })

@@ -57,7 +57,10 @@ export function planPromotion(
       (node) =>
         (nodeId ?? node.id) === node.id && volumes.every((volume) => findCopy(volume, node)),
     ),
-    (node) => [-Math.min(...volumes.map((volume) => findCopy(volume, node)?.takenMs ?? 0))],
+    (node) => [
+      Number(hasFailedOn(volumes, node)),
+      -Math.min(...volumes.map((volume) => findCopy(volume, node)?.takenMs ?? 0)),
+    ],
   )
   let obstacle: string | undefined
   for (const target of nodes) {
@@ -96,6 +99,12 @@ export function findUnfenced(tasks: readonly Task[]): string | undefined {
   const task = tasks.find((each) => !isFenced(each))
   const name = task?.serviceAnnotations?.name
   return task && `service ${name} has no --disconnect-stop-after, so its task may still be running`
+}
+
+/** A standby may have lost its disk, so the next attempt takes another one. */
+function hasFailedOn(volumes: readonly SwarmVolume[], { id }: Node): boolean {
+  const last = volumes[0]?.outcomes.at(-1)
+  return last?.kind === 'promote' && last.toNodeId === id && last.error !== ''
 }
 
 function findCopy({ standbys }: SwarmVolume, { id }: Node): Standby | undefined {

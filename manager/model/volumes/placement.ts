@@ -148,7 +148,8 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
   }
   if (!waitsForHome(view, volume)) return undefined
   const state = view.nodes.get(nodeId) === undefined ? 'was removed' : 'is down'
-  return `${describeHome(view, volume)}, which ${state}: ${adviseOnLostHome(view, volume)}`
+  const hindrance = volume.hindrance && `; ${volume.hindrance}`
+  return `${describeHome(view, volume)}, which ${state}${hindrance}: ${adviseOnLostHome(view, volume)}`
 }
 
 /** Says what a user can do about a volume whose home is down or was removed. */

@@ -1,0 +1,193 @@
+/** Tests swarms that were upgraded from a version without homes. */
+import { expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
+import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import type { Cluster, Node } from '../../proto/gen/objects.ts'
+import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
+import { cluster, service, storeWith, task } from '../../test/build.ts'
+import { holding, specOf, VolumeSwarm, volumeNode } from '../../test/volume-swarm.ts'
+import { findVolumeRule } from '../model/volumes/placement.ts'
+
+/** Returns a swarm of cluster version 3. `db` runs on n2, and has left a copy on n1. */
+function beforeUpgrade(
+  nodeOf: (id: string) => Node = (id) => volumeNode(id, holding('data')),
+): VolumeSwarm {
+  const swarm = new VolumeSwarm({
+    clusters: [cluster({ clusterVersion: 3, rootCa: {} })],
+    nodes: ['n1', 'n2', 'n3'].map(nodeOf),
+  })
+  swarm.create('db')
+  swarm.setAvailability('n1', 'drain')
+  swarm.setAvailability('n1', 'active')
+  expect([swarm.where('db'), [...swarm.view.volumes.list()]]).toEqual([['n2'], []])
+  return swarm
+}
+
+function changeCluster(swarm: VolumeSwarm, change: (before: Cluster) => Cluster): void {
+  const object = change(defined([...swarm.view.clusters.list()][0], 'there is a cluster'))
+  swarm.write([{ kind: 'update', table: 'clusters', object }])
+  swarm.pass(0)
+}
+
+function upgrade(swarm = beforeUpgrade()): VolumeSwarm {
+  changeCluster(swarm, (before) => ({ ...before, clusterVersion: 4 }))
+  return swarm
+}
+
+function turnWaitingOn(swarm: VolumeSwarm): void {
+  changeCluster(swarm, (before) => cluster({ ...before, spec: { waitsForVolumes: true } }))
+}
+
+test("an upgrade adopts the running task's copy without a restart, and updates stay there", () => {
+  const swarm = beforeUpgrade()
+  const tasks = swarm.running('db')
+  upgrade(swarm).pass(HOUR_MS)
+  const upgraded = swarm.running('db')
+
+  swarm.create('load', { mounts: [], on: 'n2', replicas: 3 })
+  swarm.update('db', { image: 'db:2' })
+
+  expect(upgraded).toEqual(tasks)
+  expect(swarm.answered[0]).toMatchObject({
+    nodeId: 'n2',
+    kind: 'claim',
+    claim: { mode: 'existing' },
+  })
+  expect(swarm.running('db')).toMatchObject([{ nodeId: 'n2', replaces: tasks[0]?.id }])
+})
+
+test('a failing claim does not stop the running task', () => {
+  const swarm = beforeUpgrade()
+  const tasks = swarm.running('db')
+  swarm.failing.set('claim', 'read-only file system')
+
+  upgrade(swarm).pass(10 * MINUTE_MS)
+
+  expect(swarm.running('db')).toEqual(tasks)
+})
+
+test('the copy of the last task is adopted if none runs, even if a helper runs elsewhere', () => {
+  const swarm = beforeUpgrade()
+  swarm.create('helper', { on: 'n3', mode: 'job' })
+  swarm.exit('db')
+
+  upgrade(swarm)
+
+  expect(swarm.volume().nodeId).toBe('n2')
+})
+
+test('the scheduler gives no home to a volume whose copy is not adopted yet', () => {
+  const spec = specOf('db')
+  const running = task({
+    id: 't1',
+    serviceId: 'db',
+    spec: spec.task,
+    nodeId: 'n2',
+    status: { state: 'running' },
+  })
+  const view = storeWith({
+    nodes: [volumeNode('n1'), volumeNode('n2')],
+    services: [service({ id: 'db', spec })],
+    tasks: [running],
+    volumes: [
+      { ...emptySwarmVolume, id: 'v', name: 'data', users: [{ serviceId: 'db', slot: 0 }] },
+    ],
+  }).view()
+
+  const rule = findVolumeRule(view, task({ id: 't2', serviceId: 'db', spec: spec.task }))
+
+  expect(rule).toEqual({ kind: 'wait', reason: 'volume data is being set up' })
+})
+
+test('a helper on another node keeps running, and does not take the home when the database goes', () => {
+  const swarm = beforeUpgrade()
+  swarm.create('helper', {
+    on: 'n3',
+    mounts: [{ ...defined(specOf('db').task?.container?.mounts[0], 'a mount'), readOnly: true }],
+  })
+  upgrade(swarm).pass(MINUTE_MS)
+  const upgraded = [swarm.where('db'), swarm.where('helper'), swarm.volume().outcomes]
+  swarm.held.add('copy')
+
+  swarm.remove('db')
+
+  expect(upgraded).toEqual([['n2'], ['n3'], []])
+  expect(swarm.volume()).toMatchObject({ nodeId: 'n2', epoch: 1 })
+})
+
+test('the task of a lost node is replaced, and its copy is kept as diverged', () => {
+  const swarm = upgrade()
+  swarm.turn('n2', 'down')
+  const replaced = swarm.where('db')
+  swarm.pass(MINUTE_MS)
+
+  swarm.turn('n2', 'ready')
+  swarm.update('db', { image: 'db:2' })
+
+  expect([replaced, swarm.where('db')]).toEqual([['n1'], ['n1']])
+  expect(swarm.volume()).toMatchObject({
+    nodeId: 'n1',
+    copies: [{ nodeId: 'n2', epoch: 1, reason: 'diverged', untilMs: undefined }],
+    outcomes: [{ kind: 'adopt', cause: 'lost-home' }],
+  })
+})
+
+test('a home that returns soon keeps its task and its volume', () => {
+  const swarm = upgrade()
+  swarm.turn('n2', 'down')
+  swarm.pass(20_000)
+
+  swarm.turn('n2', 'ready')
+  swarm.pass(MINUTE_MS)
+
+  expect([swarm.where('db'), swarm.volume().epoch]).toEqual([['n2'], 1])
+})
+
+test('turning waiting on restarts nothing, and makes the task wait for its home', () => {
+  const swarm = upgrade()
+  const tasks = swarm.running('db')
+  turnWaitingOn(swarm)
+  const kept = swarm.running('db')
+
+  swarm.turn('n2', 'down')
+  swarm.pass(HOUR_MS)
+
+  expect([kept, swarm.where('db')]).toEqual([tasks, []])
+})
+
+test('turning waiting on brings other users to the home', () => {
+  const swarm = beforeUpgrade()
+  swarm.create('helper')
+  upgrade(swarm)
+  const apart = new Set([...swarm.where('db'), ...swarm.where('helper')])
+
+  turnWaitingOn(swarm)
+
+  const { nodeId } = swarm.volume()
+  expect([apart.size, swarm.where('db'), swarm.where('helper')]).toEqual([2, [nodeId], [nodeId]])
+})
+
+test('a node of an older version keeps its tasks, and claims the volume after its own upgrade', () => {
+  const swarm = upgrade(beforeUpgrade((id) => volumeNode(id, 'none')))
+  swarm.update('db', { image: 'db:2' })
+  const before = [swarm.where('db'), swarm.orders('n2')]
+  const tasks = swarm.running('db')
+  expect(() => swarm.move('n3')).toThrow('n2 cannot manage volumes: upgrade it')
+
+  swarm.put(volumeNode('n2', holding('data')))
+
+  expect(before).toEqual([['n2'], { homes: [], orders: [] }])
+  expect([swarm.volume().claim, swarm.running('db')]).toEqual([undefined, tasks])
+})
+
+test('a volume loses its home when the node says that it has driver options', () => {
+  const swarm = upgrade(beforeUpgrade((id) => volumeNode(id, 'none')))
+  turnWaitingOn(swarm)
+
+  swarm.put(volumeNode('n2', { volumes: [{ name: 'data', hasOptions: true }] }))
+  const orders = swarm.orders('n2')
+  swarm.turn('n2', 'down')
+
+  expect([orders, swarm.answered]).toEqual([{ homes: [], orders: [] }, []])
+  expect(swarm.where('db')).toEqual(['n1'])
+})

@@ -1,0 +1,83 @@
+/** Tests that the work of the control loop does not grow with objects that a change leaves alone. */
+import { expect, test } from 'vitest'
+import { newSeededRandom } from '../../lib/random.ts'
+import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
+import { emptySwarmVolume, emptyVolumeUsage, type SwarmVolume } from '../../proto/gen/volumes.ts'
+import { service, storeWith, task } from '../../test/build.ts'
+import { changedTasks, lookAtAll } from '../../test/orchestration.ts'
+import { specOf, volumeNode } from '../../test/volume-swarm.ts'
+import type { Changed } from '../store/round.ts'
+import type { View } from '../store/view.ts'
+import { newVolumeReconciler } from './volumes.ts'
+
+const COUNT = 1_000
+const SETTINGS = { ...emptyVolumeSettings, standbys: 1 }
+const each = <T>(make: (at: number) => T): T[] => Array.from({ length: COUNT }, (_, at) => make(at))
+
+const VIEW = storeWith({
+  nodes: each((at) => volumeNode(`n${at}`)),
+  services: [
+    ...each((at) => service({ id: `db${at}`, spec: specOf(`db${at}`, { mounts: [`v${at}`] }) })),
+    ...each((at) => service({ id: `web${at}` })),
+  ],
+  tasks: [task({ id: 't', serviceId: 'web0', nodeId: 'n0' })],
+  volumes: each(
+    (at): SwarmVolume => ({
+      ...emptySwarmVolume,
+      id: `v${at}`,
+      name: `v${at}`,
+      settings: SETTINGS,
+      users: [{ serviceId: `db${at}`, slot: 0 }],
+      nodeId: `n${at}`,
+      epoch: 1,
+      lastEpoch: 1,
+      hasSnapshots: true,
+      standbys: [{ nodeId: `n${(at + 1) % COUNT}`, snapshot: 's', takenMs: 1_000, takenWallMs: 1 }],
+      usage: { ...emptyVolumeUsage, nextMs: 100_000 },
+    }),
+  ),
+}).view()
+
+/** Returns a view that counts the nodes, services and tasks that are read from it. */
+function counting(view: View, counter: { reads: number }): View {
+  const count = <T extends object>(table: T): T =>
+    new Proxy(table, {
+      get:
+        (_table, key) =>
+        (...values: unknown[]) => {
+          const found = Reflect.apply(Reflect.get(table, key) as () => unknown, table, values)
+          const all = key === 'get' ? [found] : [...(found as Iterable<unknown>)]
+          counter.reads += all.length
+          return key === 'get' ? found : all
+        },
+    })
+  return {
+    ...view,
+    nodes: count(view.nodes),
+    services: count(view.services),
+    tasks: count(view.tasks),
+  }
+}
+
+test.each<[keyof Changed['ids'], string, number]>([
+  ['tasks', 't', 1],
+  ['services', 'web0', 1],
+  ['volumes', 'v7', 50],
+  ['nodes', 'n7', 100],
+])('a change to one of the %s makes the loop read few objects', (table, id, most) => {
+  const reconcile = newVolumeReconciler()
+  expect(lookAtAll(reconcile, VIEW).changes).toEqual([])
+  const counter = { reads: 0 }
+  const changed = { all: false, ids: { ...changedTasks([]).ids, [table]: new Set([id]) } }
+
+  reconcile({
+    view: counting(VIEW, counter),
+    changed,
+    now: 1_000,
+    wallMs: 1,
+    random: newSeededRandom(1),
+  })
+
+  expect(counter.reads).toBeGreaterThan(0)
+  expect(counter.reads).toBeLessThanOrEqual(most)
+})

@@ -1,0 +1,235 @@
+/** Tests switches to a standby, by request and after the loss of the home. */
+import { describe, expect, test } from 'vitest'
+import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import { VolumeSwarm, type Wanted } from '../../test/volume-swarm.ts'
+
+const MANUAL = { standbys: 1, intervalMs: 5_000 }
+const FENCED = { disconnect: { stopAfterMs: 10_000 } }
+const AUTOMATIC = { settings: { ...MANUAL, maxLossMs: 30_000 }, task: FENCED }
+/** Five heartbeats are missed before a node is marked as down. */
+const SILENCE_MS = 10_000
+const PROMOTE = { kind: 'promote', promote: { nodeId: '', force: false } } as const
+
+function withDatabase(wanted: Wanted = AUTOMATIC): VolumeSwarm {
+  const swarm = new VolumeSwarm()
+  swarm.create('db', wanted)
+  swarm.pass(MINUTE_MS + 4_000)
+  return swarm
+}
+
+function cutPower(swarm: VolumeSwarm, id = 'n1'): void {
+  swarm.held.add('copy')
+  swarm.pass(SILENCE_MS)
+  swarm.turn(id, 'down')
+  swarm.release('copy')
+}
+
+describe('a failover', () => {
+  test('starts the task on the standby when the fence is certain, 47 s after a power cut', () => {
+    const swarm = withDatabase({ ...AUTOMATIC, task: { ...FENCED, restart: { delayMs: HOUR_MS } } })
+    const snapshot = swarm.volume().standbys[0]?.snapshot
+    cutPower(swarm)
+    swarm.pass(46_500 - SILENCE_MS)
+    const early = [swarm.where('db'), swarm.volume().operation]
+
+    swarm.pass(500)
+
+    expect([early, swarm.where('db')]).toEqual([[[], undefined], ['n2']])
+    expect(swarm.answered).toContainEqual(
+      expect.objectContaining({ kind: 'promote', epoch: 2, snapshot }),
+    )
+    expect(swarm.volume().outcomes).toMatchObject([{ kind: 'promote', cause: 'lost-home' }])
+    expect(swarm.volume().outcomes[0]?.ageMs).toBeLessThanOrEqual(MANUAL.intervalMs)
+  })
+
+  test('keeps the diverged copy of the returning home, which becomes the standby', () => {
+    const swarm = withDatabase()
+    cutPower(swarm)
+    swarm.pass(MINUTE_MS)
+    const { standbys } = swarm.volume()
+
+    swarm.turn('n1', 'ready')
+    swarm.pass(MINUTE_MS)
+
+    const onFormer = swarm.answered.filter(
+      ({ nodeId, kind }) => nodeId === 'n1' && kind !== 'measure',
+    )
+    expect(standbys).toMatchObject([{ nodeId: 'n3' }])
+    expect(onFormer.slice(1, 3)).toMatchObject([
+      { kind: 'tidy', epoch: 0, discardEpochs: [] },
+      { kind: 'copy' },
+    ])
+    expect(swarm.where('db')).toEqual(['n2'])
+    expect(swarm.volume()).toMatchObject({
+      standbys: [{ nodeId: 'n1' }],
+      copies: [{ nodeId: 'n1', epoch: 1, reason: 'diverged', untilMs: undefined }],
+    })
+  })
+
+  test.each([
+    ['before the fence', 30_000],
+    ['during the promotion', 40_000],
+  ])('does not happen if the home returns %s', (_name, afterMs) => {
+    const swarm = withDatabase()
+    swarm.held.add('promote')
+    cutPower(swarm)
+    swarm.pass(afterMs)
+
+    swarm.turn('n1', 'ready')
+    swarm.release()
+
+    expect([swarm.where('db'), swarm.volume().epoch]).toEqual([['n1'], 1])
+  })
+
+  test('goes on under new leaders', () => {
+    const swarm = withDatabase()
+    swarm.held.add('promote')
+    cutPower(swarm)
+    swarm.changeLeader()
+    swarm.pass(40_000)
+
+    swarm.changeLeader()
+    swarm.release()
+
+    expect([swarm.where('db'), swarm.volume().epoch]).toEqual([['n2'], 2])
+  })
+
+  test('tries another standby after a failure', () => {
+    const swarm = withDatabase({ ...AUTOMATIC, settings: { ...AUTOMATIC.settings, standbys: 2 } })
+    swarm.failing.set('promote', 'no such snapshot')
+    cutPower(swarm)
+    swarm.pass(38_000)
+
+    swarm.failing.clear()
+    swarm.pass(5_000)
+
+    expect(swarm.volume().outcomes).toMatchObject([
+      { toNodeId: 'n2', error: 'n2: no such snapshot' },
+      { toNodeId: 'n3', error: '' },
+    ])
+  })
+
+  test.each<[string, (swarm: VolumeSwarm) => void, RegExp]>([
+    [
+      'an old copy',
+      (swarm) => {
+        swarm.held.add('copy')
+        swarm.pass(MINUTE_MS)
+      },
+      /on n2 was 1m\S* ?\S* old when the home was last seen, and max-loss is 30s/,
+    ],
+    [
+      'a user without a fence',
+      (swarm) => swarm.create('app'),
+      /service app has no --disconnect-stop-after/,
+    ],
+    ['a standby that is down', (swarm) => swarm.turn('n2', 'down'), /n2 is not up/],
+    [
+      'a second volume without a standby',
+      (swarm) => swarm.create('app', { mounts: ['data', 'files'], task: FENCED }),
+      /no standby has a copy of volume files/,
+    ],
+  ])('is hindered by %s', (_name, prepare, reason) => {
+    const swarm = withDatabase()
+    prepare(swarm)
+
+    cutPower(swarm)
+    swarm.pass(10 * MINUTE_MS)
+
+    expect(swarm.volume()).toMatchObject({ nodeId: 'n1', hindrance: expect.stringMatching(reason) })
+    expect(swarm.reasons('db')).toEqual([expect.stringMatching(reason)])
+  })
+})
+
+describe('a promotion', () => {
+  test('is needed without max-loss, and warns of a task without a fence', () => {
+    const swarm = withDatabase({ settings: MANUAL })
+    cutPower(swarm)
+    swarm.pass(HOUR_MS)
+    const reasons = swarm.reasons('db')
+
+    const { warnings } = swarm.ask(PROMOTE)
+
+    expect(reasons).toEqual([expect.stringContaining("'tsswarm volume promote data'")])
+    expect(warnings).toEqual([expect.stringContaining('make sure that n1 is off')])
+    expect(swarm.where('db')).toEqual(['n2'])
+  })
+
+  test('ends a task that could have come back', () => {
+    const swarm = withDatabase({ settings: MANUAL })
+    cutPower(swarm)
+
+    swarm.ask(PROMOTE)
+    swarm.turn('n1', 'ready')
+    swarm.pass(10_000)
+
+    expect(swarm.where('db')).toEqual(['n2'])
+  })
+
+  test.each<[string, (swarm: VolumeSwarm) => void]>([
+    ['down', (swarm) => swarm.turn('n1', 'down')],
+    ['removed', (swarm) => swarm.removeNode('n1')],
+  ])('waits for the fence of a home that is %s', (_name, lose) => {
+    const swarm = withDatabase({ settings: MANUAL, task: FENCED })
+    lose(swarm)
+    swarm.ask(PROMOTE)
+    swarm.pass(36_000)
+    const early = [swarm.where('db'), swarm.reasons('db')]
+
+    swarm.pass(1_000)
+
+    expect([early, swarm.where('db')]).toEqual([
+      [[], ['volume data is switching to a standby']],
+      ['n2'],
+    ])
+  })
+
+  test.each([
+    [false, 'move', 'moved'],
+    [true, 'promote', 'diverged'],
+  ])('with the home up and force %s is a %s', (force, kind, reason) => {
+    const swarm = withDatabase({ settings: MANUAL })
+
+    swarm.ask({ kind: 'promote', promote: { nodeId: 'n2', force } })
+
+    expect(swarm.volume()).toMatchObject({
+      nodeId: 'n2',
+      outcomes: [{ kind }],
+      copies: [{ reason }],
+    })
+  })
+
+  test('of an older copy does not let a newer one count', () => {
+    const swarm = withDatabase({ settings: { ...MANUAL, standbys: 2 } })
+    swarm.turn('n2', 'down')
+    swarm.pass(MINUTE_MS)
+    swarm.turn('n1', 'down')
+    swarm.turn('n2', 'ready')
+    swarm.held.add('copy')
+
+    swarm.ask({ kind: 'promote', promote: { nodeId: 'n2', force: false } })
+
+    expect(swarm.volume()).toMatchObject({
+      nodeId: 'n2',
+      standbys: [{ nodeId: 'n3', snapshot: '' }],
+    })
+  })
+
+  test('can be undone by adopting the diverged copy', () => {
+    const swarm = withDatabase()
+    cutPower(swarm)
+    swarm.pass(MINUTE_MS)
+    swarm.turn('n1', 'ready')
+
+    swarm.ask({ kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 0 } })
+
+    expect(swarm.answered.findLast(({ kind }) => kind === 'claim')).toMatchObject({
+      epoch: 3,
+      claim: { fromEpoch: 1 },
+    })
+    expect(swarm.where('db')).toEqual(['n1'])
+    expect(swarm.volume().copies).toContainEqual(
+      expect.objectContaining({ nodeId: 'n2', epoch: 2, reason: 'diverged' }),
+    )
+  })
+})

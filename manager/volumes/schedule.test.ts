@@ -1,0 +1,222 @@
+/** Tests backups, their schedule, and restores. */
+import { describe, expect, test } from 'vitest'
+import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import type { BackupSettings } from '../../proto/gen/specs.ts'
+import type { VolumeRestore } from '../../proto/gen/volumes.ts'
+import { backupTo, VolumeSwarm, type Wanted } from '../../test/volume-swarm.ts'
+import { isBackupOverdue } from '../model/volumes/backups.ts'
+
+const KEEP = { last: 3, daily: 7, weekly: 0, monthly: 0 }
+const NIGHTLY = backupTo({ everyMs: DAY_MS, atMs: 3 * HOUR_MS, keep: KEEP })
+const HOURLY = { snapshots: true, backup: backupTo({ everyMs: HOUR_MS }) }
+
+function withDatabase(wanted: Wanted = {}): VolumeSwarm {
+  const swarm = new VolumeSwarm()
+  swarm.create('db', wanted)
+  return swarm
+}
+
+function backUp(swarm: VolumeSwarm, part: Partial<BackupSettings> = {}): void {
+  swarm.ask({ kind: 'backup', backup: { settings: backupTo(part) } })
+}
+
+function restore(swarm: VolumeSwarm, name: string, part: Partial<VolumeRestore> = {}): void {
+  const { destination } = backupTo()
+  const asked = { sourceName: 'data', destination, snapshot: '', nodeId: '', replace: false }
+  swarm.ask({ kind: 'restore', restore: { ...asked, ...part } }, name)
+}
+
+describe('a backup', () => {
+  test('from a snapshot stops nothing, and its order has the password', () => {
+    const swarm = withDatabase({ settings: { snapshots: true } })
+    const tasks = swarm.running('db')
+
+    backUp(swarm)
+
+    const access = { repository: '/backups', password: new Uint8Array([1]) }
+    expect(swarm.answered.at(-1)).toMatchObject({ kind: 'backup', nodeId: 'n1', epoch: 1, access })
+    expect([swarm.running('db'), swarm.volume().backups?.snapshot]).toEqual([tasks, 'abcd1234'])
+  })
+
+  test('with a command names the task of the chosen service', () => {
+    const swarm = withDatabase()
+    swarm.create('tools')
+
+    backUp(swarm, { command: ['dump'], service: 'tools' })
+
+    const taskId = swarm.running('tools')[0]?.id
+    expect(swarm.answered.at(-1)).toMatchObject({ kind: 'backup', command: ['dump'], taskId })
+  })
+
+  test.each([
+    ['active', ''],
+    ['active', 'wrong password'],
+    ['pause', ''],
+  ] as const)(
+    'with a stop restarts the task on a home that is %s, after the result "%s"',
+    (availability, error) => {
+      const swarm = withDatabase({ task: { restart: { condition: 'none' } } })
+      swarm.setAvailability('n1', availability)
+      swarm.failing.set('backup', error)
+      swarm.held.add('backup').add('stop')
+      backUp(swarm, { stop: true })
+      const stopping = swarm.orders('n1').orders
+      swarm.release('stop')
+      const reading = swarm.reasons('db')
+
+      swarm.changeLeader()
+      swarm.release()
+
+      expect([stopping, reading]).toEqual([[], ['volume data is being backed up']])
+      expect(swarm.where('db')).toEqual(['n1'])
+      expect(swarm.volume()).toMatchObject({
+        epoch: 1,
+        backups: { error: error && `n1: ${error}` },
+      })
+    },
+  )
+
+  test('to another place does not count as the scheduled one', () => {
+    const swarm = withDatabase({ settings: HOURLY })
+    const destination = { repository: '/other', passwordSecret: 'pw', credentialsSecret: '' }
+
+    backUp(swarm, { destination })
+
+    expect(swarm.volume()).toMatchObject({ outcomes: [{ error: '' }], backups: { snapshot: '' } })
+  })
+})
+
+describe('a schedule', () => {
+  test('backs up at the time of day, with the retention, under any leader', () => {
+    const swarm = withDatabase({ settings: { snapshots: true, backup: NIGHTLY } })
+
+    swarm.pass(DAY_MS)
+    swarm.changeLeader()
+    swarm.pass(DAY_MS)
+
+    const { outcomes } = swarm.volume()
+    expect(outcomes.map(({ startedWallMs }) => startedWallMs % DAY_MS)).toEqual([
+      3 * HOUR_MS,
+      3 * HOUR_MS,
+    ])
+    expect(swarm.answered.find(({ kind }) => kind === 'backup')?.keep).toEqual(KEEP)
+  })
+
+  test('repeats a failed backup every ten minutes, and is overdue meanwhile', () => {
+    const swarm = withDatabase({ settings: HOURLY })
+    swarm.failing.set('backup', 'wrong password')
+    swarm.pass(HOUR_MS - (swarm.wallMs % HOUR_MS) + 65 * MINUTE_MS)
+    const failing = [swarm.volume().outcomes.length, isBackupOverdue(swarm.volume(), swarm.wallMs)]
+
+    swarm.failing.clear()
+    swarm.pass(10 * MINUTE_MS)
+
+    expect(failing).toEqual([7, true])
+    expect([swarm.volume().backups?.error, isBackupOverdue(swarm.volume(), swarm.wallMs)]).toEqual([
+      '',
+      false,
+    ])
+  })
+
+  test('says that the home is down, and makes up for all missed backups with one', () => {
+    const swarm = withDatabase({ settings: HOURLY })
+    swarm.turn('n1', 'down')
+    swarm.pass(5 * HOUR_MS)
+    const error = swarm.volume().backups?.error
+
+    swarm.turn('n1', 'ready')
+    swarm.pass(10 * MINUTE_MS)
+
+    expect(error).toBe('the home of volume data, n1, is not up')
+    expect(swarm.volume().outcomes).toMatchObject([{ cause: 'schedule', error: '' }])
+  })
+
+  test('rests while no service uses the volume', () => {
+    const swarm = withDatabase({ settings: HOURLY })
+
+    swarm.remove('db')
+    swarm.pass(3 * HOUR_MS)
+
+    expect([swarm.volume().outcomes, isBackupOverdue(swarm.volume(), swarm.wallMs)]).toEqual([
+      [],
+      false,
+    ])
+  })
+
+  test('stops no more slots at once than the disruption budget allows', () => {
+    const swarm = withDatabase({
+      mounts: ['data-{{.Task.Slot}}'],
+      replicas: 3,
+      settings: { backup: backupTo({ everyMs: HOUR_MS, stop: true }) },
+      spec: { disruptionBudget: { maxUnavailable: 1 } },
+    })
+    swarm.watch = () =>
+      expect(
+        swarm.running('db').filter(({ desiredState }) => desiredState === 'running').length,
+      ).toBeGreaterThan(1)
+
+    swarm.pass(HOUR_MS)
+
+    expect(swarm.answered.filter(({ kind }) => kind === 'backup')).toHaveLength(3)
+  })
+})
+
+describe('a restore', () => {
+  test('makes a new volume on any node, and its service waits for it', () => {
+    const swarm = new VolumeSwarm()
+    swarm.held.add('restore')
+    restore(swarm, 'copy', { nodeId: 'n3', snapshot: 'abcd' })
+    swarm.create('db', { mounts: ['copy'] })
+    const waiting = [swarm.reasons('db'), swarm.orders('n3').orders]
+
+    swarm.release()
+
+    expect(waiting).toMatchObject([
+      ['volume copy is being restored'],
+      [{ sourceName: 'data', snapshot: 'abcd', epoch: 1 }],
+    ])
+    expect(swarm.where('db')).toEqual(['n3'])
+  })
+
+  test('that failed lets no task start on an empty volume', () => {
+    const swarm = new VolumeSwarm()
+    swarm.failing.set('restore', 'wrong password')
+    restore(swarm, 'data')
+    swarm.create('db')
+    swarm.pass(HOUR_MS)
+    const reasons = swarm.reasons('db')
+
+    swarm.failing.clear()
+    restore(swarm, 'data', { nodeId: 'n2' })
+
+    expect(reasons).toEqual([expect.stringContaining('the restore of volume data failed')])
+    expect(swarm.where('db')).toEqual(['n2'])
+  })
+
+  test('over a live volume keeps its data aside, and a failure does not stop the task', () => {
+    const swarm = withDatabase()
+    const tasks = swarm.running('db')
+    swarm.failing.set('restore', 'no space left')
+    restore(swarm, 'data', { replace: true })
+    const afterFailure = swarm.running('db')
+
+    swarm.failing.clear()
+    restore(swarm, 'data', { replace: true })
+
+    expect(afterFailure).toEqual(tasks)
+    expect(swarm.running('db')).toMatchObject([{ nodeId: 'n1', replaces: tasks[0]?.id }])
+    expect(swarm.volume()).toMatchObject({ epoch: 3, copies: [{ epoch: 1, reason: 'diverged' }] })
+  })
+
+  test('replaces a lost home', () => {
+    const swarm = withDatabase()
+    backUp(swarm, { stop: true })
+    swarm.turn('n1', 'down')
+    const reasons = swarm.reasons('db')
+
+    restore(swarm, 'data', { replace: true })
+
+    expect(reasons).toEqual([expect.stringContaining("'tsswarm volume restore data --replace'")])
+    expect(swarm.where('db')).toEqual(['n2'])
+  })
+})
