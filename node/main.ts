@@ -9,6 +9,7 @@ import { mkdirSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { join } from 'node:path'
 import { newApi } from '../api/server/server.ts'
+import { logReplacedData } from '../api/swarm/replaced-data.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { systemClock } from '../lib/io/clock.ts'
 import { CoalescedRuns } from '../lib/io/coalesced-runs.ts'
@@ -142,6 +143,7 @@ async function main(config: Config, log: Log): Promise<void> {
   setInterval(tryRefresh, DESCRIBE_MS)
   runtime.networks?.watch(tryRefresh)
   standalone?.watchAttachments(tryRefresh)
+  node.watch((deliveries, view) => logReplacedData(log, deliveries, view))
   watchDisk(config.stateDirectory, tryRefresh)
   const stop = async (): Promise<void> => {
     if (isStopping) return

@@ -29,6 +29,7 @@ export type Check =
   | 'quotas'
   | 'services'
   | 'subnets'
+  | 'volumes'
 
 export type Finding = {
   readonly check: Check

@@ -2,8 +2,8 @@
  * Checks the swarm's services for `tsswarm doctor`. Reports services with missing tasks, tasks with
  * no suitable node, and paused updates.
  *
- * If tasks are missing only because a node is down, the service gets just a warning. This avoids
- * reporting the same problem for both the node and the service.
+ * If tasks are missing only because of a node that is down or because of a volume, the service gets
+ * just a warning. This avoids reporting the same problem twice.
  */
 
 import { isJob } from '../../manager/model/mode.ts'
@@ -14,13 +14,18 @@ import { isWanted } from '../../proto/task-state.ts'
 import { PendingTasks } from '../swarm/pending.ts'
 import type { Finding } from './findings.ts'
 
-export function checkServices(view: View): readonly Finding[] {
+/** `waits` says why a volume keeps the tasks of a service from running, by the service's ID. */
+export function checkServices(
+  view: View,
+  waits: ReadonlyMap<string, string> = new Map(),
+): readonly Finding[] {
   const pending = new PendingTasks(view)
   const down = [...view.nodes.list()].filter(({ status }) => status?.state === 'down')
   const findings = [...view.services.list()].flatMap((service) => {
     const name = service.spec?.annotations?.name ?? service.id
     const tasks = [...view.tasks.by('service', service.id)].map((task) => pending.explain(task))
-    return [...checkUpdate(service, name), ...checkTasks(service, { name, tasks, down })]
+    const wait = waits.get(service.id)
+    return [...checkUpdate(service, name), ...checkTasks(service, { name, tasks, down, wait })]
   })
   if (findings.length > 0) return findings
   return [{ check: 'services', result: 'ok', message: 'all services have their tasks', advice: '' }]
@@ -41,10 +46,15 @@ function checkUpdate({ updateStatus }: Service, name: string): readonly Finding[
 
 function checkTasks(
   service: Service,
-  found: { readonly name: string; readonly tasks: readonly Task[]; readonly down: readonly Node[] },
+  found: {
+    readonly name: string
+    readonly tasks: readonly Task[]
+    readonly down: readonly Node[]
+    readonly wait: string | undefined
+  },
 ): readonly Finding[] {
   if (isJob(service)) return []
-  const { name, tasks, down } = found
+  const { name, tasks, down, wait } = found
   const mode = service.spec?.mode
   // Exclude tasks on lost nodes, because they may or may not still be running.
   const wanted = tasks.filter(
@@ -54,11 +64,12 @@ function checkTasks(
   const nodeIds = new Set(wanted.map(({ nodeId }) => nodeId))
   const count = mode?.kind === 'replicated' ? mode.replicated.replicas : nodeIds.size
   if (running >= count) return []
-  const error = findError(tasks)
+  const error = wait ?? findError(tasks)
   const message = `"${name}" has ${running} of ${count} tasks running${error === '' ? '' : `: ${error}`}`
   // The service has too few running tasks. If no task reports an error, the other tasks might still
   // be starting, so report only a warning.
-  if (error === '') return [{ check: 'services', result: 'warning', message, advice: '' }]
+  if (error === '' || wait !== undefined)
+    return [{ check: 'services', result: 'warning', message, advice: '' }]
   const cause = down.find((node) => error.includes(`${nameOfNode(node)} is down`))
   if (cause !== undefined)
     return [{ check: 'services', result: 'warning', message, advice: '', causeId: cause.id }]

@@ -34,6 +34,7 @@ import { checkPorts } from '../doctor/port-findings.ts'
 import { checkQuotas } from '../doctor/quota-findings.ts'
 import { checkServices } from '../doctor/service-findings.ts'
 import { checkSubnets } from '../doctor/subnet-findings.ts'
+import { checkVolumes } from '../doctor/volume-findings.ts'
 import { type Answer, type Api, encodeJsonLine, type Route } from '../route.ts'
 import type { JsonObject } from '../shape/shape.ts'
 
@@ -161,6 +162,8 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
     return
   }
   const view = await api.backend.read('stale')
+  // The checks of the nodes take seconds, and the copies in `view` must not seem to age meanwhile.
+  const wallMs = api.wallMs()
   const nodes = [...view.nodes.list()].toSorted((a, b) => (nameOfNode(a) < nameOfNode(b) ? -1 : 1))
   const silent = new Set(
     local.managers.filter(({ isReachable }) => !isReachable).map(({ nodeId }) => nodeId),
@@ -189,9 +192,15 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
   for await (const findings of asCompleted(examined)) yield formatFindings(findings)
   const probed = probeNetwork(api, view, { nodes: [...answering], signal })
   for await (const findings of asCompleted(probed)) yield formatFindings(findings)
+  const volumes = checkVolumes(view, wallMs)
   yield formatFindings({
     id: local.nodeId,
-    findings: [...checkSubnets(view), ...checkServices(view), ...checkQuotas(view, api.wallMs())],
+    findings: [
+      ...checkSubnets(view),
+      ...volumes.findings,
+      ...checkServices(view, volumes.waits),
+      ...checkQuotas(view, wallMs),
+    ],
   })
 }
 

@@ -38,7 +38,7 @@ function follow(backend: TestBackend): (wallMs?: number) => OverviewLine | undef
   backend.watch((deliveries) => feed.note(deliveries))
   return (wallMs = 0) => {
     const view = backend.store.view()
-    const text = feed.take({ view, explain: newTaskErrors(view) }, backend.local(), wallMs)
+    const text = feed.take({ view, explain: newTaskErrors(view, wallMs) }, backend.local(), wallMs)
     return text === undefined ? undefined : JSON.parse(text)
   }
 }

@@ -113,7 +113,11 @@ async function* streamLines(
     while (!signal.aborted && backend.local().isManager) {
       const view = latest ?? first
       const startMs = performance.now()
-      const line = feed.take({ view, explain: newTaskErrors(view) }, backend.local(), wallMs())
+      const line = feed.take(
+        { view, explain: newTaskErrors(view, wallMs()) },
+        backend.local(),
+        wallMs(),
+      )
       const pauseMs = (performance.now() - startMs) * PAUSE_FACTOR
       if (line !== undefined) yield Buffer.from(line)
       if (!isSet(query, 'follow')) return

@@ -54,7 +54,7 @@ export function formatExamination(examined: readonly ExaminedNode[], paint: Pain
     // If the swarm has no leader, `tsswarm doctor` examines only the node that received the
     // request. The other nodes have no check results at all, so the report omits them.
     ...hosts.filter(({ findings }) => nodes.length === 1 || findings.length > 0).map(format),
-    ...swarm('subnets', 'services', 'quotas'),
+    ...swarm('subnets', 'volumes', 'services', 'quotas'),
     ...(note === undefined ? [] : [note]),
     end,
   ].join('\n\n')
@@ -97,7 +97,7 @@ function isUnreachable({ findings }: ExaminedNode): boolean {
  * swarm. The API lists both kinds under a node, so the check's name decides.
  */
 function isNodeFinding(finding: Json): boolean {
-  return !['quorum', 'subnets', 'services', 'quotas'].includes(checkOf(finding))
+  return !['quorum', 'subnets', 'volumes', 'services', 'quotas'].includes(checkOf(finding))
 }
 
 export function countProblems(nodes: readonly ExaminedNode[]): number {

@@ -1,0 +1,345 @@
+/** Tests what `tsswarm doctor` and `service ps` say about volumes that have a home. */
+import { describe, expect, test } from 'vitest'
+import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
+import { listVolumeProblems } from '../../manager/model/volumes/problems.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { Node, Task, VolumeSupport } from '../../proto/gen/objects.ts'
+import {
+  emptyBackupSettings,
+  emptyMount,
+  emptyVolumeSettings,
+  type VolumeSettings,
+} from '../../proto/gen/specs.ts'
+import {
+  emptyBackupStatus,
+  emptyKeptCopy,
+  emptySwarmVolume,
+  emptyVolumeFailure,
+  emptyVolumeOperation,
+  emptyVolumeOutcome,
+  emptyVolumeUsage,
+  type SwarmVolume,
+} from '../../proto/gen/volumes.ts'
+import { cluster, node, type Part, service, storeWith, task } from '../../test/build.ts'
+import { newTaskErrors } from '../routes/swarm/tasks.ts'
+import { checkServices } from './service-findings.ts'
+import { checkVolumes } from './volume-findings.ts'
+
+const NOW_MS = 100 * DAY_MS
+const SPEC = { container: { mounts: [{ ...emptyMount, type: 'volume', source: 'data' }] } } as const
+const DATA: SwarmVolume = {
+  ...emptySwarmVolume,
+  id: 'v1',
+  name: 'data',
+  nodeId: 'h1',
+  epoch: 1,
+  users: [{ serviceId: 'db', slot: 0 }],
+}
+
+type Scene = {
+  readonly volume?: Partial<SwarmVolume>
+  readonly h1?: Part<Node> | 'removed'
+  readonly h2?: Part<Node>
+  readonly task?: Part<Task>
+  readonly waits?: boolean | 'unset'
+}
+
+const DOWN: Part<Node> = { status: { state: 'down' } }
+const DRAINED: Part<Node> = { spec: { availability: 'drain' } }
+const OK = ['ok all volumes are at their homes']
+
+function has(support: Partial<VolumeSupport>): Part<Node> {
+  const all = { rsync: true, btrfs: true, restic: true, volumes: [], isPartial: false }
+  return { description: { volumeSupport: { ...all, ...support } } }
+}
+
+function viewOf({ volume, h1 = {}, h2 = {}, task: part, waits = true }: Scene): View {
+  const host = (id: string, given: Part<Node>): Node => node({ id, ...has({}), ...given })
+  const status = { state: 'running' } as const
+  return storeWith({
+    clusters: [cluster({ spec: { waitsForVolumes: waits === 'unset' ? undefined : waits } })],
+    nodes: [...(h1 === 'removed' ? [] : [host('h1', h1)]), host('h2', h2)],
+    services: [service({ id: 'db', spec: { task: SPEC } })],
+    tasks: [task({ serviceId: 'db', nodeId: 'h1', spec: SPEC, status, ...part })],
+    volumes: [{ ...DATA, ...volume }],
+  }).view()
+}
+
+function judge(scene: Scene): readonly string[] {
+  return checkVolumes(viewOf(scene), NOW_MS).findings.map(
+    ({ result, message, advice }) => `${result} ${message}${advice && ` | ${advice}`}`,
+  )
+}
+
+function set(settings: Partial<VolumeSettings>): Partial<SwarmVolume> {
+  return { settings: { ...emptyVolumeSettings, ...settings } }
+}
+
+function withStandby(ageMs: number, more: Partial<VolumeSettings> = {}): Partial<SwarmVolume> {
+  return {
+    ...set({ standbys: 1, intervalMs: 5_000, ...more }),
+    hasSnapshots: true,
+    standbys: [{ nodeId: 'h2', snapshot: 's', takenMs: 1, takenWallMs: NOW_MS - ageMs }],
+  }
+}
+
+function withBackups(status: Partial<typeof emptyBackupStatus>): Partial<SwarmVolume> {
+  return {
+    ...set({ backup: { ...emptyBackupSettings, everyMs: HOUR_MS } }),
+    backups: { ...emptyBackupStatus, scheduledWallMs: 1, succeededWallMs: NOW_MS, ...status },
+  }
+}
+
+const waiting = (error: string): Part<Task> => ({ nodeId: '', status: { state: 'pending', error } })
+const failing = (count: number): Partial<SwarmVolume> => ({
+  ...withStandby(9_000),
+  failures: [{ ...emptyVolumeFailure, nodeId: 'h2', kind: 'copy', error: 'no space', count }],
+})
+const filled = (usedBytes: number): Scene => ({
+  volume: { usage: { ...emptyVolumeUsage, usedBytes, capacityBytes: 100 } },
+})
+const FAILED_MOVE: Partial<SwarmVolume> = {
+  outcomes: [{ ...emptyVolumeOutcome, cause: 'drain', toNodeId: 'h2', error: 'h2: no space' }],
+}
+const DIVERGED = { ...emptyKeptCopy, nodeId: 'h2', reason: 'diverged' } as const
+const REPLACEMENT = {
+  ...emptyVolumeOutcome,
+  kind: 'adopt',
+  cause: 'lost-home',
+  fromNodeId: 'h2',
+  toNodeId: 'h1',
+  endedWallMs: NOW_MS,
+} as const
+const REPLACED = { outcomes: [REPLACEMENT], copies: [DIVERGED] }
+const SAME_NAME = has({ volumes: [{ name: 'data', hasOptions: false }] })
+const MISSING: Part<Task> = { status: { state: 'preparing', error: 'volume data is missing' } }
+
+test.each<[string, Scene]>([
+  ['a plain volume', { h1: SAME_NAME }],
+  ['a standby that is a little late', { volume: withStandby(60_000) }],
+  ['a single failed copy', { volume: failing(1) }],
+  ['a punctual backup', { volume: withBackups({}) }],
+  ['a volume that is 80% full', filled(80)],
+  ['a failed move whose drain is over', { volume: FAILED_MOVE }],
+  ['a node that lacks programs that no volume needs', { h1: has({ btrfs: false, restic: false }) }],
+  ['a swarm whose operator has turned waiting off', { waits: false }],
+  ['an unused volume on a node that is down', { h1: DOWN, volume: { users: [] } }],
+  [
+    'the old copy after a move',
+    { h2: SAME_NAME, volume: { copies: [{ ...DIVERGED, reason: 'moved' }] } },
+  ],
+  ['discarded data', { volume: { ...REPLACED, copies: [{ ...DIVERGED, untilMs: 1 }] } }],
+  ['copies of a per-node volume', { h2: SAME_NAME, volume: set({ perNode: true }) }],
+  [
+    'an error about another volume',
+    { task: { status: { state: 'preparing', error: 'volume data2 is missing' } } },
+  ],
+  [
+    'an old failure of a single backup',
+    { volume: { backups: { ...emptyBackupStatus, error: 'x', failedWallMs: 1 } } },
+  ],
+])('%s causes no finding', (_name, scene) => {
+  expect(judge(scene)).toEqual(OK)
+})
+
+test.each<[string, Scene, RegExp]>([
+  [
+    'a home that is down',
+    { h1: DOWN },
+    /^problem volume data lives on h1, which is down, so service db must wait \| start that node, or .*adopt data NODE --empty/,
+  ],
+  [
+    'a lost home with a standby',
+    { h1: DOWN, volume: withStandby(HOUR_MS) },
+    /^problem .* must wait \| .*volume promote data/,
+  ],
+  [
+    'a removed home',
+    { h1: 'removed' },
+    /^problem .* which was removed, .* \| if the host has joined again/,
+  ],
+  [
+    'a removed home without users',
+    { h1: 'removed', volume: { users: [] } },
+    /^warning .*volume forget data/,
+  ],
+  [
+    'a lost home that nothing waits for',
+    { h1: DOWN, waits: false },
+    /^problem .* db may start on another node .*--wait-for-volumes/,
+  ],
+  [
+    'a copy that a task misses',
+    { task: MISSING },
+    /^problem h1 has no usable copy of volume data: volume data is missing \| .*adopt data h1 --empty/,
+  ],
+  [
+    'a missing copy with a standby',
+    { task: MISSING, volume: withStandby(0) },
+    /promote data --force/,
+  ],
+  [
+    'a copy that a job misses',
+    {
+      task: waiting(''),
+      volume: { failures: [{ ...emptyVolumeFailure, nodeId: 'h1', error: 'gone' }] },
+    },
+    /^problem h1 has no usable copy of volume data: gone/,
+  ],
+  [
+    'a failed restore',
+    {
+      volume: {
+        nodeId: '',
+        needsRestore: true,
+        outcomes: [{ ...emptyVolumeOutcome, kind: 'restore', error: 'wrong password' }],
+      },
+    },
+    /^problem the restore of volume data failed: wrong password/,
+  ],
+  [
+    'a failed backup',
+    { volume: withBackups({ error: 'wrong password', failedWallMs: 1 }) },
+    /^problem the last backup of volume data failed: wrong password \| the last good backup is 0s old/,
+  ],
+  [
+    'an overdue backup',
+    { volume: withBackups({ succeededWallMs: NOW_MS - 3 * HOUR_MS }) },
+    /^problem the backup of volume data is 2h0m0s overdue/,
+  ],
+  [
+    'a missing standby',
+    { volume: set({ standbys: 1 }) },
+    /^warning volume data has 0 of 1 standbys/,
+  ],
+  [
+    'a standby that is down',
+    { h2: DOWN, volume: withStandby(9_500) },
+    /^problem the standby of volume data on h2 is down, and its copy is 9s old/,
+  ],
+  ['a failing standby', { volume: failing(2) }, /^problem .* on h2 fails, .*: no space/],
+  [
+    'a late standby',
+    { volume: withStandby(66_000) },
+    /^problem .* is behind: its copy is 1m6s old, and the interval is 5s/,
+  ],
+  [
+    'a standby beyond max-loss',
+    { volume: withStandby(31_000, { maxLossMs: 30_000 }) },
+    /^problem .* cannot take over by itself: .* max-loss is 30s/,
+  ],
+  [
+    'a hindrance',
+    { volume: { hindrance: 'it cannot move, because there is no other node' } },
+    /^problem volume data: it cannot move, because/,
+  ],
+  [
+    'a move that waits',
+    { volume: { hindrance: 'the job x must end first', operation: emptyVolumeOperation } },
+    /^warning volume data is being moved, but the job/,
+  ],
+  [
+    'a failed automatic move',
+    { h1: DRAINED, volume: FAILED_MOVE },
+    /^problem the automatic move of volume data to h2 failed: h2: no space/,
+  ],
+  ['a full volume', filled(81), /^warning volume data is 81% full: .*--size/],
+  ['a volume with no room', filled(96), /^problem volume data is 96% full/],
+  [
+    'a diverged copy',
+    { volume: { copies: [DIVERGED] } },
+    /^warning h2 keeps a diverged copy .*discard data h2/,
+  ],
+  [
+    'the same name on another node',
+    { h2: SAME_NAME },
+    /^warning .* h2 has a diverged copy .*volume rm data' on h2/,
+  ],
+  [
+    'an upgraded swarm',
+    { waits: 'unset' },
+    /^warning .*\(volume data\) \| .*swarm update --wait-for-volumes/,
+  ],
+  [
+    'a task that was replaced with other data',
+    { volume: REPLACED },
+    /^problem data was left behind on h2: .* started on h1 .*adopt data h2/,
+  ],
+  [
+    'a replacement for a node that keeps no known copy',
+    { h2: DOWN, volume: { outcomes: [REPLACEMENT] } },
+    /^problem data was left behind on h2/,
+  ],
+  [
+    'a service that cannot share the home',
+    { volume: { otherServiceIds: ['db'] } },
+    /^warning .* service db cannot be bound/,
+  ],
+  ['a home without rsync', { h1: has({ rsync: false }) }, /^warning h1 lacks rsync/],
+  [
+    'a home without restic',
+    { h1: has({ restic: false }), volume: withBackups({}) },
+    /^problem h1 lacks restic/,
+  ],
+  [
+    'a home without btrfs',
+    { h1: has({ btrfs: false }), volume: set({ snapshots: true }) },
+    /^problem h1 lacks btrfs/,
+  ],
+  [
+    'a missing external volume',
+    {
+      volume: { nodeId: '' },
+      task: waiting('no suitable node (no usable node has the external volume data)'),
+    },
+    /^problem service db waits, because no usable node has the external volume data \|/,
+  ],
+  [
+    'a missing external volume without a home',
+    { task: waiting('no suitable node (the external volume logs does not exist on its node)') },
+    /^problem service db waits, because the external volume logs/,
+  ],
+])('%s causes one finding', (_name, scene, expected) => {
+  expect(judge(scene)).toEqual([expect.stringMatching(expected)])
+})
+
+test('a swarm without volumes has no finding about them', () => {
+  expect(checkVolumes(storeWith({ nodes: [node()] }).view(), NOW_MS).findings).toEqual([])
+})
+
+test.each<[Scene, string]>([
+  [{ h1: DOWN }, 'it waits for volume data'],
+  [
+    { volume: { operation: { ...emptyVolumeOperation, phase: 'finishing' } } },
+    'volume data is being moved',
+  ],
+])('a service that waits for its volume is only a warning', (scene, reason) => {
+  const view = viewOf({ ...scene, task: waiting('no suitable node (some reason)') })
+
+  expect(checkServices(view, checkVolumes(view, NOW_MS).waits)).toMatchObject([
+    { result: 'warning', message: `"db" has 0 of 1 tasks running: ${reason}` },
+  ])
+})
+
+test('a caller who may not read nodes does not take the home for removed', () => {
+  const view = storeWith({ volumes: [DATA] }).view()
+
+  expect(listVolumeProblems(view, DATA, NOW_MS)).toEqual([])
+})
+
+describe('a task that runs with other data', () => {
+  const errorOf = (scene: Scene): string | undefined => {
+    const view = viewOf(scene)
+    return [...view.tasks.list()].map(newTaskErrors(view, NOW_MS))[0]?.status?.error
+  }
+
+  test('says so in its error', () => {
+    expect(errorOf({ volume: REPLACED })).toMatch(/^data was left behind on h2: /)
+  })
+
+  test('has no error after a user has chosen a copy', () => {
+    const outcomes = [REPLACEMENT, { ...REPLACEMENT, cause: 'request' } as const]
+
+    expect(errorOf({ volume: { ...REPLACED, outcomes } })).toBe('')
+  })
+})

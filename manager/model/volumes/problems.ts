@@ -1,0 +1,422 @@
+/**
+ * Says what is wrong with a volume, and what a user can do (docs/doctor.md). `doctor`, the dashboard
+ * and `volume status` all show these problems. The view may be limited to what a caller can read.
+ */
+import { formatBytes, formatMilliseconds } from '../../../lib/amount.ts'
+import { DAY_MS, MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
+import type { Node, Task } from '../../../proto/gen/objects.ts'
+import type { Standby, SwarmVolume, VolumeOutcome } from '../../../proto/gen/volumes.ts'
+import { isWanted } from '../../../proto/task-state.ts'
+import { getIntervalMs, needsHome, wantsSnapshots } from '../../../rules/volume-settings.ts'
+import type { View } from '../../store/view.ts'
+import { nameOfNode } from '../node.ts'
+import { matchesPlacement } from '../outdated-task.ts'
+import { getState } from '../task.ts'
+import { findDueWallMs, isBackupOverdue } from './backups.ts'
+import {
+  findNodeVolume,
+  isHomeLost,
+  isNodeUp,
+  listGroup,
+  listUserServices,
+  listUserTasks,
+  nameOfNodeId,
+  waitsForHome,
+} from './homes.ts'
+import { adviseOnLostHome, describeHome, UNDER_WAY } from './placement.ts'
+import { describeOutcome, findReplacement } from './replaced-data.ts'
+
+export type VolumeProblem = {
+  /** With a `warning`, the volume works and its data is as safe as its settings ask for. */
+  readonly severity: 'problem' | 'warning'
+  readonly message: string
+  readonly advice: string
+  /** Whether this is the reason why the volume's tasks do not run. */
+  readonly stopsTasks: boolean
+}
+
+type Check = (view: View, volume: SwarmVolume, wallMs: number) => readonly VolumeProblem[]
+
+const FULL_RATIO = 0.8
+const CRITICAL_RATIO = 0.95
+/** One failed copy is normal, for example when a daemon restarts. */
+const FAILURES_MIN = 2
+/** A copy is late after this many intervals. Short intervals get at least `LATE_MIN_MS` more. */
+const LATE_INTERVALS = 3
+const LATE_MIN_MS = MINUTE_MS
+
+/** Returns the volume's problems, causes first. A healthy volume has none. */
+export function listVolumeProblems(
+  view: View,
+  volume: SwarmVolume,
+  wallMs: number,
+): readonly VolumeProblem[] {
+  if (volume.isForgotten) return []
+  // Every swarm has a node. A caller who may read none must not take them for removed.
+  const [anyNode] = view.nodes.list()
+  const checks: readonly Check[] =
+    anyNode === undefined
+      ? [checkCopy, checkRestore, checkHindrance, checkBackups, checkSpace]
+      : [
+          checkHome,
+          checkReplacement,
+          checkCopy,
+          checkRestore,
+          checkPrograms,
+          checkHindrance,
+          checkAutomatic,
+          checkStandbys,
+          checkBackups,
+          checkSpace,
+          checkDiverged,
+          checkOtherServices,
+        ]
+  return checks.flatMap((check) => check(view, volume, wallMs))
+}
+
+/** Returns the problem of a task that waits because an external volume does not exist. */
+export function findExternalProblem(task: Task): VolumeProblem | undefined {
+  const isWaiting = isWanted(task.desiredState) && getState(task) === 'pending'
+  const [reason] = /(?<=\().*external volume .*(?=\))/.exec(task.status?.error ?? '') ?? []
+  if (!isWaiting || reason === undefined) return undefined
+  return stoppage(
+    `service ${task.serviceAnnotations?.name} waits, because ${reason}`,
+    "create it on a node with 'tsswarm volume create', restore it with 'tsswarm volume restore', or correct its name",
+  )
+}
+
+const checkHome: Check = (view, volume) => {
+  const { name, nodeId, users, operation } = volume
+  if (!isHomeLost(view, volume)) return []
+  const isRemoved = view.nodes.get(nodeId) === undefined
+  const lost = `${describeHome(view, volume)}, which ${isRemoved ? 'was removed' : 'is down'}`
+  if (users.length === 0) {
+    const advice = `no service uses it: if its data is not needed, run 'tsswarm volume forget ${name}'`
+    return isRemoved ? [warning(lost, advice)] : []
+  }
+  const ids = users.map(({ serviceId }) => serviceId)
+  const who = describeServices(view, ids)
+  if (operation !== undefined)
+    return [stoppage(`${lost}; the volume is ${UNDER_WAY[operation.kind]}`, '')]
+  if (!waitsForHome(view, volume))
+    return [
+      problem(
+        `${lost}, so ${who} may start on another node with an empty or older copy`,
+        "bring that node back; to make tasks wait for their data, run 'tsswarm swarm update --wait-for-volumes'",
+      ),
+    ]
+  return [stoppage(`${lost}, so ${who} must wait`, adviseOnLostHome(view, volume))]
+}
+
+const checkReplacement: Check = (view, volume, wallMs) => {
+  const outcome = findReplacement(view, volume, wallMs)
+  if (outcome === undefined) return []
+  const { name } = volume
+  const from = nameOfNodeId(view, outcome.fromNodeId)
+  const advice =
+    view.nodes.get(outcome.fromNodeId) === undefined
+      ? `if the host has joined again, run 'tsswarm volume adopt ${name} NODE', or else restore a backup with 'tsswarm volume restore ${name} --replace'`
+      : `when ${from} is up, go back to its data with 'tsswarm volume adopt ${name} ${from}', or delete that data with 'tsswarm volume discard ${name} ${from}'`
+  return [problem(describeOutcome(view, name, outcome), advice)]
+}
+
+/** A task finds a missing copy at once. Without a task, the next measurement finds it. */
+const checkCopy: Check = (view, volume) => {
+  const { name, nodeId, failures, standbys, backups } = volume
+  const home = view.nodes.get(nodeId)
+  if (home !== undefined && !isNodeUp(view, nodeId)) return []
+  const tasks = volume.users.flatMap((user) => [...listUserTasks(view, user)])
+  const external = tasks.map(findExternalProblem).find((each) => names(each?.message, name))
+  if (external !== undefined) return [external]
+  const stuck = tasks.find(
+    (task) =>
+      task.nodeId === nodeId &&
+      isWanted(task.desiredState) &&
+      getState(task) === 'preparing' &&
+      names(task.status?.error, name),
+  )
+  const failure = failures.find(
+    (each) => each.nodeId === nodeId && (each.kind === 'claim' || each.kind === 'measure'),
+  )
+  const error = stuck?.status?.error ?? failure?.error
+  if (error === undefined) return []
+  const node = nameOfNodeId(view, nodeId)
+  if (stuck === undefined && tasks.some((task) => getState(task) === 'running'))
+    return [problem(`${node} cannot check volume ${name}: ${error}`, `see the log of ${node}`)]
+  const command = standbys.some(({ snapshot }) => snapshot !== '')
+    ? `switch to its standby with 'tsswarm volume promote ${name} --force'`
+    : backups?.snapshot
+      ? `restore its backup with 'tsswarm volume restore ${name} --replace'`
+      : `give up its data with 'tsswarm volume adopt ${name} ${node} --empty'`
+  return [
+    stoppage(
+      `${node} has no usable copy of volume ${name}: ${error}`,
+      `if a disk is missing there, mount it again, or else ${command}`,
+    ),
+  ]
+}
+
+const checkRestore: Check = (_view, { name, needsRestore, operation, outcomes }) => {
+  if (!needsRestore || operation !== undefined) return []
+  return [
+    stoppage(
+      `the restore of volume ${name} failed: ${outcomes.at(-1)?.error}`,
+      `repeat it, begin without data with 'tsswarm volume adopt ${name} NODE --empty', or run 'tsswarm volume forget ${name}'`,
+    ),
+  ]
+}
+
+const checkPrograms: Check = (view, volume) => {
+  const { name, nodeId, settings, users, standbys } = volume
+  const home = view.nodes.get(nodeId)
+  if (home === undefined || users.length === 0) return []
+  const node = nameOfNode(home)
+  const support = home.description?.volumeSupport
+  if (support === undefined) {
+    const message = `${node} cannot manage volumes, so the settings of volume ${name} have no effect`
+    return needsHome(settings) ? [problem(message, 'upgrade it, and let it use containerd')] : []
+  }
+  const found: VolumeProblem[] = []
+  if (wantsSnapshots(settings) && !support.btrfs)
+    found.push(
+      problem(
+        `${node} lacks btrfs, which volume ${name} needs for its snapshots`,
+        'install btrfs-progs there, and use a kernel with btrfs',
+      ),
+    )
+  if (settings?.backup !== undefined)
+    for (const each of [home, ...standbys.flatMap(({ nodeId }) => view.nodes.get(nodeId) ?? [])])
+      if (each.description?.volumeSupport?.restic === false)
+        found.push(
+          (each === home ? problem : warning)(
+            `${nameOfNode(each)} lacks restic, so it cannot back up volume ${name}`,
+            'install restic there',
+          ),
+        )
+  // The message names no volume, so that a node with many volumes is reported once.
+  if (!support.rsync && !volume.hasSnapshots && view.nodes.size > 1)
+    found.push(
+      warning(`${node} lacks rsync, so a drain cannot move its volumes`, 'install rsync there'),
+    )
+  return found
+}
+
+const checkHindrance: Check = (_view, { name, hindrance, operation }) => {
+  if (hindrance === '') return []
+  if (operation === undefined) return [problem(`volume ${name}: ${hindrance}`, '')]
+  return [
+    warning(
+      `volume ${name} is ${UNDER_WAY[operation.kind]}, but ${hindrance}`,
+      `wait, or run 'tsswarm volume cancel ${name}'`,
+    ),
+  ]
+}
+
+/** A user sees the failure of a request at once. Nobody watches what the managers begin. */
+const checkAutomatic: Check = (view, volume) => {
+  const last = volume.outcomes.findLast(({ kind }) => kind !== 'backup')
+  if (last === undefined || last.error === '' || !isStillDue(view, volume, last)) return []
+  const what = last.kind === 'move' ? 'automatic move' : 'failover'
+  return [
+    problem(
+      `the ${what} of volume ${volume.name} to ${nameOfNodeId(view, last.toNodeId)} failed: ${last.error}`,
+      'remove the cause; the managers try again by themselves',
+    ),
+  ]
+}
+
+function isStillDue(view: View, volume: SwarmVolume, { cause }: VolumeOutcome): boolean {
+  const home = view.nodes.get(volume.nodeId)
+  if (home === undefined) return false
+  switch (cause) {
+    case 'drain':
+      return home.spec?.availability === 'drain' && volume.users.length > 0
+    case 'placement': {
+      const group = listGroup(view, volume)
+      return (
+        group.some(({ nodeId }) => nodeId !== home.id) ||
+        listUserServices(view, group).some((service) => !matchesPlacement(service, home))
+      )
+    }
+    case 'snapshots':
+      return wantsSnapshots(volume.settings) && !volume.hasSnapshots
+    case 'lost-home':
+      return isHomeLost(view, volume)
+    case 'request':
+    case 'schedule':
+      return false
+    default:
+      return cause satisfies never
+  }
+}
+
+const checkStandbys: Check = (view, volume, wallMs) => {
+  const { name, nodeId, settings, standbys, operation, hindrance } = volume
+  const wanted = settings?.standbys ?? 0
+  // No copy is made without a home or during a change of the home, so its age says nothing new.
+  const isResting = !isNodeUp(view, nodeId) || (operation?.kind ?? 'backup') !== 'backup'
+  if (wanted === 0 || isResting) return []
+  const found = standbys.flatMap((standby) => checkStandby(view, volume, { standby, wallMs }))
+  if (standbys.length >= wanted || hindrance !== '') return found
+  return [...found, warning(`volume ${name} has ${standbys.length} of ${wanted} standbys`, '')]
+}
+
+function checkStandby(
+  view: View,
+  { name, settings, failures }: SwarmVolume,
+  { standby, wallMs }: { readonly standby: Standby; readonly wallMs: number },
+): readonly VolumeProblem[] {
+  const node = nameOfNodeId(view, standby.nodeId)
+  const subject = `the standby of volume ${name} on ${node}`
+  const hasCopy = standby.snapshot !== ''
+  const ageMs = wallMs - standby.takenWallMs
+  const age = hasCopy ? `its copy is ${formatAge(ageMs)} old` : 'it has no copy yet'
+  const failure = failures.find(({ nodeId, kind }) => nodeId === standby.nodeId && kind === 'copy')
+  if (view.nodes.get(standby.nodeId)?.status?.state === 'down')
+    return [
+      problem(
+        `${subject} is down, and ${age}`,
+        'start that node; if it stays away, the managers choose another one',
+      ),
+    ]
+  if (failure !== undefined && failure.count >= FAILURES_MIN)
+    return [problem(`${subject} fails, and ${age}: ${failure.error}`, `see the log of ${node}`)]
+  if (!hasCopy) return [warning(`${subject} has no copy yet`, '')]
+  const intervalMs = getIntervalMs(settings)
+  const maxLossMs = settings?.maxLossMs ?? 0
+  const advice = 'check the disks and the network of both nodes'
+  if (maxLossMs > 0 && ageMs > maxLossMs)
+    return [
+      problem(
+        `${subject} cannot take over by itself: ${age}, and max-loss is ${formatMilliseconds(maxLossMs)}`,
+        `${advice}, or raise max-loss`,
+      ),
+    ]
+  if (ageMs <= Math.max(LATE_INTERVALS * intervalMs, intervalMs + LATE_MIN_MS)) return []
+  return [
+    problem(
+      `${subject} is behind: ${age}, and the interval is ${formatMilliseconds(intervalMs)}`,
+      `${advice}, or raise the interval`,
+    ),
+  ]
+}
+
+const checkBackups: Check = (_view, volume, wallMs) => {
+  const { name, backups, operation } = volume
+  const { succeededWallMs = 0, error = '' } = backups ?? {}
+  const last =
+    succeededWallMs === 0
+      ? 'no backup has succeeded yet'
+      : `the last good backup is ${formatAge(wallMs - succeededWallMs)} old`
+  const again = `run 'tsswarm volume backup ${name}'`
+  if (hasFailedBackup(volume, wallMs))
+    return [
+      problem(
+        `the last backup of volume ${name} failed: ${error}`,
+        `${last}: remove the cause, and ${again}`,
+      ),
+    ]
+  if (!isBackupOverdue(volume, wallMs)) return []
+  const late = formatAge(wallMs - (findDueWallMs(volume) ?? wallMs))
+  const next = operation === undefined ? again : `the volume is still ${UNDER_WAY[operation.kind]}`
+  return [problem(`the backup of volume ${name} is ${late} overdue`, `${last}: ${next}`)]
+}
+
+/** Without settings for backups, nobody has to repeat a failed one, so it counts only for a day. */
+export function hasFailedBackup({ backups, settings }: SwarmVolume, wallMs: number): boolean {
+  if (backups === undefined || backups.error === '') return false
+  return settings?.backup !== undefined || wallMs < backups.failedWallMs + DAY_MS
+}
+
+const checkSpace: Check = (_view, { name, usage }) => {
+  const { usedBytes = 0, capacityBytes = 0 } = usage ?? {}
+  const ratio = capacityBytes === 0 ? 0 : usedBytes / capacityBytes
+  if (ratio <= FULL_RATIO) return []
+  return [
+    (ratio > CRITICAL_RATIO ? problem : warning)(
+      `volume ${name} is ${Math.floor(100 * ratio)}% full: ${formatBytes(usedBytes)} of ${formatBytes(capacityBytes)}`,
+      `give it more room with 'tsswarm volume set ${name} --size SIZE'`,
+    ),
+  ]
+}
+
+const checkDiverged: Check = (view, volume, wallMs) => {
+  const { name, copies } = volume
+  const reportedId = findReplacement(view, volume, wallMs)?.fromNodeId
+  const kept = new Set(
+    copies
+      .filter(({ reason, untilMs }) => reason === 'diverged' && untilMs === undefined)
+      .map(({ nodeId }) => nodeId),
+  )
+  const adopt = (node: string): string => `switch to it with 'tsswarm volume adopt ${name} ${node}'`
+  return [
+    ...[...kept]
+      .filter((id) => id !== reportedId)
+      .map((id) => nameOfNodeId(view, id))
+      .map((node) =>
+        warning(
+          `${node} keeps a diverged copy of volume ${name}, which may hold writes that the current copy lacks`,
+          `${adopt(node)}, or delete it with 'tsswarm volume discard ${name} ${node}'`,
+        ),
+      ),
+    ...listStrangers(view, volume)
+      .map(nameOfNode)
+      .map((node) =>
+        warning(
+          `${describeHome(view, volume)}, but ${node} has a diverged copy with the same name that no task uses`,
+          `${adopt(node)}, or delete it with 'tsswarm volume rm ${name}' on ${node}`,
+        ),
+      ),
+  ]
+}
+
+/** Returns the nodes with a volume of this name that the managers have not made. */
+function listStrangers(view: View, volume: SwarmVolume): readonly Node[] {
+  const { name, nodeId, operation, copies, untidyNodeIds, otherServiceIds, settings } = volume
+  if (nodeId === '' || settings?.perNode || otherServiceIds.length > 0) return []
+  const known = [nodeId, operation?.nodeId, ...untidyNodeIds, ...copies.map((each) => each.nodeId)]
+  return [...view.nodes.list()].filter(
+    (node) => !known.includes(node.id) && findNodeVolume(node, name)?.hasOptions === false,
+  )
+}
+
+const checkOtherServices: Check = (view, volume) => {
+  const { nodeId, users, otherServiceIds } = volume
+  if (nodeId === '' || users.length === 0 || otherServiceIds.length === 0) return []
+  return [
+    warning(
+      `${describeHome(view, volume)}, but ${describeServices(view, otherServiceIds)} cannot be bound to that node, and will see other data under this name elsewhere`,
+      `give the services constraints that allow one node, use two names, or run 'tsswarm volume set ${volume.name} --per-node' if each node should have its own copy`,
+    ),
+  ]
+}
+
+function describeServices(view: View, ids: readonly string[]): string {
+  const found = [...new Set(ids)].flatMap(
+    (id) => view.services.get(id)?.spec?.annotations?.name ?? [],
+  )
+  if (found.length === 0) return 'a service'
+  return `${found.length === 1 ? 'service' : 'services'} ${found.join(', ')}`
+}
+
+/** Returns whether a message is about a volume, and has this name as one of its words. */
+function names(message: string | undefined, name: string): boolean {
+  const words = message?.split(/[^\w.-]+/) ?? []
+  return words.includes('volume') && words.includes(name)
+}
+
+function formatAge(ms: number): string {
+  return formatMilliseconds(Math.max(0, Math.floor(ms / SECOND_MS)) * SECOND_MS)
+}
+
+function problem(message: string, advice: string): VolumeProblem {
+  return { severity: 'problem', message, advice, stopsTasks: false }
+}
+
+function stoppage(message: string, advice: string): VolumeProblem {
+  return { ...problem(message, advice), stopsTasks: true }
+}
+
+function warning(message: string, advice: string): VolumeProblem {
+  return { ...problem(message, advice), severity: 'warning' }
+}
