@@ -308,6 +308,7 @@ export class NodeBackend implements Backend {
       certificate: node.identity?.claims,
       manager: node.manager,
       monotonicMs: systemClock.monotonicMs(),
+      wallMs: systemClock.wallMs(),
       agent: node.agent,
       loopDelayMs: loopDelayMs(),
     })

@@ -1,7 +1,7 @@
 /** Tests the per-node and per-service metrics. */
 import { expect, test } from 'vitest'
 import { node, service, storeWith, task } from '../test/build.ts'
-import { newLeaderMetrics } from '../test/leader-metrics.ts'
+import { MEASURED_VOLUME, newLeaderMetrics } from '../test/leader-metrics.ts'
 import { formatMetrics } from './metrics.ts'
 
 const labels = new Map([['com.docker.stack.namespace', 'shop']])
@@ -22,6 +22,7 @@ const view = storeWith({
     service({ id: 's2', spec: { annotations: { name: 'migrate' } }, jobStatus: {} }),
   ],
   tasks: [task({ serviceId: 's1', nodeId: 'n1', status: { state: 'running' } })],
+  volumes: [MEASURED_VOLUME, { ...MEASURED_VOLUME, id: 'v2', name: 'gone', isForgotten: true }],
 }).view()
 
 test('the leader reports managers, nodes and services', () => {
@@ -43,6 +44,29 @@ test('the leader reports managers, nodes and services', () => {
   )
 })
 
+test('the leader reports volumes', () => {
+  const lines = formatMetrics(newLeaderMetrics(view))
+    .split('\n')
+    .filter((line) => line.startsWith('tsswarm_volume_'))
+    .map((line) => line.replace('swarm_id="cluster1",volume="data",stack=""', ''))
+
+  expect(lines).toEqual([
+    'tsswarm_volume_home_up{,node="a\\"b"} 1',
+    'tsswarm_volume_users{} 0',
+    'tsswarm_volume_used_bytes{} 300',
+    'tsswarm_volume_capacity_bytes{} 1000',
+    'tsswarm_volume_data_left_behind{} 0',
+    'tsswarm_volume_standbys{} 1',
+    'tsswarm_volume_standbys_desired{} 2',
+    'tsswarm_volume_standby_interval_seconds{} 60',
+    'tsswarm_volume_standby_age_seconds{,node="lost"} 2.5',
+    'tsswarm_volume_backup_success_timestamp_seconds{} 2',
+    'tsswarm_volume_backup_failed{} 1',
+    'tsswarm_volume_backup_overdue{} 0',
+    'tsswarm_volume_operation{,kind="backup"} 1',
+  ])
+})
+
 test('a job has no desired tasks, so that its end causes no alert', () => {
   const text = formatMetrics(newLeaderMetrics(view))
 
@@ -54,5 +78,5 @@ test('other managers do not repeat the metrics of nodes and services', () => {
   const text = formatMetrics(newLeaderMetrics(view, false))
 
   expect(text).toContain('\ntsswarm_raft_has_leader 1\n')
-  expect(text).not.toMatch(/tsswarm_(?:node|service)_/)
+  expect(text).not.toMatch(/tsswarm_(?:node|service|volume)_/)
 })

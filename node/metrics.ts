@@ -8,10 +8,16 @@ import { toLoad, type UsageHistory } from '../api/usage-history.ts'
 import { STACK_LABEL } from '../lib/docker/labels.ts'
 import { getLifetimeMs, type Validity } from '../manager/ca/certificate-life.ts'
 import { nameOfNode } from '../manager/model/node.ts'
+import { isBackupOverdue } from '../manager/model/volumes/backups.ts'
+import { isNodeUp, nameOfNodeId } from '../manager/model/volumes/homes.ts'
+import { hasFailedBackup } from '../manager/model/volumes/problems.ts'
+import { findReplacement } from '../manager/model/volumes/replaced-data.ts'
 import type { View } from '../manager/store/view.ts'
 import type { NodeUsage } from '../proto/gen/container-streams.ts'
 import type { Node, Service } from '../proto/gen/objects.ts'
 import type { TaskState } from '../proto/gen/types.ts'
+import type { SwarmVolume } from '../proto/gen/volumes.ts'
+import { getIntervalMs } from '../rules/volume-settings.ts'
 import type { AgentShell } from './agent/agent-shell.ts'
 import type { ManagerShell } from './manager/manager-shell.ts'
 
@@ -26,6 +32,7 @@ export type MetricsSource = {
   readonly agent: Pick<AgentShell, 'status'> | undefined
   readonly loopDelayMs: number
   readonly monotonicMs: number
+  readonly wallMs: number
 }
 
 type ManagerSource = Pick<ManagerShell, 'view' | 'status' | 'metrics'>
@@ -114,10 +121,15 @@ function managerFamilies(manager: ManagerSource | undefined): readonly Family[] 
 }
 
 /**
- * Returns the per-node and per-service metrics. Only the leader exports them, so that a sum over
- * all managers counts each object once.
+ * Returns the metrics of nodes, services and volumes. Only the leader exports them, so that a sum
+ * over all managers counts each object once.
  */
-function clusterFamilies({ manager, clusterId, monotonicMs }: MetricsSource): readonly Family[] {
+function clusterFamilies({
+  manager,
+  clusterId,
+  monotonicMs,
+  wallMs,
+}: MetricsSource): readonly Family[] {
   const status = manager?.shell.status()
   if (manager === undefined || status?.isLeading !== true) return []
   const voters = status.members.filter(({ isVoter }) => isVoter)
@@ -129,6 +141,7 @@ function clusterFamilies({ manager, clusterId, monotonicMs }: MetricsSource): re
     ]),
     ...perNodeFamilies(cluster),
     ...perServiceFamilies(cluster),
+    ...perVolumeFamilies(cluster.view, wallMs),
   ]
   return families.map((family) => ({
     ...family,
@@ -224,6 +237,102 @@ function perServiceFamilies({ view, history, monotonicMs }: Cluster): readonly F
       'tsswarm_service_memory_bytes',
       'Memory in use',
       each(({ id }) => usage.get(id)?.memoryBytes),
+    ),
+  ]
+}
+
+function perVolumeFamilies(view: View, wallMs: number): readonly Family[] {
+  const volumes = [...view.volumes.list()].filter(
+    ({ isForgotten, nodeId, operation }) =>
+      !isForgotten && (nodeId !== '' || operation !== undefined),
+  )
+  const labelsOf = ({ name, labels }: SwarmVolume): Readonly<Record<string, string>> => ({
+    volume: name,
+    stack: labels.get(STACK_LABEL) ?? '',
+  })
+  const each = newSampler(volumes, labelsOf)
+  const eachHome = newSampler(
+    volumes.filter(({ nodeId }) => nodeId !== ''),
+    (volume) => ({ ...labelsOf(volume), node: nameOfNodeId(view, volume.nodeId) }),
+  )
+  const copiesOf = ({ standbys }: SwarmVolume): SwarmVolume['standbys'] =>
+    standbys.filter(({ snapshot }) => snapshot !== '')
+  return [
+    gauge(
+      'tsswarm_volume_home_up',
+      'Whether the home of the volume is in contact with the managers',
+      eachHome(({ nodeId }) => Number(isNodeUp(view, nodeId))),
+    ),
+    gauge(
+      'tsswarm_volume_users',
+      'Services that are bound to the home',
+      each(({ users }) => users.length),
+    ),
+    gauge(
+      'tsswarm_volume_used_bytes',
+      'Size of the volume at its last measurement',
+      each(({ usage }) => (usage?.measuredWallMs ? usage.usedBytes : undefined)),
+    ),
+    gauge(
+      'tsswarm_volume_capacity_bytes',
+      'Size of the file system of a volume that has its own',
+      each(({ usage }) => usage?.capacityBytes || undefined),
+    ),
+    gauge(
+      'tsswarm_volume_data_left_behind',
+      'Whether the tasks were replaced on a node with other data',
+      each((volume) => Number(findReplacement(view, volume, wallMs) !== undefined)),
+    ),
+    gauge(
+      'tsswarm_volume_standbys',
+      'Standbys that have a copy',
+      each((volume) => copiesOf(volume).length),
+    ),
+    gauge(
+      'tsswarm_volume_standbys_desired',
+      'Desired standbys',
+      each(({ settings }) => settings?.standbys ?? 0),
+    ),
+    gauge(
+      'tsswarm_volume_standby_interval_seconds',
+      'Desired time between two copies to a standby',
+      each(({ settings }) => (settings?.standbys ? getIntervalMs(settings) / 1_000 : undefined)),
+    ),
+    gauge(
+      'tsswarm_volume_standby_age_seconds',
+      'Age of the copy on a standby',
+      volumes.flatMap((volume) =>
+        copiesOf(volume).map(({ nodeId, takenWallMs }) => ({
+          labels: { ...labelsOf(volume), node: nameOfNodeId(view, nodeId) },
+          value: Math.max(0, wallMs - takenWallMs) / 1_000,
+        })),
+      ),
+    ),
+    gauge(
+      'tsswarm_volume_backup_success_timestamp_seconds',
+      'Unix time at which the last successful backup began',
+      each(({ backups }) =>
+        backups?.succeededWallMs ? backups.succeededWallMs / 1_000 : undefined,
+      ),
+    ),
+    gauge(
+      'tsswarm_volume_backup_failed',
+      'Whether the last backup has failed',
+      each((volume) => Number(hasFailedBackup(volume, wallMs))),
+    ),
+    gauge(
+      'tsswarm_volume_backup_overdue',
+      'Whether a scheduled backup is overdue',
+      each((volume) => Number(isBackupOverdue(volume, wallMs))),
+    ),
+    gauge(
+      'tsswarm_volume_operation',
+      'The move, promotion, restore, adoption or backup that is under way',
+      volumes.flatMap((volume) =>
+        volume.operation === undefined
+          ? []
+          : [{ labels: { ...labelsOf(volume), kind: volume.operation.kind }, value: 1 }],
+      ),
     ),
   ]
 }

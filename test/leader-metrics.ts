@@ -2,7 +2,32 @@
 import { UsageHistory } from '../api/usage-history.ts'
 import type { View } from '../manager/store/view.ts'
 import type { MetricsSource } from '../node/metrics.ts'
+import { emptyVolumeSettings } from '../proto/gen/specs.ts'
 import { emptyMember } from '../proto/gen/types.ts'
+import {
+  emptyBackupStatus,
+  emptyStandby,
+  emptySwarmVolume,
+  emptyVolumeOperation,
+  emptyVolumeUsage,
+  type SwarmVolume,
+} from '../proto/gen/volumes.ts'
+
+/** A volume on the node `n1` that has a value for every metric. */
+export const MEASURED_VOLUME: SwarmVolume = {
+  ...emptySwarmVolume,
+  id: 'v1',
+  name: 'data',
+  nodeId: 'n1',
+  settings: { ...emptyVolumeSettings, standbys: 2 },
+  standbys: [
+    { nodeId: 'n2', snapshot: 's', takenMs: 1, takenWallMs: 7_500 },
+    { ...emptyStandby, nodeId: 'n3' },
+  ],
+  usage: { ...emptyVolumeUsage, usedBytes: 300, capacityBytes: 1_000, measuredWallMs: 1 },
+  backups: { ...emptyBackupStatus, succeededWallMs: 2_000, failedWallMs: 3_000, error: 'no space' },
+  operation: { ...emptyVolumeOperation, kind: 'backup' },
+}
 
 /** Each node uses half a core, and each service uses a tenth of a core on each node. */
 export function newLeaderMetrics(view: View, isLeading = true): MetricsSource {
@@ -36,6 +61,7 @@ export function newLeaderMetrics(view: View, isLeading = true): MetricsSource {
     clusterId: 'cluster1',
     loopDelayMs: 1,
     monotonicMs: 0,
+    wallMs: 10_000,
     certificate: { notBeforeMs: 1_000_000, notAfterMs: 9_000_000 },
     manager: { shell, usage: { history } },
     agent: undefined,

@@ -23,7 +23,8 @@ const EVENT_BYTES_MAX: number = 8 * 2 ** 20
 const EVENT_BASE_BYTES = 450
 /**
  * The number of event IDs reserved for each change to an object. The first ID is for the event
- * about the object. If the object is a task, the other IDs are for events about its container.
+ * about the object. If the object is a task, the other IDs are for events about its container. A
+ * volume can have several events too.
  */
 const IDS_PER_CHANGE = 8
 
@@ -147,8 +148,9 @@ export class EventLog {
       if (event.table === 'clusters') this.#epoch = event.after?.epoch ?? this.#epoch
     const moment = { epoch: this.#epoch, index, wallMs }
     events.forEach((change, at) => {
-      const news = this.#translator.toEvent(change)
-      if (news !== undefined) this.#keep(new StoredEvent(news, moment, at * IDS_PER_CHANGE + 1))
+      let position = at * IDS_PER_CHANGE
+      for (const news of this.#translator.toEvents(change))
+        this.#keep(new StoredEvent(news, moment, ++position))
     })
   }
 

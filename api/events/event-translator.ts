@@ -1,18 +1,20 @@
 /**
  * EventTranslator converts cluster state changes into user-facing events: Docker Swarm's events, plus
- * task events. An event depends only on the object's old and new versions, so all managers report
+ * task and data events. An event depends only on the object's old and new versions, so all managers report
  * the same events. Changes that do not matter to users produce no event. A task event also records
  * what happened to the task's container, so that clients can be sent Docker's container events.
  */
 import { isEqual } from '../../lib/equal.ts'
+import { nameOfNode } from '../../manager/model/node.ts'
 import { isNewest } from '../../manager/model/references.ts'
 import { nameKey } from '../../manager/store/schema.ts'
-import type { View } from '../../manager/store/view.ts'
+import type { TableName, View } from '../../manager/store/view.ts'
 import type { StoreEvent } from '../../manager/store/watch.ts'
 import type { Config, Network, Node, Secret, Service } from '../../proto/gen/objects.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
 import { type Attributes, listChanged, NO_FACTS, NO_LABELS, type SwarmEvent } from './event.ts'
 import { type CompactTaskEvent, TaskEventBuilder } from './task-events.ts'
+import { listVolumeEvents } from './volume-events.ts'
 
 /** An object before and after a change, and the kind of change: create, update or remove. */
 type Step<T> = Pick<SwarmEvent, 'action' | 'id'> & {
@@ -67,8 +69,12 @@ export class EventTranslator {
    */
   #newest = new Map<string, string>()
 
+  /** The hostname of each node, by its ID. */
+  #hostnames = new Map<string, string>()
+
   /** Sets the baseline state for detecting later changes. Emits no events. */
   reset(view: View): void {
+    this.#hostnames = new Map([...view.nodes.list()].map((node) => [node.id, nameOfNode(node)]))
     this.#newest = new Map()
     for (const secret of view.secrets.list())
       if (isNewest(view, 'secret', secret)) this.#newest.set(keyOf('secret', secret), secret.id)
@@ -77,14 +83,25 @@ export class EventTranslator {
   }
 
   /**
-   * Returns the event for a change, or undefined if the change does not matter to users. Task
-   * events are returned in a compact form, and are expanded only when a client reads them.
+   * Returns the events for a change, or none if the change does not matter to users. Task events
+   * are returned in a compact form, and are expanded only when a client reads them.
    */
-  toEvent(event: StoreEvent): SwarmEvent | CompactTaskEvent | undefined {
+  toEvents(event: StoreEvent): readonly (SwarmEvent | CompactTaskEvent)[] {
+    if (event.table === 'volumes')
+      return listVolumeEvents(event.before, event.after, (id) => this.#hostnames.get(id) ?? id)
+    const news = this.#toEvent(event)
+    return news === undefined ? [] : [news]
+  }
+
+  #toEvent(
+    event: StoreEvent<Exclude<TableName, 'volumes'>>,
+  ): SwarmEvent | CompactTaskEvent | undefined {
     switch (event.table) {
       case 'services':
         return toEvent(SERVICES, stepOf(event))
       case 'nodes':
+        if (event.after === undefined) this.#hostnames.delete(event.id)
+        else this.#hostnames.set(event.id, nameOfNode(event.after))
         return toEvent(NODES, stepOf(event))
       case 'secrets':
         return this.#toVersionEvent(SECRETS, stepOf(event))
@@ -98,7 +115,6 @@ export class EventTranslator {
       case 'tokens':
       case 'roles':
       case 'apiCas':
-      case 'volumes':
       // A change to a stack emits no event. The changes to its services emit their own events.
       case 'stacks':
         return undefined

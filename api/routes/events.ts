@@ -6,8 +6,8 @@
  * `since` is either a time or an `EventID`. With an `EventID`, a client can resume on any manager.
  * If events were lost in between, the first event reports the gap.
  *
- * Docker clients do not recognize tsswarm's task events, so these are sent only if a filter selects
- * the `task` type. Filters for object types that a swarm lacks are accepted but match nothing.
+ * Docker clients do not recognize tsswarm's task and data events, so these are sent only if a filter
+ * selects their type. Filters for object types that a swarm lacks are accepted but match nothing.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type ApiCaller, isScoped, may } from '../../manager/model/access/access.ts'
@@ -21,8 +21,8 @@ import type { Answer, Api, Route } from '../route.ts'
 import type { JsonObject } from '../shape/shape.ts'
 import { parseTime, setTimer } from '../time.ts'
 
-const OBJECT_FILTERS = ['service', 'node', 'secret', 'config', 'container'] as const
-const OTHER_FILTERS = ['daemon', 'image', 'network', 'plugin', 'volume']
+const OBJECT_FILTERS = ['service', 'node', 'secret', 'config', 'container', 'volume'] as const
+const OTHER_FILTERS = ['daemon', 'image', 'network', 'plugin']
 const FILTERS = ['type', 'event', 'scope', 'label', ...OBJECT_FILTERS, ...OTHER_FILTERS]
 /**
  * The maximum number of events that are processed before the server yields to other requests. Such
@@ -199,7 +199,8 @@ function listClientEvents(event: LoggedEvent): readonly ClientEvent[] {
 
 function matches(filters: Filters, told: ClientEvent): boolean {
   const { type, action, labels, attributes } = told
-  if (type === 'task' && filters.get('type')?.includes('task') !== true) return false
+  const isOwn = type === 'task' || type === 'data'
+  if (isOwn && filters.get('type')?.includes(type) !== true) return false
   const isOfTask = type === 'task' || type === 'container'
   return (
     passes(filters, 'type', (value) => value === type) &&
@@ -225,7 +226,8 @@ function isAbout(
   kind: (typeof OBJECT_FILTERS)[number],
   value: string,
 ): boolean {
-  if (kind === type) return id.startsWith(value) || attributes['name'] === value
+  if (kind === (type === 'data' ? 'volume' : type))
+    return id.startsWith(value) || attributes['name'] === value
   const ofTask = attributes[`com.docker.swarm.${kind}.id`] ?? ''
   return (
     ofTask !== '' &&

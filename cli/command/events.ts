@@ -18,7 +18,7 @@ import { expandEscapes } from '../text/list.ts'
 import { compileTemplate } from '../text/template.ts'
 import { parseTimestamp } from '../text/units.ts'
 
-const TYPES = ['config', 'node', 'secret', 'service', 'task']
+const TYPES = ['config', 'data', 'node', 'secret', 'service', 'task']
 const RETRY_DELAY_MS = 1_000
 
 export const eventsCommand: CommandSpec = {
@@ -26,7 +26,7 @@ export const eventsCommand: CommandSpec = {
   summary: 'Stream events from the swarm',
   args: '',
   flags: [
-    filterFlag('type, event, service, node, config, secret, container or label'),
+    filterFlag('type, event, service, node, config, secret, container, volume or label'),
     {
       flags: '--since <TIME>',
       help: 'Show events since a timestamp, a relative time (10m) or an EventID',
@@ -129,8 +129,8 @@ class Managers {
 }
 
 /**
- * Limits the output to the default event types: config, node, secret, service and task. This limit
- * is not added if the user filters by type or container.
+ * Limits the output to the default event types: config, data, node, secret, service and task. This
+ * limit is not added if the user filters by type or container.
  */
 function withTypes(filters: Filters): Filters {
   const isOpen = filters['type'] === undefined && filters['container'] === undefined

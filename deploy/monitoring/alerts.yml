@@ -71,6 +71,63 @@ groups:
           summary: The update of service {{ $labels.service }} has failed and is paused.
           description: Correct the service, or run "tsswarm service rollback {{ $labels.service }}".
 
+      - alert: TsswarmVolumeHomeDown
+        expr: >-
+          max by (swarm_id, volume) (tsswarm_volume_home_up) == 0
+          and max by (swarm_id, volume) (tsswarm_volume_users) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: The node that holds volume {{ $labels.volume }} is down.
+          description: Start that node, or run "tsswarm doctor" to see the alternatives.
+
+      - alert: TsswarmVolumeDataLeftBehind
+        expr: >-
+          max by (swarm_id, volume) (tsswarm_volume_data_left_behind) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The tasks of volume {{ $labels.volume }} were started on an empty or older copy.
+          description: Run "tsswarm doctor" to choose the right copy.
+
+      - alert: TsswarmVolumeAlmostFull
+        expr: >-
+          max by (swarm_id, volume) (tsswarm_volume_used_bytes / tsswarm_volume_capacity_bytes) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Volume {{ $labels.volume }} is {{ $value | humanizePercentage }} full.
+          description: Run "tsswarm volume set {{ $labels.volume }} --size SIZE".
+
+      - alert: TsswarmStandbyMissing
+        expr: >-
+          max by (swarm_id, volume) (tsswarm_volume_standbys)
+          < max by (swarm_id, volume) (tsswarm_volume_standbys_desired)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Volume {{ $labels.volume }} has fewer standbys than desired.
+          description: Run "tsswarm doctor" to see the reason.
+
+      - alert: TsswarmStandbyBehind
+        expr: >-
+          max by (swarm_id, volume) (tsswarm_volume_standby_age_seconds)
+          > 3 * max by (swarm_id, volume) (tsswarm_volume_standby_interval_seconds) + 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A standby of volume {{ $labels.volume }} is {{ $value | humanizeDuration }} old.
+          description: Run "tsswarm doctor" to see the reason.
+
+      - alert: TsswarmBackupFailed
+        expr: >-
+          max by (swarm_id, volume) (tsswarm_volume_backup_failed + tsswarm_volume_backup_overdue) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The backup of volume {{ $labels.volume }} has failed or is overdue.
+          description: Run "tsswarm doctor" to see the reason.
+
       - alert: TsswarmDiskAlmostFull
         expr: >-
           max by (swarm_id, node) (tsswarm_node_disk_free_bytes / tsswarm_node_disk_total_bytes) < 0.1

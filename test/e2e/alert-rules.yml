@@ -18,6 +18,19 @@ tests:
       - { series: 'tsswarm_service_tasks_desired{service="off"}', values: 0x30 }
       - { series: 'tsswarm_service_tasks_running{service="off"}', values: 0x30 }
       - { series: 'tsswarm_service_update_paused{service="web"}', values: 0x30 }
+      - { series: 'tsswarm_volume_home_up{volume="db"}', values: 1x9 0 1x20 }
+      - { series: 'tsswarm_volume_users{volume="db"}', values: 1x30 }
+      - { series: 'tsswarm_volume_home_up{volume="unused"}', values: 0x30 }
+      - { series: 'tsswarm_volume_users{volume="unused"}', values: 0x30 }
+      - { series: 'tsswarm_volume_data_left_behind{volume="db"}', values: 0x30 }
+      - { series: 'tsswarm_volume_used_bytes{volume="db"}', values: 80x30 }
+      - { series: 'tsswarm_volume_capacity_bytes{volume="db"}', values: 100x30 }
+      - { series: 'tsswarm_volume_standbys{volume="db"}', values: 0x5 1x25 }
+      - { series: 'tsswarm_volume_standbys_desired{volume="db"}', values: 1x30 }
+      - { series: 'tsswarm_volume_standby_age_seconds{volume="db"}', values: 70x30 }
+      - { series: 'tsswarm_volume_standby_interval_seconds{volume="db"}', values: 60x30 }
+      - { series: 'tsswarm_volume_backup_failed{volume="db"}', values: 0x9 1x10 0x10 }
+      - { series: 'tsswarm_volume_backup_overdue{volume="db"}', values: 0x30 }
       - { series: 'tsswarm_node_disk_free_bytes{node="w1"}', values: 20x30 }
       - { series: 'tsswarm_node_disk_total_bytes{node="w1"}', values: 100x30 }
       - { series: 'tsswarm_node_memory_bytes{node="w1"}', values: 90x30 }
@@ -46,6 +59,19 @@ tests:
       - { series: 'tsswarm_service_tasks_desired{service="db"}', values: 1x20 }
       - { series: 'tsswarm_service_tasks_running{service="db"}', values: 0x20 }
       - { series: 'tsswarm_service_update_paused{service="web"}', values: 1x20 }
+      - { series: 'tsswarm_volume_home_up{volume="db"}', values: 0x20 }
+      - { series: 'tsswarm_volume_users{volume="db"}', values: 1x20 }
+      - { series: 'tsswarm_volume_data_left_behind{volume="db"}', values: 1x20 }
+      - { series: 'tsswarm_volume_used_bytes{volume="db"}', values: 81x20 }
+      - { series: 'tsswarm_volume_capacity_bytes{volume="db"}', values: 100x20 }
+      - { series: 'tsswarm_volume_standbys{volume="db"}', values: 1x20 }
+      - { series: 'tsswarm_volume_standbys_desired{volume="db"}', values: 2x20 }
+      - { series: 'tsswarm_volume_standby_age_seconds{volume="db"}', values: 300x20 }
+      - { series: 'tsswarm_volume_standby_interval_seconds{volume="db"}', values: 60x20 }
+      - { series: 'tsswarm_volume_backup_failed{volume="db"}', values: 1x20 }
+      - { series: 'tsswarm_volume_backup_overdue{volume="db"}', values: 0x20 }
+      - { series: 'tsswarm_volume_backup_failed{volume="logs"}', values: 0x20 }
+      - { series: 'tsswarm_volume_backup_overdue{volume="logs"}', values: 1x20 }
       - { series: 'tsswarm_node_disk_free_bytes{node="w2"}', values: 5x20 }
       - { series: 'tsswarm_node_disk_total_bytes{node="w2"}', values: 100x20 }
       - { series: 'tsswarm_node_memory_bytes{node="w2"}', values: 99x20 }
@@ -65,6 +91,12 @@ tests:
           - { labels: '{alertname="TsswarmServiceDown",service="db"}', value: 1 }
           - { labels: '{alertname="TsswarmServiceDegraded",service="web"}', value: 1 }
           - { labels: '{alertname="TsswarmUpdatePaused",service="web"}', value: 1 }
+          - { labels: '{alertname="TsswarmVolumeHomeDown"}', value: 1 }
+          - { labels: '{alertname="TsswarmVolumeDataLeftBehind"}', value: 1 }
+          - { labels: '{alertname="TsswarmVolumeAlmostFull"}', value: 1 }
+          - { labels: '{alertname="TsswarmStandbyMissing"}', value: 1 }
+          - { labels: '{alertname="TsswarmStandbyBehind"}', value: 1 }
+          - { labels: '{alertname="TsswarmBackupFailed"}', value: 2 }
           - { labels: '{alertname="TsswarmDiskAlmostFull"}', value: 1 }
           - { labels: '{alertname="TsswarmMemoryAlmostFull"}', value: 1 }
           - { labels: '{alertname="TsswarmCertificateExpiresSoon"}', value: 1 }

@@ -20,7 +20,7 @@ import { formatMetrics } from '../../node/metrics.ts'
 import { emptyIpamConfig } from '../../proto/gen/specs.ts'
 import { SMALL_WORLD, TestBackend } from '../backend.ts'
 import { network } from '../build.ts'
-import { newLeaderMetrics } from '../leader-metrics.ts'
+import { MEASURED_VOLUME, newLeaderMetrics } from '../leader-metrics.ts'
 import { asJson, asList } from './cluster.ts'
 
 const ROLES = ['nodes', 'services', 'tasks'] as const
@@ -46,7 +46,11 @@ let metrics: Server
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'tsswarm-prometheus-'))
   const socket = join(folder, 'docker.sock')
-  const backend = new TestBackend({ ...SMALL_WORLD, networks: [INGRESS] })
+  const backend = new TestBackend({
+    ...SMALL_WORLD,
+    networks: [INGRESS],
+    volumes: [MEASURED_VOLUME],
+  })
   api = newApi({ backend, log: silentLog })
   await api.listen({ kind: 'unix', path: socket })
   await create(socket, '/networks/create', { Name: 'front', Driver: 'overlay' })

@@ -1,0 +1,121 @@
+/** Tests which changes of a volume cause events and a line in the manager's log. */
+import { expect, test, vi } from 'vitest'
+import { silentLog } from '../../lib/log.ts'
+import {
+  emptyBackupStatus,
+  emptyStandby,
+  emptySwarmVolume,
+  emptyVolumeOperation,
+  emptyVolumeOutcome,
+  type SwarmVolume,
+  type VolumeOutcome,
+} from '../../proto/gen/volumes.ts'
+import { storeWith } from '../../test/build.ts'
+import { logReplacedData } from '../swarm/replaced-data.ts'
+import { listVolumeEvents } from './volume-events.ts'
+
+const HOMED: SwarmVolume = { ...emptySwarmVolume, id: 'v1', name: 'db', nodeId: 'n1' }
+const MOVING = { ...HOMED, operation: { ...emptyVolumeOperation, id: 'o', nodeId: 'n2' } }
+const BACKUP_FAILED = { backups: { ...emptyBackupStatus, failedWallMs: 1, error: 'full' } }
+
+function ended(part: Partial<VolumeOutcome>, more: Partial<SwarmVolume> = {}): SwarmVolume {
+  const outcome = { ...emptyVolumeOutcome, id: 'o', fromNodeId: 'n1', toNodeId: 'n2', ...part }
+  return { ...HOMED, outcomes: [outcome], ...more }
+}
+
+const REPLACED = ended({ kind: 'adopt', cause: 'lost-home' }, { nodeId: 'n2' })
+
+test.each<[string, SwarmVolume | undefined, SwarmVolume | undefined, readonly string[]]>([
+  ['a volume without a home', undefined, { ...HOMED, nodeId: '' }, []],
+  ['the first home', { ...HOMED, nodeId: '' }, HOMED, ['home name=db node.new=h1']],
+  [
+    'the start of a move',
+    HOMED,
+    MOVING,
+    ['move: started name=db operation=o cause=request from=h1 to=h2'],
+  ],
+  [
+    'the next phase',
+    MOVING,
+    { ...MOVING, operation: { ...MOVING.operation, phase: 'stopping' } },
+    [],
+  ],
+  [
+    'the end of a move',
+    MOVING,
+    ended({ bytes: 7 }, { nodeId: 'n2' }),
+    [
+      'move: succeeded name=db operation=o cause=request from=h1 to=h2 bytes=7',
+      'home name=db node.new=h2 node.old=h1',
+    ],
+  ],
+  [
+    'a failed restore',
+    HOMED,
+    ended({ kind: 'restore', error: 'full' }),
+    ['restore: failed name=db operation=o cause=request from=h1 to=h2 error=full'],
+  ],
+  [
+    'a backup',
+    HOMED,
+    ended({ kind: 'backup', snapshot: 'b1' }),
+    ['backup: succeeded name=db operation=o cause=request from=h1 backup=b1'],
+  ],
+  [
+    'a failed backup',
+    HOMED,
+    ended({ kind: 'backup', error: 'full' }, BACKUP_FAILED),
+    ['backup: failed name=db operation=o cause=request from=h1 error=full'],
+  ],
+  [
+    'a backup that cannot begin',
+    HOMED,
+    { ...HOMED, ...BACKUP_FAILED },
+    ['backup: failed name=db cause=schedule from=h1 error=full'],
+  ],
+  [
+    'a copy to a standby',
+    ended({}, BACKUP_FAILED),
+    ended({}, { ...BACKUP_FAILED, standbys: [{ ...emptyStandby, snapshot: 's' }] }),
+    [],
+  ],
+  [
+    'a replacement with other data',
+    HOMED,
+    REPLACED,
+    [
+      expect.stringMatching(/^diverge .* message=data was left behind on h1/),
+      'home name=db node.new=h2 node.old=h1',
+    ],
+  ],
+  ['a forgotten volume', HOMED, { ...HOMED, isForgotten: true }, ['home name=db node.old=h1']],
+  ['the removal of a forgotten volume', { ...HOMED, isForgotten: true }, undefined, []],
+])('the events of %s', (_name, was, is, expected) => {
+  const told = listVolumeEvents(was, is, (id) => id.replace('n', 'h')).map(
+    ({ action, attributes }) =>
+      [action, ...Object.entries(attributes).map((pair) => pair.join('='))].join(' '),
+  )
+
+  expect(told).toEqual(expected)
+})
+
+test('a manager logs a replacement with other data once, and logs no move', () => {
+  const error = vi.fn()
+  const steps = [
+    [MOVING, ended({})],
+    [HOMED, REPLACED],
+    [REPLACED, REPLACED],
+  ] as const
+  const events = steps.map(
+    ([before, after]) => ({ table: 'volumes', kind: 'update', id: 'v1', before, after }) as const,
+  )
+  const entry = { kind: 'entry', index: 1, timeMs: 1, wallMs: 1, events } as const
+  logReplacedData({ ...silentLog, error }, [entry], storeWith().view())
+
+  expect(error.mock.calls).toEqual([
+    [
+      expect.objectContaining({ volume: 'db' }),
+      expect.stringMatching(/^data was left behind on n1/),
+    ],
+  ])
+})
