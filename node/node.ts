@@ -10,6 +10,7 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { InitRequest, JoinRequest, KnownManager } from '../api/backend.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
+import { defined } from '../lib/assert.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { systemRandom } from '../lib/io/random.ts'
 import type { Log } from '../lib/log.ts'
@@ -52,6 +53,8 @@ import { listRebuildSources } from './membership/rebuild.ts'
 import { RoleChanges } from './membership/role-changes.ts'
 import { findApiSocket } from './runtime.ts'
 import type { Config } from './settings/config.ts'
+import { newUnasked, reachHome, releaseVolume } from './volumes/volume-calls.ts'
+import { addVolumeService } from './volumes/volume-server.ts'
 
 /**
  * The error message that a locked manager returns. It must match Docker's exactly, because clients
@@ -161,6 +164,10 @@ export class Node {
     const search = new ManagerSearch({ node: this, managerAddrs: config.managerAddrs, log })
     this.#search = search
     this.#roles = new RoleChanges({ ...own, manager: this.#manager, search, listManagers })
+    options.runtime.volumeSharing?.connect({
+      reach: (source) => reachHome(source, transportOf(defined(this.identity, 'an agent has one'))),
+      release: (name) => this.#releaseVolume(name),
+    })
   }
 
   get state(): NodeState {
@@ -639,7 +646,7 @@ export class Node {
   #exchangeImages(): ImageExchange | undefined {
     const { identity } = this
     const { config, runtime, log } = this.#options
-    const { sharing } = runtime
+    const { sharing, volumeSharing } = runtime
     if (sharing === undefined || identity === undefined || !config.exchangesImages) return undefined
     const latest = (): Identity => this.identity ?? identity
     this.#images ??= new ImageExchange({
@@ -647,8 +654,21 @@ export class Node {
       identity: latest,
       log: log.child({ component: 'images' }),
       listManagers: () => this.#managersToAsk(latest()),
+      addOthers: (server, { clusterId, readClaims }) => {
+        if (volumeSharing !== undefined)
+          addVolumeService(server, { clusterId, readClaims, sharing: volumeSharing, log })
+      },
     })
     return this.#images
+  }
+
+  /** Throws if the swarm may still need this node's volume of this name. */
+  async #releaseVolume(name: string): Promise<void> {
+    await this.#membershipKnown.promise
+    const { identity } = this
+    if (this.#state === 'locked') throw newUnasked(name, LOCKED)
+    if (identity !== undefined && !this.isRemoved)
+      await releaseVolume(name, this.#managersToAsk(identity), transportOf(identity))
   }
 
   /**

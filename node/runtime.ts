@@ -10,6 +10,7 @@ import { openContainerd } from '../engine/containers/containerd.ts'
 import { NodeLogShipping } from '../engine/logs/drivers/log-shipping.ts'
 import { openProcessRuntime } from '../engine/process/process.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
+import { ResticBackups } from '../engine/volumes/backup/restic-backups.ts'
 import { SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
@@ -27,6 +28,7 @@ import { isDiskFull } from './io/disk-space.ts'
 import { KeeperClient } from './keeper/client/keeper-client.ts'
 import { openHostPaths } from './keeper/host-paths.ts'
 import { pauseSince, reportWait } from './keeper/waiting.ts'
+import { newPrograms } from './programs.ts'
 import type { Config } from './settings/config.ts'
 import { VERSION } from './version.ts'
 
@@ -76,10 +78,19 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
   // Containers reach the API through a relay socket. Create that socket before the runtime opens,
   // because a task that mounts the socket may start before the API is listening.
   if (target !== undefined) await keeper.relayApi(target)
+  const { stateDirectory, runDirectory } = paths
+  const programs = newPrograms(keeper, runDirectory)
+  const backups = new ResticBackups({
+    programs,
+    stateDirectory,
+    runDirectory,
+    log: log.child({ component: 'backups' }),
+  })
   const runtime = await openContainerd({
     host,
+    volumeTools: { programs, backups },
     logShipping,
-    stateDirectory: paths.stateDirectory,
+    stateDirectory,
     log: log.child({ component: 'containerd' }),
     mirrors: new Map(
       config.registryMirrors.length === 0 ? [] : [['docker.io', config.registryMirrors]],

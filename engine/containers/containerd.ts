@@ -62,10 +62,12 @@ import type {
   StandaloneRuntime,
   Started,
 } from '../runtime/runtime.ts'
+import type { Backups } from '../volumes/backup/backups.ts'
 import { NodeVolumeData } from '../volumes/data/node-volume-data.ts'
 import { Pools } from '../volumes/data/pools.ts'
 import { Support } from '../volumes/data/support.ts'
 import { readMountHost } from '../volumes/mount-host.ts'
+import type { Programs } from '../volumes/programs.ts'
 import { Subpaths } from '../volumes/subpaths.ts'
 import { VolumeStore } from '../volumes/volume-store.ts'
 import { listVolumeUsers } from '../volumes/volume-users.ts'
@@ -119,6 +121,8 @@ export type ContainerdOptions = {
   readonly imageRetention?: Partial<Retention>
   /** Sends logs to log servers. If absent, logs are only written to files. */
   readonly logShipping?: LogShipping
+  /** Without these, no volume can have its home on this node. */
+  readonly volumeTools?: { readonly programs: Programs; readonly backups: Backups }
 }
 
 const IMAGE_LIMITS: ImageLimits = {
@@ -140,7 +144,8 @@ export class ContainerdRuntime implements Runtime {
   readonly findPlace: (taskId: string) => ContainerHostInfo
   readonly name = 'containerd'
   readonly volumes: VolumeStore
-  readonly volumeData: NodeVolumeData
+  readonly volumeData?: NodeVolumeData
+  readonly volumeSharing?: NodeVolumeData
   readonly images: LocalImages
   readonly sharing: ImageSharing
   readonly building: ImageBuilding
@@ -226,10 +231,29 @@ export class ContainerdRuntime implements Runtime {
     const store = new VolumeStore(host, {
       directory,
       attach: (folder) => pools.attach(folder),
+      beforeRemove: async (name, folder) => this.volumeData?.beforeRemove(name, folder),
       listUsers: () => listVolumeUsers(client),
       engine,
     })
-    this.volumeData = new NodeVolumeData({ host, directory, store, pools, log })
+    if (options.volumeTools !== undefined) {
+      this.volumeData = new NodeVolumeData({
+        ...options.volumeTools,
+        host,
+        directory,
+        store,
+        pools,
+        log,
+        exec: (taskId, exec) => this.exec(taskId, exec),
+        provideImage: async (wanted, volumeId, signal) => {
+          // The pruner keeps the last images of each service, and here the volume stands in for one.
+          const request = { ...wanted, serviceId: volumeId }
+          await images
+            .ensure({ ...request, isStored: true }, signal)
+            .catch(() => images.ensure(request, signal))
+        },
+      })
+      this.volumeSharing = this.volumeData
+    }
     this.#volumeSupport = new Support({ host, directory, engine })
     const subpaths = new Subpaths(host, join(runDirectory, 'subpaths'))
     const volumes = new ContainerVolumes({
@@ -374,7 +398,7 @@ export class ContainerdRuntime implements Runtime {
       dataPathMtu: host.facts.mtu,
       routes: await host.readSiteRoutes(),
       pathKeys: paths.keys,
-      volumeSupport: await this.#volumeSupport.describe(),
+      ...(this.volumeData && { volumeSupport: await this.#volumeSupport.describe() }),
       closedPorts: host.listClosedPorts(),
       warnings: [
         ...host.facts.warnings,
@@ -467,6 +491,7 @@ export class ContainerdRuntime implements Runtime {
   async close(): Promise<void> {
     this.#airgap?.close()
     this.#pruner.close()
+    this.volumeData?.close()
     this.#lifecycle.close()
     this.#client.close()
   }
@@ -515,6 +540,7 @@ export async function openContainerd(options: ContainerdOptions): Promise<Contai
   const mountHost = await readMountHost(options.host)
   const runtime = new ContainerdRuntime(options, client, { apparmor, mountHost })
   await runtime.volumes.clean()
+  void runtime.volumeData?.clean()
   await runtime.endLeftovers()
   return runtime
 }

@@ -37,6 +37,7 @@ import type { ImageBuilding } from './image-building.ts'
 import type { ImageSharing } from './image-sharing.ts'
 import type { ContainerHostInfo, LocalImages, LocalVolumes } from './node-stores.ts'
 import type { VolumeData } from './volume-data.ts'
+import type { VolumeSharing } from './volume-sharing.ts'
 
 export interface Runtime {
   readonly name: 'containerd' | 'process'
@@ -44,6 +45,8 @@ export interface Runtime {
   readonly volumes?: LocalVolumes
   /** Copies and backs up volumes that have a home. Undefined if the runtime has no volumes. */
   readonly volumeData?: VolumeData
+  /** Connects those volumes to other nodes. Undefined if the runtime has no volumes. */
+  readonly volumeSharing?: VolumeSharing
   /** Manages this node's images. Undefined if the runtime does not support images. */
   readonly images?: LocalImages
   /**

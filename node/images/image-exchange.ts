@@ -12,7 +12,7 @@ import { askManagers } from '../io/ask-managers.ts'
 import { readClaims } from '../io/certificate.ts'
 import { ImagePort } from './image-port.ts'
 import { ImageReader } from './image-reader.ts'
-import { ImageServer } from './image-server.ts'
+import { ImageServer, type ImageServerOptions } from './image-server.ts'
 
 export type ImageExchangeOptions = {
   readonly sharing: ImageSharing
@@ -22,6 +22,7 @@ export type ImageExchangeOptions = {
    * image.
    */
   readonly listManagers: () => readonly string[]
+  readonly addOthers?: ImageServerOptions['addOthers']
   readonly log: Log
 }
 
@@ -43,6 +44,7 @@ export class ImageExchange {
       sharing,
       readClaims,
       log,
+      addOthers: options.addOthers,
       checkReader: (reader, image) =>
         askManagers(listManagers(), identity(), (channel) =>
           newClient(channel, imagePeersService).checkReader(

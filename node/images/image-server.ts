@@ -6,7 +6,6 @@
 import type { ImagePartEvent, ImageSharing } from '../../engine/runtime/image-sharing.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import {
   emptyImagePart,
   type ImagePart,
@@ -16,13 +15,14 @@ import {
 } from '../../proto/gen/images.ts'
 import { addService, type RpcServer } from '../../proto/grpc.ts'
 import type { CallContext, ServerStream } from '../../proto/rpc.ts'
+import { getPeerId, type PeerCheck } from '../io/peer-caller.ts'
 
-export type ImageServerOptions = {
-  readonly clusterId: string
+export type ImageServerOptions = PeerCheck & {
   readonly sharing: Pick<ImageSharing, 'read'>
-  readonly readClaims: (certificate: Uint8Array) => CertificateClaims
   /** Asks a manager whether the node `nodeId` is allowed to download the image from this node. */
   readonly checkReader: (nodeId: string, image: string) => Promise<ImageReader>
+  /** Adds the services that share the port with the images. */
+  readonly addOthers?: ((server: RpcServer, check: PeerCheck) => void) | undefined
   readonly log: Log
 }
 
@@ -50,13 +50,14 @@ export class ImageServer {
   }
 
   addTo(server: RpcServer): void {
-    const { log } = this.#options
+    const { log, addOthers } = this.#options
+    addOthers?.(server, this.#options)
     addService(
       server,
       imageContentService,
       { read: (request, stream, call) => this.#read(request, stream, call) },
       {
-        admit: (_, call) => void this.#getCaller(call),
+        admit: (_, call) => void getPeerId(call, this.#options),
         onError: (error) => log.error({ error }, 'could not send an image because of a bug'),
       },
     )
@@ -67,7 +68,7 @@ export class ImageServer {
     stream: ServerStream<ImagePart>,
     call: CallContext,
   ): Promise<void> {
-    const nodeId = this.#getCaller(call)
+    const nodeId = getPeerId(call, this.#options)
     // Send an empty message right away to show that this node is reachable. On a busy node, the
     // permission check and image lookup can outlast the peer's timeout for the first message.
     await stream.send(emptyImagePart)
@@ -108,21 +109,6 @@ export class ImageServer {
       this.#transfers -= 1
       await chunks.return()
     }
-  }
-
-  /**
-   * Returns the id of the node that requests an image. Throws if its certificate is not from this
-   * swarm.
-   */
-  #getCaller({ certificate }: CallContext): string {
-    if (certificate === undefined)
-      throw new SwarmError('unauthenticated', 'a node certificate is required')
-    const { clusterId, nodeId, notAfterMs } = this.#options.readClaims(certificate)
-    if (clusterId !== this.#options.clusterId)
-      throw new SwarmError('permission-denied', 'the certificate belongs to another cluster')
-    if (Date.now() > notAfterMs)
-      throw new SwarmError('unauthenticated', 'the certificate has expired')
-    return nodeId
   }
 
   #check(nodeId: string, image: string): Promise<ImageReader> {

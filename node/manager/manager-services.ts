@@ -14,6 +14,7 @@ import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { findImageReader, listImagePeers } from '../../manager/model/image-peers.ts'
 import { listSigners, signingRoot, trustedRoots } from '../../manager/model/keys/root-ca.ts'
 import type { View } from '../../manager/store/view.ts'
+import { planRelease } from '../../manager/volumes/release.ts'
 import { bootstrapService, type CertificateReply, caService } from '../../proto/gen/ca.ts'
 import {
   containerStreamsService,
@@ -41,6 +42,7 @@ import { imagePeersService } from '../../proto/gen/images.ts'
 import { type LogMessage, logsService } from '../../proto/gen/logs.ts'
 import { type Cluster, emptyRootCa } from '../../proto/gen/objects.ts'
 import type { Member, NodeRole } from '../../proto/gen/types.ts'
+import { volumeHomesService } from '../../proto/gen/volume-streams.ts'
 import { addService, type RpcServer } from '../../proto/grpc.ts'
 import type { BidiStream, CallContext } from '../../proto/rpc.ts'
 import type { ExternalSigner, Signer } from '../io/signing.ts'
@@ -221,6 +223,20 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
         return { peers: listImagePeers(view, nodeId, image) }
       },
       checkReader: async ({ nodeId, image }) => findImageReader(await host.read(), nodeId, image),
+    },
+    options,
+  )
+  addService(
+    server,
+    volumeHomesService,
+    {
+      release: async ({ name }, call) => {
+        const caller = callerOf(call, anyRole)
+        const volumeChange = planRelease(await host.read(), caller.nodeId, name)
+        if (volumeChange !== undefined)
+          await host.write({ caller, body: { kind: 'volumeChange', volumeChange } })
+        return {}
+      },
     },
     options,
   )

@@ -4,10 +4,11 @@
  * volume's staging folder, which gets the copy's name when all of it is on the disk.
  */
 import { randomUUID } from 'node:crypto'
-import { mkdir, rename, symlink } from 'node:fs/promises'
+import { mkdir, realpath, rename, symlink } from 'node:fs/promises'
 import { basename, dirname, join, relative } from 'node:path'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import type { Log } from '../../../lib/log.ts'
+import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { type VolumeRecord, writeRecord } from '../volume-record.ts'
 import { type Commands, listEntries, runCommand, syncFileSystem, syncFolders } from './commands.ts'
@@ -47,12 +48,13 @@ export class Copies {
     return (await findMarker(this.folderOf(volumeId, epoch)))?.jobId === jobId
   }
 
-  /** Returns whether the staging folder exists in the form that the order asks for. */
-  async hasStaging({ volumeId, wantsSnapshots }: VolumeOrder): Promise<boolean> {
+  /** Returns the path of the staged files, if they have the form that the order asks for. */
+  async findStaged({ volumeId, wantsSnapshots }: VolumeOrder): Promise<string | undefined> {
     const { pools } = this.#options
     const folder = this.folderOf(volumeId, 'staging')
     const isInPool = await pools.attach(folder).catch(() => undefined)
-    return isInPool === wantsSnapshots && (await exists(join(folder, '_data')))
+    if (isInPool !== wantsSnapshots) return undefined
+    return realpath(join(folder, '_data')).catch(ignoreMissing)
   }
 
   /** Replaces the staging folder with an empty one. Returns the path of its files. */
@@ -64,7 +66,7 @@ export class Copies {
       await pools.withNew(name, sizeBytes, async (pool) => {
         await runCommand(host, ['btrfs', 'subvolume', 'create', await link(data, pool)])
       })
-    return data
+    return realpath(data)
   }
 
   /** Replaces the staging folder with a writable snapshot of a snapshot. */
@@ -116,8 +118,31 @@ export class Copies {
         await this.#erase(join(this.directory, entry))
   }
 
+  /**
+   * Deletes the volume's partial snapshots and those of jobs that `listKept` does not name, and then
+   * its empty pools. Returns the pools that remain and are mounted.
+   */
+  async pruneSnapshots(
+    { volumeId, name }: VolumeOrder,
+    listKept: () => readonly string[],
+  ): Promise<readonly Pool[]> {
+    const { host, pools } = this.#options
+    const mounted = await pools.listMounted(name)
+    const remaining: Pool[] = []
+    for (const pool of await pools.list(name)) {
+      const isSpare = (each: string): boolean =>
+        each.startsWith(`${volumeId}.`) &&
+        !listKept().includes(findSnapshotNamed(pool, each)?.jobId ?? '')
+      if (mounted.some(({ folder }) => folder === pool.folder)) {
+        await deleteSnapshots(host, pool, isSpare)
+        if (!(await pools.removeIfEmpty(pool))) remaining.push(pool)
+      } else if (listKept().length === 0) await this.#removeIfUnlinked(pool)
+    }
+    return remaining
+  }
+
   /** Removes a pool that cannot be mounted, unless a folder links to it. */
-  async removeIfUnlinked(pool: Pool): Promise<void> {
+  async #removeIfUnlinked(pool: Pool): Promise<void> {
     const { pools, directory } = this.#options
     const entries = (await listEntries(this.directory)).filter((each) => !each.startsWith('.'))
     const folders = entries.map((entry) => join(this.directory, entry))
@@ -163,7 +188,7 @@ export class Copies {
     try {
       await pools.mount(pool)
     } catch {
-      return this.removeIfUnlinked(pool)
+      return this.#removeIfUnlinked(pool)
     }
     await deleteSubvolume(host, path)
     const marker = basename(folder).startsWith(REMOVED) ? await findMarker(folder) : undefined

@@ -3,41 +3,66 @@
  * named, and hands each job to the part that carries it out.
  */
 import { refusal } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
+import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
 import type { VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { JobOptions, JobResult, VolumeData } from '../../runtime/volume-data.ts'
-import type { VolumeStore } from '../volume-store.ts'
-import { type Commands, measureDiskUse, readSpace } from './commands.ts'
-import { Copies } from './copies.ts'
+import type { VolumeExchange, VolumePeers, VolumeSharing } from '../../runtime/volume-sharing.ts'
+import { BackupJobs, type BackupJobsOptions } from './backup-jobs.ts'
+import { measureDiskUse, readSpace } from './commands.ts'
+import { Copies, type CopiesOptions } from './copies.ts'
 import { LiveCopies } from './live-copies.ts'
-import { ID } from './marker.ts'
-import type { Pools } from './pools.ts'
+import { findMarker, ID } from './marker.ts'
+import { Receiver } from './receiver.ts'
+import { Sender, type SenderOptions } from './sender.ts'
+import { WantedImages, type WantedImagesOptions } from './wanted-images.ts'
 
-export type NodeVolumeDataOptions = {
-  readonly host: Commands
-  /** The folder of the node's volumes. */
-  readonly directory: string
-  readonly store: VolumeStore
-  readonly pools: Pools
-  readonly log: Log
-}
+export type NodeVolumeDataOptions = Omit<
+  CopiesOptions & SenderOptions & BackupJobsOptions & WantedImagesOptions,
+  'copies' | 'live'
+>
 
-export class NodeVolumeData implements VolumeData {
+const RELIEF_MS = 5_000
+
+export class NodeVolumeData implements VolumeData, VolumeSharing {
   readonly #options: NodeVolumeDataOptions
   readonly #copies: Copies
   readonly #live: LiveCopies
+  readonly #sender: Sender
+  readonly #receiver: Receiver
+  readonly #backupJobs: BackupJobs
+  readonly #images: WantedImages
+  readonly #relief = new CoalescedRuns(() => this.#relieveAll())
+  #reliefTimer: NodeJS.Timeout | undefined
   #homes: ReadonlyMap<string, VolumeHome> = new Map()
+  #peers: VolumePeers | undefined
 
   constructor(options: NodeVolumeDataOptions) {
+    const copies = new Copies(options)
+    const live = new LiveCopies({ ...options, copies })
     this.#options = options
-    this.#copies = new Copies(options)
-    this.#live = new LiveCopies({ ...options, copies: this.#copies })
+    this.#copies = copies
+    this.#live = live
+    this.#sender = new Sender({ ...options, live })
+    this.#receiver = new Receiver({ ...options, copies })
+    this.#backupJobs = new BackupJobs({ ...options, copies, live })
+    this.#images = new WantedImages(options)
+  }
+
+  connect(peers: VolumePeers): void {
+    this.#peers = peers
+  }
+
+  serve(nodeId: string): VolumeExchange {
+    return (messages, signal) => this.#sender.serve(nodeId, messages, signal)
   }
 
   setHomes(homes: readonly VolumeHome[]): void {
     const before = this.#homes
     this.#homes = new Map(homes.map((home) => [home.id, home]))
+    this.#sender.setHomes(homes)
+    if (homes.some(({ keepSnapshots }) => keepSnapshots.length > 0))
+      this.#reliefTimer ??= setInterval(() => void this.relieve(), RELIEF_MS).unref()
     for (const home of homes) {
       const known = before.get(home.id)
       if (home.isClaimed && (known?.epoch !== home.epoch || !known.isClaimed))
@@ -52,7 +77,7 @@ export class NodeVolumeData implements VolumeData {
     await this.#live.open(home)
   }
 
-  async run(order: VolumeOrder, _options: JobOptions): Promise<JobResult> {
+  async run(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
     checkNames(order.name, [order.volumeId, order.jobId])
     switch (order.kind) {
       case 'claim':
@@ -61,15 +86,61 @@ export class NodeVolumeData implements VolumeData {
         return this.#measure(order)
       case 'tidy':
         return this.#tidy(order)
+      case 'copy':
+        return this.#copy(order, options)
+      case 'promote':
+        return this.#receiver.promote(order)
+      case 'backup':
+        return this.#backupJobs.backUp(order, options)
+      case 'restore':
+        return this.#backupJobs.restore(order, options)
       default:
-        throw refusal(`this node cannot carry out the job ${order.kind}`, 'unimplemented')
+        return order.kind satisfies never
     }
+  }
+
+  /** Makes room in the volumes that snapshots are about to fill. A timer calls this regularly. */
+  relieve(): Promise<void> {
+    return this.#relief.request()
+  }
+
+  /** Deletes a volume that has or had its home here, if the managers allow it. */
+  async beforeRemove(name: string, folder: string): Promise<void> {
+    const isHome = [...this.#homes.values()].some((home) => home.name === name)
+    if (isHome || (await findMarker(folder)) !== undefined) await this.#peers?.release(name)
+    if ((await this.#options.pools.findSubvolume(folder)) !== undefined)
+      await this.#copies.remove(folder)
+  }
+
+  /** Finishes the deletions that the last daemon began. */
+  async clean(): Promise<void> {
+    await this.#copies.sweep().catch((error: unknown) => {
+      this.#options.log.warn({ error }, 'could not delete a copy of a volume')
+    })
+  }
+
+  close(): void {
+    clearInterval(this.#reliefTimer)
+    this.#sender.setHomes([])
+    this.#images.close()
+  }
+
+  async #copy(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
+    const { source, volumeId } = order
+    if (source === undefined) throw refusal('the order to copy names no source')
+    // A volume gets snapshots through a move to its own home.
+    const isOwn = this.#homes.get(volumeId)?.epoch === source.epoch
+    const from = isOwn ? this.serve(source.nodeId) : this.#peers?.reach(source)
+    if (from === undefined) throw refusal('this node is in no swarm', 'failed-precondition')
+    await this.#images.provide(order, options.signal)
+    return this.#receiver.copy(order, from, options)
   }
 
   async #measure({ volumeId: id, name, epoch, sizeBytes }: VolumeOrder): Promise<JobResult> {
     const { host, pools } = this.#options
     await using live = await this.#live.read({ id, name, epoch })
     const pool = live.subvolume?.pool
+    if (pool !== undefined) await this.#backupJobs.deleteSnapshot(id, pool)
     if (pool?.image === undefined) return { usedBytes: await measureDiskUse(host, live.data) }
     await pools.grow(pool, sizeBytes)
     const { freeBytes, totalBytes } = await readSpace(pool.root)
@@ -78,14 +149,26 @@ export class NodeVolumeData implements VolumeData {
 
   async #tidy(order: VolumeOrder): Promise<JobResult> {
     const { volumeId } = order
-    const isWanted = (epoch: number): boolean =>
-      epoch === order.epoch || epoch === this.#homes.get(volumeId)?.epoch
+    const copies = this.#copies
+    // The homes can be newer than the order.
+    const findHome = (): VolumeHome | undefined => this.#homes.get(volumeId)
+    const isWanted = (epoch: number): boolean => [order.epoch, findHome()?.epoch].includes(epoch)
     await this.#live.retire(order, isWanted)
-    for (const epoch of [...order.discardEpochs, 'staging' as const])
-      if (epoch === 'staging' || !isWanted(epoch))
-        await this.#copies.discard(this.#copies.folderOf(volumeId, epoch))
-    await this.#copies.sweep()
+    for (const epoch of order.discardEpochs)
+      if (!isWanted(epoch)) await copies.discard(copies.folderOf(volumeId, epoch))
+    await copies.discard(copies.folderOf(volumeId, 'staging'))
+    await copies.sweep()
+    const listKept = () => [...order.keepSnapshots, ...(findHome()?.keepSnapshots ?? [])]
+    await copies.pruneSnapshots(order, listKept)
     return {}
+  }
+
+  async #relieveAll(): Promise<void> {
+    for (const home of this.#homes.values())
+      if (home.keepSnapshots.length > 0)
+        await this.#sender.relieve(home).catch((error: unknown) => {
+          this.#options.log.warn({ volume: home.name, error }, 'could not make room in a volume')
+        })
   }
 }
 

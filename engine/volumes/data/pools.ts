@@ -6,6 +6,7 @@
 import { randomBytes } from 'node:crypto'
 import { mkdir, readlink, rename, rm, rmdir, stat, statfs, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
+import { MIB } from '../../../lib/amount.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import type { Log } from '../../../lib/log.ts'
@@ -35,6 +36,8 @@ const BTRFS_MAGIC = 0x9123683e
 /** A discard would punch holes into the file, and a later write could then find the disk full. */
 const MOUNT_OPTIONS = 'loop,noatime,nodiscard'
 const BLOCK_BYTES = 512
+/** In a small file system, data could take all the room that metadata needs, unless they share it. */
+const MIXED_BYTES_MAX = 1_024 * MIB
 
 export class Pools {
   readonly #host: Commands
@@ -54,6 +57,17 @@ export class Pools {
   async list(name: string): Promise<readonly Pool[]> {
     const parent = join(this.#directory, name)
     return (await listEntries(parent)).map((entry) => toPool(join(parent, entry)))
+  }
+
+  /** Mounts the pools of a volume, and returns those that could be mounted. */
+  async listMounted(name: string): Promise<readonly Pool[]> {
+    const mounted: Pool[] = []
+    for (const pool of await this.list(name))
+      await this.mount(pool).then(
+        () => mounted.push(pool),
+        (error: unknown) => this.#log.warn({ volume: name, error }, 'could not mount a pool'),
+      )
+    return mounted
   }
 
   /** Returns the subvolume that a volume's folder links to, or undefined for a plain volume. */
@@ -116,24 +130,27 @@ export class Pools {
     })
   }
 
-  /** Removes a pool that holds nothing, or whose loop file is gone. */
-  removeIfEmpty(pool: Pool): Promise<void> {
+  /** Removes a pool that holds nothing, or whose loop file is gone. Returns whether it did. */
+  removeIfEmpty(pool: Pool): Promise<boolean> {
     return this.#lock.run(pool.folder, async () => {
-      if (this.#fresh.has(pool.folder)) return
+      if (this.#fresh.has(pool.folder)) return false
       try {
         await this.#mount(pool)
         for (const part of ['data', 'snapshots'])
-          if ((await listEntries(join(pool.root, part))).length > 0) return
+          if ((await listEntries(join(pool.root, part))).length > 0) return false
       } catch (error) {
         if (!isCode(error, 'not-found')) throw error
       }
       await this.#remove(pool)
+      return true
     })
   }
 
   /** Removes a loop file with all that it holds. It need not be possible to mount it. */
   remove(pool: Pool): Promise<void> {
-    return this.#lock.run(pool.folder, () => this.#remove(pool))
+    return this.#lock.run(pool.folder, async () => {
+      if (!this.#fresh.has(pool.folder)) await this.#remove(pool)
+    })
   }
 
   async #create(pool: Pool, sizeBytes: number): Promise<void> {
@@ -145,7 +162,9 @@ export class Pools {
       await writeFile(unfinished, '', { mode: 0o600 })
       await runCommand(this.#host, ['fallocate', '--length', String(sizeBytes), unfinished])
       // Without -K, mkfs would give the allocated room back.
-      await runCommand(this.#host, ['mkfs.btrfs', '-q', '-K', '-m', 'single', unfinished])
+      const format = ['mkfs.btrfs', '-q', '-K', '-d', 'single', '-m', 'single']
+      const mixed = sizeBytes <= MIXED_BYTES_MAX ? ['--mixed'] : []
+      await runCommand(this.#host, [...format, ...mixed, unfinished])
       await rename(unfinished, image)
       await this.mount(pool)
     }

@@ -1,0 +1,25 @@
+/**
+ * The interfaces between the volumes of a node and the rest of the swarm. The code in `node/volumes`
+ * connects both to the network. `proto/volume-streams.proto` describes the messages.
+ */
+import type { VolumePart, VolumeRead } from '../../proto/gen/volume-streams.ts'
+import type { VolumeSource } from '../../proto/gen/volumes.ts'
+
+/** Sends a reader's messages, and yields the source's. `signal` ends the exchange. */
+export type VolumeExchange = (
+  messages: AsyncIterable<VolumeRead>,
+  signal: AbortSignal,
+) => AsyncIterable<VolumePart>
+
+export interface VolumePeers {
+  /** The exchange fails soon if the source stops answering. */
+  reach(source: VolumeSource): VolumeExchange
+  /** Throws a SwarmError unless the managers let this node remove its volume of this name. */
+  release(name: string): Promise<void>
+}
+
+export interface VolumeSharing {
+  connect(peers: VolumePeers): void
+  /** Returns the exchange for a node whose certificate has this id. */
+  serve(nodeId: string): VolumeExchange
+}

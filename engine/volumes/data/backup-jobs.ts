@@ -1,0 +1,104 @@
+/** Carries out `backup` and `restore` jobs. `../backup/backups.ts` reads and writes the repository. */
+import { messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
+import type { BackupAccess, VolumeOrder } from '../../../proto/gen/volumes.ts'
+import type { Runtime } from '../../runtime/runtime.ts'
+import type { JobOptions, JobResult } from '../../runtime/volume-data.ts'
+import type { Backups } from '../backup/backups.ts'
+import { findShownRecord, newBlankRecord } from '../volume-record.ts'
+import type { VolumeStore } from '../volume-store.ts'
+import type { Commands } from './commands.ts'
+import type { Copies } from './copies.ts'
+import type { LiveCopies } from './live-copies.ts'
+import type { Pool } from './pools.ts'
+import { deleteSnapshots, takeSnapshot } from './snapshots.ts'
+
+export type BackupJobsOptions = {
+  readonly host: Commands
+  readonly backups: Pick<Backups, 'backUp' | 'restore'>
+  readonly exec: Runtime['exec']
+  readonly store: VolumeStore
+  readonly copies: Copies
+  readonly live: LiveCopies
+}
+
+const OUTPUT_BYTES_MAX = 500
+
+export class BackupJobs {
+  readonly #options: BackupJobsOptions
+
+  constructor(options: BackupJobsOptions) {
+    this.#options = options
+  }
+
+  async backUp(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
+    const { host, backups } = this.#options
+    const { volumeId, name, epoch, keep } = order
+    const request = { access: getAccess(order), name, volumeId, keep }
+    await using live = await this.#options.live.read({ id: volumeId, name, epoch })
+    if (order.command.length > 0) await this.#runCommand(order, options.signal)
+    const { data, subvolume } = live
+    if (subvolume === undefined) return await backups.backUp({ ...request, folder: data }, options)
+    await this.deleteSnapshot(volumeId, subvolume.pool)
+    try {
+      const folder = await takeSnapshot(host, subvolume, nameSnapshot(volumeId))
+      return await backups.backUp({ ...request, folder }, options)
+    } finally {
+      await this.deleteSnapshot(volumeId, subvolume.pool)
+    }
+  }
+
+  /** Deletes the snapshot from which a backup reads. A crash can leave it behind. */
+  deleteSnapshot(volumeId: string, pool: Pool): Promise<void> {
+    return deleteSnapshots(this.#options.host, pool, (name) => name === nameSnapshot(volumeId))
+  }
+
+  async restore(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
+    const { backups, copies, store } = this.#options
+    const { sourceName: name, snapshot } = order
+    const access = getAccess(order)
+    // The same job may have made a copy before a restart, but the id of its backup is lost.
+    if (await copies.isMade(order))
+      await copies.discard(copies.folderOf(order.volumeId, order.epoch))
+    const folder = await copies.stageEmpty(order)
+    const result = await backups.restore({ access, name, snapshot, folder }, options)
+    // A backup has no labels. The copy gets those of the volume that it replaces, and of its mount.
+    const { labels = new Map() } = (await findShownRecord(store.folderOf(order.name))) ?? {}
+    await copies.seal(order, { ...newBlankRecord(), labels })
+    return result
+  }
+
+  async #runCommand({ command, taskId }: VolumeOrder, signal: AbortSignal): Promise<void> {
+    const failed = (reason: string): SwarmError =>
+      new SwarmError('failed-precondition', `the command before the backup ${reason}`)
+    if (taskId === '') throw failed('has no running task to run in')
+    const exec = { args: command, env: [], user: '', directory: '', isPrivileged: false }
+    const session = await this.#options
+      .exec(taskId, { ...exec, terminal: undefined, hasInput: false, hasOutput: true })
+      .catch((error: unknown) => Promise.reject(failed(`could not start: ${messageOf(error)}`)))
+    const kill = (): void => void session.kill().catch(() => undefined)
+    signal.addEventListener('abort', kill)
+    if (signal.aborted) kill()
+    try {
+      let tail = Buffer.alloc(0)
+      const copying = session.copyOutput(async ({ data }) => {
+        tail = Buffer.concat([tail, data.subarray(-OUTPUT_BYTES_MAX)]).subarray(-OUTPUT_BYTES_MAX)
+      })
+      const [code] = await Promise.all([session.waitForExit(), copying])
+      const output = tail.toString().trim()
+      if (code !== 0) throw failed(`exited with code ${code}${output && `: ${output}`}`)
+    } finally {
+      signal.removeEventListener('abort', kill)
+      await session.close()
+    }
+  }
+}
+
+/** The name is always the same, so that the next backup can skip unchanged files. */
+function nameSnapshot(volumeId: string): string {
+  return `${volumeId}.backup`
+}
+
+function getAccess({ access, name }: VolumeOrder): BackupAccess {
+  if (access !== undefined) return access
+  throw refusal(`a secret for the backups of volume ${name} is missing`, 'failed-precondition')
+}

@@ -1,0 +1,212 @@
+/**
+ * Carries out `copy` and `promote` jobs. Between two volumes with snapshots, `btrfs send` brings the
+ * changes since the newest snapshot that both nodes have. Otherwise rsync updates the staging
+ * folder. `sender.ts` is the other side.
+ */
+import { mkdir, rename } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { formatDiskSize } from '../../../lib/amount.ts'
+import { isEqual } from '../../../lib/equal.ts'
+import { isCode, refusal } from '../../../lib/errors.ts'
+import {
+  emptyVolumeWish,
+  type VolumeOffer,
+  type VolumeWish,
+} from '../../../proto/gen/volume-streams.ts'
+import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
+import type { JobOptions, JobResult } from '../../runtime/volume-data.ts'
+import type { VolumeExchange } from '../../runtime/volume-sharing.ts'
+import type { Programs } from '../programs.ts'
+import {
+  findShownRecord,
+  newBlankRecord,
+  type VolumeRecord,
+  writeRecord,
+} from '../volume-record.ts'
+import {
+  type Commands,
+  listEntries,
+  readSpace,
+  requireRoom,
+  runCommand,
+  syncFileSystem,
+  syncFolders,
+} from './commands.ts'
+import type { Copies } from './copies.ts'
+import { Download } from './download.ts'
+import { exists, isOnBtrfs, type Pool, type Pools } from './pools.ts'
+import {
+  deleteSnapshots,
+  findSnapshotNamed,
+  getSnapshotPath,
+  listSnapshots,
+  type Snapshot,
+} from './snapshots.ts'
+import { btrfsReceiver, isRsyncDone, rsyncReceiver } from './transfer-programs.ts'
+
+export type ReceiverOptions = {
+  readonly host: Commands
+  readonly directory: string
+  readonly programs: Programs
+  readonly pools: Pools
+  readonly copies: Copies
+}
+
+const OFFERED_MAX = 32
+
+export class Receiver {
+  readonly #options: ReceiverOptions
+  /** The pools in which the last copy found no room. The next one is a full copy to a new pool. */
+  readonly #full = new Set<string>()
+
+  constructor(options: ReceiverOptions) {
+    this.#options = options
+  }
+
+  async copy(order: VolumeOrder, from: VolumeExchange, options: JobOptions): Promise<JobResult> {
+    if (order.epoch !== 0 && (await this.#options.copies.isMade(order))) return {}
+    const bytes = toWish(order).wantsSnapshot
+      ? await this.#copySnapshot(order, from, options)
+      : await this.#copyFiles(order, from, options)
+    return { bytes }
+  }
+
+  async promote(order: VolumeOrder): Promise<JobResult> {
+    const { copies, pools } = this.#options
+    if (await copies.isMade(order)) return {}
+    const snapshots = await listSnapshots(await pools.listMounted(order.name), order.volumeId)
+    const snapshot = snapshots.find(({ jobId }) => jobId === order.snapshot)
+    if (snapshot === undefined)
+      throw refusal(
+        `the standby copy of volume ${order.name} is missing on this node: promote another standby, or run 'tsswarm volume restore ${order.name} --replace'`,
+        'failed-precondition',
+      )
+    await this.#makeCopy(order, snapshot)
+    return {}
+  }
+
+  async #copyFiles(order: VolumeOrder, from: VolumeExchange, options: JobOptions): Promise<number> {
+    const { host, programs, copies } = this.#options
+    const isFinal = order.epoch !== 0
+    const staged = await copies.findStaged(order)
+    await using download = new Download(from, { ...toWish(order), wantsTotal: !staged }, options)
+    const offer = await download.readOffer()
+    if (staged === undefined) await this.#requireRoom(order, offer)
+    const folder = staged ?? (await copies.stageEmpty(order))
+    // Files that an earlier pass has linked may be apart now. Writing in place would mix them up.
+    if (isFinal && staged !== undefined)
+      await runCommand(host, ['find', folder, '!', '-type', 'd', '-links', '+1', '-delete'])
+    await download.pipe(programs, {
+      name: 'rsync',
+      argv: rsyncReceiver(folder, isFinal),
+      isDone: (exit) => isRsyncDone(exit, isFinal),
+    })
+    // What reaches the disk now does not have to be written while the task is stopped.
+    await (isFinal ? copies.seal(order, toRecord(offer)) : syncFileSystem(host, folder))
+    return download.bytes
+  }
+
+  async #copySnapshot(
+    order: VolumeOrder,
+    from: VolumeExchange,
+    options: JobOptions,
+  ): Promise<number> {
+    const { pools, copies } = this.#options
+    const { volumeId, name } = order
+    const remaining = await copies.pruneSnapshots(order, () => order.keepSnapshots)
+    const usable = remaining.filter(({ folder }) => !this.#full.delete(folder))
+    const own = (await listSnapshots(usable, volumeId)).slice(0, OFFERED_MAX)
+    const wish = { ...toWish(order), snapshots: own.map((snapshot) => snapshot.name) }
+    await using download = new Download(from, wish, options)
+    const offer = await download.readOffer()
+    const sizeBytes = Math.max(order.sizeBytes, offer.capacityBytes)
+    const receive = async (pool: Pool): Promise<Snapshot> => {
+      await pools.grow(pool, sizeBytes)
+      return this.#receive(order, pool, offer, download)
+    }
+    const known =
+      own.find((snapshot) => snapshot.name === offer.parent)?.pool ??
+      (await findRoomy(usable, offer.totalBytes))
+    if (known === undefined) await this.#requireRoom({ ...order, sizeBytes }, offer)
+    const snapshot = await (known ? receive(known) : pools.withNew(name, sizeBytes, receive))
+    if (order.epoch !== 0) await this.#makeCopy(order, snapshot)
+    return download.bytes
+  }
+
+  async #receive(
+    { volumeId, jobId }: VolumeOrder,
+    pool: Pool,
+    offer: VolumeOffer,
+    download: Download,
+  ): Promise<Snapshot> {
+    const { host, programs } = this.#options
+    const snapshot = findSnapshotNamed(pool, offer.snapshot)
+    if (snapshot?.volumeId !== volumeId || snapshot.jobId !== jobId)
+      throw refusal(`the volume's home offers ${JSON.stringify(offer.snapshot)}, another snapshot`)
+    const partial = `${volumeId}.partial`
+    const path = getSnapshotPath(pool, partial)
+    try {
+      await mkdir(dirname(path), { recursive: true, mode: 0o700 })
+      const argv = btrfsReceiver(dirname(path))
+      await download.pipe(programs, { name: 'btrfs', argv, isDone: ({ code }) => code === 0 })
+      if (!(await exists(path))) throw refusal("the volume's home has sent no snapshot")
+      // btrfs marks a snapshot as received before its data is on the disk.
+      await syncFileSystem(host, pool.root)
+    } catch (error) {
+      if (isCode(error, 'resource-exhausted')) this.#full.add(pool.folder)
+      await deleteSnapshots(host, pool, (name) => name === partial)
+      throw error
+    }
+    await rename(dirname(path), dirname(snapshot.path))
+    await syncFileSystem(host, pool.root)
+    // A promoted standby gets the labels from here.
+    const record = toRecord(offer)
+    if (!isEqual(await findShownRecord(pool.folder), record)) {
+      await writeRecord(pool.folder, record)
+      await syncFolders(pool.folder)
+    }
+    return snapshot
+  }
+
+  async #makeCopy(order: VolumeOrder, snapshot: Snapshot): Promise<void> {
+    const { copies } = this.#options
+    await copies.stageFrom(order.volumeId, snapshot)
+    await copies.seal(order, (await findShownRecord(snapshot.pool.folder)) ?? newBlankRecord())
+  }
+
+  async #requireRoom(order: VolumeOrder, { totalBytes }: VolumeOffer): Promise<void> {
+    const { directory } = this.#options
+    const { name, sizeBytes, wantsSnapshots } = order
+    if (!wantsSnapshots || (await isOnBtrfs(directory)))
+      return requireRoom(directory, totalBytes, name)
+    if (totalBytes > sizeBytes)
+      throw refusal(
+        `volume ${name} holds ${formatDiskSize(totalBytes)}, which is more than its size: raise it with 'tsswarm volume set ${name} --size SIZE'`,
+        'resource-exhausted',
+      )
+  }
+}
+
+function toWish({ volumeId, jobId, epoch, source, wantsSnapshots }: VolumeOrder): VolumeWish {
+  return {
+    ...emptyVolumeWish,
+    volumeId,
+    jobId,
+    epoch: source?.epoch ?? 0,
+    isFinal: epoch !== 0,
+    wantsSnapshot: wantsSnapshots && source?.hasSnapshots === true,
+  }
+}
+
+function toRecord({ labels, createdWallMs: createdMs, awaitsLabels }: VolumeOffer): VolumeRecord {
+  return { labels, options: new Map(), createdMs, ...(awaitsLabels && { awaitsLabels }) }
+}
+
+/** Returns a pool that holds only snapshots, and has ample room for a full copy beside them. */
+async function findRoomy(pools: readonly Pool[], bytes: number): Promise<Pool | undefined> {
+  for (const pool of pools) {
+    const hasCopies = (await listEntries(`${pool.root}/data`)).length > 0
+    if (!hasCopies && (await readSpace(pool.root)).freeBytes > 1.25 * bytes) return pool
+  }
+  return undefined
+}

@@ -1,0 +1,85 @@
+/** This node's calls about volumes: it reads one from its home, or asks whether it may remove one. */
+import type { VolumeExchange } from '../../engine/runtime/volume-sharing.ts'
+import { MIB } from '../../lib/amount.ts'
+import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
+import { withTimeout } from '../../lib/io/timeout.ts'
+import { volumeContentService, volumeHomesService } from '../../proto/gen/volume-streams.ts'
+import type { VolumeSource } from '../../proto/gen/volumes.ts'
+import { newChannel, newClient } from '../../proto/grpc.ts'
+import type { ClientStream } from '../../proto/rpc.ts'
+import { askManagers, CALL_MS } from '../io/ask-managers.ts'
+import { credentialsOf, type TransportIdentity } from '../io/node-tls.ts'
+
+/** The source may be silent for long while it reads files, so only pings show that it is alive. */
+const KEEPALIVE_MS = 10_000
+const ANSWER_MS = 10_000
+const WINDOW_BYTES = 4 * MIB
+
+/** Returns the exchange with a volume's home. The home's certificate must have the source's id. */
+export function reachHome(
+  { nodeId, addr }: VolumeSource,
+  identity: TransportIdentity,
+): VolumeExchange {
+  return async function* read(messages, signal) {
+    if (addr.endsWith(':0'))
+      throw new SwarmError(
+        'failed-precondition',
+        "the volume's home has not opened its port for other nodes: turn its setting image-exchange on, and free that port",
+      )
+    const channel = newChannel(addr, {
+      credentials: credentialsOf(identity, nodeId),
+      keepaliveTimeMs: KEEPALIVE_MS,
+      keepaliveTimeoutMs: KEEPALIVE_MS,
+      windowBytes: WINDOW_BYTES,
+    })
+    const stream = newClient(channel, volumeContentService).read({ signal })
+    try {
+      // A failed send ends the stream, and the loop below reports why.
+      sendAll(stream, messages).catch(() => undefined)
+      const parts = stream[Symbol.asyncIterator]()
+      const silence = (): Error => new SwarmError('unavailable', 'it does not answer')
+      let next = await withTimeout(parts.next(), ANSWER_MS, silence)
+      for (; next.done !== true; next = await parts.next()) yield next.value
+    } catch (cause) {
+      if (!isCode(cause, 'unavailable')) throw cause
+      const message = `cannot read the volume from its home at ${addr}: ${cause.message}`
+      throw new SwarmError('unavailable', message, { cause })
+    } finally {
+      stream.cancel()
+      channel.close()
+    }
+  }
+}
+
+/** Throws unless the managers let this node remove its volume of this name. */
+export async function releaseVolume(
+  name: string,
+  managers: readonly string[],
+  identity: TransportIdentity,
+): Promise<void> {
+  try {
+    await askManagers(managers, identity, (channel) =>
+      newClient(channel, volumeHomesService).release({ name }, { deadlineMs: CALL_MS }),
+    )
+  } catch (cause) {
+    // Docker answers with 409 Conflict if a volume is in use.
+    if (isCode(cause, 'failed-precondition'))
+      throw new SwarmError('already-exists', `remove ${name}: ${cause.message}`, { cause })
+    throw newUnasked(name, messageOf(cause))
+  }
+}
+
+export function newUnasked(name: string, reason: string): SwarmError {
+  return new SwarmError(
+    'unavailable',
+    `remove ${name}: only the managers know whether a service needs this volume, and they cannot be asked: ${reason}`,
+  )
+}
+
+async function sendAll<T>(
+  stream: ClientStream<unknown, T>,
+  messages: AsyncIterable<T>,
+): Promise<void> {
+  for await (const message of messages) await stream.send(message)
+  stream.end()
+}

@@ -1,0 +1,231 @@
+/** Claims, switches, measures and removes the copies of a volume on one node, with real btrfs. */
+import { existsSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test, vi } from 'vitest'
+import type { Session } from '../../engine/runtime/runtime.ts'
+import type { Backups } from '../../engine/volumes/backup/backups.ts'
+import { Support } from '../../engine/volumes/data/support.ts'
+import { MIB } from '../../lib/amount.ts'
+import { refusal } from '../../lib/errors.ts'
+import { emptyBackupAccess, type VolumeClaim } from '../../proto/gen/volumes.ts'
+import { NODE_VOLUMES_MAX } from '../../rules/node-reports.ts'
+import { NAME, runProgram, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
+
+const MISSING = { retriable: true, message: expect.stringContaining('restore db --replace') }
+const NONE = new Map<string, string>()
+
+function claim(node: VolumeNode, epoch: number, how: Partial<VolumeClaim>, volumeId = 'v1') {
+  const all = { mode: 'existing', fromEpoch: 0, isFirstUse: false, ...how } as const
+  return node.run({ kind: 'claim', volumeId, epoch, claim: all })
+}
+
+describe.each([
+  ['a plain volume', false],
+  ['a volume with snapshots', true],
+])('%s', (_, snapshots) => {
+  test('gets the labels of its first mount only, and is back after a reboot', async () => {
+    const node = await new VolumeNode('a').create(snapshots)
+    const use = (value: string) =>
+      node.store.use(
+        node.store.folderOf(NAME),
+        { labels: new Map([['stack', value]]), options: NONE },
+        async ({ isSubvolume }) => isSubvolume,
+      )
+    expect([await use('first'), await use('second')]).toEqual([snapshots, snapshots])
+    node.reboot()
+    await node.open(1)
+
+    expect((await node.store.get(NAME)).labels).toEqual(new Map([['stack', 'first']]))
+    expect(node.sh('ls -A; cat file')).toBe('file\none')
+    expect(await node.store.measure(NAME)).toBe(4)
+  })
+
+  test.each([
+    ['the whole disk', 'rm -rf named pools'],
+    ['the data', 'rm -rf named/db/_data'],
+    ['the marker', 'rm named/db/copy.json'],
+  ])('is not opened if %s is gone', async (_, damage) => {
+    const node = await new VolumeNode('a').create(snapshots)
+    node.reboot()
+    sh(node.directory, damage)
+    const before = node.list('named/*/*')
+
+    await expect(node.open(1)).rejects.toMatchObject(MISSING)
+    expect(node.list('named/*/*')).toEqual(before)
+  })
+
+  test('is set aside by an empty claim, taken back by its epoch, and deleted only on order', async () => {
+    const node = await new VolumeNode('a').create(snapshots)
+    await claim(node, 2, { mode: 'empty' })
+    await node.open(2)
+    expect(node.sh('ls -A; echo two > file')).toBe('')
+    await claim(node, 2, { mode: 'empty' })
+    await node.run({ kind: 'tidy', epoch: 2 })
+    expect((await node.store.list()).map(({ name }) => name)).toEqual([NAME])
+
+    expect(await claim(node, 3, { fromEpoch: 1 })).toEqual({ hasSnapshots: snapshots })
+    await node.open(3)
+    expect(sh(node.directory, 'cat named/db/_data/file copies/v1.2/_data/file')).toBe('one\ntwo')
+    await expect(node.data.open({ ...node.home, epoch: 2 })).rejects.toThrow('a newer copy')
+
+    node.data.setHomes([])
+    await node.run({ kind: 'tidy', discardEpochs: [2, 3] })
+    expect(node.list('named/* copies/* copies/.[a-z]* pools/*')).toEqual([])
+  })
+
+  test('can be claimed by a new volume after the managers have forgotten it', async () => {
+    const node = await new VolumeNode('a').create(snapshots)
+    node.data.setHomes([])
+
+    expect(await claim(node, 1, { mode: 'any' }, 'v2')).toEqual({ hasSnapshots: snapshots })
+    await node.run({ kind: 'tidy', volumeId: 'v1', discardEpochs: [1] })
+    await node.data.open({ ...node.home, id: 'v2' })
+    expect(node.sh('cat file')).toBe('one')
+  })
+
+  test('is removed only if the managers agree, with its loop file', async () => {
+    const node = await new VolumeNode('a').create(snapshots)
+    await new VolumeNode('b').copy(node, { wantsSnapshots: snapshots })
+    // A restarted daemon does not know its homes yet.
+    node.data.setHomes([])
+    node.release = () => Promise.reject(refusal('a service mounts it'))
+    await expect(node.store.remove(NAME)).rejects.toThrow('a service mounts it')
+    expect(node.sh('cat file')).toBe('one')
+
+    node.release = () => Promise.resolve()
+    await node.store.remove(NAME)
+    expect(node.list('named/* copies/* copies/.[a-z]* pools/*')).toEqual([])
+    await expect.poll(() => sh('/', 'losetup --list')).not.toContain(node.directory)
+  })
+
+  test('is backed up after the command, and restored beside the live copy', async () => {
+    const backups: Pick<Backups, 'backUp' | 'restore'> = {
+      backUp: async ({ folder }) => {
+        node.sh('echo later > dump')
+        return { snapshot: sh(folder, 'cat dump'), bytes: 1 }
+      },
+      restore: async ({ folder }) => ({ snapshot: sh(folder, 'echo old > file; ls'), bytes: 1 }),
+    }
+    const exec = async (_id: string, { args }: { readonly args: readonly string[] }) =>
+      ({
+        copyOutput: (take) => take({ kind: 'stderr', data: Buffer.from('no such table\n') }),
+        waitForExit: async () => Number(node.sh(args.join(' '))),
+        close: () => Promise.resolve(),
+      }) as Session
+    const node: VolumeNode = await new VolumeNode('a', { backups, exec }).create(snapshots)
+    const order = { kind: 'backup', epoch: 1, access: emptyBackupAccess, taskId: 't' } as const
+
+    await expect(node.run({ ...order, command: ['echo 3'] })).rejects.toThrow('3: no such table')
+    const made = await node.run({ ...order, command: ['echo dumped > dump'] })
+    expect(made.snapshot).toBe(snapshots ? 'dumped' : 'later')
+    expect(node.list('pools/*/*/root/snapshots/*')).toEqual([])
+
+    await node.run({ ...order, kind: 'restore', epoch: 2, wantsSnapshots: snapshots })
+    expect(node.sh('cat file')).toBe('one')
+    await node.open(2)
+    expect(node.sh('ls; cat file')).toBe('file\nold')
+  })
+})
+
+test('a claim of an existing volume fails without one, and keeps the files of one', async () => {
+  const node = new VolumeNode('a')
+  await expect(claim(node, 1, {})).rejects.toThrow('it has no volume of this name')
+  await node.store.create({ name: NAME, labels: NONE, options: NONE })
+  node.sh('echo mine > file')
+
+  await claim(node, 1, {})
+  await node.open(1)
+  expect(node.sh('cat file')).toBe('mine')
+})
+
+test('names and ids from the managers cannot leave the folder of the volumes', async () => {
+  const node = new VolumeNode('a')
+
+  await expect(node.run({ kind: 'tidy', volumeId: '../x' })).rejects.toThrow('no valid name or id')
+  await expect(node.run({ kind: 'claim', name: '..' })).rejects.toThrow('no valid name or id')
+})
+
+test('a switch waits for running containers, and finishes after a crash between its renames', async () => {
+  const node = await new VolumeNode('a').create(false)
+  await node.copy(node, { epoch: 2 })
+  node.users = [{ taskId: 'writer', names: [NAME], state: 'started' }]
+  await expect(node.open(2)).rejects.toThrow('container writer still runs')
+
+  // A container that started after the crash has created a volume of this name.
+  sh(node.directory, 'mv named/db copies/v1.1; mkdir -p named/db/_data; touch named/db/_data/x')
+  node.users = [{ taskId: 'writer', names: [NAME], state: 'ended' }]
+  await node.open(2)
+  expect(node.sh('ls')).toBe('file')
+  expect(node.list('copies/db.unknown.*/_data/x')).toHaveLength(1)
+})
+
+test('a loop file is preallocated, has direct I/O, grows, and must exist', async () => {
+  const node = await new VolumeNode('a').create(true)
+  const image = join(node.directory, node.list('pools/db/*/image').join())
+  const allocated = (): number => statSync(image).blocks * 512
+  expect(allocated()).toBeGreaterThanOrEqual(SIZE_BYTES)
+  expect(sh('/', `losetup --noheadings --output DIO,AUTOCLEAR -j ${image}`)).toMatch(/^1 +1$/)
+  expect(node.sh('findmnt --noheadings --output OPTIONS --target .')).not.toContain('discard=')
+
+  node.sh('fstrim .')
+  const sizeBytes = SIZE_BYTES + 64 * MIB
+  const usage = await node.run({ kind: 'measure', epoch: 1, sizeBytes })
+  expect(usage.capacityBytes).toBe(sizeBytes)
+  expect(allocated()).toBeGreaterThanOrEqual(sizeBytes)
+
+  sh('/', `rm ${image}`)
+  await expect(node.open(1)).rejects.toMatchObject(MISSING)
+})
+
+test('a loop file that does not fit on the disk is refused, and leaves nothing', async () => {
+  const node = new VolumeNode('a', { disk: 'tmpfs' })
+
+  await expect(node.create(true)).rejects.toThrow(/volume db needs .* but only .* are free/)
+  expect(node.list('named/* pools/*')).toEqual([])
+})
+
+test("a Docker Engine's volume is claimed, measured and moved, and its files stay", async () => {
+  const other = await new VolumeNode('engine').create(false, 'head -c 1048576 /dev/zero > file')
+  const options = new Map(Object.entries({ type: 'none', o: 'bind', device: other.files }))
+  const node = new VolumeNode('a', {
+    engine: { findVolume: async () => ({ labels: NONE, options }) },
+  })
+  await claim(node, 1, {})
+  await node.open(1)
+  expect((await node.run({ kind: 'measure', epoch: 1 })).usedBytes).toBeGreaterThan(MIB)
+
+  await node.copy(node, { epoch: 2 })
+  await node.open(2)
+  await node.run({ kind: 'tidy', epoch: 2, discardEpochs: [1] })
+  expect([node.sh('ls'), existsSync(join(other.files, 'file'))]).toEqual(['file', true])
+})
+
+test('the description lists programs and named volumes, and says if the list is partial', async () => {
+  const node = await new VolumeNode('a').create(false)
+  const tmpfs = new Map(Object.entries({ type: 'tmpfs', device: 'tmpfs' }))
+  const onChange = vi.fn(() => Promise.resolve())
+  node.store.watch(onChange)
+  await node.store.create({ name: 'shared', labels: NONE, options: tmpfs })
+  expect(onChange).toHaveBeenCalled()
+  const describeWith = (names: readonly string[] | undefined) => {
+    const listVolumes = async () =>
+      names?.map((name) => ({ name, labels: NONE, options: NONE })) ?? Promise.reject(new Error())
+    const { directory } = node
+    return new Support({ host: { run: runProgram }, directory, engine: { listVolumes } }).describe()
+  }
+
+  expect(await describeWith(['old', 'shared'])).toEqual({
+    rsync: true,
+    btrfs: true,
+    restic: true,
+    isPartial: false,
+    volumes: [
+      { name: NAME, hasOptions: false },
+      { name: 'old', hasOptions: false },
+      { name: 'shared', hasOptions: true },
+    ],
+  })
+  expect((await describeWith(undefined)).isPartial).toBe(true)
+  const many = await describeWith(Array.from({ length: NODE_VOLUMES_MAX }, (_, at) => `v${at}`))
+  expect([many.isPartial, many.volumes.length]).toEqual([true, NODE_VOLUMES_MAX])
+})
