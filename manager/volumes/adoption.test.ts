@@ -5,7 +5,7 @@ import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import type { Cluster, Node } from '../../proto/gen/objects.ts'
 import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
 import { cluster, service, storeWith, task } from '../../test/build.ts'
-import { holding, specOf, VolumeSwarm, volumeNode } from '../../test/volume-swarm.ts'
+import { holding, specOf, VolumeSwarm, volumeMount, volumeNode } from '../../test/volume-swarm.ts'
 import { findVolumeRule } from '../model/volumes/placement.ts'
 
 /** Returns a swarm of cluster version 3. `db` runs on n2, and has left a copy on n1. */
@@ -99,19 +99,15 @@ test('the scheduler gives no home to a volume whose copy is not adopted yet', ()
   expect(rule).toEqual({ kind: 'wait', reason: 'volume data is being set up' })
 })
 
-test('a helper on another node keeps running, and does not take the home when the database goes', () => {
+test('a reader on another node keeps running, and does not take the home when the database goes', () => {
   const swarm = beforeUpgrade()
-  swarm.create('helper', {
-    on: 'n3',
-    mounts: [{ ...defined(specOf('db').task?.container?.mounts[0], 'a mount'), readOnly: true }],
-  })
+  swarm.create('reader', { mounts: [volumeMount('data', { readOnly: true })] })
   upgrade(swarm).pass(MINUTE_MS)
-  const upgraded = [swarm.where('db'), swarm.where('helper'), swarm.volume().outcomes]
-  swarm.held.add('copy')
+  const upgraded = [swarm.where('db'), swarm.where('reader')]
 
   swarm.remove('db')
 
-  expect(upgraded).toEqual([['n2'], ['n3'], []])
+  expect(upgraded).toEqual([['n2'], ['n1']])
   expect(swarm.volume()).toMatchObject({ nodeId: 'n2', epoch: 1 })
 })
 

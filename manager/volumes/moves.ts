@@ -28,12 +28,15 @@ export const moveIfDue: Step = (round, volume) => {
   if (cause === undefined) return {}
   const retryMs = Math.max(...group.map(getRetryMs))
   if (now < retryMs) return { hindrance: describeFailure(group), nextMs: retryMs }
+  // Ranking the targets reads all tasks, so a volume that must wait for its turn leaves that out.
+  if (isCrowded(view, [home.id])) return { nextMs: now + RECHECK_MS }
   const targets = cause === 'snapshots' ? [home] : listTargets(view, group)
   let obstacle: string | undefined
   for (const node of targets) {
     const plan = planMove(view, group, node)
     if (typeof plan === 'string') obstacle ??= plan
-    else if (isCrowded(view, plan)) return { nextMs: now + RECHECK_MS }
+    else if (isCrowded(view, [node.id, ...plan.volumes.map(({ nodeId }) => nodeId)]))
+      return { nextMs: now + RECHECK_MS }
     else return { volumes: beginMove(round, plan, cause) }
   }
   const what = cause === 'snapshots' ? 'get snapshots' : 'move'
@@ -117,8 +120,7 @@ function describeFailure(group: readonly SwarmVolume[]): string {
 }
 
 /** A node takes part in one such move at a time, which spares its disk and counts its room once. */
-function isCrowded(view: View, { volumes, target }: MovePlan): boolean {
-  const nodeIds = [target.id, ...volumes.map(({ nodeId }) => nodeId)]
+function isCrowded(view: View, nodeIds: readonly string[]): boolean {
   return ['preparing', 'stopping', 'finishing']
     .flatMap((phase) => [...view.volumes.by('phase', phase)])
     .some(

@@ -90,8 +90,16 @@ function listBound(view: View, volume: SwarmVolume, uses: readonly Use[]): reado
   const { name, nodeId, settings } = volume
   const replicated = uses.filter(({ service }) => !isGlobal(service))
   const together = replicated.filter((use) => !isSpread(use))
-  const [first, ...others] = together.length > 0 ? together : replicated
+  const home = view.nodes.get(nodeId)
+  const isAway = ({ service }: Use): boolean =>
+    home !== undefined && !matchesPlacement(service, home)
+  // Such a service has data of its own on another node, which a move to there would replace.
+  const hasOwnCopy = (use: Use): boolean =>
+    volume.otherServiceIds.includes(use.service.id) && isAway(use)
+  const eligible = together.length > 0 ? together : replicated
+  const first = eligible.find((use) => !hasOwnCopy(use))
   if (first === undefined || settings?.perNode) return []
+  const others = eligible.filter((use) => use !== first && (isAway(first) || !hasOwnCopy(use)))
   const isOwned = needsHome(settings) || uses.some((use) => isOwner(volume, use))
   if (!isOwned || isShared(view, name, nodeId)) return []
   const bound = [first]

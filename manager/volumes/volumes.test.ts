@@ -344,6 +344,38 @@ describe('other users of a volume', () => {
     expect(swarm.volume().otherServiceIds).toEqual([swarm.service('b').id])
   })
 
+  test.each<[string, (swarm: VolumeSwarm) => void]>([
+    ['is removed', (swarm) => swarm.remove('a')],
+    ['loses its constraint', (swarm) => swarm.update('a', {})],
+  ])('a pinned service keeps its own copy when the user of the home %s', (_name, happen) => {
+    const swarm = new VolumeSwarm()
+    swarm.create('a', { on: 'n1' })
+    swarm.create('b', { on: 'n2' })
+    const tasks = swarm.running('b')
+
+    happen(swarm)
+    swarm.pass(MINUTE_MS)
+
+    expect([swarm.running('b'), swarm.volume().nodeId]).toEqual([tasks, 'n1'])
+  })
+
+  test('services that are pinned to another node one after the other take their volume along', () => {
+    const swarm = new VolumeSwarm()
+    swarm.createAll({ a: { on: 'n1' }, b: { on: 'n1' } })
+    const [first, second] =
+      swarm.volume().users[0]?.serviceId === swarm.service('a').id ? ['a', 'b'] : ['b', 'a']
+
+    for (const name of [second, first]) swarm.update(name ?? '', { on: 'n2' })
+    swarm.pass(MINUTE_MS)
+
+    expect([swarm.where('a'), swarm.where('b'), swarm.volume().nodeId]).toEqual([
+      ['n2'],
+      ['n2'],
+      'n2',
+    ])
+    expect(swarm.volume().users).toHaveLength(2)
+  })
+
   test('replicas that lose their mount are replaced by their update alone', () => {
     const swarm = new VolumeSwarm()
     swarm.create('web')
