@@ -17,7 +17,7 @@ import type { FromContainer, ToContainer } from '../proto/gen/container-streams.
 import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'
 import type { NetworkChange } from '../proto/gen/dispatcher.ts'
 import type { LogLine } from '../proto/gen/logs.ts'
-import type { Health, Network, NextRoot, RootCa, Task } from '../proto/gen/objects.ts'
+import type { Health, Network, NextRoot, RootCa, Service, Task } from '../proto/gen/objects.ts'
 import type { ClusterSpec } from '../proto/gen/specs.ts'
 import type { Availability } from '../proto/gen/types.ts'
 import type { UsageHistory } from './usage-history.ts'
@@ -122,6 +122,8 @@ export interface Backend {
    * resulting cluster state without storing it.
    */
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
+  /** Returns the state in which the volumes of these services know their settings and users. */
+  forecastVolumes(view: View, services: readonly Service[]): View
   /**
    * Returns the CPU and memory usage history of nodes and services, as collected by this manager.
    * `nowMs` is the current time, from the same clock as the samples' timestamps. Throws

@@ -4,15 +4,19 @@
  * no time: outdated tasks free their resources immediately, and no service waits for another.
  */
 import { newSeededRandom } from '../lib/random.ts'
+import type { Service } from '../proto/gen/objects.ts'
 import { isWanted } from '../proto/task-state.ts'
 import { ControlLoops } from './control-loops.ts'
 import { newLoops } from './handlers.ts'
+import { supportsVersion, VOLUMES_SINCE } from './model/cluster-version.ts'
 import { newDirtyTest } from './model/outdated-task.ts'
 import { isWaiting } from './model/start-order.ts'
 import { isOfOldIteration } from './model/task.ts'
 import type { Change } from './store/change.ts'
 import { Draft } from './store/draft.ts'
 import type { View } from './store/view.ts'
+import { MountIndex } from './volumes/mount-index.ts'
+import { reconcileUsers } from './volumes/users.ts'
 
 /** The names of the control loops that create tasks and choose nodes for them. */
 const LOOPS: readonly string[] = [
@@ -44,6 +48,28 @@ export function forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
     if (run === undefined) break
     draft.apply(run.outcome.changes)
     loops.noteChanges(run.outcome.changes, run.name)
+  }
+  return draft.view
+}
+
+/**
+ * Predicts the settings and users of the volumes that these services mount. It places no task, so it
+ * is cheap enough for the reply to every deployment.
+ */
+export function forecastVolumes(view: View, services: readonly Service[]): View {
+  if (!supportsVersion(view, VOLUMES_SINCE)) return view
+  const index = new MountIndex()
+  const none = new Set<string>()
+  const ids = new Set(services.map(({ id }) => id))
+  const draft = new Draft(view)
+  const round = { view, random: newSeededRandom(view.index) }
+  for (const name of new Set(
+    index.update(view, { all: true, ids: { services: none, tasks: none } }),
+  )) {
+    const uses = index.listUses(view, name)
+    const change =
+      uses.some(({ service }) => ids.has(service.id)) && reconcileUsers(round, name, uses)
+    if (change) draft.apply([change])
   }
   return draft.view
 }

@@ -25,12 +25,12 @@ import { readText } from '../lib/io/read-text.ts'
 import type { Log } from '../lib/log.ts'
 import { expectedNetworks } from '../manager/expected-networks.ts'
 import { localCaller } from '../manager/manager.ts'
-import { forecastTasks } from '../manager/placement-forecast.ts'
+import { forecastTasks, forecastVolumes } from '../manager/placement-forecast.ts'
 import type { View } from '../manager/store/view.ts'
 import type { Delivery } from '../manager/store/watch.ts'
 import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'
 import type { NetworkChange } from '../proto/gen/dispatcher.ts'
-import type { Health, Network, Task } from '../proto/gen/objects.ts'
+import type { Health, Network, Service, Task } from '../proto/gen/objects.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { ContainerStreams } from './agent/container-streams.ts'
 import { parseAddress } from './io/address.ts'
@@ -110,6 +110,7 @@ const noImages: LocalImages = {
       `cannot look up ${image} in a registry: this node does not pull images`,
     )
   },
+  findVolumes: async () => undefined,
   login: async () => refuseImages(),
   measure: async () => 0,
 }
@@ -290,6 +291,10 @@ export class NodeBackend implements Backend {
 
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View {
     return forecastTasks(view, serviceIds)
+  }
+
+  forecastVolumes(view: View, services: readonly Service[]): View {
+    return forecastVolumes(view, services)
   }
 
   expectedNetworks(view: View): (nodeId: string) => readonly NetworkChange[] {

@@ -30,7 +30,7 @@ import { handleWrite, newLoops } from '../manager/handlers.ts'
 import { trustedRoots } from '../manager/model/keys/root-ca.ts'
 import { getUnlockKey, newUnlockKey } from '../manager/model/keys/unlock-key.ts'
 import { getState, withStatus } from '../manager/model/task.ts'
-import { forecastTasks } from '../manager/placement-forecast.ts'
+import { forecastTasks, forecastVolumes } from '../manager/placement-forecast.ts'
 import type { Change } from '../manager/store/change.ts'
 import type { Handled } from '../manager/store/handler.ts'
 import { Store } from '../manager/store/store.ts'
@@ -51,6 +51,7 @@ import {
   type Health,
   type Network,
   type RootCa,
+  type Service,
   type Task,
 } from '../proto/gen/objects.ts'
 import { isTerminal } from '../proto/task-state.ts'
@@ -186,6 +187,10 @@ export class TestBackend implements Backend {
 
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View {
     return forecastTasks(view, serviceIds)
+  }
+
+  forecastVolumes(view: View, services: readonly Service[]): View {
+    return forecastVolumes(view, services)
   }
 
   expectedNetworks(view: View): ReturnType<Backend['expectedNetworks']> {

@@ -32,6 +32,8 @@ export class TestImages implements LocalImages {
    * Returns whether the registry refuses a request's credentials. Tests may override this function.
    */
   isRefused: (request: PullRequest) => boolean = () => false
+  /** The `VOLUME` paths of images, by name. */
+  readonly volumes: Map<string, readonly string[]> = new Map()
   readonly logins: { readonly registry: string; readonly registryAuth: string }[] = []
   /** The recorded image pulls, in arrival order. */
   readonly pulls: (PullRequest & { readonly signal: AbortSignal })[] = []
@@ -110,6 +112,10 @@ export class TestImages implements LocalImages {
     const resolved = this.registry.get(image)
     if (resolved !== undefined && !(resolved instanceof SwarmError)) return resolved
     throw resolved ?? new SwarmError('already-exists', `image ${image} was loaded here`)
+  }
+
+  async findVolumes(image: string): Promise<readonly string[] | undefined> {
+    return this.volumes.get(image)
   }
 
   async login(registry: string, registryAuth: string): Promise<void> {

@@ -1,7 +1,9 @@
 /** A fake swarm of three nodes and a project folder, for tests that deploy the stack `shop`. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { request } from 'node:http'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { json } from 'node:stream/consumers'
 import { assert } from '../lib/assert.ts'
 import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
 import type { View } from '../manager/store/view.ts'
@@ -51,6 +53,17 @@ export class StackSwarm {
     if (file !== undefined) this.write({ 'compose.yaml': file })
     const usual = ['--resolve-image', 'never', '--detach', '--file', this.pathOf('compose.yaml')]
     return this.cli.run('stack', 'deploy', ...usual, ...flags, 'shop')
+  }
+
+  /** Sends a request without the headers of tsswarm's own client, and returns the reply. */
+  postAsDocker(path: string, body: unknown): Promise<unknown> {
+    const socketPath = this.cli.host.replace('unix://', '')
+    const headers = { 'content-type': 'application/json' }
+    return new Promise((resolve, reject) =>
+      request({ socketPath, path, method: 'POST', headers }, (reply) => resolve(json(reply)))
+        .on('error', reject)
+        .end(JSON.stringify(body)),
+    )
   }
 
   view(): View {

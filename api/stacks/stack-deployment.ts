@@ -11,6 +11,7 @@ import { planDeployment } from '../../manager/requests/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { ObjectChange, StackDeploy, WriteReply } from '../../proto/gen/control.ts'
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
+import type { ApiRequest } from '../request.ts'
 import type { Api } from '../route.ts'
 import { wantedNetwork } from '../shape/network.ts'
 import { serviceSpec } from '../shape/service-spec.ts'
@@ -26,8 +27,9 @@ import {
   text,
 } from '../shape/shape.ts'
 import { configSpec, secretSpec } from '../shape/specs.ts'
+import { describeData, describeStoredData, lookUpImages, NOTES_PROPERTIES } from './data-notes.ts'
 import { newPlanContext } from './plan-context.ts'
-import { describePlan } from './stack-plan.ts'
+import { describePlan, forecastPlan } from './stack-plan.ts'
 
 type Deployed = { readonly spec: ServiceSpec | undefined; readonly registryAuth: string }
 
@@ -90,6 +92,7 @@ export const CHANGES_SCHEMA: JsonObject & {
       items: textSchema,
       description: 'for a plan: services that were changed in other ways since that revision',
     },
+    ...NOTES_PROPERTIES,
     Changes: {
       type: 'array',
       items: {
@@ -192,19 +195,35 @@ export function readDeployment(name: string, body: unknown): StackDeploy {
 }
 
 /** Deploys a stack, and returns what was changed. It does not wait for the tasks. */
-export async function applyDeployment(api: Api, stackDeploy: StackDeploy): Promise<JsonObject> {
-  const reply = await api.backend.write({ kind: 'stackDeploy', stackDeploy })
-  return describeReply(api, stackDeploy.name, reply)
+export async function applyDeployment(
+  api: Api,
+  ask: ApiRequest,
+  stackDeploy: StackDeploy,
+): Promise<JsonObject> {
+  const { backend } = api
+  const lookup = lookUpImages(backend, stackDeploy.services)
+  const reply = await backend.write({ kind: 'stackDeploy', stackDeploy })
+  const changes = await describeReply(api, stackDeploy.name, reply)
+  const subjects = await lookup
+  return { ...changes, ...(await describeStoredData(backend, ask, subjects, { wantsNotes: true })) }
 }
 
 /** Returns the changes that a deployment would make, without storing them. */
-export function describeDeployment(api: Api, view: View, request: StackDeploy): JsonObject {
+export async function describeDeployment(
+  api: Api,
+  ask: ApiRequest,
+  request: StackDeploy,
+): Promise<JsonObject> {
+  const subjects = await lookUpImages(api.backend, request.services)
+  const view = await api.backend.read('linearizable')
   const plan = planDeployment(view, request, newPlanContext(view, api.wallMs()))
+  const later = forecastPlan(api.backend, plan)
   return {
     Name: request.name,
     Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
     ChangedSince: listChangedSince(view, request.name),
-    Changes: describePlan(view, plan, (after, ids) => api.backend.forecastTasks(after, ids)),
+    Changes: describePlan(view, plan, later),
+    ...describeData(ask, { now: view, later }, subjects),
   }
 }
 

@@ -21,17 +21,22 @@ export type Difference = {
   readonly After?: unknown
 }
 
+/** Returns the state that the cluster would reach after the changes. */
+export function forecastPlan(backend: Backend, { outcomes, after }: PlannedChanges): View {
+  const changed = outcomes.filter(({ kind, action }) => kind === 'service' && action !== 'none')
+  const ids = new Set(changed.map(({ id }) => id))
+  return ids.size === 0 ? after : backend.forecastTasks(after, ids)
+}
+
 /**
  * Returns the objects that deploying the stack would change, each with its changed fields and the
- * number of tasks that would restart or stop.
+ * number of tasks that would restart or stop. `later` comes from `forecastPlan`.
  */
 export function describePlan(
   view: View,
   { outcomes, after }: PlannedChanges,
-  forecast: Backend['forecastTasks'],
+  later: View,
 ): readonly JsonObject[] {
-  const changed = outcomes.filter(({ kind, action }) => kind === 'service' && action !== 'none')
-  const later = changed.length === 0 ? after : forecast(after, new Set(changed.map(({ id }) => id)))
   return outcomes.map(({ kind, name, id, action }) => {
     const head = { Kind: kind, Name: name, ID: action === 'create' ? '' : id, Action: action }
     if (kind !== 'service' || action === 'none') return head

@@ -18,6 +18,7 @@ import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { LOG_FLAGS } from '../log-flags.ts'
 import { withClosedNote } from '../service/closed-ports.ts'
 import { CREATE_FLAGS, REFUSED, UPDATE_FLAGS, WAIT_FLAGS } from '../service/flags.ts'
+import { printNotes } from '../stack/print-notes.ts'
 import {
   fetchNames,
   formatPortRanges,
@@ -68,7 +69,7 @@ const createCommand: CommandSpec = {
     if (flags.has('plan')) return planService({ flags, world, client }, { Spec: spec })
     const reply = await client.post('/services/create', { body: spec, headers })
     const id = textAt(reply, 'ID')
-    for (const warning of listAt(reply, 'Warnings')) world.warn(String(warning))
+    printNotes(world, reply, '')
     await finish({ flags, world, client }, { id, ref: id, output: reply })
   },
 }
@@ -114,7 +115,7 @@ const updateCommand: CommandSpec = {
       return planService({ flags, world, client }, { ID: textAt(service, 'ID'), Spec: spec })
     }
     const { id, reply } = await updateService(client, ref, edit)
-    for (const warning of listAt(reply, 'Warnings')) world.warn(String(warning))
+    printNotes(world, reply, '')
     await finish({ flags, world, client }, { id, ref, output: { ID: id } })
   },
 }
@@ -410,7 +411,7 @@ async function rollBack(
     async (spec) => ({ spec, headers: {} }),
     'previous',
   )
-  for (const warning of listAt(reply, 'Warnings')) world.warn(String(warning))
+  printNotes(world, reply, '')
   await finish({ flags, world, client }, { id, ref, output: { ID: id }, isRollback: true })
 }
 

@@ -14,7 +14,7 @@ import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
 import { isCode, messageOf } from '../../lib/errors.ts'
 import { at, type Json, listAt, parseJson, setAt, textAt } from '../../lib/json/json.ts'
 import { fullNameOf, type ServiceBuild } from '../../lib/stack/map-build.ts'
-import { BUILD_LABEL } from '../../lib/stack/mapping.ts'
+import { BUILD_LABEL, PLANNED_DIGEST } from '../../lib/stack/mapping.ts'
 import {
   type ContextFiles,
   hashContext,
@@ -27,9 +27,6 @@ import { transfer } from '../image/transfer.ts'
 import { pinImage } from '../service/image-digest.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
-
-/** The placeholder digest that `stack plan` uses for images that a real deployment would build. */
-export const PLANNED_DIGEST: string = `sha256:${'0'.repeat(64)}`
 
 export type BuiltImages = {
   /**

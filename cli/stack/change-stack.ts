@@ -4,6 +4,7 @@
 import { at, type Json, listAt, textAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { parseDuration } from '../text/units.ts'
+import { printNotes } from './print-notes.ts'
 import { waitForStack } from './wait-for-stack.ts'
 
 /**
@@ -21,6 +22,7 @@ export async function changeStack(
   const reply = await send()
   if (flags.has('json')) world.print(JSON.stringify(reply))
   else printChanges(reply, world.print)
+  printNotes(world, reply)
   if (flags.has('detach')) return
   const services = listAt(reply, 'Changes').filter(
     (change) => textAt(change, 'Kind') === 'service' && textAt(change, 'Action') !== 'remove',

@@ -8,8 +8,11 @@ import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
 import { network } from '../../test/build.ts'
 import { CliSwarm } from '../../test/cli-world.ts'
 
-const LABEL_NOTE =
-  'note: web: security_opt.label has no effect: containers run without SELinux labels\n'
+const NOTES = `note: web: security_opt.label has no effect: containers run without SELinux labels
+note: volume shop_data is separate on each node, because shop_web has 3 replicas
+note: volume shop_nfs has no home, because its driver options say where its data is
+note: volume old is separate on each node, because shop_web has 3 replicas
+`
 
 const FILE = fileURLToPath(new URL('./testdata/many-keys.yaml', import.meta.url))
 
@@ -57,7 +60,7 @@ test('deploying an exported stack changes nothing', async () => {
     writeFileSync(join(folder, 'exported.yaml'), exported.out)
     const again = await swarm.run(...deploy, join(folder, 'exported.yaml'), 'shop')
 
-    expect([first.code, first.err]).toEqual([0, LABEL_NOTE])
+    expect([first.code, first.err]).toEqual([0, NOTES])
     expect([exported.code, exported.err]).toEqual([0, ''])
     expect(exported.out).toContain('PRICE: 5$$')
     expect(again.out).toBe('stack shop: nothing has changed, revision 1\n')

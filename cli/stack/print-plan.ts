@@ -2,6 +2,7 @@
 import { at, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { exitWith } from '../usage-error.ts'
+import { printNotes } from './print-notes.ts'
 
 const CHANGES_EXIT_CODE = 2
 
@@ -24,6 +25,7 @@ export function printPlan(
     if (changes.length === 0) world.print(`${kind} ${textAt(plan, 'Name')}: no changes`)
     for (const line of changes.flatMap(describeChange)) world.print(line)
   }
+  printNotes(world, plan)
   if (changes.length > 0) throw exitWith(CHANGES_EXIT_CODE)
 }
 

@@ -43,6 +43,7 @@ import type { LocalImages } from '../runtime/node-stores.ts'
 import { importArchive } from './archive.ts'
 import { PARENT_LABEL } from './build-images.ts'
 import { commitContainer } from './commit.ts'
+import { DeclaredVolumes } from './declared-volumes.ts'
 import { type ExportedImage, exportImages } from './export.ts'
 import { parseImageDetails } from './format/details.ts'
 import { listChainIds, parseManifest } from './format/manifest.ts'
@@ -105,6 +106,7 @@ export class ContainerdImageStore implements LocalImages {
   readonly #client: ContainerdClient
   readonly #images: Images
   readonly #options: ImageStoreOptions
+  readonly #volumes: DeclaredVolumes
   /**
    * A cache of layer sizes from the last listing of images, by layer ID. Layers never change, so
    * their sizes stay valid.
@@ -115,6 +117,7 @@ export class ContainerdImageStore implements LocalImages {
     this.#client = client
     this.#images = images
     this.#options = options
+    this.#volumes = new DeclaredVolumes(images, options.registry)
   }
 
   async list(): Promise<readonly NodeImage[]> {
@@ -308,8 +311,14 @@ export class ContainerdImageStore implements LocalImages {
     return this.#options.registry.listTags({ reference, credentials, signal })
   }
 
-  resolve(request: PullRequest): Promise<ResolvedImage> {
-    return this.#images.resolve(request)
+  async resolve(request: PullRequest): Promise<ResolvedImage> {
+    const resolved = await this.#images.resolve(request)
+    if (resolved.isLoaded !== true) this.#volumes.noteResolved(request, resolved.digest)
+    return resolved
+  }
+
+  findVolumes(image: string): Promise<readonly string[] | undefined> {
+    return this.#volumes.find(image)
   }
 
   async login(registry: string, registryAuth: string): Promise<void> {

@@ -16,6 +16,7 @@ import type {
   ImagePeers,
   ImageSharing,
 } from '../runtime/image-sharing.ts'
+import { readDeclaredVolumes } from './declared-volumes.ts'
 import { MANIFEST_TYPES } from './format/manifest.ts'
 import type { Images } from './images.ts'
 
@@ -35,6 +36,8 @@ export class SharedImages implements ImageSharing {
   readonly #client: ContainerdClient
   readonly #images: Images
   readonly #store: string
+  /** The `VOLUME` paths of the images in the last list, by digest. */
+  #volumes: ReadonlyMap<string, readonly string[]> = new Map()
 
   /**
    * `store` is the folder with containerd's blobs. It lets this node serve blobs that are still
@@ -81,7 +84,7 @@ export class SharedImages implements ImageSharing {
     const { images } = await this.#client.images.list({ filters: [] }, inNamespace())
     const changedMs = ({ updatedAt }: Image): number =>
       (updatedAt?.seconds ?? 0) * 1_000 + (updatedAt?.nanos ?? 0) / 1e6
-    return images
+    const loaded = images
       .toSorted((a, b) => changedMs(b) - changedMs(a))
       .flatMap(({ name, labels, target }) => {
         const isUsable = isFullName(name) && MANIFEST_TYPES.includes(target?.mediaType ?? '')
@@ -90,6 +93,16 @@ export class SharedImages implements ImageSharing {
           { name, digest: target.digest, mediaType: target.mediaType, sizeBytes: target.size },
         ]
       })
+    const volumes = new Map<string, readonly string[]>()
+    for (const image of loaded) {
+      // A damaged image must not keep the node from describing itself.
+      const paths =
+        this.#volumes.get(image.digest) ??
+        (await readDeclaredVolumes(this.#images, image.name, image).catch(() => undefined))
+      if (paths !== undefined) volumes.set(image.digest, paths)
+    }
+    this.#volumes = volumes
+    return loaded.map((image) => ({ ...image, volumes: volumes.get(image.digest) ?? [] }))
   }
 
   watchLoaded(onChange: () => Promise<void>): void {

@@ -100,6 +100,11 @@ export interface LocalImages {
    */
   resolve(request: PullRequest): Promise<ResolvedImage>
   /**
+   * Returns the paths that an image declares with `VOLUME`. Returns undefined unless this node has
+   * the image or has resolved its digest.
+   */
+  findVolumes(image: string): Promise<readonly string[] | undefined>
+  /**
    * Checks credentials with the registry. `registryAuth` has the format of the HTTP header
    * X-Registry-Auth.
    */

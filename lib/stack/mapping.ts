@@ -46,6 +46,9 @@ export type Rule = (value: Json, context: ServiceContext) => readonly Setting[]
  */
 export const BUILD_LABEL = 'tsswarm.build'
 
+/** The placeholder digest that `stack plan` uses for images that a real deployment would build. */
+export const PLANNED_DIGEST: string = `sha256:${'0'.repeat(64)}`
+
 /**
  * Returns an error that rejects the service's Compose setting at `path`, citing its file and line.
  */

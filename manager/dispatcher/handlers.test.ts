@@ -79,6 +79,7 @@ const LOADED = {
   digest: `sha256:${'a'.repeat(64)}`,
   sizeBytes: 500,
   mediaType: 'application/vnd.oci.image.manifest.v1+json',
+  volumes: [],
 }
 const KEY = { publicKey: `${'k'.repeat(42)}A=`, port: 51_820, generation: 1 }
 
@@ -146,6 +147,20 @@ test.each([
   const { changes } = handleNodeLeave(view, { nodeId: 'n1', ...leave }, CONTEXT)
   expect(changes).toMatchObject([
     { object: { description: { attachments: new Array(count).fill(GUEST) } } },
+  ])
+})
+
+test.each([
+  [3, []],
+  [4, ['/data']],
+])('at version %d, the stored VOLUME paths of an image are %j', (clusterVersion, volumes) => {
+  const loadedImages = [{ ...LOADED, volumes: ['/data', '/a\nb'] }]
+  const description = { ...emptyNodeDescription, hostname: 'h1', loadedImages }
+  const clusters = [{ ...cluster(), clusterVersion }]
+  const view = storeWith({ nodes: [node({ id: 'n1' })], clusters }).view()
+
+  expect(handleNodeRegister(view, { ...REGISTER, description }, CONTEXT).changes).toMatchObject([
+    { object: { description: { loadedImages: [{ volumes }] } } },
   ])
 })
 

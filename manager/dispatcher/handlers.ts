@@ -15,6 +15,7 @@ import type { NodeLeave, NodeRegister, StatusReport } from '../../proto/gen/cont
 import type {
   ClosedPort,
   Health,
+  LoadedImage,
   Node,
   NodeDescription,
   NodeStatus,
@@ -49,6 +50,7 @@ const HOST_PORTS_MAX = 1_024
 const NETWORKS_MAX = 16
 const HEALTH_RESULTS_MAX = 5
 const WARNINGS_MAX = 100
+const IMAGE_VOLUMES_MAX = 8
 /**
  * Empty values for the node description fields that were added in cluster version 3. Older managers
  * do not know these fields. Until the cluster is upgraded to version 3, these empty values
@@ -79,7 +81,7 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
     ...reported,
     warnings: reported.warnings.slice(0, WARNINGS_MAX).map(shortenText),
     closedPorts: reported.closedPorts.slice(0, CLOSED_PORTS_MAX).map(shortenReason),
-    loadedImages: reported.loadedImages.slice(0, LOADED_IMAGES_MAX),
+    loadedImages: reported.loadedImages.slice(0, LOADED_IMAGES_MAX).map(shortenVolumes),
   }
   if (description !== undefined && !isEqual(description, node.description))
     checkDescription(node.id, description, view.nodes.list())
@@ -208,8 +210,15 @@ function toSupported(
   description: NodeDescription | undefined,
 ): NodeDescription | undefined {
   if (description === undefined || supportsVersion(view, VOLUMES_SINCE)) return description
-  const older = { ...description, volumeSupport: undefined }
+  const loadedImages = description.loadedImages.map((image) => ({ ...image, volumes: [] }))
+  const older = { ...description, loadedImages, volumeSupport: undefined }
   return supportsVersion3(view) ? older : { ...older, ...BEFORE_VERSION_3 }
+}
+
+/** The paths are shown to users, and a node must not fill the store with them. */
+function shortenVolumes(image: LoadedImage): LoadedImage {
+  const volumes = image.volumes.filter((path) => /^\P{Cc}{1,200}$/u.test(path))
+  return { ...image, volumes: volumes.slice(0, IMAGE_VOLUMES_MAX) }
 }
 
 function toSupportedStatus(view: View, status: TaskStatus): TaskStatus {

@@ -18,6 +18,7 @@ const LOADED = {
   digest: DIGEST,
   sizeBytes: 500,
   mediaType: 'application/vnd.oci.image.manifest.v1+json',
+  volumes: [],
 }
 
 function newNode(id: string, part: Parameters<typeof node>[0] = {}): Node {

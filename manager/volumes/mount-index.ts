@@ -13,6 +13,8 @@ import type { View } from '../store/view.ts'
 type Place = { readonly slot: number; readonly mount: VolumeMount }
 export type Use = Place & { readonly service: Service }
 
+type Changes = { readonly all: boolean; readonly ids: Pick<Changed['ids'], 'services' | 'tasks'> }
+
 export class MountIndex {
   /** For each service that mounts a volume, its mounts by their names. */
   readonly #byService = new Map<string, ReadonlyMap<string, Place>>()
@@ -23,7 +25,7 @@ export class MountIndex {
   readonly #perSlot = new Set<string>()
 
   /** Takes in the changes of a round, and returns the names that they concern. */
-  update(view: View, { all, ids }: Changed): readonly string[] {
+  update(view: View, { all, ids }: Changes): readonly string[] {
     const serviceIds = new Set(
       all ? [...this.#byService.keys(), ...[...view.services.list()].map(({ id }) => id)] : [],
     )

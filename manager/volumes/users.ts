@@ -23,7 +23,7 @@ import { updateVolume } from './step.ts'
 
 /** Returns the change that the volume of this name needs, if any. */
 export function reconcileUsers(
-  { view, random }: Round,
+  { view, random }: Pick<Round, 'view' | 'random'>,
   name: string,
   mounted: readonly Use[],
 ): Change | undefined {

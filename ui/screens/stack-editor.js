@@ -11,8 +11,8 @@ import { Checkbox } from '../widgets/fields.js'
 import { notify } from '../widgets/notices.js'
 import { Plan } from '../widgets/plan.js'
 
-/** @import { Change } from '../widgets/plan.js' */
-/** @typedef {{ Revision: number, Changes: Change[], ChangedSince?: string[], Notices: string[] }} Reply */
+/** @import { Planned } from '../widgets/plan.js' */
+/** @typedef {Planned & { Revision: number, ChangedSince?: string[], Notices: string[] }} Reply */
 /** @typedef {{ input?: string, plan?: Reply, error?: string, busy?: string }} Progress */
 
 /** @param {{ name: string, file: string, revision: number, isEditable: boolean, children: unknown }} props */
@@ -79,11 +79,11 @@ export function StackEditor({ name, file, revision, isEditable, children }) {
 }
 
 /** @param {Reply} reply */
-function PlanReply({ Changes, ChangedSince = [], Notices }) {
+function PlanReply({ ChangedSince = [], Notices, ...plan }) {
   return html`
     ${ChangedSince.length > 0 && html`<p class="box waiting">Changed since the last deployment: ${ChangedSince.join(', ')}</p>`}
     ${Notices.map((notice) => html`<p class="box waiting">${notice}</p>`)}
-    <${Plan} changes=${Changes} />`
+    <${Plan} ...${plan} />`
 }
 
 /** @param {{ text: string, errorLine: number, isEditable: boolean, onValue: (text: string) => void }} props */

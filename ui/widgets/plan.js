@@ -17,6 +17,8 @@ import { useLoaded } from './loading.js'
  * @property {{ Reason: string, Tasks: number }[]} [Waiting]
  */
 
+/** @typedef {{ Changes: readonly Change[], Warnings?: string[], Notes?: string[] }} Planned */
+
 const TONES = { create: 'running', update: 'starting', remove: 'failed', none: 'stopped' }
 const NODES_SHOWN = 12
 /** The debounce delay: the preview is requested once the user stops typing for this long. */
@@ -34,27 +36,29 @@ export function ServicePlan({ words, request }) {
         request(),
         new Promise((resolve) => setTimeout(resolve, TYPING_MS)),
       ])
-      /** @type {{ Changes: Change[] }} */
-      const { Changes } = await ask('POST /tsswarm/v1/services/plan', { body, signal })
-      return Changes
+      /** @type {Planned} */
+      const plan = await ask('POST /tsswarm/v1/services/plan', { body, signal })
+      return plan
     },
     [JSON.stringify(words)],
   )
   return html`
     <div class="preview">
       <${ErrorBox} error=${error} />
-      ${value ? html`<${Plan} changes=${value} />` : !error && html`<${Loading} />`}
+      ${value ? html`<${Plan} ...${value} />` : !error && html`<${Loading} />`}
     </div>`
 }
 
-/** @param {{ changes: readonly Change[] }} props */
-export function Plan({ changes }) {
-  const real = changes.filter(({ Action }) => Action !== 'none')
+/** @param {Planned} plan */
+export function Plan({ Changes, Warnings = [], Notes = [] }) {
+  const real = Changes.filter(({ Action }) => Action !== 'none')
   return html`
+    ${Warnings.map((warning) => html`<p class="box waiting">${warning}</p>`)}
     <ul class="plan" aria-label="Plan">
       ${real.map((change) => html`<${PlannedChange} ...${change} />`)}
       ${real.length === 0 && html`<li class="muted">Nothing would change.</li>`}
-    </ul>`
+    </ul>
+    ${Notes.map((note) => html`<p class="muted">${note}</p>`)}`
 }
 
 /** @param {Change} change */

@@ -42,6 +42,7 @@ test('a name that no registry has resolves to an image that was loaded into a no
     digest: `sha256:${'ab'.repeat(32)}`,
     sizeBytes: 500,
     mediaType: 'application/vnd.oci.image.manifest.v1+json',
+    volumes: [],
   }
   const worker = (id: string, digest: string): Node =>
     node({
@@ -79,7 +80,7 @@ test('an image that was loaded here is not replaced by that of another node', as
   const other = node({
     id: 'n3',
     status: { state: 'ready', addr: '10.0.0.3' },
-    description: { imagePort: 2_377, loadedImages: [{ ...loaded, sizeBytes: 500 }] },
+    description: { imagePort: 2_377, loadedImages: [{ ...loaded, sizeBytes: 500, volumes: [] }] },
   })
   const nodes = [...(SMALL_WORLD.nodes ?? []), other]
   const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, nodes }))
@@ -91,7 +92,7 @@ test('a loaded image is pinned only if other nodes can get it from this node', a
   const digest = `sha256:${'ab'.repeat(32)}`
   const image = { digest, mediaType: 'application/vnd.oci.image.manifest.v1+json', sizeBytes: 500 }
   const ask = (imagePort: number, ...others: readonly Node[]) => {
-    const loadedImages = [{ ...image, name: 'docker.io/library/shop:7' }]
+    const loadedImages = [{ ...image, name: 'docker.io/library/shop:7', volumes: [] }]
     const own = (SMALL_WORLD.nodes ?? []).map(({ id }) =>
       node({ id, description: { version: 3, imagePort, loadedImages } }),
     )

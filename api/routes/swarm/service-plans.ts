@@ -12,8 +12,9 @@ import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, type Route } from '../../route.ts'
 import { serviceSpec } from '../../shape/service-spec.ts'
 import { fieldsOf, type JsonObject, maybe, object, type Shape, text } from '../../shape/shape.ts'
+import { describeData, lookUpImages, NOTES_PROPERTIES } from '../../stacks/data-notes.ts'
 import { newPlanContext } from '../../stacks/plan-context.ts'
-import { describePlan } from '../../stacks/stack-plan.ts'
+import { describePlan, forecastPlan } from '../../stacks/stack-plan.ts'
 import { findService } from './services.ts'
 
 type Wanted = { readonly spec: ServiceSpec | undefined; readonly id: string }
@@ -30,6 +31,7 @@ const SCHEMA: JsonObject = {
   required: ['Name', 'Changes'],
   properties: {
     Name: { type: 'string' },
+    ...NOTES_PROPERTIES,
     Changes: { type: 'array', items: { type: 'object' }, description: 'as in the plan of a stack' },
   },
 }
@@ -57,6 +59,7 @@ export const servicePlanRoutes: readonly Route[] = [
 async function planService(api: Api, ask: ApiRequest): Promise<Answer> {
   const { spec, id } = wanted.read(ask.body ?? {}, '')
   if (spec === undefined) throw refusal('Spec: must be given')
+  const [paths = []] = (await lookUpImages(api.backend, [spec])).values()
   const view = await api.backend.read('linearizable')
   const context = newPlanContext(view, api.wallMs())
   const service = id === '' ? undefined : findService(view, id)
@@ -74,8 +77,12 @@ async function planService(api: Api, ask: ApiRequest): Promise<Answer> {
           context,
         )
   const plan = planServices(view, changes)
+  const later = forecastPlan(api.backend, plan)
+  // The handler names a service that has no name.
+  const name = spec.annotations?.name || (plan.outcomes[0]?.name ?? '')
   return json({
     Name: spec.annotations?.name ?? '',
-    Changes: describePlan(view, plan, (after, ids) => api.backend.forecastTasks(after, ids)),
+    Changes: describePlan(view, plan, later),
+    ...describeData(ask, { now: view, later }, new Map([[name, paths]])),
   })
 }

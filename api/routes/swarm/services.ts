@@ -6,11 +6,13 @@
  */
 
 import { parseRegistryAuth } from '../../../lib/docker/registry-auth.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { isLabelKey } from '../../../manager/model/constraint.ts'
 import { findNamedService } from '../../../manager/model/named-service.ts'
 import { listAttachments } from '../../../manager/model/networks.ts'
 import { findSiteOverlaps, formatSiteOverlaps } from '../../../manager/model/site-overlaps.ts'
+import { withoutCredentials } from '../../../manager/model/stacks.ts'
 import { mergeSpecs } from '../../../manager/requests/merge-spec.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { WriteReply } from '../../../proto/gen/control.ts'
@@ -30,7 +32,9 @@ import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, done, json, jsonText, type Route, readView } from '../../route.ts'
 import { serviceToJson, serviceToJsonWithDefaults } from '../../shape/objects.ts'
 import { serviceSpec } from '../../shape/service-spec.ts'
+import { type JsonObject, OWN } from '../../shape/shape.ts'
 import { listLabelWarnings } from '../../shape/standalone/standalone-security.ts'
+import { describeStoredData, lookUpImages, type Subjects } from '../../stacks/data-notes.ts'
 import { newClosedPortsWriter } from '../../swarm/closed-ports.ts'
 import { JsonCache } from '../../swarm/json-cache.ts'
 import { serviceStatusToJson } from '../../swarm/service-status.ts'
@@ -124,6 +128,7 @@ async function inspectService(api: Api, ask: ApiRequest): Promise<Answer> {
 
 async function createService(api: Api, ask: ApiRequest): Promise<Answer> {
   const { spec, warnings } = await pinImage(api, ask, await readSpec(api, ask))
+  const subjects = lookUpImages(api.backend, [spec])
   const written = await api.backend.write({ kind: 'serviceCreate', serviceCreate: { spec } })
   const own = [
     ...warnings,
@@ -131,7 +136,13 @@ async function createService(api: Api, ask: ApiRequest): Promise<Answer> {
     ...listOverlaps(await api.backend.read('stale'), spec),
     ...(await renewCredentials(api, spec)),
   ]
-  return json({ ID: written.id, Warnings: warningsToJson(own, written) }, 201)
+  const notes = await describeWritten(api, ask, {
+    id: written.id,
+    spec,
+    subjects,
+    own: [...own, ...written.warnings],
+  })
+  return json({ ID: written.id, ...notes }, 201)
 }
 
 async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
@@ -146,14 +157,55 @@ async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
     // A rollback ignores the spec in the request and uses the previous spec stored by the managers.
     const request = { id, version, spec: undefined, registryAuthFrom, rollback }
     const written = await api.backend.write({ kind: 'serviceUpdate', serviceUpdate: request })
-    return json({ Warnings: warningsToJson([], written) })
+    return json({ Warnings: warningsToJson(written.warnings) })
   }
   const read = api.specs.find(service, version)
   const known = read === undefined ? ask : { ...ask, body: withUnknown(ask, read) }
   const { spec: asked, warnings } = await pinImage(api, ask, await readSpec(api, known))
+  // Scaling and other changes that replace no task lose no data of the image's volumes.
+  const isSameTask = isEqual(
+    withoutCredentials(asked).task,
+    service.spec && withoutCredentials(service.spec).task,
+  )
+  const subjects = lookUpImages(api.backend, isSameTask ? [] : [asked])
   const written = await writeMerged(api, { id, version, read, asked, registryAuthFrom })
   const own = [...warnings, ...listSpecWarnings(asked), ...(await renewCredentials(api, asked))]
-  return json({ Warnings: warningsToJson(own, written) })
+  return json(
+    await describeWritten(api, ask, {
+      id,
+      spec: asked,
+      subjects,
+      own: [...own, ...written.warnings],
+    }),
+  )
+}
+
+/** Returns the reply's warnings, with those about data. Only tsswarm's client gets notes too. */
+async function describeWritten(
+  { backend }: Api,
+  ask: ApiRequest,
+  written: {
+    readonly id: string
+    readonly spec: ServiceSpec
+    readonly subjects: Promise<Subjects>
+    readonly own: readonly string[]
+  },
+): Promise<JsonObject> {
+  const { id, spec, own } = written
+  const [paths = []] = (await written.subjects).values()
+  if (paths.length === 0 && !spec.task?.container?.mounts[0])
+    return { Warnings: warningsToJson(own) }
+  // The service is stored, so the request must not fail if this manager now loses its leader.
+  const view = await backend.read('linearizable').catch(() => backend.read('stale'))
+  const name = view.services.get(id)?.spec?.annotations?.name ?? ''
+  const wantsNotes = getKnownVersion(ask) === OWN
+  const { Warnings, Notes } = await describeStoredData(backend, ask, new Map([[name, paths]]), {
+    wantsNotes,
+  })
+  return {
+    Warnings: warningsToJson([...own, ...Warnings]),
+    Notes: wantsNotes && Notes.length > 0 ? Notes : undefined,
+  }
 }
 
 /**
@@ -232,11 +284,8 @@ function listOverlaps(view: View, { task }: ServiceSpec): readonly string[] {
   return findSiteOverlaps(networks, view.nodes.list()).map((each) => formatSiteOverlaps([each]))
 }
 
-function warningsToJson(
-  own: readonly string[],
-  { warnings }: { readonly warnings: readonly string[] },
-): readonly string[] | null {
-  return own.length + warnings.length === 0 ? null : [...own, ...warnings]
+function warningsToJson(warnings: readonly string[]): readonly string[] | null {
+  return warnings.length === 0 ? null : warnings
 }
 
 async function removeService(api: Api, ask: ApiRequest): Promise<Answer> {

@@ -126,7 +126,7 @@ async function showFile(api: Api, ask: ApiRequest): Promise<Answer> {
   const view = await readView(api, ask)
   const file = exportProject(name, toJson(describeStack(view, name)))
   const notices = await withFile(name, { file, expect: undefined, prune: false }, async (request) =>
-    listOmissions(listAt(toJson(describeDeployment(api, view, request)), 'Changes')),
+    listOmissions(listAt(toJson(await describeDeployment(api, ask, request)), 'Changes')),
   ).catch((error: unknown) => {
     if (!(error instanceof SwarmError)) throw error
     return [`the file cannot be deployed as it is: ${error.message}`]
@@ -136,13 +136,11 @@ async function showFile(api: Api, ask: ApiRequest): Promise<Answer> {
 }
 
 function planFile(api: Api, ask: ApiRequest): Promise<Answer> {
-  return answerEdit(api, ask, async (request) =>
-    describeDeployment(api, await api.backend.read('linearizable'), request),
-  )
+  return answerEdit(api, ask, (request) => describeDeployment(api, ask, request))
 }
 
 function deployFile(api: Api, ask: ApiRequest): Promise<Answer> {
-  return answerEdit(api, ask, (request) => applyDeployment(api, request))
+  return answerEdit(api, ask, (request) => applyDeployment(api, ask, request))
 }
 
 async function answerEdit(

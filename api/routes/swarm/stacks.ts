@@ -175,8 +175,8 @@ async function showStack(api: Api, ask: ApiRequest): Promise<Answer> {
 
 async function deployStack(api: Api, ask: ApiRequest): Promise<Answer> {
   const request = await prepareVolumes(api.backend, readDeployment(nameOf(ask), ask.body ?? {}))
-  if (!isSet(ask.query, 'plan')) return json(await applyDeployment(api, request))
-  return json(describeDeployment(api, await api.backend.read('linearizable'), request))
+  if (!isSet(ask.query, 'plan')) return json(await applyDeployment(api, ask, request))
+  return json(await describeDeployment(api, ask, request))
 }
 
 async function rollBackStack(api: Api, ask: ApiRequest): Promise<Answer> {

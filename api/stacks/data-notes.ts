@@ -1,0 +1,123 @@
+/**
+ * Tells users what a plan or a deployment does to their data (docs/stacks.md#data).
+ * `volume-notes.ts` and `mount-warnings.ts` write the texts, and this file gathers their inputs.
+ */
+import { setTimeout as delay } from 'node:timers/promises'
+import { SECOND_MS } from '../../lib/clock.ts'
+import { PLANNED_DIGEST } from '../../lib/stack/mapping.ts'
+import { may } from '../../manager/model/access/access.ts'
+import { findLoadedImage } from '../../manager/model/image-peers.ts'
+import { isJob } from '../../manager/model/mode.ts'
+import { isWaiting } from '../../manager/model/start-order.ts'
+import { listTaskVolumes, mounterOf } from '../../manager/model/volumes/homes.ts'
+import { nameKey } from '../../manager/store/schema.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { Service } from '../../proto/gen/objects.ts'
+import type { ServiceSpec } from '../../proto/gen/specs.ts'
+import { isWanted } from '../../proto/task-state.ts'
+import { listVolumeMounts } from '../../rules/volume-mounts.ts'
+import type { Backend } from '../backend.ts'
+import type { ApiRequest } from '../request.ts'
+import type { JsonObject } from '../shape/shape.ts'
+import { untilState } from '../swarm/await-state.ts'
+import { listMountWarnings } from './mount-warnings.ts'
+import { listVolumeNotes } from './volume-notes.ts'
+
+/** `Warnings` name a danger to data. `Notes` are harmless, so Docker clients do not get them. */
+export type DataNotes = { readonly Warnings: readonly string[]; readonly Notes: readonly string[] }
+
+/** The services of a request, and the paths that each one's image declares with `VOLUME`. */
+export type Subjects = ReadonlyMap<string, readonly string[]>
+
+export const NOTES_PROPERTIES: JsonObject = {
+  Warnings: { type: 'array', items: { type: 'string' }, description: 'dangers to data' },
+  Notes: { type: 'array', items: { type: 'string' }, description: 'where the volumes live' },
+}
+
+const LOOKUP_MS = 2 * SECOND_MS
+/** How long a reply waits for the scheduler to choose the home of a new volume. */
+const HOME_MS = SECOND_MS
+
+/** Looks up the images of the services. It never fails, and gives up on an image that is slow. */
+export async function lookUpImages(
+  backend: Backend,
+  specs: readonly ServiceSpec[],
+): Promise<Subjects> {
+  const done = new AbortController()
+  const late = delay(LOOKUP_MS, undefined, { signal: done.signal }).catch(() => undefined)
+  const found = new Map<string, Promise<readonly string[] | undefined>>()
+  const entries = specs.map(async (spec) => {
+    const name = spec.annotations?.name ?? ''
+    // A job often borrows the image of a database only for its client.
+    if (isJob({ spec })) return [name, []] as const
+    const image = spec.task?.container?.image ?? ''
+    const paths = found.get(image) ?? findPaths(backend, image).catch(() => undefined)
+    found.set(image, paths)
+    return [name, (await Promise.race([paths, late])) ?? []] as const
+  })
+  return new Map(await Promise.all(entries).finally(() => done.abort()))
+}
+
+async function findPaths(backend: Backend, given: string): Promise<readonly string[] | undefined> {
+  // A plan builds nothing, so the last build stands for the next one.
+  const image = given.replace(`@${PLANNED_DIGEST}`, '')
+  const here = await backend.images.findVolumes(image)
+  if (here !== undefined) return here
+  const loaded = findLoadedImage(await backend.read('stale'), image)
+  return typeof loaded === 'object' ? loaded.image.volumes : undefined
+}
+
+/** `later` is the state that the control loops will make of the request. */
+export function describeData(
+  { caller }: Pick<ApiRequest, 'caller'>,
+  views: { readonly now: View; readonly later: View },
+  subjects: Subjects,
+): DataNotes {
+  const services = listServices(views.later, subjects)
+  const { Warnings, Notes } = listVolumeNotes(views, may(caller, 'data:read') ? services : [])
+  const pathsOf = ({ spec }: Service): readonly string[] =>
+    subjects.get(spec?.annotations?.name ?? '') ?? []
+  return { Warnings: [...Warnings, ...listMountWarnings(views.later, services, pathsOf)], Notes }
+}
+
+/** Describes the services of a request that the managers have just stored. */
+export async function describeStoredData(
+  backend: Backend,
+  ask: Pick<ApiRequest, 'caller'>,
+  subjects: Subjects,
+  { wantsNotes }: { readonly wantsNotes: boolean },
+): Promise<DataNotes> {
+  const look = async (): Promise<{ readonly now: View; readonly later: View }> => {
+    const now = await backend.read('stale')
+    const services = listServices(now, subjects).filter(
+      (service) => listVolumeMounts(mounterOf(service, 1)).length > 0,
+    )
+    return { now, later: services.length === 0 ? now : backend.forecastVolumes(now, services) }
+  }
+  let views = await look()
+  const { later } = views
+  const homeless = listServices(later, subjects).filter((service) =>
+    listTaskVolumes(later, mounterOf(service, 1)).some(({ nodeId }) => nodeId === ''),
+  )
+  if (wantsNotes && homeless.length > 0 && may(ask.caller, 'data:read')) {
+    const isDecided = (view: View): boolean => homeless.every((each) => isScheduled(view, each))
+    await untilState(backend, isDecided, HOME_MS)
+    views = await look()
+  }
+  return describeData(ask, views, subjects)
+}
+
+/** Returns whether the service has a node, or gets none soon. */
+function isScheduled(view: View, service: Service): boolean {
+  const mode = service.spec?.mode
+  if (isWaiting(service) || (mode?.kind === 'replicated' && mode.replicated.replicas === 0))
+    return true
+  return [...view.tasks.by('service', service.id)].some(
+    ({ desiredState, nodeId, status }) =>
+      isWanted(desiredState) && (nodeId !== '' || (status?.error ?? '') !== ''),
+  )
+}
+
+function listServices(view: View, subjects: Subjects): readonly Service[] {
+  return [...subjects.keys()].flatMap((name) => [...view.services.by('name', nameKey(name))])
+}

@@ -1,0 +1,211 @@
+/** Tests what plans and deployments say about data, for stacks and for single services. */
+import { afterEach, describe, expect, test } from 'vitest'
+import { node } from '../../test/build.ts'
+import { StackSwarm } from '../../test/stack-swarm.ts'
+
+let swarm: StackSwarm
+afterEach(() => swarm.close())
+
+const CREATE = ['service', 'create', '--detach', '--no-resolve-image', '--name', 'db']
+
+function fileOf(db: string, others = ''): string {
+  return `services:\n  db: { image: x, ${db} }\n${others}volumes: { data: , more: }\n`
+}
+
+function on(hostname: string, more = ''): string {
+  return `deploy: { placement: { constraints: [node.hostname==${hostname}] }${more} }`
+}
+
+/** Returns the messages of the plan and of the deployment. */
+async function planAndDeploy(file: string): Promise<readonly string[]> {
+  return [(await swarm.deploy(file, '--plan')).err, (await swarm.deploy(file)).err]
+}
+
+describe('a named volume', () => {
+  test('gets a home, keeps it, and moves if a constraint asks for it', async () => {
+    swarm = await StackSwarm.start()
+
+    expect(await planAndDeploy(fileOf(`volumes: [data:/d], ${on('h2')}`))).toEqual([
+      'note: volume shop_data will live on h2\n',
+      'note: volume shop_data lives on h2\n',
+    ])
+    expect((await swarm.deploy(fileOf(`volumes: [data:/d], ${on('h9')}`), '--plan')).err).toMatch(
+      /^warning: volume shop_data lives on h2 and cannot move: the constraints of shop_db exclude h2/,
+    )
+    for (const err of await planAndDeploy(fileOf(`volumes: [data:/d], ${on('h3')}`)))
+      expect(err).toMatch(
+        /^note: volume shop_data will move from h2 to .*, because the constraints of shop_db exclude h2\n$/,
+      )
+  })
+
+  test.each([
+    ['deploy: { replicas: 3 }', '', 'is separate on each node, because shop_db has 3 replicas'],
+    ['deploy: { mode: global }', '', 'is separate on each node, because shop_db is global'],
+    ['init: true', 'x-tsswarm: { per_node: true }', 'because it has the setting per-node'],
+    [
+      'init: true',
+      'name: "d-{{.Node.ID}}"',
+      'd-{{.Node.ID}} is separate on each node, because its name',
+    ],
+    [
+      'init: true',
+      'driver_opts: { type: tmpfs, device: tmpfs }',
+      'has no home, because its driver',
+    ],
+  ])('with %s and %s has no home', async (db, volume, text) => {
+    swarm = await StackSwarm.start()
+    const file = fileOf(`volumes: [data:/d], ${db}`).replace('data: ,', `data: { ${volume} },`)
+
+    for (const err of await planAndDeploy(file)) {
+      expect(err).toMatch(/^note: volume [^\n]*\n$/)
+      expect(err).toContain(text)
+    }
+  })
+
+  test('with a name per slot gets a note for each slot', async () => {
+    swarm = await StackSwarm.start()
+    const file = fileOf(`volumes: [data:/d], ${on('h1', ', replicas: 2')}`)
+
+    expect(
+      (await swarm.deploy(file.replace('data: ,', 'data: { name: "d{{.Task.Slot}}" },'))).err,
+    ).toBe('note: volume d1 lives on h1\nnote: volume d2 lives on h1\n')
+  })
+
+  test('that loses its home to more replicas gets a warning', async () => {
+    swarm = await StackSwarm.start()
+    await swarm.deploy(fileOf(`volumes: [data:/d], ${on('h2')}`))
+
+    for (const err of await planAndDeploy(fileOf('volumes: [data:/d], scale: 2')))
+      expect(err).toMatch(
+        /^warning: the data of volume shop_data is on h2, but shop_db has 2 replicas/,
+      )
+  })
+
+  test('that constraints keep from one of its services gets a warning', async () => {
+    swarm = await StackSwarm.start()
+    const reader = `  reader: { image: x, volumes: ["data:/d:ro"], ${on('h3')} }\n`
+
+    for (const err of await planAndDeploy(fileOf(`volumes: [data:/d], ${on('h2')}`, reader)))
+      expect(err).toContain('warning: shop_db and shop_reader do not share volume shop_data')
+  })
+
+  test('of an upgraded swarm gets the advice to wait for it, once', async () => {
+    swarm = await StackSwarm.start({ clusterVersion: 3 })
+    const file = fileOf('volumes: [data:/d, more:/e]')
+    expect((await swarm.deploy(file)).err).toBe(
+      'note: volumes get a home once all managers are upgraded\n',
+    )
+    swarm.upgrade()
+
+    expect((await swarm.deploy(file)).err.match(/--wait-for-volumes/g)).toHaveLength(1)
+  })
+})
+
+describe('the VOLUME of an image', () => {
+  test.each([
+    ['init: true', true],
+    ['volumes: [data:/var/lib]', true],
+    ['volumes: [data:/var/lib/db]', false],
+    ['volumes: [/var/lib/db]', false],
+    ['deploy: { mode: replicated-job }', false],
+  ])('with %s gets a warning: %s', async (db, isWarned) => {
+    swarm = await StackSwarm.start()
+    swarm.cli.backend.images.volumes.set('x', ['/var/lib/db/'])
+    const warning =
+      'warning: shop_db loses /var/lib/db, a VOLUME of its image, whenever a task is replaced: add "- db-db:/var/lib/db" to its volumes'
+
+    for (const err of await planAndDeploy(fileOf(db))) expect(err.includes(warning)).toBe(isWarned)
+  })
+
+  test('is known from the node that has the image', async () => {
+    swarm = await StackSwarm.start()
+    const image = {
+      name: 'docker.io/library/x:latest',
+      digest: 'sha256:1',
+      mediaType: '',
+      sizeBytes: 1,
+      volumes: ['/data'],
+    }
+    const description = { imagePort: 1, loadedImages: [image] }
+    const object = node({ id: 'node4', description, status: { addr: '10.0.0.4' } })
+    swarm.cli.backend.commit([{ kind: 'create', table: 'nodes', object }])
+
+    expect((await swarm.cli.run(...CREATE, 'x')).err).toContain(
+      'type=volume,source=db-data,target=/data',
+    )
+  })
+
+  test.each([
+    ['fails', () => Promise.reject(new Error('containerd is down'))],
+    ['hangs', () => new Promise<undefined>(() => {})],
+  ])('is left out if its lookup %s', async (_, findVolumes) => {
+    swarm = await StackSwarm.start()
+    swarm.cli.backend.images.findVolumes = findVolumes
+
+    expect(await swarm.deploy(fileOf('init: true'))).toMatchObject({ code: 0, err: '' })
+  })
+})
+
+test.each([
+  ['volumes: [/srv/db:/d]', 3, true],
+  ['volumes: [/srv/db:/d], pre_start: [{ command: a }]', 3, true],
+  ['volumes: [/srv/db:/d]', 1, false],
+  ['volumes: ["/srv/db:/d:ro"]', 3, false],
+  [`volumes: [/srv/db:/d], ${on('h2')}`, 3, false],
+  ['volumes: [/srv/db:/d], deploy: { mode: global }', 3, false],
+  ['volumes: [/var/run/docker.sock:/a, /etc/localtime:/b, /dev/dri:/c, /srv/a.sock:/d]', 3, false],
+])('%s on %d nodes can end up on another node: %s', async (db, nodes, isWarned) => {
+  swarm = await StackSwarm.start({ nodes })
+  const warning =
+    /^warning: .*shop_db can start on another node, where \/srv\/db has other data.*\n$/
+
+  for (const err of await planAndDeploy(fileOf(db))) expect(err).toMatch(isWarned ? warning : /^$/)
+})
+
+describe('start-first', () => {
+  const WARNING = 'with start-first, two tasks of db write to volume w during an update'
+  const FLAGS = ['--update-order', 'start-first', '--constraint', 'node.hostname==h2']
+
+  test('means two writers, as service create, update and their plans say', async () => {
+    swarm = await StackSwarm.start()
+    const update = ['service', 'update', '--detach', '--env-add', 'V=2']
+    const mount = [...FLAGS, '--mount', 'src=w,dst=/data', 'x']
+
+    for (const args of [
+      [...CREATE, '--plan', ...mount],
+      [...CREATE, ...mount],
+      [...update, '--plan', 'db'],
+      [...update, 'db'],
+    ]) {
+      const { err } = await swarm.cli.run(...args)
+      expect(err).toContain(WARNING)
+      expect(err).toMatch(/^note: volume w (lives|will live) on h2\n/)
+    }
+  })
+
+  test.each([
+    [['--mount', 'src=w,dst=/data,ro']],
+    [['--mount', 'src=w,dst=/data', '--replicas', '2']],
+    [['--mount', 'dst=/data']],
+  ])('adds no writer with %j', async (flags) => {
+    swarm = await StackSwarm.start()
+    const { code, err } = await swarm.cli.run(...CREATE, ...FLAGS, ...flags, 'x')
+
+    expect([code, err]).toEqual([0, expect.not.stringContaining('start-first')])
+  })
+
+  test('reaches a Docker client as a warning, without the notes', async () => {
+    swarm = await StackSwarm.start()
+    const Mounts = [{ Type: 'volume', Source: 'w', Target: '/data' }]
+    const spec = {
+      Name: 'db',
+      TaskTemplate: { ContainerSpec: { Image: 'x', Mounts } },
+      UpdateConfig: { Order: 'start-first' },
+    }
+
+    expect(await swarm.postAsDocker('/v1.50/services/create', spec)).toEqual({
+      ID: expect.any(String),
+      Warnings: [expect.stringContaining(WARNING)],
+    })
+  })
+})

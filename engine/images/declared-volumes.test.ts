@@ -1,0 +1,72 @@
+/** Tests where the `VOLUME` paths of an image are looked up, and that few requests are sent. */
+import { Readable } from 'node:stream'
+import { expect, test } from 'vitest'
+import { DeclaredVolumes } from './declared-volumes.ts'
+import { digestOf, MEDIA_TYPES, newManifest } from './format/manifest.ts'
+
+const PLATFORM = { os: 'linux', architecture: 'amd64', variant: '' }
+const CONFIG = Buffer.from('{"config":{"Volumes":{"/data":{}}}}')
+const PARTS = {
+  config: { mediaType: MEDIA_TYPES.ociConfig, digest: digestOf(CONFIG), sizeBytes: CONFIG.length },
+  layers: [],
+}
+const MANIFEST = newManifest(PARTS)
+const INDEX = Buffer.from(
+  JSON.stringify({ manifests: [{ digest: MANIFEST.digest, size: 1, platform: PLATFORM }] }),
+)
+const DIGEST = digestOf(INDEX)
+const REQUEST = { image: 'db:1', registryAuth: '' }
+
+function begin({ storedName = '', isBroken = false } = {}) {
+  const asked: string[] = []
+  const volumes = new DeclaredVolumes(
+    {
+      platform: PLATFORM,
+      findStored: async (name) =>
+        name === storedName ? { target: MANIFEST, manifest: PARTS } : undefined,
+      findManifest: async () => PARTS,
+      content: { find: async () => CONFIG },
+    },
+    {
+      fetchManifest: async (_, digest = '') => {
+        asked.push(digest)
+        if (isBroken) throw new Error('the registry is down')
+        return digest === DIGEST
+          ? { digest, mediaType: MEDIA_TYPES.ociIndex, bytes: INDEX }
+          : MANIFEST
+      },
+      openBlob: async () => ({
+        offset: 0,
+        chunks: (async function* () {
+          yield* Readable.from([CONFIG])
+        })(),
+      }),
+    },
+  )
+  return { volumes, asked }
+}
+
+test('a stored image is read, unless its tag has another digest', async () => {
+  const { volumes, asked } = begin({ storedName: 'docker.io/library/db:1' })
+
+  expect(await volumes.find('db:1')).toEqual(['/data'])
+  expect(await volumes.find(`db:1@${MANIFEST.digest}`)).toEqual(['/data'])
+  expect(await volumes.find(`db:1@${DIGEST}`)).toBeUndefined()
+  expect(asked).toEqual([])
+})
+
+test.each([
+  [false, ['/data'], [DIGEST, MANIFEST.digest]],
+  [true, undefined, [DIGEST]],
+])(
+  'a registry that resolved the image is asked once (broken: %s)',
+  async (isBroken, paths, all) => {
+    const { volumes, asked } = begin({ isBroken })
+
+    for (let deployment = 0; deployment < 2; deployment++) {
+      volumes.noteResolved(REQUEST, DIGEST)
+      expect(await volumes.find(`db:1@${DIGEST}`)).toEqual(paths)
+    }
+    expect(asked).toEqual(all)
+  },
+)

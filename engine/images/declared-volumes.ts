@@ -1,0 +1,98 @@
+/**
+ * Finds the paths that an image declares with `VOLUME`, so that a deployment can warn about them.
+ * It reads a stored image, or asks a registry that has just resolved the image's digest. It asks no
+ * other registry, because one that does not answer would slow down the deployment.
+ */
+import { SECOND_MS } from '../../lib/clock.ts'
+import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
+import { parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
+import { DOCUMENT_BYTES_MAX, readDocument } from '../files/document.ts'
+import type { PullRequest } from '../runtime/node-image.ts'
+import {
+  type Descriptor,
+  findManifest,
+  isIndexType,
+  parseImageConfig,
+  parseIndex,
+  parseManifest,
+} from './format/manifest.ts'
+import type { Images } from './images.ts'
+import type { Registry } from './registry/registry.ts'
+
+type Paths = readonly string[] | undefined
+type Store = Pick<Images, 'findStored' | 'findManifest' | 'platform'> & {
+  readonly content: Pick<Images['content'], 'find'>
+}
+type Lookup = { readonly request: PullRequest } | { readonly paths: Promise<Paths> }
+
+const FETCH_TIMEOUT_MS = 2 * SECOND_MS
+const LOOKUPS_MAX = 500
+
+export class DeclaredVolumes {
+  readonly #images: Store
+  readonly #registry: Pick<Registry, 'fetchManifest' | 'openBlob'>
+  /** By digest. A failed lookup is kept too, so that it costs its time only once. */
+  readonly #lookups = new Map<string, Lookup>()
+
+  constructor(images: Store, registry: Pick<Registry, 'fetchManifest' | 'openBlob'>) {
+    this.#images = images
+    this.#registry = registry
+  }
+
+  /** Records that a registry has answered this request with the digest. */
+  noteResolved(request: PullRequest, digest: string): void {
+    const known = this.#lookups.get(digest)
+    if (known !== undefined && 'paths' in known) return
+    if (this.#lookups.size >= LOOKUPS_MAX) this.#lookups.clear()
+    this.#lookups.set(digest, { request })
+  }
+
+  /** Returns undefined if the image is unknown. */
+  async find(image: string): Promise<Paths> {
+    const reference = parseReference(image)
+    const { digest } = reference
+    for (const name of new Set(
+      [reference, { ...reference, digest: undefined }].map(formatReference),
+    )) {
+      const target = (await this.#images.findStored(name))?.target
+      if (target !== undefined && target.digest === (digest ?? target.digest))
+        return readDeclaredVolumes(this.#images, name, target)
+    }
+    const lookup = this.#lookups.get(digest ?? '')
+    if (digest === undefined || lookup === undefined) return undefined
+    if ('paths' in lookup) return lookup.paths
+    const paths = this.#fetch(lookup.request, digest).catch(() => undefined)
+    this.#lookups.set(digest, { paths })
+    return paths
+  }
+
+  async #fetch({ image, registryAuth }: PullRequest, digest: string): Promise<Paths> {
+    const fetch = {
+      reference: parseReference(image),
+      credentials: parseRegistryAuth(registryAuth),
+      signal: AbortSignal.timeout(FETCH_TIMEOUT_MS),
+    }
+    let { mediaType, bytes } = await this.#registry.fetchManifest(fetch, digest)
+    if (isIndexType(mediaType)) {
+      const entries = parseIndex(bytes, `the index of ${image}`)
+      const chosen = findManifest(entries, this.#images.platform) ?? entries[0]
+      if (chosen === undefined) return undefined
+      bytes = (await this.#registry.fetchManifest(fetch, chosen.digest)).bytes
+    }
+    const { config } = parseManifest(bytes, `the manifest of ${image}`)
+    const { chunks } = await this.#registry.openBlob(fetch, config.digest, 0)
+    const what = `the config of ${image}`
+    return parseImageConfig(await readDocument(chunks, what), what).volumes
+  }
+}
+
+/** Reads the paths of a stored image. Returns undefined if a part of the image is missing. */
+export async function readDeclaredVolumes(
+  images: Store,
+  name: string,
+  target: Pick<Descriptor, 'digest' | 'mediaType'>,
+): Promise<Paths> {
+  const manifest = await images.findManifest(name, target)
+  const bytes = manifest && (await images.content.find(manifest.config.digest, DOCUMENT_BYTES_MAX))
+  return bytes && parseImageConfig(bytes, `the config of ${name}`).volumes
+}
