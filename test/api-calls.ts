@@ -16,6 +16,7 @@ import { SMALL_WORLD, TestBackend } from './backend.ts'
 import { cluster, config, network, secret, service, stack, task } from './build.ts'
 import { TestContainers } from './container-processes.ts'
 import { newNodeImage } from './images.ts'
+import { withVolumes } from './volume-world.ts'
 
 const running = { state: 'running', container: { containerId: 'here', pid: 7 } } as const
 const ended = { state: 'complete', container: { containerId: 'ended' } } as const
@@ -68,6 +69,8 @@ export type Call = {
    * encrypted. Each key rotation increases it.
    */
   readonly keys?: number
+  /** Whether the swarm has the volumes of `volume-world.ts`. */
+  readonly hasVolumes?: boolean
 }
 /**
  * The sample requests for one API operation. The main request succeeds. `also` holds one request
@@ -80,6 +83,7 @@ const JOIN = { RemoteAddrs: ['10.0.0.9:2377'], JoinToken: 'SWMTKN-1-a-b' }
 const NODE = { Role: 'worker', Availability: 'active' }
 const FILE = { Name: 'new', Data: 'eA==' }
 const ROLE = { Permissions: ['service:read'] }
+const BACKUP = { Destination: { Repository: '/backups', PasswordSecret: 'key' } }
 const BAD_FILTER = { query: 'filters=x' }
 const RESOLVED = {
   mediaType: 'application/vnd.oci.image.manifest.v1+json',
@@ -321,6 +325,34 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     },
   },
   'GET /tsswarm/v1/reservations': {},
+  'GET /tsswarm/v1/volumes': { hasVolumes: true },
+  'GET /tsswarm/v1/volumes/{name}': { id: 'shop_files', hasVolumes: true },
+  ...Object.fromEntries(
+    Object.entries<Calls>({
+      set: {
+        body: { Standbys: 1, Interval: 5e9, Backup: { ...BACKUP, Every: 6e10, Keep: { Last: 1 } } },
+      },
+      move: { body: { Node: 'beta' } },
+      promote: { body: { Node: 'beta', Force: true } },
+      adopt: { body: { Node: 'beta', Epoch: 1 }, also: { 404: { body: { Node: 'none' } } } },
+      backup: { body: { Settings: { ...BACKUP, Command: ['dump'] } } },
+      restore: {
+        body: { ...BACKUP, Source: 'shop_files', Backup: 'abcd', Node: 'beta', Replace: true },
+        also: { 404: { body: { Node: 'none' } }, 409: { body: BACKUP } },
+      },
+      cancel: { id: 'shop_busy', body: {} },
+      discard: { body: { Node: 'beta' } },
+      forget: { body: { Force: true } },
+    }).map(([action, call]): [string, Calls] => [
+      `POST /tsswarm/v1/volumes/{name}/${action}`,
+      {
+        id: 'shop_files',
+        hasVolumes: true,
+        ...call,
+        also: { 400: { body: { Other: 1 } }, ...call.also },
+      },
+    ]),
+  ),
   'GET /tsswarm/v1/overview': { query: 'history=web' },
   'POST /tsswarm/v1/services/{id}/pause': { id: 'stuck', also: { 400: { id: 'web' } } },
   'POST /tsswarm/v1/services/{id}/resume': { id: 'stuck', also: { 400: { id: 'web' } } },
@@ -387,9 +419,11 @@ export function toRequest(operation: string, call: Call, ids: Ids): Parameters<A
 export async function newCallBackend({
   root = import.meta.dirname,
   keys = 0,
+  hasVolumes = false,
 }: Call = {}): Promise<TestBackend> {
   const front = network({ id: 'front', keyGeneration: keys, ...named('front') })
-  const backend = new TestBackend({ ...WORLD, networks: [front] })
+  const world = { ...WORLD, networks: [front] }
+  const backend = new TestBackend(hasVolumes ? withVolumes(world) : world)
   const users = [{ taskId: 'here', isRunning: true }]
   backend.images.known = [
     newNodeImage('a', ['docker.io/library/web:1']),

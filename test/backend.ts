@@ -207,7 +207,7 @@ export class TestBackend implements Backend {
     const { changes, reply } = this.#handle({ caller: emptyCaller, body })
     this.commit(changes)
     const { index } = this.store.view()
-    this.#play()
+    this.play()
     return { ...emptyWriteReply, ...reply, index }
   }
 
@@ -299,7 +299,7 @@ export class TestBackend implements Backend {
   }
 
   /** Runs the control loops and the simulated agents in turn, until nothing changes. */
-  #play(): void {
+  play(): void {
     for (let step = 0; step < STEPS_MAX; step++) {
       const before = this.store.view().index
       for (;;) {

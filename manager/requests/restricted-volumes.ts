@@ -4,19 +4,28 @@ import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { BackupDestination, BackupSettings, ServiceSpec } from '../../proto/gen/specs.ts'
 import type { SwarmVolume, VolumeChange } from '../../proto/gen/volumes.ts'
+import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { findRepositoryKind, listSecretNames } from '../../rules/volume-settings.ts'
 import {
   type ApiCaller,
   checkMay,
   isInScope,
   isScoped,
+  newDenial,
   type Permission,
 } from '../model/access/access.ts'
 import { checkGrants, isOwnName, listNeededGrants } from '../model/access/grants.ts'
 import { listVersions } from '../model/references.ts'
-import { findVolume, listUserServices } from '../model/volumes/homes.ts'
+import { findVolume, mounterOf } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
 import type { View } from '../store/view.ts'
+
+/** The stored volumes that a request can affect, and the services that mount their names. */
+type Reach = {
+  readonly name: string
+  readonly volumes: readonly SwarmVolume[]
+  readonly specs: readonly ServiceSpec[]
+}
 
 export function getVolumePermission({ action }: VolumeChange): Permission {
   if (action?.kind === 'backup') return 'data:backup'
@@ -26,40 +35,39 @@ export function getVolumePermission({ action }: VolumeChange): Permission {
 /** Runs before the handler, whose errors would describe a volume that the caller may not see. */
 export function checkVolumeRequest(view: View, caller: ApiCaller, request: VolumeChange): void {
   const { name, action } = request
-  const volume = checkReachable(view, caller, name)
-  const stored = volume?.settings?.backup
-  const services = listUserServices(view, volume === undefined ? [] : [volume])
-  const specs = services.flatMap(({ spec }) => spec ?? [])
-  const what = `change volume ${name}`
-  if (action?.kind === 'set')
-    checkBackup(view, caller, { was: stored, is: action.set.backup, specs })
+  const reach = checkReachable(view, caller, name)
+  const was = reach.volumes[0]?.settings?.backup
+  if (action?.kind === 'set') checkBackup(view, caller, reach, { was, is: action.set.backup })
   if (action?.kind === 'backup')
-    checkBackup(view, caller, { was: stored, is: action.backup.settings, specs })
+    checkBackup(view, caller, reach, { was, is: action.backup.settings ?? was })
   if (action?.kind === 'restore') {
-    checkReachable(view, caller, action.restore.sourceName)
-    checkGrants(caller, listDestinationGrants(view, caller, action.restore.destination), what)
+    const { sourceName, destination } = action.restore
+    const [source] = checkReachable(view, caller, sourceName).volumes
+    if (!isEqual(destination, source?.settings?.backup?.destination))
+      checkGrants(caller, listDestinationGrants(view, caller, destination), 'read backups there')
   }
   // Files of the caller's choice can be code that a privileged service runs.
   if (action?.kind === 'restore' || action?.kind === 'adopt')
-    checkGrants(
-      caller,
-      specs.flatMap(({ task }) => listNeededGrants(view, caller, task)),
-      what,
-    )
+    checkServices(view, caller, reach, `replace the data in volume ${name}`)
 }
 
-/** Checks the settings that a service declares, if they are new. */
+/** Checks the settings that a service declares, if they are new or gone. */
 export function checkDeclared(
   view: View,
   caller: ApiCaller,
   was: ServiceSpec | undefined,
   is: ServiceSpec,
 ): void {
-  for (const { source, settings } of is.volumes) {
-    const before = was?.volumes.find((each) => each.source === source)?.settings
-    if (isEqual(before, settings)) continue
+  const mounts = is.task?.container?.mounts ?? []
+  for (const { source } of mounts.filter(({ type }) => type === 'volume')) {
+    const [before, after] = [was, is].map(
+      (spec) => spec?.volumes.find((each) => each.source === source)?.settings,
+    )
+    if (isEqual(before, after)) continue
     checkMay(caller, 'data:update')
-    checkBackup(view, caller, { was: before?.backup, is: settings?.backup, specs: [is] })
+    const reach = findDeclaredReach(view, is, source)
+    checkUnshared(caller, reach)
+    checkBackup(view, caller, reach, { was: before?.backup, is: after?.backup })
     checkGrants(caller, listNeededGrants(view, caller, is.task), `change volume ${source}`)
   }
 }
@@ -69,7 +77,8 @@ export function withScopeLabels(caller: ApiCaller, change: Change): Change {
   if (change.table !== 'volumes' || change.kind !== 'create') return change
   const { name, labels } = change.object
   if (isInScope(caller, labels)) return change
-  const stack = caller.stacks.findLast((each) => name.startsWith(`${each}_`)) ?? caller.stacks[0]
+  const owners = caller.stacks.filter((each) => name.startsWith(`${each}_`))
+  const stack = owners.toSorted((a, b) => b.length - a.length)[0] ?? caller.stacks[0]
   const own = stack === undefined ? caller.labels : new Map([[STACK_LABEL, stack]])
   return { ...change, object: { ...change.object, labels: own } }
 }
@@ -95,34 +104,78 @@ export function listDestinationGrants(
   ]
 }
 
-function checkReachable(view: View, caller: ApiCaller, name: string): SwarmVolume | undefined {
+function checkReachable(view: View, caller: ApiCaller, name: string): Reach {
+  const reach = findReach(view, name, (each) => each === name)
   const volume = findVolume(view, name)
   if (volume !== undefined && !isInScope(caller, volume.labels))
     throw new SwarmError('not-found', `volume ${name} has no home`)
   if (volume === undefined && isScoped(caller) && !isOwnName(view, caller, name))
     checkGrants(caller, [`volume=${name}`], `use volume ${name}`)
-  return volume
+  checkUnshared(caller, reach)
+  return reach
 }
 
-type BackupChange = {
-  readonly was: BackupSettings | undefined
-  readonly is: BackupSettings | undefined
-  /** The services in whose tasks a command may run. */
-  readonly specs: readonly ServiceSpec[]
+/** A grant lets a caller mount the volume of another scope, but not change it. */
+function checkUnshared(caller: ApiCaller, { name, volumes, specs }: Reach): void {
+  const isOwn = volumes.length > 0 && volumes.every(({ labels }) => isInScope(caller, labels))
+  if (!isOwn) checkScopes(caller, specs, `change volume ${name}`)
 }
 
-function checkBackup(view: View, caller: ApiCaller, { was, is, specs }: BackupChange): void {
-  if (is === undefined || isEqual(was, is)) return
+function checkScopes(caller: ApiCaller, specs: readonly ServiceSpec[], what: string): void {
+  if (specs.some(({ annotations }) => !isInScope(caller, annotations?.labels)))
+    throw newDenial(caller, `may not ${what}: a service outside its scope mounts it`)
+}
+
+/** Throws unless the caller could deploy each service that mounts the volume. */
+function checkServices(view: View, caller: ApiCaller, { specs }: Reach, what: string): void {
+  checkScopes(caller, specs, what)
+  const grants = specs.flatMap(({ task }) => listNeededGrants(view, caller, task))
+  checkGrants(caller, grants, what)
+}
+
+/** A template can yield any name that begins with its fixed part, now or after scaling. */
+function findDeclaredReach(view: View, { annotations }: ServiceSpec, source: string): Reach {
+  const named = source.replaceAll('{{.Service.Name}}', () => annotations?.name ?? '')
+  const [fixed = '', template] = named.split('{{')
+  return findReach(view, source, (name) =>
+    template === undefined ? name === fixed : name.startsWith(fixed),
+  )
+}
+
+function findReach(view: View, name: string, isMeant: (name: string) => boolean): Reach {
+  const volumes = [...view.volumes.list()].filter((each) => !each.isForgotten && isMeant(each.name))
+  const ids = new Set(
+    volumes.flatMap(({ users, otherServiceIds }) => [
+      ...users.map(({ serviceId }) => serviceId),
+      ...otherServiceIds,
+    ]),
+  )
+  const services = [...view.services.list()].filter(
+    (service) =>
+      ids.has(service.id) ||
+      listVolumeMounts(mounterOf(service, 1)).some((mount) => isMeant(mount.name)),
+  )
+  return { name, volumes, specs: services.flatMap(({ spec }) => spec ?? []) }
+}
+
+function checkBackup(
+  view: View,
+  caller: ApiCaller,
+  reach: Reach,
+  { was, is }: Readonly<Record<'was' | 'is', BackupSettings | undefined>>,
+): void {
+  if (isEqual(was, is)) return
   checkMay(caller, 'data:backup')
-  // A shorter retention deletes backups.
-  if (is.keep !== undefined && !isEqual(was?.keep, is.keep)) checkMay(caller, 'data:delete')
-  if (!isEqual(was?.destination, is.destination))
+  if (is === undefined) return
+  const isElsewhere = !isEqual(was?.destination, is.destination)
+  // A retention deletes backups.
+  if (is.keep !== undefined && (isElsewhere || !isEqual(was?.keep, is.keep)))
+    checkMay(caller, 'data:delete')
+  if (isElsewhere)
     checkGrants(caller, listDestinationGrants(view, caller, is.destination), 'send backups there')
   if (is.command.length === 0 || isEqual([was?.command, was?.service], [is.command, is.service]))
     return
-  // A command is code in the service's container, so it needs the rights to change that code.
-  for (const { annotations, task } of specs) {
-    checkMay(caller, 'service:update', annotations?.labels ?? new Map())
-    checkGrants(caller, listNeededGrants(view, caller, task), 'run a command for a backup')
-  }
+  // A command is code in a service's container, so it needs the rights to change that code.
+  checkMay(caller, 'service:update')
+  checkServices(view, caller, reach, `run a command for the backup of volume ${reach.name}`)
 }

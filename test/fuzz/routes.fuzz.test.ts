@@ -8,6 +8,7 @@ import { expect, test } from 'vitest'
 import { newSeededRandom, type SeededRandom } from '../../lib/random.ts'
 import { readCpuMs } from '../cpu-time.ts'
 import { measureHeap } from '../heap.ts'
+import { mutate } from './mutations.ts'
 import { editAll, listLargeRequests, newRequest, TARGETS } from './requests.ts'
 import { newWorld, type World } from './world.ts'
 
@@ -67,6 +68,20 @@ test('odd requests cause no fault and leak nothing', { timeout: TEST_MS }, async
 
   expect(faults).toEqual([])
   expect(measureHeap() - before).toBeLessThan(KEPT_BYTES_MAX)
+})
+
+test('requests about volumes stay within their scope', { timeout: TEST_MS }, async () => {
+  const targets = TARGETS.filter(({ operation }) => operation.includes(' /tsswarm/v1/volumes'))
+  const faults = await search(1, async ({ send }, random) => {
+    for (const role of ['view', 'deploy', 'operator'] as const)
+      for (const { operation, call } of targets)
+        for (const id of ['blog_files', 'blog_busy', 'blog_new', 'shop_new', 'shop_files'])
+          for (const json of [call.body, call.body && mutate(random, call.body, undefined)])
+            await send({ role, line: operation.replace('{name}', id), body: JSON.stringify(json) })
+  })
+
+  expect(targets.length).toBeGreaterThan(10)
+  expect(faults).toEqual([])
 })
 
 test('edits of current and older versions cause no fault', { timeout: TEST_MS }, async () => {

@@ -6,12 +6,14 @@ import { isDeepStrictEqual } from 'node:util'
 import { TABLE_NAMES } from '../../manager/store/schema.ts'
 import type { TableName, View } from '../../manager/store/view.ts'
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { REGISTRY_AUTH } from '../token-world.ts'
 
 export type Role = 'nobody' | 'view' | 'deploy' | 'operator' | 'admin'
 type Stored = {
   readonly id: string
   readonly name?: string
+  readonly labels?: ReadonlyMap<string, string>
   readonly spec?: (object & { readonly annotations?: Annotations | undefined }) | undefined
 }
 
@@ -19,7 +21,14 @@ type Stored = {
 export const OWN_STACK = 'shop'
 /** Control loops change tasks as a result of other changes, so tasks are not judged. */
 const JUDGED = TABLE_NAMES.filter((table) => table !== 'tasks')
-const SCOPED: readonly TableName[] = ['services', 'secrets', 'configs', 'networks', 'stacks']
+const SCOPED: readonly TableName[] = [
+  'services',
+  'secrets',
+  'configs',
+  'networks',
+  'stacks',
+  'volumes',
+]
 const ACCESS: readonly TableName[] = ['tokens', 'roles', 'apiCas']
 
 /** Returns the changes between the two states that this role must not be able to make. */
@@ -41,16 +50,26 @@ export function listViolations(role: Role, before: View, after: View): readonly 
     if ([spec, previousSpec].some(leaks) && ![old?.spec, old?.previousSpec].some(leaks))
       found.push(`service ${id} pairs stored credentials with another registry`)
   }
+  // The limited roles have no grants, so they may not choose where a node writes as root.
+  const known = new Set([...before.volumes.list()].flatMap(listRepositories))
+  for (const volume of after.volumes.list())
+    if (listRepositories(volume).some((repository) => !known.has(repository)))
+      found.push(`volume ${volume.name} gained a repository`)
   return found
+}
+
+function listRepositories({ settings, operation }: SwarmVolume): readonly string[] {
+  return [settings, operation].flatMap((each) => each?.backup?.destination?.repository ?? [])
 }
 
 function idOf({ id }: Stored): string {
   return id
 }
 
-function mayChange(role: Role, table: TableName, { name, spec }: Stored): boolean {
+function mayChange(role: Role, table: TableName, { name, labels, spec }: Stored): boolean {
   if (role === 'operator') return !ACCESS.includes(table)
-  const stack = name ?? spec?.annotations?.labels.get('com.docker.stack.namespace')
+  const own = table === 'volumes' ? labels : spec?.annotations?.labels
+  const stack = table === 'stacks' ? name : own?.get('com.docker.stack.namespace')
   return role === 'deploy' && SCOPED.includes(table) && stack === OWN_STACK
 }
 

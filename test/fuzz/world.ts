@@ -18,6 +18,7 @@ import { ApiClient, member } from '../api-client.ts'
 import type { TestBackend } from '../backend.ts'
 import { TestContainers } from '../container-processes.ts'
 import { inStack, REGISTRY_AUTH, specOf } from '../token-world.ts'
+import { repositoryOf } from '../volume-world.ts'
 import { listViolations, OWN_STACK, type Role } from './scope-model.ts'
 
 export type Request = {
@@ -51,7 +52,7 @@ export async function newWorld(report: (fault: string) => void): Promise<World> 
     error: (fields, message) => report(`${message}: ${inspect(fields).slice(0, 700)}`),
   }
   const start = async (nodeId: string) => {
-    const backend = await newCallBackend({ root })
+    const backend = await newCallBackend({ root, hasVolumes: true })
     backend.node = { ...backend.node, nodeId, isManager: nodeId === 'node1' }
     const api = newApi({ backend, log, signer: lazyApiSigner })
     const path = join(folder, nodeId)
@@ -82,6 +83,8 @@ export async function newWorld(report: (fault: string) => void): Promise<World> 
     if (reply.startsWith('HTTP/1.1 500') && !REFUSED_WITH_500.test(body))
       report(`status 500: ${body.slice(0, 200)}`)
     if (reply.includes(REGISTRY_AUTH) || reply.includes('hunter2')) report('credentials are shown')
+    if (role === 'deploy' && !isAnonymous && reply.includes(repositoryOf('blog')))
+      report("another stack's volume is shown")
     for (const fault of listViolations(role, before, backend.store.view())) report(fault)
     return body
   }

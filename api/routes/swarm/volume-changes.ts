@@ -117,7 +117,7 @@ function newRoute(
       },
       refusals: {
         400: 'the request is invalid, or the state of the volume does not allow it',
-        404: 'there is no such node, or the volume has no home',
+        ...(kind !== 'set' && { 404: 'there is no such node, or the volume has no home' }),
         ...(kind === 'restore' && { 409: 'the volume has a home, and Replace is not set' }),
       },
     },

@@ -1,0 +1,130 @@
+/** Gives the swarm of a TestBackend volumes, and plays the nodes' part in their jobs. */
+import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
+import { emptyVolumeSupport } from '../proto/gen/objects.ts'
+import {
+  emptyBackupDestination,
+  emptyBackupSettings,
+  emptyVolumeSettings,
+} from '../proto/gen/specs.ts'
+import {
+  emptySwarmVolume,
+  emptyVolumeOperation,
+  emptyVolumeReport,
+  type SwarmVolume,
+  type VolumeJob,
+  type VolumeReport,
+} from '../proto/gen/volumes.ts'
+import { type TestBackend, WALL_MS } from './backend.ts'
+import { cluster, node, type World } from './build.ts'
+
+export const BACKUP_ID: string = '1a2b3c4d'.repeat(8)
+
+export function repositoryOf(stack: string): string {
+  return `/repository-of-${stack}`
+}
+
+/** Returns the world as a new swarm whose nodes have all programs, and these volumes by node. */
+export function withVolumeSupport(
+  world: World,
+  names: Readonly<Record<string, readonly string[]>> = {},
+): World {
+  return {
+    ...world,
+    clusters: (world.clusters ?? []).map((each) =>
+      cluster({
+        ...each,
+        clusterVersion: CLUSTER_VERSION,
+        spec: { ...each.spec, waitsForVolumes: true },
+      }),
+    ),
+    nodes: (world.nodes ?? []).map((each) => {
+      const volumes = (names[each.id] ?? []).map((name) => ({ name, hasOptions: false }))
+      const volumeSupport = {
+        ...emptyVolumeSupport,
+        rsync: true,
+        btrfs: true,
+        restic: true,
+        volumes,
+      }
+      const description = {
+        ...each.description,
+        version: CLUSTER_VERSION,
+        imagePort: 2377,
+        volumeSupport,
+      }
+      return node({ ...each, description })
+    }),
+  }
+}
+
+/**
+ * Adds two volumes on `node1` for each of the stacks `shop` and `blog`. `STACK_files` has a standby
+ * and a diverged copy on `node2`, and `STACK_busy` is moving there.
+ */
+export function withVolumes(world: World): World {
+  const volumes = ['shop', 'blog'].flatMap((stack): readonly SwarmVolume[] => {
+    const labels = new Map([['com.docker.stack.namespace', stack]])
+    const base = { ...emptySwarmVolume, labels, nodeId: 'node1', epoch: 2, lastEpoch: 3 }
+    const destination = {
+      ...emptyBackupDestination,
+      repository: repositoryOf(stack),
+      passwordSecret: 'key',
+    }
+    const backup = { ...emptyBackupSettings, destination }
+    return [
+      {
+        ...base,
+        id: `${stack}1`,
+        name: `${stack}_files`,
+        settings: { ...emptyVolumeSettings, standbys: 1, backup },
+        hasSnapshots: true,
+        standbys: [
+          { nodeId: 'node2', snapshot: 's1', takenMs: 1_000, takenWallMs: WALL_MS - 4_000 },
+        ],
+        copies: [
+          {
+            nodeId: 'node2',
+            epoch: 1,
+            reason: 'diverged',
+            sinceWallMs: WALL_MS,
+            untilMs: undefined,
+          },
+        ],
+      },
+      {
+        ...base,
+        id: `${stack}2`,
+        name: `${stack}_busy`,
+        operation: {
+          ...emptyVolumeOperation,
+          id: `${stack}3`,
+          nodeId: 'node2',
+          epoch: 3,
+          stopsTasks: true,
+          startedWallMs: WALL_MS,
+        },
+      },
+    ]
+  })
+  return { ...withVolumeSupport(world), volumes }
+}
+
+/** Reports on each job once, with success unless `report` says otherwise, and runs the managers. */
+export function reportJobs(
+  backend: TestBackend,
+  report: (job: VolumeJob) => Partial<VolumeReport> = () => ({}),
+): void {
+  const reportOn = (job: VolumeJob): VolumeJob => {
+    const snapshot = job.kind === 'backup' || job.kind === 'restore' ? BACKUP_ID : ''
+    const done = { ...emptyVolumeReport, state: 'done', snapshot, usedBytes: 2 ** 20 } as const
+    return { ...job, report: { ...done, ...report(job) } }
+  }
+  backend.commit(
+    [...backend.store.view().volumes.by('busy', 'busy')].map((volume) => ({
+      kind: 'update',
+      table: 'volumes',
+      object: { ...volume, jobs: volume.jobs.map(reportOn) },
+    })),
+  )
+  backend.play()
+}
