@@ -81,6 +81,8 @@ export type CommandSpec = {
    * arguments.
    */
   readonly args: string
+  /** Whether completion offers the volumes of all nodes, rather than those of this node. */
+  readonly isSwarmWide?: boolean
   readonly flags: readonly FlagSpec[]
   /** Example command lines for `--help`, without a prompt. */
   readonly examples: readonly string[]

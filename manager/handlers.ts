@@ -55,6 +55,7 @@ import { Scheduler } from './scheduler/scheduler.ts'
 import type { Handled, HandlerContext } from './store/handler.ts'
 import type { View } from './store/view.ts'
 import { refuseUnsupported } from './versions.ts'
+import { withDrainWarnings, withRemovalWarnings } from './volumes/departures.ts'
 import { handleVolumeChange } from './volumes/requests.ts'
 import { newVolumeReconciler } from './volumes/volumes.ts'
 
@@ -83,9 +84,17 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
     case 'registryAuthRenew':
       return handleRegistryAuthRenew(view, body.registryAuthRenew, context)
     case 'nodeUpdate':
-      return handleNodeUpdate(view, body.nodeUpdate, context)
+      return withDrainWarnings(
+        view,
+        body.nodeUpdate.id,
+        handleNodeUpdate(view, body.nodeUpdate, context),
+      )
     case 'nodeRemove':
-      return handleNodeRemove(view, body.nodeRemove, context)
+      return withRemovalWarnings(
+        view,
+        body.nodeRemove,
+        handleNodeRemove(view, body.nodeRemove, context),
+      )
     case 'secretCreate':
       return handleSecretCreate(view, body.secretCreate, context)
     case 'secretUpdate':

@@ -154,6 +154,7 @@ const clusterFields = {
     { AutoLockManagers: ofCluster.always('autolockManagers', flag) },
     { isAlways: true },
   ),
+  WaitForVolumes: since(OWN, ofCluster.some('waitsForVolumes', maybe(flag))),
 }
 
 /**

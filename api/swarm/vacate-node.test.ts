@@ -2,11 +2,13 @@
  * Tests the forced removal of a running node. Its tasks must keep running until their successors
  * are running on other nodes.
  */
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { isDead } from '../../manager/model/task.ts'
 import { ApiClient, member } from '../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
 import { node } from '../../test/build.ts'
+import { reportJobs, withVolumeSupport } from '../../test/volume-world.ts'
+import { vacateNode } from './vacate-node.ts'
 
 const WEB = {
   Name: 'web',
@@ -53,3 +55,27 @@ test('a node that is down is removed at once', async () => {
   expect(client.backend.store.view().nodes.get('node3')).toBeUndefined()
   expect(client.backend.store.view().index).toBeGreaterThan(before)
 })
+
+test.each(['done', 'failed'] as const)(
+  'a slow move of a volume is awaited until it is %s',
+  async (state) => {
+    const backend = new TestBackend(withVolumeSupport(SMALL_WORLD, { node2: ['data'] }))
+    const ContainerSpec = {
+      Image: 'db',
+      Mounts: [{ Type: 'volume', Source: 'data', Target: '/d' }],
+    }
+    await new ApiClient(backend).ask('POST /services/create', { TaskTemplate: { ContainerSpec } })
+    reportJobs(backend)
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+    onTestFinished(() => void vi.useRealTimers())
+    const onVacated = vi.fn()
+
+    void vacateNode(backend, 'node2').then(onVacated)
+    await vi.advanceTimersByTimeAsync(600_000)
+    expect(onVacated).not.toHaveBeenCalled()
+    for (let round = 0; round < 6; round++) reportJobs(backend, () => ({ state, error: 'no room' }))
+    await vi.advanceTimersByTimeAsync(0)
+
+    expect(onVacated).toHaveBeenCalled()
+  },
+)

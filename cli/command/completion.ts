@@ -105,6 +105,8 @@ async function fetchNames(
       return listAt(await get('/networks')).map((each) => textAt(each, 'Name'))
     case 'volume':
       return listAt(await get('/volumes'), 'Volumes').map((each) => textAt(each, 'Name'))
+    case 'swarm-volume':
+      return listAt(await get('/tsswarm/v1/volumes')).map((each) => textAt(each, 'Name'))
     case 'container':
       return listAt(await get('/containers/json?all=1')).map(
         (each) => textsAt(each, 'Names')[0]?.slice(1) ?? '',

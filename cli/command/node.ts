@@ -11,9 +11,10 @@ import {
   numberAt,
   objectAt,
   textAt,
+  textsAt,
 } from '../../lib/json/json.ts'
 import { type Client, encodeFilters, retryOnConflict } from '../client.ts'
-import { type CommandSpec, forEachArgument } from '../command.ts'
+import { type CommandSpec, forEachArgument, type World } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { editLabels } from '../service/label.ts'
@@ -192,7 +193,7 @@ const updateCommand: CommandSpec = {
     const availability = flags.text('availability')
     const role = flags.text('role')
     const deadline = flags.text('drain-deadline')
-    await updateNode(client, ref, (spec) => ({
+    const { reply } = await updateNode(client, ref, (spec) => ({
       ...spec,
       ...(availability === undefined
         ? {}
@@ -208,6 +209,7 @@ const updateCommand: CommandSpec = {
         remove: flags.list('label-rm'),
       }),
     }))
+    if (availability === 'drain') printWarnings(world, reply)
     world.print(flags.has('json') ? JSON.stringify({ ID: ref }) : ref)
   },
 }
@@ -241,13 +243,16 @@ const rmCommand: CommandSpec = {
   summary: 'Remove nodes from the swarm',
   args: '<node...>',
   flags: [
-    { flags: '-f, --force', help: 'Remove a node even if it is not down, moving its tasks first' },
+    {
+      flags: '-f, --force',
+      help: 'Remove a node that is up, moving its tasks first, or one that holds a volume in use',
+    },
   ],
   examples: ['tsswarm node rm worker1', 'tsswarm node rm --force worker1'],
   run: ({ args, flags, world, client }) =>
     forEachArgument(args, async (ref) => {
       const force = flags.has('force') ? '1' : undefined
-      await client.delete(`/nodes/${encodeURIComponent(ref)}`, { force })
+      printWarnings(world, await client.delete(`/nodes/${encodeURIComponent(ref)}`, { force }))
       world.print(flags.has('json') ? JSON.stringify({ ID: ref }) : ref)
     }),
 }
@@ -273,6 +278,10 @@ export const nodeCommands: readonly CommandSpec[] = [
   rmCommand,
 ]
 
+function printWarnings(world: World, reply: Json): void {
+  for (const warning of textsAt(reply, 'Warnings')) world.warn(warning)
+}
+
 async function resolveSelf(client: Client, ref: string): Promise<string> {
   if (ref !== 'self') return ref
   const id = textAt(await client.get('/info'), 'Swarm', 'NodeID')
@@ -289,16 +298,17 @@ function updateNode(
   client: Client,
   ref: string,
   edit: (spec: JsonObject) => JsonObject | undefined,
-): Promise<{ readonly id: string; readonly isChanged: boolean }> {
+): Promise<{ readonly id: string; readonly isChanged: boolean; readonly reply: Json }> {
   return retryOnConflict(async () => {
     const node = await getNode(client, ref)
     const id = textAt(node, 'ID')
     const spec = edit(objectAt(node, 'Spec'))
-    if (spec !== undefined)
-      await client.post(`/nodes/${encodeURIComponent(id)}/update`, {
+    const reply =
+      spec &&
+      (await client.post(`/nodes/${encodeURIComponent(id)}/update`, {
         query: { version: String(numberAt(node, 'Version', 'Index')) },
         body: spec,
-      })
-    return { id, isChanged: spec !== undefined }
+      }))
+    return { id, isChanged: spec !== undefined, reply }
   })
 }

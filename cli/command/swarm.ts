@@ -261,19 +261,29 @@ export const joinTokenCommand: CommandSpec = {
   },
 }
 
+const UPDATE_FLAGS: readonly FlagSpec[] = [
+  ...SETTING_FLAGS,
+  {
+    flags: '--wait-for-volumes',
+    help: "Let a task wait while its volume's node is down (=false: start it without its data)",
+  },
+]
+
 const updateCommand: CommandSpec = {
   name: 'update',
   summary: "Update the swarm's settings",
   args: '',
-  flags: SETTING_FLAGS,
+  flags: UPDATE_FLAGS,
   examples: [
     'tsswarm swarm update --task-history-limit 10',
     'tsswarm swarm update --log-opt max-size=10m --log-opt max-file=3',
   ],
   run: async ({ flags, world, client }) => {
-    if (SETTING_FLAGS.every(({ flags: flag }) => !flags.isGiven(nameOfFlag(flag))))
+    if (UPDATE_FLAGS.every(({ flags: flag }) => !flags.isGiven(nameOfFlag(flag))))
       throw usageError('no setting was given')
-    await updateSwarm(client, { edit: (spec) => withSettings(spec, flags), rotate: undefined })
+    const waits = compact({ WaitForVolumes: flags.choice('wait-for-volumes') })
+    const edit = (spec: JsonObject): JsonObject => ({ ...withSettings(spec, flags), ...waits })
+    await updateSwarm(client, { edit, rotate: undefined })
     if (flags.has('json')) world.print('{}')
     else {
       world.print('Swarm updated.')

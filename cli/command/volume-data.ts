@@ -174,4 +174,4 @@ const forgetCommand: CommandSpec = {
 export const volumeDataCommands: readonly CommandSpec[] = [
   ...[statusCommand, setCommand, moveCommand, promoteCommand, backupCommand, restoreCommand],
   ...[adoptCommand, cancelCommand, discardCommand, forgetCommand],
-]
+].map((spec) => ({ ...spec, isSwarmWide: true }))

@@ -158,7 +158,7 @@ function parseTypedWords(
  * usage line, such as `<service...>`, `<worker|manager>` or `[file]`.
  */
 async function completeArgument(
-  { args }: CommandSpec,
+  { args, isSwarmWide }: CommandSpec,
   operands: readonly string[],
   sources: Sources,
 ): Promise<Completion> {
@@ -172,7 +172,10 @@ async function completeArgument(
   const kinds = isPlace ? ['task'] : words.map((word) => word.replace(/=.*/, ''))
   const ending = isPlace ? ':' : wanted.includes('=') ? '=' : ''
   const found = await Promise.all(
-    kinds.map(async (kind) => (isKind(kind) ? sources.listNames(kind) : undefined)),
+    kinds.map(async (kind) => {
+      if (kind === 'volume' && isSwarmWide) return sources.listNames('swarm-volume')
+      return isKind(kind) ? sources.listNames(kind) : undefined
+    }),
   )
   const isChoice = words.length > 1 && found.every((list) => list === undefined)
   const texts = isChoice ? words : found.flatMap((list) => list ?? [])

@@ -25,16 +25,21 @@ export const FLAG_VALUES: Readonly<Record<string, readonly string[]>> = {
 }
 
 export const FLAG_NAMES: Readonly<Record<string, Kind>> = {
+  'backup-service': 'service',
   config: 'config',
   'config-add': 'config',
   'config-from': 'network',
   'config-rm': 'config',
+  'credentials-secret': 'secret',
   network: 'network',
   'network-add': 'network',
   'network-rm': 'network',
+  node: 'node',
+  'password-secret': 'secret',
   secret: 'secret',
   'secret-add': 'secret',
   'secret-rm': 'secret',
+  service: 'service',
 }
 
 export const FILE_PLACEHOLDERS: readonly string[] = ['<FILE>', '<DIR>']
@@ -48,4 +53,5 @@ export type Kind =
   | 'config'
   | 'secret'
   | 'volume'
+  | 'swarm-volume'
   | 'container'

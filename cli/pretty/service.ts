@@ -15,6 +15,7 @@ import {
   textsAt,
 } from '../../lib/json/json.ts'
 import { formatLines, type Line, labelLines } from './lines.ts'
+import { listSettingLines } from './volume-settings.ts'
 
 /** Formats the service as text. `networks` maps network IDs to names. */
 export function formatService(service: Json, networks: ReadonlyMap<string, string>): string {
@@ -34,6 +35,7 @@ export function formatService(service: Json, networks: ReadonlyMap<string, strin
     ['SysCtls', labelLines(labelsAt(task, 'ContainerSpec', 'Sysctls'))],
     ['Ulimits', listAt(task, 'ContainerSpec', 'Ulimits').map(ulimitLine)],
     ['Mounts', mountLines(listAt(task, 'ContainerSpec', 'Mounts'))],
+    ['Volumes', listAt(spec, 'Volumes').map(volumeLine)],
     ['Configs', fileLines(task, 'Config')],
     ['Secrets', fileLines(task, 'Secret')],
     [
@@ -157,6 +159,16 @@ function mountLines(mounts: readonly Json[]): readonly Line[] {
       ['Type', textAt(mount, 'Type')],
     ],
   ])
+}
+
+function volumeLine(declaration: Json): Line {
+  return [
+    textAt(declaration, 'Source'),
+    [
+      ['External', flagAt(declaration, 'External') ? 'true' : ''],
+      ...listSettingLines(at(declaration, 'Settings')),
+    ],
+  ]
 }
 
 function fileLines(task: Json, kind: 'Secret' | 'Config'): readonly Line[] {

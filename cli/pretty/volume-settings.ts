@@ -12,8 +12,8 @@ export function listSettingLines(settings: Json): readonly Line[] {
   const backup = at(settings, 'Backup')
   const keep = Object.entries(objectAt(backup, 'Keep'))
   return [
-    ['Per node', flagAt(settings, 'PerNode') ? 'yes' : ''],
-    ['Snapshots', flagAt(settings, 'Snapshots') ? 'yes' : ''],
+    ['Per node', flagAt(settings, 'PerNode') ? 'true' : ''],
+    ['Snapshots', flagAt(settings, 'Snapshots') ? 'true' : ''],
     ['Size', show(formatBytes, 'Size')],
     ['Standbys', show(String, 'Standbys')],
     ['Interval', show(formatDuration, 'Interval')],
@@ -30,7 +30,7 @@ export function listSettingLines(settings: Json): readonly Line[] {
         ['Keep', keep.map(([rule, count]) => `${rule.toLowerCase()} ${count}`).join(', ')],
         ['Command', textsAt(backup, 'Command').join(' ')],
         ['Service', textAt(backup, 'Service')],
-        ['Stop', flagAt(backup, 'Stop') ? 'yes' : ''],
+        ['Stop', flagAt(backup, 'Stop') ? 'true' : ''],
       ],
     ],
   ]

@@ -12,7 +12,7 @@ import { usageError } from '../usage-error.ts'
 import { SETTING_FLAGS } from './flags.ts'
 import { applyHostOptions } from './host-options.ts'
 import { parseLabels, readEnv } from './label.ts'
-import { parseMount } from './mount.ts'
+import { applyDeclarations, parseMount } from './mount.ts'
 import { applyPlacement } from './placement.ts'
 import { parsePublish } from './publish.ts'
 import { applySettings } from './settings.ts'
@@ -34,7 +34,8 @@ export function createSpec(
     Mode: modeOf(flags),
     EndpointSpec: endpointOf(flags),
   })
-  const placed = applyPlacement(applySettings(spec, flags), flags, 'create')
+  const declared = applyDeclarations(spec, flags.list('mount'), 'mount')
+  const placed = applyPlacement(applySettings(declared, flags), flags, 'create')
   return applyHostOptions(placed, flags, 'create')
 }
 

@@ -13,7 +13,7 @@ import { splitWords } from './csv.ts'
 import { applyHostOptions } from './host-options.ts'
 import { type Environment, editEnv, editLabels } from './label.ts'
 import { type ListEdit, readListEdit } from './list-edit.ts'
-import { editMounts } from './mount.ts'
+import { applyDeclarations, editMounts } from './mount.ts'
 import { applyPlacement } from './placement.ts'
 import { editPorts } from './publish.ts'
 import { applySettings, setMaxConcurrent, setReplicas } from './settings.ts'
@@ -58,6 +58,7 @@ function editLists(before: Json, flags: Flags, environment: Environment): Json {
   edit('container-label', [...CONTAINER, 'Labels'], editLabels)
   edit('env', [...CONTAINER, 'Env'], (env, by) => editEnv(textsAt(env), by, environment))
   edit('mount', [...CONTAINER, 'Mounts'], (mounts, by) => editMounts(listAt(mounts), by))
+  spec = applyDeclarations(spec, flags.list('mount-add'), 'mount-add')
   edit('constraint', ['TaskTemplate', 'Placement', 'Constraints'], editConstraints)
   edit('publish', ['EndpointSpec', 'Ports'], (ports, by) => editPorts(listAt(ports), by))
   const mode = flags.text('endpoint-mode')

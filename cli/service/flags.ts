@@ -215,7 +215,7 @@ export const CREATE_FLAGS: readonly FlagSpec[] = [
   },
   {
     flags: '--mount <MOUNT>',
-    help: 'Add a mount: type=bind|volume|tmpfs,source=…,target=…[,readonly]',
+    help: 'Add a mount: type=bind|volume|tmpfs,source=…,target=…[,readonly][,volume-per-node][,volume-external]',
     isList: true,
   },
   {

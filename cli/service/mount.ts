@@ -5,7 +5,15 @@
  */
 
 import { PROPAGATIONS } from '../../lib/docker/propagation.ts'
-import { compact, type Json, type JsonObject, textAt } from '../../lib/json/json.ts'
+import {
+  compact,
+  type Json,
+  type JsonObject,
+  listAt,
+  objectAt,
+  setAt,
+  textAt,
+} from '../../lib/json/json.ts'
 import { RECURSIVE_MODES } from '../../lib/stack/map-mounts.ts'
 import { parseBytes, parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -32,12 +40,17 @@ const KEYS: Readonly<Record<string, string>> = {
   'volume-label': 'volume-label',
   'volume-opt': 'volume-opt',
   'volume-subpath': 'volume-subpath',
+  'volume-per-node': 'volume-per-node',
+  'volume-external': 'volume-external',
   'tmpfs-size': 'tmpfs-size',
   'tmpfs-mode': 'tmpfs-mode',
 }
 const REFUSED = ['consistency', 'image-subpath']
 /** The `--mount` keys that can be given without a value. */
-const SWITCHES = ['readonly', 'volume-nocopy', 'bind-nonrecursive', 'bind-create-src']
+const SWITCHES = [
+  ...['readonly', 'bind-nonrecursive', 'bind-create-src'],
+  ...['volume-nocopy', 'volume-per-node', 'volume-external'],
+]
 
 /** Returns a mount in the API's format. If a key is invalid, throws a usage error that names it. */
 export function parseMount(text: string, flag: string): JsonObject {
@@ -76,6 +89,34 @@ export function editMounts(mounts: readonly Json[], edit: ListEdit): readonly Js
   }
   for (const target of edit.remove) byTarget.delete(target)
   return [...byTarget.values()]
+}
+
+/**
+ * Returns the spec with what the mounts declare about their volumes. A mount changes only the keys
+ * that it names. The server drops the declarations of volumes that are no longer mounted.
+ */
+export function applyDeclarations(spec: Json, mounts: readonly string[], flag: string): Json {
+  const declared = new Map(listAt(spec, 'Volumes').map((each) => [textAt(each, 'Source'), each]))
+  for (const text of mounts) {
+    const values = readValues(text, flag)
+    const read = (key: string, stored: Json): Json =>
+      values.has(key) ? readSwitch(values, key) || undefined : stored
+    if (!values.has('volume-per-node') && !values.has('volume-external')) continue
+    const source = values.get('source')
+    if (!source)
+      throw usageError(
+        `only a named volume can be per node or external: add a source to "--${flag} ${text}"`,
+      )
+    const stored = objectAt(declared.get(source))
+    const settings = objectAt(stored, 'Settings')
+    const declaration = unlessEmpty({
+      External: read('volume-external', stored['External']),
+      Settings: unlessEmpty({ ...settings, PerNode: read('volume-per-node', settings['PerNode']) }),
+    })
+    if (declaration === undefined) declared.delete(source)
+    else declared.set(source, { Source: source, ...declaration })
+  }
+  return setAt(spec, ['Volumes'], declared.size === 0 ? undefined : [...declared.values()])
 }
 
 function readValues(text: string, flag: string): ReadonlyMap<string, string> {

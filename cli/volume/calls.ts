@@ -25,6 +25,6 @@ export async function sendChange(
   body: JsonObject,
 ): Promise<string> {
   const reply = await client.post(`${VOLUMES_PATH}/${encodeURIComponent(name)}/${action}`, { body })
-  for (const warning of textsAt(reply, 'Warnings')) world.warn(`Warning: ${warning}`)
+  for (const warning of textsAt(reply, 'Warnings')) world.warn(`WARNING: ${warning}`)
   return textAt(reply, 'ID')
 }

@@ -46,7 +46,7 @@ export function formatDetails(volume: Json, nowMs: number): string {
     ['Home', home === undefined ? '' : describePlace(home)],
     [home === undefined ? 'Nodes' : 'Same name on', others.map(describePlace).join(', ')],
     ['Size', describeSize(volume)],
-    ['Snapshots', flagAt(volume, 'HasSnapshots') ? 'yes' : ''],
+    ['Snapshots', flagAt(volume, 'HasSnapshots') ? 'true' : ''],
     ['Users', listAt(volume, 'Users').map(describeUser).join(', ') || 'none'],
     ['Moves with', textsAt(volume, 'Group').join(', ')],
     ['Operation', describeOperation(volume)],

@@ -36,10 +36,10 @@ export async function changeSettings(given: Invocation): Promise<void> {
   const settings = editSettings(objectAt(volume, 'Settings'), flags)
   await sendChange(given, name, 'set', settings)
   if (volume === undefined)
-    world.warn(`Warning: volume ${name} does not exist yet: the settings apply from its first use`)
+    world.warn(`WARNING: volume ${name} does not exist yet: the settings apply from its first use`)
   if (at(volume, 'Declared') !== undefined && listAt(volume, 'Users').length > 0)
     world.warn(
-      `Warning: ${describeDeclarer(volume)} declares the settings of volume ${name}: when that declaration changes, it replaces these settings`,
+      `WARNING: ${describeDeclarer(volume)} declares the settings of volume ${name}: when that declaration changes, it replaces these settings`,
     )
   world.print(flags.has('json') ? JSON.stringify({ Name: name, Settings: settings }) : name)
 }

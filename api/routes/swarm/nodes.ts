@@ -3,7 +3,9 @@
  * leadership and reachability, is not stored in the cluster state but added to each reply.
  */
 
+import { may } from '../../../manager/model/access/access.ts'
 import type { View } from '../../../manager/store/view.ts'
+import type { WriteReply } from '../../../proto/gen/control.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import { emptyNodeSpec } from '../../../proto/gen/specs.ts'
 import {
@@ -17,9 +19,9 @@ import {
   passesLabels,
 } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
-import { type Answer, type Api, done, jsonText, type Route, readView } from '../../route.ts'
+import { type Answer, type Api, done, json, jsonText, type Route, readView } from '../../route.ts'
 import { managerStatusToJson, nodeToJson } from '../../shape/objects.ts'
-import type { JsonObject } from '../../shape/shape.ts'
+import { type JsonObject, OWN } from '../../shape/shape.ts'
 import { nodeSpec } from '../../shape/specs.ts'
 import { JsonCache } from '../../swarm/json-cache.ts'
 import { vacateNode } from '../../swarm/vacate-node.ts'
@@ -81,16 +83,24 @@ async function updateNode(api: Api, ask: ApiRequest): Promise<Answer> {
   const before = nodeSpec.write(node.spec ?? emptyNodeSpec)
   const body = ask.body ?? {}
   const spec = nodeSpec.read(nodeSpec.keep?.(body, before, getKnownVersion(ask)) ?? body, '')
-  await api.backend.write({ kind: 'nodeUpdate', nodeUpdate: { id, version, spec } })
-  return done()
+  return answer(
+    ask,
+    await api.backend.write({ kind: 'nodeUpdate', nodeUpdate: { id, version, spec } }),
+  )
 }
 
 async function removeNode(api: Api, ask: ApiRequest): Promise<Answer> {
   const { id } = findNode(await readView(api, ask), ask.params['id'] ?? '')
   const force = isSet(ask.query, 'force')
   if (force) await vacateNode(api.backend, id)
-  await api.backend.write({ kind: 'nodeRemove', nodeRemove: { id, force } })
-  return done()
+  return answer(ask, await api.backend.write({ kind: 'nodeRemove', nodeRemove: { id, force } }))
+}
+
+/** Docker's reply has no body, so only tsswarm's own client gets the warnings about volumes. */
+function answer(ask: ApiRequest, { warnings }: WriteReply): Answer {
+  const isShown =
+    warnings.length > 0 && getKnownVersion(ask) === OWN && may(ask.caller, 'data:read')
+  return isShown ? json({ Warnings: warnings }) : done()
 }
 
 function managerStatuses(api: Api): (node: Node) => JsonObject {
