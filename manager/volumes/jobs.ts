@@ -62,7 +62,8 @@ export const issueJobs: Step = (round, stored) => {
     const { nodeId, kind, isOfOperation = false } = wish
     if (jobs.some((job) => job.nodeId === nodeId)) continue
     const failure = volume.failures.find((each) => each.nodeId === nodeId && each.kind === kind)
-    const atMs = isOfOperation ? 0 : Math.max(wish.atMs, failure?.retryMs ?? 0)
+    const dueMs = isOfOperation ? 0 : Math.max(wish.atMs, failure?.retryMs ?? 0)
+    const atMs = kind === 'backup' && waitsForRepository(view, volume) ? now + SECOND_MS : dueMs
     if (atMs > now) {
       nextMs = earlier(nextMs, atMs)
       continue
@@ -113,6 +114,32 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
       : []),
     ...chores.filter(({ nodeId }) => !reserved.includes(nodeId)),
   ]
+}
+
+/**
+ * A first backup creates its repository, and two nodes that do so at once leave it unreadable. So
+ * first backups take turns, until one has begun to store files.
+ */
+function waitsForRepository(view: View, volume: SwarmVolume): boolean {
+  const repository = findUnknownRepository(volume)
+  if (repository === undefined) return false
+  const others = ['preparing', 'finishing']
+    .flatMap((phase) => [...view.volumes.by('phase', phase)])
+    .filter(
+      (other) => other.nodeId !== volume.nodeId && findUnknownRepository(other) === repository,
+    )
+  const findJob = ({ jobs }: SwarmVolume): VolumeJob | undefined =>
+    jobs.find(({ kind }) => kind === 'backup')
+  if (others.some((other) => findJob(other)?.report?.bytes)) return false
+  // Jobs that are issued in one round do not know of each other, so the ids set the order.
+  return others.some((other) => findJob(other) !== undefined || other.id < volume.id)
+}
+
+/** Returns where the volume is to be backed up now, unless it is known that the repository exists. */
+function findUnknownRepository({ operation, backups }: SwarmVolume): string | undefined {
+  const isDue = operation?.isStepDone === false && findOperationJob(operation) === 'backup'
+  const repository = isDue ? operation.backup?.destination?.repository : undefined
+  return repository === backups?.repository ? undefined : repository
 }
 
 function takesOrders(view: View, nodeId: string): boolean {

@@ -184,9 +184,10 @@ function commit(round: Round, member: Member): SwarmVolume {
   if (operation.kind !== 'backup') return withNextHome(ended, getNextHome(member), round)
   if (!isScheduledKind(member)) return ended
   const { startedWallMs: succeededWallMs, snapshot } = operation
+  const repository = operation.backup?.destination?.repository ?? ''
   return {
     ...ended,
-    backups: { ...backups, succeededWallMs, snapshot, failedWallMs: 0, error: '' },
+    backups: { ...backups, succeededWallMs, snapshot, repository, failedWallMs: 0, error: '' },
   }
 }
 

@@ -38,6 +38,25 @@ describe('a backup', () => {
     expect([swarm.running('db'), swarm.volume().backups?.snapshot]).toEqual([tasks, 'abcd1234'])
   })
 
+  test('waits while another node may create the repository, but only the first time', () => {
+    const swarm = withDatabase({ on: 'n1', settings: HOURLY })
+    swarm.create('other', { on: 'n2', mounts: ['more'], settings: HOURLY })
+    const countBackups = (): number =>
+      ['n1', 'n2'].flatMap((id) => swarm.orders(id).orders).filter(({ kind }) => kind === 'backup')
+        .length
+
+    const counts = [1, 2].map(() => {
+      swarm.held.add('backup')
+      swarm.pass(HOUR_MS - (swarm.wallMs % HOUR_MS) + 5_000)
+      const count = countBackups()
+      swarm.release()
+      swarm.pass(5_000)
+      return count
+    })
+
+    expect(counts).toEqual([1, 2])
+  })
+
   test('with a command names the task of the chosen service', () => {
     const swarm = withDatabase()
     swarm.create('tools')
