@@ -166,6 +166,15 @@ export type AgentNow = Now & {
   readonly bootMs: number
 }
 
+/** A task that may have a process, and must end if the managers are out of reach for too long. */
+export type FencedTask = {
+  readonly task: Task
+  /** The time of the last contact with the managers, in milliseconds since boot. */
+  readonly contactBootMs: number
+  /** Whether the agent has told the runtime to stop the task. */
+  readonly isStopping: boolean
+}
+
 export type AgentStatus = {
   readonly session: Session['kind']
   readonly manager: ManagerAddress | undefined
@@ -356,6 +365,17 @@ export class Agent {
    */
   listContainers(): readonly Task[] {
     return this.#worker.listContainers()
+  }
+
+  /** A task is in this list before `ready()` returns the operation that starts it. */
+  listFenced(): readonly FencedTask[] {
+    const contactBootMs = this.#contact.lastMs
+    if (contactBootMs === undefined) return []
+    return this.#worker.listFenced().map(({ task, operation }) => ({
+      task,
+      contactBootMs,
+      isStopping: operation?.kind === 'stop',
+    }))
   }
 
   listNetworks(): readonly Network[] {

@@ -223,3 +223,37 @@ test('the contact time is saved every sixth of the disconnect timeout, and only 
   expect(Math.max(...ages)).toBeGreaterThan(STOP_AFTER_MS / 6 - 2_000)
   expect(decodeAgentState(other.saved ?? new Uint8Array()).contact).toBeUndefined()
 })
+
+test('a task is listed for the keeper from before its start until its end', () => {
+  const host = new Host()
+  const list = (): unknown =>
+    host.agent.listFenced().map(({ task, isStopping }) => [task.id, isStopping])
+  host.run()
+  host.assign(full(5, [fenced('t1'), unfenced('t2')]))
+  const seen = [list()]
+
+  for (const operation of ['prepare t2', 'start t2', 'prepare t1']) host.done(operation)
+  seen.push(list())
+  host.done('start t1')
+  live(host, STOP_AFTER_MS)
+  seen.push(list())
+  host.done('stop t1')
+
+  expect([...seen, list()]).toEqual([[], [['t1', false]], [['t1', true]], []])
+})
+
+test.each([
+  [true, { state: 'failed', fenced: true, error: 'task: no manager was reached for 30s' }],
+  [false, { state: 'complete', fenced: false, error: '' }],
+])('a task that ended without the daemon is reported as fenced: %s', (isFenced, expected) => {
+  const state = stateOf(9, { t1: 'running' }, { contact: { bootId: 'b', bootMs: 1_000 } }, fenced)
+  const exit = { taskId: 't1', exitCode: 0, oomKilled: false, error: '', atMs: 0, isFenced }
+
+  const host = new Host({
+    state,
+    containers: [{ ...container('t1', 'exited'), exit }],
+    upMs: 90_000,
+  })
+
+  expect(host.agent.listContainers()).toMatchObject([{ status: expected }])
+})

@@ -98,6 +98,11 @@ export class ManagerContact {
     this.#pendingMs = undefined
   }
 
+  /** The time of the last contact, in milliseconds since boot. Undefined if there was none. */
+  get lastMs(): number | undefined {
+    return this.#lastMs
+  }
+
   /**
    * Returns the milliseconds since the last contact with the managers, or infinity if there has
    * been none since boot.

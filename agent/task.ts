@@ -294,12 +294,12 @@ export function planFence(record: TaskRecord, wallMs: number): Step | undefined 
     return record.container === 'running' ? { kind: 'operate', operation: 'stop' } : undefined
   if (!wasStarted(state)) return undefined
   if (record.isForgotten || !isWanted(record.task.desiredState)) return planShutdown(record, wallMs)
-  const time = formatMilliseconds(getStopAfterMs(record.task))
-  const error = `task: no manager was reached for ${time}`
-  return {
-    kind: 'become',
-    record: { ...record, ending: { state: 'failed', error, isFenced: true } },
-  }
+  return { kind: 'become', record: asFencing(record) }
+}
+
+function asFencing(record: TaskRecord): TaskRecord {
+  const error = `task: no manager was reached for ${formatMilliseconds(getStopAfterMs(record.task))}`
+  return { ...record, ending: { state: 'failed', error, isFenced: true } }
 }
 
 /**
@@ -675,6 +675,7 @@ function afterStop(record: TaskRecord, wallMs: number): TaskRecord {
 function settleExit(record: TaskRecord, wallMs: number): TaskRecord {
   const { exit } = record
   if (exit === undefined) return record
+  if (exit.isFenced && record.ending === undefined) return settleExit(asFencing(record), wallMs)
   const ended: TaskRecord = { ...record, container: 'exited', ending: undefined, exit: undefined }
   const failing = record.ending?.state === 'failed' ? record.ending : undefined
   const found = failing?.error ?? errorOf(exit, record)

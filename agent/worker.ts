@@ -413,6 +413,16 @@ export class Worker {
     return leastMs
   }
 
+  /** Returns the tasks with such a limit whose containers run, or are being started. */
+  listFenced(): readonly TaskRecord[] {
+    const records: TaskRecord[] = []
+    for (const { record } of this.#busy) {
+      const mayRun = record.container === 'running' || record.operation?.kind === 'start'
+      if (mayRun && getStopAfterMs(record.task) > 0) records.push(record)
+    }
+    return records
+  }
+
   /**
    * Returns all work that is due for the tasks: operations, health checks and status reports.
    * `contactAgeMs` is the time since the last contact with the managers.

@@ -13,12 +13,12 @@ import type { ContainerHostInfo, LocalImages, LocalVolumes } from '../engine/run
 import type { StandaloneContainers } from '../engine/standalone/local-containers.ts'
 import type { View } from '../manager/store/view.ts'
 import type { Delivery } from '../manager/store/watch.ts'
-import type { FromContainer, ToContainer } from '../proto/gen/container-streams.ts'
+import type { FromContainer, StoredBackup, ToContainer } from '../proto/gen/container-streams.ts'
 import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'
 import type { NetworkChange } from '../proto/gen/dispatcher.ts'
 import type { LogLine } from '../proto/gen/logs.ts'
 import type { Health, Network, NextRoot, RootCa, Service, Task } from '../proto/gen/objects.ts'
-import type { ClusterSpec } from '../proto/gen/specs.ts'
+import type { BackupDestination, ClusterSpec } from '../proto/gen/specs.ts'
 import type { Availability } from '../proto/gen/types.ts'
 import type { UsageHistory } from './usage-history.ts'
 
@@ -111,6 +111,8 @@ export interface Backend {
    * 'unavailable' if the node is unreachable.
    */
   openContainer(nodeId: string): Promise<ContainerStream>
+  /** Has a node read the backups of a volume from a repository (`swarm/stored-backups.ts`). */
+  listBackups(request: BackupsRequest): Promise<BackupListing>
   /**
    * Returns a function that computes the network tables that a node should have. A network table
    * lists the addresses of the tasks and services on one network. `tsswarm doctor` compares the
@@ -245,6 +247,21 @@ export type JoinRequest = {
   readonly remoteAddrs: readonly string[]
   readonly joinToken: string
   readonly availability: Availability
+}
+
+export type BackupsRequest = {
+  /** The name of the volume, which need not exist any more. */
+  readonly name: string
+  /** Undefined for the destination in the volume's settings. */
+  readonly destination: BackupDestination | undefined
+  /** The node that reads the repository. If empty, the manager chooses, and prefers the home. */
+  readonly nodeId: string
+}
+
+export type BackupListing = {
+  readonly nodeId: string
+  readonly repository: string
+  readonly backups: readonly StoredBackup[]
 }
 
 export type LogsRequest = {

@@ -7,6 +7,8 @@
 import { hostname, release } from 'node:os'
 import type {
   Backend,
+  BackupListing,
+  BackupsRequest,
   ContainerStream,
   InitRequest,
   JoinRequest,
@@ -15,6 +17,7 @@ import type {
   LogEvent,
   LogsRequest,
 } from '../api/backend.ts'
+import { listStoredBackups } from '../api/swarm/stored-backups.ts'
 import type { LocalBuilds } from '../engine/builds/local-builds.ts'
 import type { ContainerHostInfo, LocalImages, LocalVolumes } from '../engine/runtime/node-stores.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
@@ -287,6 +290,10 @@ export class NodeBackend implements Backend {
       close: () => stream.cancel(),
       [Symbol.asyncIterator]: () => stream[Symbol.asyncIterator](),
     }
+  }
+
+  listBackups(request: BackupsRequest): Promise<BackupListing> {
+    return listStoredBackups(this, request)
   }
 
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View {

@@ -14,6 +14,7 @@ import { SwarmError } from '../lib/errors.ts'
 import { systemClock } from '../lib/io/clock.ts'
 import { CoalescedRuns } from '../lib/io/coalesced-runs.ts'
 import type { Log } from '../lib/log.ts'
+import { FenceLeases } from './agent/fence-leases.ts'
 import { listenerOf } from './api-listener.ts'
 import { AuditFiles } from './audit/audit-files.ts'
 import { NodeBackend } from './backend.ts'
@@ -22,10 +23,12 @@ import type { Identity } from './identity/identity.ts'
 import { watchIdleMemory } from './idle-memory.ts'
 import { parseAddress } from './io/address.ts'
 import { isDiskFull } from './io/disk-space.ts'
+import { FenceFiles } from './io/fence-files.ts'
 import { lazyApiSigner, lazySigner } from './io/lazy-signer.ts'
 import { newLog } from './io/log.ts'
 import { MainLoop, ROUND_MS } from './io/main-loop.ts'
 import { lockStateDirectory } from './io/state-lock.ts'
+import { openHostPaths } from './keeper/host-paths.ts'
 import { protectFromOomKiller } from './keeper/oom-score.ts'
 import { Node } from './node.ts'
 import { openBuilds } from './open-builds.ts'
@@ -83,6 +86,12 @@ async function main(config: Config, log: Log): Promise<void> {
     log,
     signer: lazySigner,
     runtime,
+    leases: new FenceLeases({
+      files: new FenceFiles(openHostPaths(config.stateDirectory).runDirectory),
+      runtime,
+      watch: () => keeper.watchLeases(),
+      log: log.child({ component: 'agent' }),
+    }),
     describe,
     progress,
     onFatal: fatal,

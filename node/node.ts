@@ -22,6 +22,7 @@ import type { NextRoot, NodeDescription, RootCa, Task } from '../proto/gen/objec
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { CONTROL_PORT } from '../rules/swarm-ports.ts'
 import { AgentShell } from './agent/agent-shell.ts'
+import type { FenceLeases } from './agent/fence-leases.ts'
 import { stopContainers } from './host-shutdown.ts'
 import { requestCertificate } from './identity/certificate-requests.ts'
 import {
@@ -86,6 +87,7 @@ export type NodeOptions = {
   readonly log: Log
   readonly signer: Signer
   readonly runtime: Runtime
+  readonly leases: FenceLeases
   readonly describe: (identity: Identity) => Promise<NodeDescription>
   readonly progress: SharedArrayBuffer
   readonly onFatal: (error: unknown) => void
@@ -608,6 +610,7 @@ export class Node {
       nodeId: identity.claims.nodeId,
       runtime,
       loop,
+      leases: this.#options.leases,
       log: log.child({ component: 'agent' }),
       stateDirectory: config.stateDirectory,
       apiSocket: findApiSocket(config),

@@ -7,6 +7,8 @@
 
 import type {
   Backend,
+  BackupListing,
+  BackupsRequest,
   ContainerStream,
   InitRequest,
   JoinRequest,
@@ -14,6 +16,7 @@ import type {
   LogEvent,
   LogsRequest,
 } from '../api/backend.ts'
+import { listStoredBackups } from '../api/swarm/stored-backups.ts'
 import { UsageHistory } from '../api/usage-history.ts'
 import type { LocalBuilds } from '../engine/builds/local-builds.ts'
 import type { ContainerHostInfo } from '../engine/runtime/node-stores.ts'
@@ -183,6 +186,10 @@ export class TestBackend implements Backend {
 
   async openContainer(nodeId: string): Promise<ContainerStream> {
     return this.container(nodeId)
+  }
+
+  listBackups(request: BackupsRequest): Promise<BackupListing> {
+    return listStoredBackups(this, request)
   }
 
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View {

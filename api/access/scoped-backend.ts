@@ -15,6 +15,7 @@ import {
   may,
 } from '../../manager/model/access/access.ts'
 import { checkGrants, listVolumeGrants } from '../../manager/model/access/grants.ts'
+import { checkBackupListing } from '../../manager/requests/restricted-volumes.ts'
 import { mayRead, scopeDelivery, scopeView } from '../../manager/requests/scoped-view.ts'
 import { emptyCaller } from '../../proto/gen/control.ts'
 import type { Backend } from '../backend.ts'
@@ -58,6 +59,12 @@ export function scopeBackend(
         stream.close()
       }
       return override(stream, { close })
+    },
+    listBackups: async (request) => {
+      const view = await backend.read('linearizable')
+      checkBackupListing(view, caller, request.name, request.destination)
+      const release = countStream()
+      return backend.listBackups(request).finally(release)
     },
     metrics: () => {
       // The metrics contain the names of all services, so a caller that is limited to some stacks

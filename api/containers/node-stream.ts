@@ -5,8 +5,7 @@
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { FromContainer } from '../../proto/gen/container-streams.ts'
-import type { ContainerStream } from '../backend.ts'
-import type { Api } from '../route.ts'
+import type { Backend, ContainerStream } from '../backend.ts'
 
 export type Timeouts = {
   /**
@@ -30,7 +29,7 @@ export type StreamCallback<T> = (
  * the node cannot be reached, refuses the request, or does not answer in time.
  */
 export async function withNodeStream<T>(
-  api: Api,
+  api: { readonly backend: Pick<Backend, 'openContainer'> },
   nodeId: string,
   { withinMs, openMs = withinMs, signal }: Timeouts,
   talk: StreamCallback<T>,

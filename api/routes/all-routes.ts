@@ -36,6 +36,7 @@ import { serviceRoutes } from './swarm/services.ts'
 import { stackRoutes } from './swarm/stacks.ts'
 import { swarmRoutes } from './swarm/swarm.ts'
 import { taskRoutes } from './swarm/tasks.ts'
+import { volumeBackupRoutes } from './swarm/volume-backups.ts'
 import { volumeChangeRoutes } from './swarm/volume-changes.ts'
 import { volumeStatusRoutes } from './swarm/volume-status.ts'
 import { systemRoutes } from './system.ts'
@@ -56,6 +57,7 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...volumeRoutes,
   ...volumeStatusRoutes,
   ...volumeChangeRoutes,
+  ...volumeBackupRoutes,
   ...imageTransferRoutes,
   ...imageRoutes,
   ...buildRoutes,

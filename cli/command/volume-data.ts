@@ -4,7 +4,7 @@
  */
 import type { CommandSpec, FlagSpec } from '../command.ts'
 import { YES_FLAG } from '../confirm.ts'
-import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
+import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
 
 const DETACH_FLAG: FlagSpec = { flags: '-d, --detach', help: 'Do not wait for the operation' }
 const WAIT_FLAGS: readonly FlagSpec[] = [
@@ -107,6 +107,23 @@ const backupCommand: CommandSpec = {
   run: async (given) => (await import('../volume/requests.ts')).backUp(given),
 }
 
+const backupsCommand: CommandSpec = {
+  name: 'backups',
+  summary: 'List the backups of a volume',
+  args: '<volume>',
+  flags: [
+    { flags: '--from <REPOSITORY>', help: `Another repository than the volume's: ${REPOSITORIES}` },
+    ...SECRET_FLAGS,
+    { flags: '--node <NODE>', help: 'Node that reads the repository (default: the home)' },
+    ...[FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG],
+  ],
+  examples: [
+    'tsswarm volume backups shop_data',
+    'tsswarm volume backups shop_data --from /mnt/backups --password-secret pw --node node2',
+  ],
+  run: async (given) => (await import('../volume/backups.ts')).listBackups(given),
+}
+
 const restoreCommand: CommandSpec = {
   name: 'restore',
   summary: 'Restore a backup of a volume',
@@ -172,6 +189,6 @@ const forgetCommand: CommandSpec = {
 }
 
 export const volumeDataCommands: readonly CommandSpec[] = [
-  ...[statusCommand, setCommand, moveCommand, promoteCommand, backupCommand, restoreCommand],
-  ...[adoptCommand, cancelCommand, discardCommand, forgetCommand],
+  ...[statusCommand, setCommand, moveCommand, promoteCommand, backupCommand, backupsCommand],
+  ...[restoreCommand, adoptCommand, cancelCommand, discardCommand, forgetCommand],
 ].map((spec) => ({ ...spec, isSwarmWide: true }))

@@ -146,6 +146,7 @@ export class ContainerdRuntime implements Runtime {
   readonly volumes: VolumeStore
   readonly volumeData?: NodeVolumeData
   readonly volumeSharing?: NodeVolumeData
+  readonly listBackups?: Backups['list']
   readonly images: LocalImages
   readonly sharing: ImageSharing
   readonly building: ImageBuilding
@@ -236,6 +237,8 @@ export class ContainerdRuntime implements Runtime {
       engine,
     })
     if (options.volumeTools !== undefined) {
+      const { backups } = options.volumeTools
+      this.listBackups = (request, signal) => backups.list(request, signal)
       this.volumeData = new NodeVolumeData({
         ...options.volumeTools,
         host,
@@ -470,6 +473,10 @@ export class ContainerdRuntime implements Runtime {
     const graceMs = task.spec?.container?.stopGraceMs
     const stop = { signal: undefined, graceMs }
     return withRetriableErrors(`stop task ${task.id}`, () => this.#processes.stop(task.id, stop))
+  }
+
+  readStopSignal(taskId: string): Promise<number> {
+    return this.#processes.readStopSignal(taskId)
   }
 
   remove(taskId: string): Promise<void> {

@@ -134,6 +134,10 @@ export class Processes {
     })
   }
 
+  async readStopSignal(id: string): Promise<number> {
+    return parseStopSignal((await findRecord(this.#options.client, id))?.labels ?? new Map())
+  }
+
   /** Removes the container with its record, files, pipes, logs, network and anonymous volumes. */
   async remove(taskId: string): Promise<void> {
     const { client, host, lifecycle, preparation, volumes, taskDirectory, roots } = this.#options

@@ -16,6 +16,7 @@ import type {
   OpenProbe,
   ProbedPeer,
   ProcessTable,
+  StoredBackup,
   WriteFiles,
 } from '../../proto/gen/container-streams.ts'
 import type {
@@ -29,6 +30,7 @@ import type {
 import type { Healthcheck } from '../../proto/gen/specs.ts'
 import type { StandaloneOptions } from '../../proto/gen/standalone.ts'
 import type { Platform, PortConfig, Resources } from '../../proto/gen/types.ts'
+import type { BackupAccess } from '../../proto/gen/volumes.ts'
 import type { LinkOptions } from '../../rules/link-options.ts'
 import type { LogPiece } from '../logs/log-file.ts'
 import type { LogOptions } from '../logs/log-files.ts'
@@ -47,6 +49,11 @@ export interface Runtime {
   readonly volumeData?: VolumeData
   /** Connects those volumes to other nodes. Undefined if the runtime has no volumes. */
   readonly volumeSharing?: VolumeSharing
+  /** Lists the backups of a volume, oldest first. Undefined if the runtime has no volumes. */
+  readonly listBackups?: (
+    request: { readonly name: string; readonly access: BackupAccess },
+    signal: AbortSignal,
+  ) => Promise<readonly StoredBackup[]>
   /** Manages this node's images. Undefined if the runtime does not support images. */
   readonly images?: LocalImages
   /**
@@ -122,6 +129,8 @@ export interface Runtime {
    * after the grace period. Resolves when all of them have exited.
    */
   stop(task: Task): Promise<void>
+  /** Returns the signal that `stop` sends. Absent if only the task's spec can name one. */
+  readStopSignal?(taskId: string): Promise<number>
   /** Removes the container, its files and its anonymous volumes. The call is idempotent. */
   remove(taskId: string): Promise<void>
   /**
@@ -534,4 +543,6 @@ export type Exit = {
   /** Why the exit code is unknown, such as `runtime lost`. Empty if the exit code is known. */
   readonly error: string
   readonly atMs: number
+  /** Whether the keeper has stopped the container, because the agent could not enforce its fence. */
+  readonly isFenced?: boolean
 }

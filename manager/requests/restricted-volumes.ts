@@ -51,6 +51,18 @@ export function checkVolumeRequest(view: View, caller: ApiCaller, request: Volum
     checkServices(view, caller, reach, `replace the data in volume ${name}`)
 }
 
+/** The volume's own destination needs no grant, because whoever chose it had one. */
+export function checkBackupListing(
+  view: View,
+  caller: ApiCaller,
+  name: string,
+  destination: BackupDestination | undefined,
+): void {
+  const own = checkReachable(view, caller, name).volumes[0]?.settings?.backup?.destination
+  if (!isEqual(own, destination))
+    checkGrants(caller, listDestinationGrants(view, caller, destination), 'list backups there')
+}
+
 /** Checks the settings that a service declares, if they are new or gone. */
 export function checkDeclared(
   view: View,

@@ -7,7 +7,7 @@ import { Agent, type AgentInput, type AgentOutput } from '../../agent/agent.ts'
 import type { NetworkUpdate } from '../../agent/networks.ts'
 import type { Operation, OperationResult } from '../../agent/task.ts'
 import type { ProbeResult } from '../../engine/runtime/health.ts'
-import type { PullProgress, Runtime } from '../../engine/runtime/runtime.ts'
+import type { Exit, PullProgress, Runtime } from '../../engine/runtime/runtime.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import { readBootMs } from '../../lib/io/clock.ts'
@@ -38,6 +38,7 @@ import {
 import type { StateFile } from '../io/state-file.ts'
 import { LogPublisher } from '../logs/log-publisher.ts'
 import { ContainerStreams } from './container-streams.ts'
+import type { FenceLeases } from './fence-leases.ts'
 import { VolumeJobs } from './volume-jobs.ts'
 
 const KEEPALIVE_MS = 5_000
@@ -50,6 +51,8 @@ export type AgentShellOptions = {
   readonly log: Log
   readonly stateFile: StateFile
   readonly stateDirectory: string
+  /** Undefined if there is no keeper, as in benchmarks. */
+  readonly leases?: FenceLeases
   /** The unix socket of this node's HTTP API. Undefined if the API has no unix socket. */
   readonly apiSocket: string | undefined
   readonly identity: () => TransportIdentity
@@ -111,9 +114,12 @@ export class AgentShell implements LoopPart {
 
   /** Discovers the tasks that are already running on this node, and then connects to a manager. */
   async start(description: NodeDescription): Promise<void> {
-    const { runtime, loop } = this.#options
-    runtime.watch((exit) => this.#step({ kind: 'exited', exit }))
-    const list = (await runtime.list()).filter(({ taskId }) => !isStandaloneId(taskId))
+    const { runtime, loop, leases } = this.#options
+    const explain = (exit: Exit): Exit => leases?.explain(exit) ?? exit
+    runtime.watch((exit) => this.#step({ kind: 'exited', exit: explain(exit) }))
+    const list = (await runtime.list())
+      .filter(({ taskId }) => !isStandaloneId(taskId))
+      .map((container) => ({ ...container, exit: container.exit && explain(container.exit) }))
     this.#agent.step({ kind: 'managers', managers: this.#options.managers })
     this.#agent.step({ kind: 'containers', list })
     this.#agent.step({ kind: 'described', description })
@@ -162,9 +168,11 @@ export class AgentShell implements LoopPart {
     const { monotonicMs: nowMs, wallMs } = time
     this.#agent.tick({ nowMs, wallMs, bootMs: readBootMs() })
     for (let outputs = this.#agent.ready(); outputs !== undefined; outputs = this.#agent.ready()) {
+      this.#renewLeases()
       for (const output of outputs) this.#apply(output)
       this.#agent.advance(outputs)
     }
+    this.#renewLeases()
   }
 
   /**
@@ -195,6 +203,10 @@ export class AgentShell implements LoopPart {
     this.streams.close()
     for (const { channel } of this.#connections.values()) channel.close()
     this.#connections = new Map()
+  }
+
+  #renewLeases(): void {
+    this.#options.leases?.set(this.#agent.listFenced())
   }
 
   /** Passes an input to the agent, and wakes the main loop to carry out the result. */
@@ -284,6 +296,7 @@ export class AgentShell implements LoopPart {
       setTimeout(() => this.#persist(output), PERSIST_RETRY_MS).unref()
       return
     }
+    this.#options.leases?.confirm()
     this.#step({ kind: 'persisted', version: output.version })
   }
 
@@ -416,6 +429,7 @@ export class AgentShell implements LoopPart {
         return { kind: 'done' }
       default:
         await runtime.remove(task.id)
+        this.#options.leases?.forget(task.id)
         return { kind: 'done' }
     }
   }

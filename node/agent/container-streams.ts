@@ -20,6 +20,7 @@ import {
   containerStreamsService,
   type FileStat,
   type FromContainer,
+  type ListBackups,
   type ToContainer,
 } from '../../proto/gen/container-streams.ts'
 import type { OpenStream } from '../../proto/gen/dispatcher.ts'
@@ -32,7 +33,7 @@ import { connectApi } from './api-connection.ts'
 import { type ExamineOptions, examine } from './examinations.ts'
 
 export type ContainerStreamsOptions = ExamineOptions & {
-  readonly runtime: Pick<Runtime, 'exec' | 'inspection'>
+  readonly runtime: Pick<Runtime, 'exec' | 'inspection' | 'listBackups'>
   readonly log: Log
   readonly dial: (addr: string) => Channel
   /** The unix socket of this node's HTTP API. Undefined if the API has no unix socket. */
@@ -48,6 +49,9 @@ type ClientMessages = AsyncIterator<ToContainer>
  * the message size limit.
  */
 const CHANGES_MAX = 1_000
+const BACKUPS_MAX = 10_000
+/** Each restic takes up to 100 MB of memory to check the password. */
+const LISTINGS_MAX = 4
 const MEASURE_MS = 1_000
 const DONE: FromContainer = { body: { kind: 'exit', exit: { exitCode: 0 } } }
 
@@ -55,6 +59,7 @@ export class ContainerStreams {
   readonly #options: ContainerStreamsOptions
   readonly #open = new Set<ClientStream<ToContainer, FromContainer>>()
   readonly #meter: UsageMeter
+  #listings = 0
 
   constructor(options: ContainerStreamsOptions) {
     this.#options = options
@@ -132,6 +137,7 @@ export class ContainerStreams {
     if (wanted?.kind === 'exec') return this.#exec(wanted.exec, stream, messages)
     if (wanted?.kind === 'connectApi') return connectApi(this.#options.apiSocket, stream, messages)
     if (wanted?.kind === 'followNodeUsage') return this.#reportUsage(stream)
+    if (wanted?.kind === 'listBackups') return this.#listBackups(wanted.listBackups, stream)
     if (await examine(wanted, this.#options, { stream, messages })) return
     const { inspection } = this.#options.runtime
     if (inspection === undefined)
@@ -196,6 +202,24 @@ export class ContainerStreams {
       await stream.send({ body: { kind: 'nodeUsage', nodeUsage: await this.#meter.measure() } })
       await delay(REPORT_MS, undefined, { signal: stream.signal })
     }
+  }
+
+  async #listBackups({ name, access }: ListBackups, stream: Stream): Promise<void> {
+    const { listBackups } = this.#options.runtime
+    if (listBackups === undefined || access === undefined)
+      throw new SwarmError('unimplemented', 'this node has no volumes: use the containerd runtime')
+    if (this.#listings >= LISTINGS_MAX)
+      throw new SwarmError(
+        'resource-exhausted',
+        `${LISTINGS_MAX} lists of backups are being read: try again`,
+      )
+    this.#listings++
+    const backups = await listBackups({ name, access }, stream.signal).finally(
+      () => this.#listings--,
+    )
+    await stream.send({
+      body: { kind: 'backups', backups: { backups: backups.slice(-BACKUPS_MAX) } },
+    })
   }
 
   async #exec(wanted: ContainerExec, stream: Stream, messages: ClientMessages): Promise<void> {

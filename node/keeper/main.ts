@@ -8,13 +8,16 @@
 import { rmdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { newFineWallClock } from '../../lib/io/clock.ts'
+import { newFineWallClock, readBootMs } from '../../lib/io/clock.ts'
+import { FenceFiles } from '../io/fence-files.ts'
 import { tryConnect } from '../io/try-connect.ts'
 import { ApiRelay } from './api-relay.ts'
 import { enterCgroup, leaveCgroup, removeCgroup } from './cgroup.ts'
 import { CommandRunner } from './command-runner.ts'
+import { findContainer } from './container-processes.ts'
 import { Containerd } from './containerd.ts'
 import { Resolver } from './dns/resolver.ts'
+import { Fence } from './fence.ts'
 import { type HostPaths, openHostPaths } from './host-paths.ts'
 import { type ExitReason, IdleWatch } from './idle-watch.ts'
 import { newKeeperLog } from './keeper-log.ts'
@@ -69,6 +72,15 @@ async function runKeeper(paths: HostPaths): Promise<void> {
     probes.end(process.taskId)
     server.send({ kind: 'process-exited', process })
   })
+  const fence = new Fence({
+    files: new FenceFiles(paths.runDirectory),
+    readBootMs,
+    findTask: (taskId) =>
+      processes.isRunning(taskId)
+        ? (signal) => processes.signal(taskId, signal)
+        : findContainer(paths.hash, taskId),
+    log,
+  })
   const ports = new PortHolder(join(paths.runDirectory, 'ports'), log)
   const resolver = new Resolver(join(paths.runDirectory, 'names'), log)
   const relay = new ApiRelay(paths.apiRelay, log)
@@ -89,6 +101,7 @@ async function runKeeper(paths: HostPaths): Promise<void> {
   })
   process.on('SIGTERM', () => void end(false))
   await server.listen(paths.keeperSocket)
+  fence.resume(join(paths.stateDirectory, 'agent', 'state'))
   resolver.reopen()
   await ports.reopen()
   await relay.reopen()
@@ -152,6 +165,9 @@ async function runKeeper(paths: HostPaths): Promise<void> {
         return {}
       case 'list-processes':
         return { processes: processes.list() }
+      case 'watch-leases':
+        fence.watch()
+        return {}
       case 'end':
         setImmediate(() => void end(request.forget))
         return {}
@@ -219,7 +235,7 @@ function isolateProcess(paths: HostPaths): void {
 function removeRunFiles(paths: HostPaths): void {
   const names = [
     ...['keeper.sock', 'keeper.lock', 'log-journal', 'ports', 'names', 'pipes'],
-    ...['api.sock', 'api.sock.target'],
+    ...['api.sock', 'api.sock.target', 'fences', 'ssh'],
     'containerd.toml',
   ]
   for (const name of names) {

@@ -136,6 +136,11 @@ export class ProcessTable {
     return { taskId, state: 'exited', ...(exit ?? DAMAGED_EXIT) }
   }
 
+  isRunning(taskId: string): boolean {
+    const identity = this.#running.get(taskId)
+    return identity !== undefined && isAlive(identity)
+  }
+
   get isAnyRunning(): boolean {
     return this.#running.size > 0
   }

@@ -81,6 +81,8 @@ export type KeeperRequest =
   /** Aborts the task's running health check. */
   | { readonly kind: 'end-probe'; readonly taskId: string }
   | { readonly kind: 'list-processes' }
+  /** Says that the daemon has written new leases for fenced tasks (`fence.ts`). */
+  | { readonly kind: 'watch-leases' }
   /**
    * Shuts down the keeper (the daemon's helper process). If `forget` is true, also stops containerd
    * and the task processes, and removes the keeper's data.
@@ -212,6 +214,7 @@ export function decodeRequest(fields: Fields): KeeperRequest {
     case 'containerd':
     case 'list-ports':
     case 'list-processes':
+    case 'watch-leases':
       return { kind }
     case 'run':
       return {

@@ -34,6 +34,7 @@ import type { Container, Exit } from '../../engine/runtime/runtime.ts'
 import { copyInto } from '../../engine/volumes/copy-into.ts'
 import { TASK_ID_LABEL } from '../../lib/docker/labels.ts'
 import { silentLog } from '../../lib/log.ts'
+import { FenceFiles } from '../../node/io/fence-files.ts'
 import { emptyContainer } from '../../proto/gen/containerd/containers.ts'
 import { emptyAny } from '../../proto/gen/google/protobuf/any.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
@@ -376,6 +377,36 @@ test('a service’s stop signal takes precedence over the image’s', async () =
   await runtime.stop(task)
 
   expect(await exitOf(task)).toMatchObject({ exitCode: 4 })
+})
+
+test('the keeper stops containers whose leases have run out, and no others', async () => {
+  const script = 'trap "exit 3" INT; echo ready; while :; do sleep 0.1; done'
+  const [polite, late, leased] = [
+    await run(script, { image: 'rich:1' }),
+    await run(script),
+    await run(script),
+  ]
+  await lineOf(polite, 'ready')
+  const signal = await runtime.readStopSignal(polite.id)
+  const never = Number.MAX_SAFE_INTEGER
+  const files = new FenceFiles(world.paths.runDirectory)
+  onTestFinished(() => files.writeLeases([]))
+
+  files.writeLeases([
+    { taskId: leased.id, signal, stopBootMs: never, killBootMs: never },
+    { taskId: polite.id, signal, stopBootMs: 0, killBootMs: never },
+    { taskId: late.id, signal, stopBootMs: 0, killBootMs: 0 },
+  ])
+  await world.keeper.watchLeases()
+
+  expect([await exitOf(polite), await exitOf(late)]).toMatchObject([
+    { exitCode: 3 },
+    { exitCode: 137 },
+  ])
+  expect([polite, late, leased].map(({ id }) => files.wasStopped(id))).toEqual([true, true, false])
+  expect(await runtime.list()).toContainEqual(
+    expect.objectContaining({ taskId: leased.id, state: 'running' }),
+  )
 })
 
 test('limits of memory, processes and CPU are enforced, and an OOM kill is reported', async () => {

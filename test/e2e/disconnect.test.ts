@@ -3,7 +3,7 @@
  * (docs/disconnect.md). The tests ask the kernel which processes are actually running. They cover
  * two kinds of tasks:
  * - Tasks that must never run at the same time as their replacements. Their agent stops them after
- *   a timeout, before the replacements start.
+ *   a timeout, before the replacements start. If the daemon hangs, the keeper does that.
  * - Tasks that keep running while the managers replace them. These tasks are reinstated when the
  *   host reconnects.
  *
@@ -11,6 +11,10 @@
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { defined } from '../../lib/assert.ts'
+import { FenceFiles } from '../../node/io/fence-files.ts'
+import { openHostPaths } from '../../node/keeper/host-paths.ts'
+import { findKeeperPid } from '../../node/keeper/launch.ts'
 import { asJson, type Cluster, isGone, openCluster, serviceSpec, type TaskView } from './cluster.ts'
 
 const WAIT_MS = 120_000
@@ -26,6 +30,8 @@ const DOWN_MS = 10_000
 /** The daemons read their clocks once per turn of the main loop, and round them. */
 const CLOCK_ERROR_MS = 500
 
+const DEAF = ['sh', '-c', 'trap "" TERM; exec sleep 1000']
+
 type Begun = { readonly task: TaskView; readonly host: Host }
 
 let cluster: Cluster
@@ -33,11 +39,12 @@ let first: Host
 let writer: Begun
 let restarted: Begun
 let shard: Begun
+let stuck: Begun
 
 // The tests mostly wait, so they run at the same time. Each has a worker of its own. The manager
 // accepts tasks only after they have all begun, so it gets just the replacements.
 beforeAll(async () => {
-  cluster = await openCluster(19, { hosts: 4, managers: 1, runtime: 'process' })
+  cluster = await openCluster(19, { hosts: 5, managers: 1, runtime: 'process' })
   first = cluster.host(1)
   const { id } = await cluster.nodeOf(first, first)
   await cluster.updateNode(first, id, { Availability: 'pause' })
@@ -45,16 +52,23 @@ beforeAll(async () => {
   writer = await begin('writer', cluster.host(2), fenced)
   restarted = await begin('restarted', cluster.host(3), fenced)
   shard = await begin('shard', cluster.host(4), { LostAfter: 5 * SECOND, Keep: 'original' })
+  stuck = await begin('stuck', cluster.host(5), fenced, DEAF)
   await cluster.updateNode(first, id, { Availability: 'active' })
 })
 
 afterAll(() => cluster.close())
 
 /** Creates a service with one task, which can run only on this worker or on the manager. */
-async function begin(name: string, host: Host, disconnect: object): Promise<Begun> {
+async function begin(
+  name: string,
+  host: Host,
+  disconnect: object,
+  command?: readonly string[],
+): Promise<Begun> {
   const others = cluster.hosts.filter((other) => other !== host && other !== first)
   const spec = serviceSpec({
     name,
+    ...(command && { command }),
     constraints: others.map((other) => `node.hostname!=${other.name}`),
   })
   const template = { ...asJson(spec['TaskTemplate']), Disconnect: disconnect }
@@ -127,6 +141,8 @@ test.concurrent('a daemon that restarts while disconnected stops it without a ma
 
   cluster.setLink(host, false)
   await cluster.end(host, 'SIGKILL')
+  // Older releases leave no leases, so the keeper does not stop the task meanwhile.
+  new FenceFiles(openHostPaths(host.stateDirectory).runDirectory).writeLeases([])
   // The daemon must be down for longer than the task's limit.
   await sleep(STOP_AFTER_MS + 1_000)
   const before = isGone(task.pid)
@@ -140,8 +156,35 @@ test.concurrent('a daemon that restarts while disconnected stops it without a ma
   await reconnect(host)
 
   expect(before).toBe(false)
+  expect(said).toContain('stopping the task because no manager could be reached')
   expect(said).not.toContain('session started')
   await end('restarted', [task])
+})
+
+test.concurrent('a restarted keeper kills the fenced task of a daemon that hangs', async () => {
+  const { task, host } = stuck
+  const askedMs = performance.now()
+  const contactMs = askedMs - 1_000 * (await cluster.metric(host, 'agent_contact_age_seconds'))
+  const keeperPid = defined(findKeeperPid(openHostPaths(host.stateDirectory)), 'a keeper runs')
+
+  process.kill(host.pid, 'SIGSTOP')
+  process.kill(keeperPid, 'SIGKILL')
+  const stopping = waitFor('the task to be killed', WAIT_MS, async () =>
+    isGone(task.pid) ? performance.now() : undefined,
+  )
+  const replacement = await untilReplaced('stuck', task)
+  const hadEnded = isGone(task.pid)
+  process.kill(host.pid, 'SIGCONT')
+  const fenced = await waitFor('the host to report the end of its task', WAIT_MS, async () =>
+    (await cluster.listTasks(first, 'stuck')).find(
+      ({ id, state }) => id === task.id && state !== 'running',
+    ),
+  )
+
+  expect(hadEnded).toBe(true)
+  expect((await stopping) - contactMs).toBeGreaterThan(STOP_AFTER_MS)
+  expect(fenced).toMatchObject({ state: 'failed', error: 'task: no manager was reached for 10s' })
+  await end('stuck', [task, replacement])
 })
 
 test.concurrent('an unfenced task keeps running, and gets its slot back with Keep: original', async () => {

@@ -1,4 +1,5 @@
 /** The interface to the backups of volumes (docs/backups.md). It knows folders, but no homes. */
+import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupRetention } from '../../../proto/gen/specs.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
@@ -26,14 +27,6 @@ export type RestoreRequest = {
 export type BackupResult = { readonly snapshot: string; readonly bytes: number }
 
 export type ListRequest = Pick<RestoreRequest, 'access' | 'name'>
-
-export type StoredBackup = {
-  /** The first eight characters of restic's id, as in `BackupResult.snapshot`. */
-  readonly id: string
-  readonly wallMs: number
-  /** The size of the files, or 0 if the restic that made the backup did not record it. */
-  readonly bytes: number
-}
 
 export interface Backups {
   /** Lists the backups of all volumes that had this name, oldest first. */

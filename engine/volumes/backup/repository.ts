@@ -110,7 +110,8 @@ export class Repository {
       if (isRetry(line) && ++retries >= PROBE_RETRIES_MAX) throw newFailure(address, [line])
     }
     try {
-      const args = ['cat', 'config', '--no-lock', '-o', 's3.retries=3']
+      // In version 0.11, `cat config` would write a lock despite the flag.
+      const args = ['list', 'keys', '--no-lock', '-o', 's3.retries=3']
       await this.#run(args, { onText }, AbortSignal.any([signal, late.signal]))
     } finally {
       clearTimeout(timer)

@@ -10,6 +10,7 @@ import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import { type Json, numberAt, objectsAt, textAt, timeAt } from '../../../lib/json/json.ts'
 import type { Log } from '../../../lib/log.ts'
+import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type { Programs } from '../programs.ts'
@@ -19,7 +20,6 @@ import type {
   Backups,
   ListRequest,
   RestoreRequest,
-  StoredBackup,
 } from './backups.ts'
 import { hasCause, toDetail } from './failures.ts'
 import { whileLocked } from './locks.ts'

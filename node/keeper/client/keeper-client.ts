@@ -219,6 +219,11 @@ export class KeeperClient {
     return readProbeOutcome(await this.#connection.call({ kind: 'probe-process', ...probe }))
   }
 
+  /** Makes the keeper watch the leases of fenced tasks, which the daemon has just written. */
+  async watchLeases(): Promise<void> {
+    await this.#connection.call({ kind: 'watch-leases' })
+  }
+
   async endProbe(taskId: string): Promise<void> {
     await this.#connection.call({ kind: 'end-probe', taskId })
   }
