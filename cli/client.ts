@@ -110,6 +110,11 @@ export class Client {
     this.#names.set(id, name)
   }
 
+  /** Whether the daemon that handles the requests is on this machine, as far as a client can tell. */
+  get isLocal(): boolean {
+    return this.#endpoint.socketPath !== undefined && this.node === undefined
+  }
+
   get host(): string {
     return this.#endpoint.host
   }

@@ -11,8 +11,8 @@ import { statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
 import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
-import { isCode, messageOf } from '../../lib/errors.ts'
-import { at, type Json, listAt, parseJson, setAt, textAt } from '../../lib/json/json.ts'
+import { messageOf } from '../../lib/errors.ts'
+import { at, type Json, parseJson, setAt, textAt } from '../../lib/json/json.ts'
 import { fullNameOf, type ServiceBuild } from '../../lib/stack/map-build.ts'
 import { BUILD_LABEL, PLANNED_DIGEST } from '../../lib/stack/mapping.ts'
 import {
@@ -25,6 +25,7 @@ import { formatBuildLine, requestBuild } from '../build/request-build.ts'
 import type { Invocation } from '../command.ts'
 import { transfer } from '../image/transfer.ts'
 import { pinImage } from '../service/image-digest.ts'
+import { listDeployed } from './deployed-specs.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
 
@@ -46,7 +47,7 @@ export async function buildImages(
   { stack, isPlan }: { readonly stack: string; readonly isPlan: boolean },
 ): Promise<BuiltImages> {
   const sources = builds.map((build) => ({ build, files: locateFiles(build) }))
-  const deployed = builds.length === 0 ? [] : await listDeployed(given, stack)
+  const deployed = builds.length === 0 ? [] : await listDeployed(given.client, stack)
   const pins = new Map<string, Json>()
   const changed: ServiceBuild[] = []
   for (const { build, files } of sources) {
@@ -75,16 +76,6 @@ function locateFiles({ folder, dockerfile, inline, refuse }: ServiceBuild): Cont
   if (statSync(path, { throwIfNoEntry: false })?.isFile() !== true)
     throw refuse('dockerfile', `there is no file ${path}`)
   return locateDockerfile(folder, { path })
-}
-
-async function listDeployed({ client }: CommandContext, stack: string): Promise<readonly Json[]> {
-  try {
-    const objects = await client.get(`/tsswarm/v1/stacks/${encodeURIComponent(stack)}`)
-    return listAt(objects, 'Services').map((service) => at(service, 'Spec'))
-  } catch (error) {
-    if (isCode(error, 'not-found')) return []
-    throw error
-  }
 }
 
 /**

@@ -28,6 +28,7 @@ import { pinImage } from '../service/image-digest.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
+import { withProjectFiles } from './bind-mounts.ts'
 import { type BuiltImages, buildImages } from './build-images.ts'
 import { changeStack } from './change-stack.ts'
 import { readProject } from './project-flags.ts'
@@ -50,11 +51,12 @@ export async function deployStack(
   const stack = args[0] ?? project.name
   const notes: Notes = new Map()
   const context = { project, stack, notes, read }
-  const objects = mapProject(context)
+  const mapped = mapProject(context)
   if (flags.has('rebuild') && flags.has('no-build'))
     throw usageError('--rebuild and --no-build cannot be used together')
   const builds = flags.has('no-build') ? [] : listBuilds(context)
   const ExpectedRevision = expectedRevision(flags.text('expect'))
+  const objects = await withProjectFiles(mapped, context, client)
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)
   const built = await buildImages(given, builds, { stack, isPlan })
   const body = compact({
@@ -67,7 +69,7 @@ export async function deployStack(
   if (size > BODY_BYTES_MAX)
     throw new SwarmError(
       'resource-exhausted',
-      `the stack is ${size} bytes including its secrets and configs, and the limit is ${BODY_BYTES_MAX}: create large configs with "tsswarm config create", and mark them as external`,
+      `the stack is ${size} bytes including its secrets, configs and mounted files, and the limit is ${BODY_BYTES_MAX}: create large configs with "tsswarm config create", and mark them as external`,
     )
   const path = `/tsswarm/v1/stacks/${encodeURIComponent(stack)}`
   const send = (query: Query = {}): Promise<Json> =>

@@ -10,7 +10,8 @@ import type { OciMount } from '../containerd/spec/oci.ts'
 import type { ContainerFile } from '../runtime/container-files.ts'
 import type { Host } from '../runtime/host.ts'
 
-const OPTIONS = 'mode=0700,nosuid,nodev,noexec'
+/** A bind mount can inherit `noexec`, so only the mount of each file has it. */
+const OPTIONS = 'mode=0700,nosuid,nodev'
 
 export class SecretFiles {
   readonly #host: Host
@@ -23,12 +24,15 @@ export class SecretFiles {
   }
 
   /** Returns the mounts that give the container access to the files that `write` will create. */
-  listMounts(taskId: string, targets: readonly string[]): readonly OciMount[] {
-    return targets.map((destination, at) => ({
-      destination,
+  listMounts(
+    taskId: string,
+    files: readonly Pick<ContainerFile, 'target' | 'mode'>[],
+  ): readonly OciMount[] {
+    return files.map(({ target, mode }, at) => ({
+      destination: target,
       type: 'bind',
       source: join(this.#directory, taskId, String(at)),
-      options: ['bind', 'rprivate', 'ro', 'nosuid', 'nodev', 'noexec'],
+      options: ['bind', 'rprivate', 'ro', 'nosuid', 'nodev', ...(mode & 0o111 ? [] : ['noexec'])],
     }))
   }
 

@@ -33,7 +33,7 @@ test('each file has its path, owner and content', () => {
     { target: '/run/secrets/key', uid: 5, gid: 0, mode: 0o400, data: holding('a').data },
     { target: '/etc/motd', uid: 0, gid: 0, mode: 0o444, data: holding('{{').data },
   ])
-  expect(listFileTargets(spec)).toEqual(files.map(({ target }) => target))
+  expect(listFileTargets(spec)).toEqual(files.map(({ target, mode }) => ({ target, mode })))
 })
 
 test('templates can use the task’s data, secrets, configs and variables', () => {

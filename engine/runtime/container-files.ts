@@ -25,12 +25,12 @@ export type ContainerFile = {
 }
 
 /**
- * Returns the file paths of the container's secrets and configs, in the same order as `listFiles`.
+ * Returns the paths and modes of the container's secrets and configs, in the same order as `listFiles`.
  */
 export function listFileTargets(
   spec: Pick<ContainerSpec, 'secrets' | 'configs'>,
-): readonly string[] {
-  return listReferences(spec).map(({ target }) => target)
+): readonly Pick<ContainerFile, 'target' | 'mode'>[] {
+  return listReferences(spec).map(({ target, reference }) => ({ target, mode: reference.mode }))
 }
 
 /**

@@ -10,6 +10,7 @@ import { type Substitution, substitute } from './template.ts'
 
 type Cast = (text: string) => number | boolean | undefined
 
+const IN_WORKING_FOLDER = /^\$\{?PWD\b/
 const TRUE = new Set(['true', 'y', 'yes', 'on'])
 const FALSE = new Set(['false', 'n', 'no', 'off'])
 
@@ -88,7 +89,8 @@ function interpolateText(
 ): Node {
   const text = replace(node, source, substitution, path)
   const cast = CASTS.find(path)
-  if (cast === undefined) return text === source ? node : { ...node, value: text, text }
+  const origin = IN_WORKING_FOLDER.test(source) ? 'project' : undefined
+  if (cast === undefined) return text === source ? node : { ...node, value: text, text, origin }
   const value = cast(text)
   if (value === undefined) {
     const wanted = cast === parseBoolean ? 'a boolean: write true or false' : 'a number'

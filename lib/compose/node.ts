@@ -33,6 +33,11 @@ export type ValueNode = Common & {
   readonly text: string
   /** Whether the number was written in floating-point notation, such as `1.0`. */
   readonly isFraction?: boolean
+  /**
+   * Set for a path that was written relative to a folder of the client: `./a` and `$PWD/a` for the
+   * project, or `~/a` for the home folder.
+   */
+  readonly origin?: 'project' | 'home' | undefined
 }
 
 export type Node = MapNode | ListNode | ValueNode

@@ -70,7 +70,13 @@ function resolveMount(node: Node, folders: Folders, path: Path): Node {
   if (node.kind !== 'map' || !isText(findNode(node, 'type'), 'bind')) return node
   const source = findNode(node, 'source')
   if (source === undefined) throw refuseNode(node, path, 'a bind mount needs a source')
-  return withEntry(node, 'source', resolveHostPath(source, folders))
+  const written = findText(source)
+  if (written === undefined || isAbsolute(written) || isWindowsAbsolute(written)) return node
+  const absolute = newValue(toAbsolute(written, folders), source.place)
+  return withEntry(node, 'source', {
+    ...absolute,
+    origin: written.startsWith('~') ? 'home' : 'project',
+  })
 }
 
 /**

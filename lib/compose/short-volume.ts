@@ -27,7 +27,7 @@ export function parseVolume(item: ValueNode, path: Path): Node {
 }
 
 function toLongForm(
-  { place }: ValueNode,
+  { place, origin }: ValueNode,
   source: string | undefined,
   target: string,
   options: Options,
@@ -48,7 +48,9 @@ function toLongForm(
   return newMap(
     [
       ['type', newValue(isBind ? 'bind' : 'volume', place)],
-      ...text('source', source),
+      ...(source === undefined
+        ? []
+        : [['source', { ...newValue(source, place), origin }] as const]),
       ['target', newValue(cleanPath(target), place)],
       ...(options.isReadOnly ? [['read_only', newValue(true, place)] as const] : []),
       isBind ? ['bind', bind] : ['volume', volume],

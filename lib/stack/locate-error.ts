@@ -5,7 +5,8 @@
  */
 import type { Project } from '../compose/project.ts'
 import { SwarmError } from '../errors.ts'
-import { at, type Json, objectAt, textAt } from '../json/json.ts'
+import { type Json, objectAt, textAt } from '../json/json.ts'
+import { findServiceKey } from './mapping.ts'
 
 export type Origin = {
   readonly project: Project
@@ -28,10 +29,7 @@ export function locateError(error: unknown, { project, stack, services }: Origin
   if (!(error instanceof SwarmError)) return error
   const [subject, position, given] = SUBJECT.exec(error.message) ?? []
   if (subject === undefined) return error
-  const name = (given ?? textAt(services[Number(position)], 'Name')).slice(stack.length + 1)
-  const key = [name, name.replace(/-pre-start-\d{1,9}$/, '')].find(
-    (each) => at(project.model, 'services', each) !== undefined,
-  )
+  const key = findServiceKey(project, stack, given ?? textAt(services[Number(position)], 'Name'))
   if (key === undefined) return error
   const reason = error.message.slice(subject.length)
   const [about = '', source] = /^volume (.+?): /.exec(reason) ?? []

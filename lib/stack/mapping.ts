@@ -99,6 +99,14 @@ export function nameOfObject(
   return typeof name === 'string' ? name : key
 }
 
+/** Returns the key of the Compose service that a service of the stack, or a hook's job, comes from. */
+export function findServiceKey(project: Project, stack: string, name: string): string | undefined {
+  const key = name.slice(stack.length + 1)
+  return [key, key.replace(/-pre-start-\d{1,9}$/, '')].find(
+    (each) => at(project.model, 'services', each) !== undefined,
+  )
+}
+
 /** Converts a Compose duration, such as `1m30s`, to nanoseconds. */
 export function nanoseconds(value: Json): number | undefined {
   return value === undefined ? undefined : findNanoseconds(String(value))

@@ -108,7 +108,28 @@ export function keepEquivalent(before: ServiceSpec, asked: ServiceSpec): Service
     old === undefined || task.container === undefined
       ? task.container
       : keepFields(old, task.container, CONTAINER)
-  return { ...spec, task: { ...task, container } }
+  const wanted = { ...task, container }
+  return {
+    ...spec,
+    task: onlyStopsCreating(before.task, wanted)
+      ? { ...wanted, container: container && { ...container, mounts: old?.mounts ?? [] } }
+      : wanted,
+  }
+}
+
+/**
+ * Returns whether the only change is that nodes no longer create the sources of bind mounts. Running
+ * tasks have their sources, so that change waits for one that replaces them anyway.
+ */
+function onlyStopsCreating(before: TaskSpec, asked: TaskSpec): boolean {
+  if (before.container === undefined || asked.container === undefined) return false
+  const { mounts: old, registryAuth } = before.container
+  const mounts = asked.container.mounts.map((mount) =>
+    old.some(({ target, bindCreateSource }) => target === mount.target && bindCreateSource)
+      ? { ...mount, bindCreateSource: true }
+      : mount,
+  )
+  return isEqual(before, { ...asked, container: { ...asked.container, mounts, registryAuth } })
 }
 
 function keepFields<T extends object>(before: T, asked: T, meanings: Meanings<T>): T {

@@ -222,6 +222,32 @@ secrets: { key: { file: ./key.txt, name: key } }
     expect(await inside(task, 'cat /run/secrets/key')).toBe('two')
 })
 
+test('mounted files of the project reach another node, and a built VOLUME gets a warning', async () => {
+  write('sent', {
+    'site/run': '#!/bin/sh\necho ran\n',
+    'site/sub/empty': '',
+    'app.conf': 'one',
+    'docker-compose.yml': `${QUICK}
+services:
+  web:
+    <<: *quick
+    build: { context: ., dockerfile_inline: "FROM ${IMAGE}\\nCOPY app.conf /site/old\\nVOLUME /kept" }
+    volumes: ["./site:/site:ro", ./app.conf:/etc/app.conf, state:/site/state]
+    deploy: { <<: *brief, placement: { constraints: [node.hostname==h2] } }
+volumes: { state: }
+`,
+  })
+  const [exitCode, output] = await stack('deploy', 'sent')
+  const script = '/site/run; cat /etc/app.conf /site/sub/empty; echo; ls /site; touch /site/state/a'
+
+  expect([exitCode, output]).toEqual([0, containing('warning: sent_web loses /kept')])
+  expect(output).toContain('note: volume sent_state lives on h2')
+  expect(
+    await mustTsswarm(cluster.host(1), 'task', 'exec', 'sent_web.1', 'sh', '-ec', script),
+  ).toBe('ran\none\nrun\nstate\nsub\n')
+  expect(await stack('plan', 'sent', cluster.host(3))).toEqual([0, containing('loses /kept')])
+})
+
 test('an image with a registry is pushed, and a rollback of its update fails the deployment', async () => {
   const first = cluster.host(1)
   const address = `${first.address}:${REGISTRY_PORT}`
@@ -229,7 +255,7 @@ test('an image with a registry is pushed, and a rollback of its update fails the
     'docker-compose.yml': `services:
   web:
     image: ${address}/web:1
-    build: { context: ., dockerfile_inline: "FROM ${IMAGE}\\nCMD echo starting; sleep 1000" }
+    build: { context: ., dockerfile_inline: "FROM ${IMAGE}\\nVOLUME /v\\nCMD echo starting; sleep 1000" }
     stop_grace_period: 0s
     healthcheck: { test: "${check}", interval: 500ms, retries: 2 }
     deploy:
@@ -251,6 +277,9 @@ test('an image with a registry is pushed, and a rollback of its update fails the
   write('pushed', fileOf('true'))
   expect(await stack('deploy', 'pushed')).toEqual([0, containing('pushing')])
   expect(await fetchOn(first, `${address}/v2/web/tags/list`)).toContain('"tags":["1"]')
+  // This manager has neither built nor pulled the image, so it must ask the registry.
+  const plan = await tsswarm(cluster.host(2), ['service', 'create', '--plan', `${address}/web:1`])
+  expect(plan.stderr).toContain('loses /v, a VOLUME of its image')
 
   write('pushed', fileOf('echo no database; false'))
   const [exitCode, output] = await stack('deploy', 'pushed')

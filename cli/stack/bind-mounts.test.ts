@@ -1,0 +1,216 @@
+/** Tests what becomes of bind mounts whose source is a file or folder of the Compose project. */
+import { chmodSync, mkdirSync, symlinkSync } from 'node:fs'
+import { basename, relative } from 'node:path'
+import { afterEach, describe, expect, test } from 'vitest'
+import { listFiles } from '../../engine/runtime/container-files.ts'
+import { emptyContainerSpec, type Mount } from '../../proto/gen/specs.ts'
+import { task } from '../../test/build.ts'
+import { StackSwarm } from '../../test/stack-swarm.ts'
+
+let swarm: StackSwarm
+afterEach(() => swarm.close())
+
+function fileOf(volumes: string, more = ''): string {
+  return `services:\n  web:\n    image: x\n    volumes: [${volumes}]\n    ${more}\nvolumes: { named: }\n`
+}
+
+function mountsOf(key = 'web'): readonly Mount[] {
+  return swarm.getService(key).spec?.task?.container?.mounts ?? []
+}
+
+/** Returns the files that a node gives the service's containers, as `PATH MODE TEXT`. */
+function filesOf(key = 'web'): readonly string[] {
+  const { secrets, configs } = swarm.view()
+  const contents = [...secrets.list(), ...configs.list()].map(
+    ({ id, spec }) =>
+      [id, { data: spec?.data ?? new Uint8Array(), isTemplate: !!spec?.template }] as const,
+  )
+  const container = swarm.getService(key).spec?.task?.container ?? emptyContainerSpec
+  const host = { hostname: 'h1', platform: { os: 'linux', architecture: 'x86_64' } }
+  return listFiles(task(), container, host, new Map(contents))
+    .map(({ target, mode, data }) => `${target} ${mode.toString(8)} ${Buffer.from(data)}`)
+    .sort()
+}
+
+describe('a file', () => {
+  test('is sent, updates its service and its hook when it changes, and is rolled back', async () => {
+    swarm = await StackSwarm.start({ files: { 'app.conf': '{{one}}' } })
+    const file = fileOf('./app.conf:/etc/app.conf:ro', 'pre_start: [{ command: check }]')
+
+    expect(await swarm.deploy(file)).toMatchObject({ code: 0, err: '' })
+    expect([mountsOf(), filesOf()]).toEqual([[], ['/etc/app.conf 444 {{one}}']])
+    expect(filesOf('web-pre-start-1')).toEqual(filesOf())
+    chmodSync(swarm.pathOf('app.conf'), 0o664)
+    expect((await swarm.deploy()).out).toContain('nothing has changed')
+    swarm.write({ 'app.conf': 'two' })
+    expect((await swarm.deploy()).out).toContain('service shop_web: updated')
+    expect(filesOf()).toEqual(['/etc/app.conf 444 two'])
+    await swarm.cli.run('stack', 'rollback', '--detach', 'shop')
+    expect(filesOf()).toEqual(['/etc/app.conf 444 {{one}}'])
+    await swarm.cli.run('stack', 'rm', 'shop')
+    expect(swarm.view().configs.size).toBe(0)
+  })
+
+  test.each([
+    '../FOLDER/a:/a',
+    '{ type: bind, source: a, target: /a }',
+    '"$PWD/UP/a:/a"',
+    // biome-ignore lint/suspicious/noTemplateCurlyInString: This is a variable of Compose.
+    '{ type: bind, source: "${PWD}/UP/a", target: /a }',
+  ])('is sent if it is written as %s, with a note because it is writable', async (volume) => {
+    swarm = await StackSwarm.start({ files: { a: 'text' } })
+    const folder = swarm.pathOf('')
+    const written = volume.replace('FOLDER', basename(folder)).replace('UP', relative('', folder))
+
+    expect((await swarm.deploy(fileOf(written))).err).toBe(
+      'note: web: ./a is sent along with the stack: its files are read-only, and changes in the container are not kept\n',
+    )
+    expect(filesOf()).toEqual(['/a 444 text'])
+  })
+
+  test('is sent if a service from another folder names it', async () => {
+    const base = 'services: { base: { image: x, volumes: ["./a:/a:ro"] } }'
+    swarm = await StackSwarm.start({ files: { 'sub/a': 'text', 'sub/base.yaml': base } })
+    await swarm.deploy('services: { web: { extends: { file: sub/base.yaml, service: base } } }')
+
+    expect(filesOf()).toEqual(['/a 444 text'])
+  })
+
+  test('stays a bind mount if its path is absolute', async () => {
+    swarm = await StackSwarm.start({ files: { a: 'text' } })
+    await swarm.deploy(fileOf(`${swarm.pathOf('a')}:/a:ro`))
+
+    expect(mountsOf()).toMatchObject([{ type: 'bind', bindCreateSource: true }])
+  })
+})
+
+test('a folder is sent with its modes, links and empty parts, but not what other mounts hide', async () => {
+  swarm = await StackSwarm.start({
+    files: {
+      'site/run.sh': 'run',
+      'site/key': 'private',
+      'site/sub/empty': '',
+      'site/.git/HEAD': 'left out',
+      'site/state/big': 'x'.repeat(2_000_000),
+      'site/main.conf': 'hidden',
+      'other.conf': 'other',
+    },
+  })
+  chmodSync(swarm.pathOf('site/run.sh'), 0o775)
+  chmodSync(swarm.pathOf('site/key'), 0o600)
+  mkdirSync(swarm.pathOf('site/none'))
+  symlinkSync('../other.conf', swarm.pathOf('site/link'))
+  await swarm.deploy(fileOf('./site:/s:ro, named:/s/state, ./other.conf:/s/main.conf:ro'))
+
+  expect(filesOf()).toEqual([
+    '/s/key 400 private',
+    '/s/link 444 other',
+    '/s/main.conf 444 other',
+    '/s/run.sh 555 run',
+    '/s/sub/empty 444 ',
+  ])
+  expect(mountsOf().map(({ type, target }) => `${type} ${target}`)).toEqual([
+    'tmpfs /s',
+    'tmpfs /s/none',
+    'volume /s/state',
+  ])
+  expect(swarm.view().secrets.size).toBe(1)
+  const exported = await swarm.cli.run('stack', 'export', 'shop')
+  expect((await swarm.deploy(exported.out)).out).toContain('nothing has changed')
+})
+
+const MANY = Object.fromEntries(Array.from({ length: 101 }, (_, at) => [`d/${at}`, 'x']))
+
+test.each<readonly [string, Record<string, string>, string]>([
+  [
+    './d:/d:ro',
+    {},
+    './d does not exist, and the nodes do not have it: for data, use a named volume',
+  ],
+  ['./d:/var/lib/postgresql/data', { 'd/a': 'x' }, './d looks like data'],
+  ['./pgdata:/x', { 'pgdata/a': 'x' }, 'if web only reads it, add :ro'],
+  ['./d:/config', { 'd/a.yaml': 'x', 'd/app.db': 'x' }, 'looks like data'],
+  ['./d:/x', { 'd/.gitkeep': '\n' }, 'looks like data'],
+  ['./acme.json:/x', { 'acme.json': '{}' }, 'looks like data'],
+  ['./d:/d:ro', { 'd/.git/HEAD': 'x' }, './d has no files'],
+  ['./d:/d:ro', MANY, './d has more than 100 files'],
+  ['./d:/d:ro', { d: 'x'.repeat(1_000_001) }, './d is larger than 1 MB'],
+  ['~/.ssh:/d:ro', {}, 'is in your home folder'],
+])('%s is refused (case %#)', async (volume, files, message) => {
+  swarm = await StackSwarm.start({ files })
+  const { err } = await swarm.deploy(fileOf(volume))
+
+  expect(err).toContain('compose.yaml:4: services.web.volumes[0]: ')
+  expect(err).toContain(message)
+  expect(swarm.view().services.size).toBe(0)
+})
+
+test.each([
+  ['/etc/passwd', 'a link that leaves the project'],
+  ['missing', 'a broken link'],
+  ['.', 'a link to a folder above it'],
+])('a folder with a link to %s is refused', async (link, what) => {
+  swarm = await StackSwarm.start({ files: { 'd/a': 'x' } })
+  symlinkSync(link, swarm.pathOf('d/link'))
+
+  expect((await swarm.deploy(fileOf('./d:/d:ro'))).err).toContain(
+    `./d contains link, which is ${what}`,
+  )
+})
+
+test('a folder that one service writes for another is refused', async () => {
+  swarm = await StackSwarm.start({ files: { 'd/a': 'x' } })
+  const file =
+    'services:\n  a: { image: x, volumes: [./d:/d] }\n  b: { image: x, volumes: ["./d:/d:ro"] }'
+
+  expect((await swarm.deploy(file)).err).toContain('./d is written by a and read by b')
+})
+
+describe('a folder with data', () => {
+  test.each([
+    [1, ''],
+    [3, 'deploy: { placement: { constraints: [node.hostname == alpha] } }'],
+  ])('stays a bind mount if only this host of %d can run the service', async (nodes, more) => {
+    swarm = await StackSwarm.start({ nodes, files: { 'data/rows': 'x' } })
+
+    expect((await swarm.deploy(fileOf('./data:/d', more))).err).toContain(
+      './data is mounted from this host',
+    )
+    expect(mountsOf()).toMatchObject([{ source: swarm.pathOf('data'), bindCreateSource: false }])
+  })
+
+  test('stays a bind mount after an upgrade, restarts nothing, and is not created again', async () => {
+    swarm = await StackSwarm.start({ files: { 'a.conf': 'x' } })
+    // Released versions sent the absolute paths.
+    await swarm.deploy(fileOf(`${swarm.pathOf('data')}:/d, ${swarm.pathOf('a.conf')}:/a:ro`))
+    const tasks = swarm.listTaskIds()
+    const volumes = './data:/d, ./a.conf:/a:ro'
+    const { out, err } = await swarm.deploy(fileOf(volumes))
+
+    expect(out).toContain('nothing has changed')
+    expect(err).toContain(
+      `note: web: ./data stays a bind mount of ${swarm.pathOf('data')} on the node`,
+    )
+    expect(swarm.listTaskIds()).toEqual(tasks)
+    await swarm.deploy(fileOf(volumes, 'pre_start: [{ command: a }]\n    init: true'))
+    const kept = { type: 'bind', bindCreateSource: false }
+    expect(mountsOf()).toMatchObject([{ ...kept, source: swarm.pathOf('data') }, kept])
+    expect(mountsOf('web-pre-start-1')).toMatchObject([{ ...kept, target: '/d' }])
+
+    await swarm.cli.run('service', 'update', '--detach', '--mount-rm', '/a', 'shop_web')
+    await swarm.deploy()
+    expect(filesOf()).toEqual(['/a 444 x'])
+  })
+
+  test('of a global service is still created on each node after an upgrade', async () => {
+    swarm = await StackSwarm.start()
+    const global = 'deploy: { mode: global }'
+    await swarm.deploy(fileOf(`${swarm.pathOf('logs')}:/d`, global))
+    await swarm.deploy(fileOf('./logs:/d', `${global}\n    init: true`))
+
+    expect(swarm.getService('web').spec?.task?.container).toMatchObject({
+      init: true,
+      mounts: [{ bindCreateSource: true }],
+    })
+  })
+})
