@@ -67,6 +67,11 @@ export const VOLUME_STATUS_SCHEMA: JsonObject = objectOf(
       },
     ),
     Failures: listOf({ ...PLACE, Job: text, Error: text, Count: integer }),
+    Problems: listOf({
+      Severity: { ...text, enum: ['problem', 'warning'] },
+      Message: text,
+      Advice: { ...text, description: 'what the user can do; it may be empty' },
+    }),
     Backups: objectOf(
       { IsOverdue: flag },
       { LastID: text, LastAt: time, FailedAt: time, Error: text, NextAt: time },
@@ -87,7 +92,6 @@ export const VOLUME_STATUS_SCHEMA: JsonObject = objectOf(
       { From: objectOf(PLACE) },
     ),
     Hindrance: { ...text, description: 'why something that is due cannot begin' },
-    Advice: { ...text, description: 'what the user can do' },
   },
 )
 

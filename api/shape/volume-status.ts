@@ -10,7 +10,8 @@ import {
   nameOfNodeId,
   waitsForHome,
 } from '../../manager/model/volumes/homes.ts'
-import { adviseOnLostHome } from '../../manager/model/volumes/placement.ts'
+import { adviseOnLostHome, describeHome } from '../../manager/model/volumes/placement.ts'
+import { listVolumeProblems } from '../../manager/model/volumes/problems.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
@@ -49,10 +50,9 @@ export const VOLUME_STATES: readonly string[] = [
 export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: number): JsonObject {
   const { volume, nodeIds } = known
   const { name, nodeId, usage, declared } = volume
-  const state = getState(view, known)
   return {
     Name: name,
-    State: state,
+    State: getState(view, known),
     Home: nodeId === '' ? undefined : placeToJson(view, nodeId),
     Nodes: nodeIds.map((id) => placeToJson(view, id)),
     Labels: Object.fromEntries(volume.labels),
@@ -91,7 +91,7 @@ export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: numbe
     })),
     Backups: backupsToJson(volume, wallMs),
     Hindrance: volume.hindrance || undefined,
-    Advice: advise(view, volume, state),
+    Problems: problemsToJson(view, volume, wallMs),
   }
 }
 
@@ -110,17 +110,17 @@ function getState(view: View, { volume, nodeIds, services }: KnownVolume): strin
   return volume.claim === undefined ? 'ready' : 'setting-up'
 }
 
-function advise(view: View, volume: SwarmVolume, state: string): string | undefined {
-  const { name } = volume
-  if (state === 'home-down' || state === 'home-removed') return adviseOnLostHome(view, volume)
-  if (state === 'needs-restore')
-    return `repeat the restore, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`
-  const diverged = volume.copies.findLast(({ reason }) => reason === 'diverged')
-  const node = diverged && nameOfNodeId(view, diverged.nodeId)
-  return (
-    node &&
-    `the copy on ${node} may have writes that the home lacks: switch to it with 'tsswarm volume adopt ${name} ${node}', or delete it with 'tsswarm volume discard ${name} ${node}'`
-  )
+function problemsToJson(view: View, volume: SwarmVolume, wallMs: number): readonly JsonObject[] {
+  const found = listVolumeProblems(view, volume, wallMs).map(({ severity, message, advice }) => ({
+    Severity: severity,
+    Message: message,
+    Advice: advice,
+  }))
+  const isDown = view.nodes.get(volume.nodeId)?.status?.state === 'down'
+  if (!isDown || volume.users.length > 0 || volume.settings?.perNode) return found
+  // `doctor` ignores the home of an unused volume, but someone who asks wants its data.
+  const Message = `${describeHome(view, volume)}, which is down`
+  return [{ Severity: 'warning', Message, Advice: adviseOnLostHome(view, volume) }, ...found]
 }
 
 function placeToJson(view: View, nodeId: string): JsonObject {

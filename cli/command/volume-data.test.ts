@@ -76,7 +76,7 @@ describe('status', () => {
         ['NAME', 'HOME', 'SIZE', 'USERS', 'STANDBYS', 'LAST BACKUP', 'STATE', 'NOTES'],
         ['cache', '(alpha,beta)', 'per-node', ''],
         ['shop_busy', 'alpha', 'moving', ''],
-        ['shop_files', 'alpha', 'beta (4s)', 'ready', 'diverged copy'],
+        ['shop_files', 'alpha', 'beta (4s)', 'ready', '1 warning'],
         [''],
       ],
     )
@@ -93,12 +93,16 @@ describe('status', () => {
 
     expect([code, err]).toEqual([1, 'Error response from daemon: volume none not found\n'])
     expect(out).toMatchInlineSnapshot(`
-      "Name:       shop_files
-      State:      home-down
-      Home:       alpha (down)
-      Snapshots:  true
-      Users:      none
-      What to do: start that node, or switch to its standby with 'tsswarm volume promote shop_files'
+      "Name:      shop_files
+      State:     home-down
+      Home:      alpha (down)
+      Snapshots: true
+      Users:     none
+      Problems:
+       volume shop_files lives on alpha, which is down:
+        start that node, or switch to its standby with 'tsswarm volume promote shop_files'
+       beta keeps a diverged copy of volume shop_files, which may hold writes that the current copy lacks:
+        switch to it with 'tsswarm volume adopt shop_files beta', or delete it with 'tsswarm volume discard shop_files beta'
       Standbys:
        beta: the copy is 4s old
       Kept copies:
@@ -170,7 +174,8 @@ describe('move', () => {
       code: 1,
       err: 'the move of volume data failed: alpha: the disk is full\n',
     })
-    expect(await succeed('volume status --format {{.Home}},{{.Notes}}')).toBe('beta,move failed\n')
+    expect(await succeed('volume status --format {{.Home}}')).toBe('beta\n')
+    expect(await succeed('volume status data')).toContain('move failed: alpha: the disk is full')
   })
 
   test.each([
@@ -347,6 +352,8 @@ describe('backups', () => {
     expect(lastLine(await succeed('volume restore data --replace'))).toContain(
       'kept on beta until you discard it',
     )
+    expect((await run('volume adopt data beta')).err).toContain('add --copy 1 for the kept copy')
+    expect(lastLine(await succeed('volume adopt data beta --copy 1'))).toContain('switched')
   })
 
   test.each([
@@ -437,9 +444,7 @@ describe('nodes', () => {
     const removal = run('node rm --force beta')
     const isRemoved = () => swarm.backend.store.view().nodes.get('node2') === undefined
 
-    await expect
-      .poll(() => reportJobs(swarm.backend) ?? isRemoved(), { interval: 1, timeout: 15_000 })
-      .toBe(true)
+    await expect.poll(() => reportJobs(swarm.backend) ?? isRemoved(), { interval: 1 }).toBe(true)
 
     expect((await removal).code).toBe(0)
     expect(await getStatus()).toMatchObject({ State: 'ready', Home: { Node: 'alpha' } })

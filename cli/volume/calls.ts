@@ -17,6 +17,10 @@ export function findVolume(client: Client, name: string): Promise<Json> {
   })
 }
 
+export async function getNodeId(client: Client, ref: string): Promise<string> {
+  return textAt(await client.get(`/nodes/${encodeURIComponent(ref)}`), 'ID')
+}
+
 /** Sends a request, prints its warnings, and returns the id of its operation, if it has one. */
 export async function sendChange(
   { client, world }: Invocation,

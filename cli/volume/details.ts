@@ -39,6 +39,10 @@ export function formatDetails(volume: Json, nowMs: number): string {
   )
   const each = (field: string, describe: (item: Json) => string): readonly Line[] =>
     listAt(volume, field).map((item) => ['', describe(item)])
+  const problems = listAt(volume, 'Problems')
+  const failures = listAt(volume, 'Failures').filter(
+    (failure) => !problems.some((one) => textAt(one, 'Message').includes(textAt(failure, 'Error'))),
+  )
   const isLoose = home !== undefined && !flagAt(volume, 'WaitsForHome')
   return formatLines([
     ['Name', textAt(volume, 'Name')],
@@ -50,15 +54,14 @@ export function formatDetails(volume: Json, nowMs: number): string {
     ['Users', listAt(volume, 'Users').map(describeUser).join(', ') || 'none'],
     ['Moves with', textsAt(volume, 'Group').join(', ')],
     ['Operation', describeOperation(volume)],
-    ['Held up', textAt(volume, 'Hindrance')],
-    ['What to do', textAt(volume, 'Advice')],
     [
       'Warning',
       isLoose
         ? "tasks do not wait for a lost home: run 'tsswarm swarm update --wait-for-volumes'"
         : '',
     ],
-    ['Failures', each('Failures', describeFailure)],
+    ['Problems', problems.map(toProblemLine)],
+    ['Failures', failures.map((failure) => ['', describeFailure(failure)])],
     ['Standbys', each('Standbys', describeStandby)],
     ['Kept copies', each('Copies', describeCopy)],
     ['Backups', listBackupLines(at(volume, 'Backups'), nowMs)],
@@ -95,6 +98,11 @@ function describeOperation(volume: Json): string {
 function describeCause(operation: Json): string {
   const cause = CAUSES[textAt(operation, 'Cause')]
   return cause === undefined ? '' : ` (${cause})`
+}
+
+function toProblemLine(problem: Json): Line {
+  const [message, advice] = [textAt(problem, 'Message'), textAt(problem, 'Advice')]
+  return advice === '' ? ['', message] : [message, [['', advice]]]
 }
 
 function describeFailure(failure: Json): string {

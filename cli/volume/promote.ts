@@ -3,7 +3,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { at, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { confirmIfInteractive } from '../confirm.ts'
-import { getVolume } from './calls.ts'
+import { getNodeId, getVolume } from './calls.ts'
 import { formatSpan } from './phrases.ts'
 import { runOperation } from './wait.ts'
 
@@ -14,10 +14,7 @@ export async function promote(given: Invocation): Promise<void> {
   const others = await Promise.all(textsAt(volume, 'Group').map((each) => getVolume(client, each)))
   const homeOf = (each: Json): string => textAt(each, 'Home', 'NodeID')
   const group = [volume, ...others.filter((each) => homeOf(each) === homeOf(volume))]
-  const nodeId =
-    ref === undefined
-      ? chooseNode(group)
-      : textAt(await client.get(`/nodes/${encodeURIComponent(ref)}`), 'ID')
+  const nodeId = ref === undefined ? chooseNode(group) : await getNodeId(client, ref)
   const bare = group.find((each) => findCopy(each, nodeId) === undefined)
   if (bare !== undefined)
     throw new SwarmError('failed-precondition', explainMissingCopy(bare, name, ref))

@@ -1,12 +1,12 @@
 /** The commands that send one request about a volume. `wait.ts` follows the operation. */
 import { SwarmError } from '../../lib/errors.ts'
-import { at, type Json, listAt, objectAt, textAt } from '../../lib/json/json.ts'
+import { at, type Json, listAt, numberAt, objectAt, textAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { confirmIfInteractive } from '../confirm.ts'
 import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { readDestination, withMethod } from './backup-flags.ts'
-import { findVolume, getVolume, sendChange } from './calls.ts'
+import { findVolume, getNodeId, getVolume, sendChange } from './calls.ts'
 import { runOperation, waitForEnd } from './wait.ts'
 
 export function move(given: Invocation): Promise<void> {
@@ -58,10 +58,24 @@ export async function adopt(given: Invocation): Promise<void> {
     Empty: isEmpty,
     Epoch: copy === undefined ? 0 : parseCount(copy, 'copy'),
   }
+  if (!isEmpty && copy === undefined) await refuseUnclear(given, name, node ?? '')
   const next = isEmpty ? `an empty volume on ${node}` : `the copy on ${node}`
   const warning = `The tasks that use volume ${name} will restart with ${next}. The present data is kept aside.`
   await confirmIfInteractive(world, flags, { command: 'volume adopt', warning })
   await runOperation(given, name, 'adopt', body)
+}
+
+/** The home's own files and a diverged copy beside them are both "the copy on that node". */
+async function refuseUnclear({ client }: Invocation, name: string, ref: string): Promise<void> {
+  const volume = await findVolume(client, name)
+  const homeId = textAt(volume, 'Home', 'NodeID')
+  const kept = listAt(volume, 'Copies').findLast(
+    (copy) => textAt(copy, 'NodeID') === homeId && textAt(copy, 'Reason') === 'diverged',
+  )
+  if (kept === undefined || (await getNodeId(client, ref)) !== homeId) return
+  throw usageError(
+    `${ref} has the current files of volume ${name} and a kept copy: add --copy ${numberAt(kept, 'Epoch')} for the kept copy, or --copy 0 for the current files`,
+  )
 }
 
 export async function cancel(given: Invocation): Promise<void> {
@@ -79,9 +93,7 @@ export async function discard(given: Invocation): Promise<void> {
   const { args, flags, world, client } = given
   const [name = '', ref] = args
   const node =
-    readName(ref, 'the node') === undefined
-      ? undefined
-      : textAt(await client.get(`/nodes/${encodeURIComponent(ref ?? '')}`), 'ID')
+    readName(ref, 'the node') === undefined ? undefined : await getNodeId(client, ref ?? '')
   const copies = listAt(await getVolume(client, name), 'Copies').filter(
     (copy) => node === undefined || textAt(copy, 'NodeID') === node,
   )

@@ -1,5 +1,5 @@
 /** `volume status` lists the volumes of all nodes. `details.ts` formats those that it names. */
-import { flagAt, type Json, listAt, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
+import { type Json, listAt, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
 import { forEachArgument, type Invocation } from '../command.ts'
 import { formatAgo } from '../text/ago.ts'
 import type { Colour } from '../text/colour.ts'
@@ -50,7 +50,11 @@ function printList({ flags, world }: Invocation, volumes: readonly Json[]): void
       { cell: '{{.Standbys}}', weight: 4, widthMin: 14 },
       { cell: '{{.LastBackup}}', weight: 3 },
       { cell: '{{.State}}', weight: 6, colourOf },
-      { cell: '{{.Notes}}', weight: 5, widthMin: 14, colourOf: () => 'yellow' },
+      {
+        cell: '{{.Notes}}',
+        weight: 5,
+        colourOf: (text) => (text.includes('problem') ? 'red' : 'yellow'),
+      },
     ],
     quiet: '{{.Name}}',
     raw: { name: 'Name', home: 'Home', size: 'Size', users: 'Users', state: 'State' },
@@ -75,7 +79,7 @@ function rowOf(volume: Json, nowMs: number): TemplateObject {
     Standbys: listAt(volume, 'Standbys').map(describeStandby).join(', '),
     LastBackup: formatAgo(timeAt(volume, 'Backups', 'LastAt'), nowMs),
     State: state,
-    Notes: listNotes(volume).join(', '),
+    Notes: countProblems(volume),
   }
 }
 
@@ -84,19 +88,13 @@ function describeStandby(standby: Json): string {
   return `${textAt(standby, 'Node')} (${age})`
 }
 
-/** Names in a word or two what the details explain. */
-function listNotes(volume: Json): readonly string[] {
-  const isDiverged = listAt(volume, 'Copies').some((copy) => textAt(copy, 'Reason') === 'diverged')
-  const last = listAt(volume, 'Outcomes').at(-1)
-  const hasFailed = textAt(last, 'Error') !== '' && textAt(last, 'Kind') !== 'backup'
-  return [
-    ...new Set(listAt(volume, 'Failures').map((each) => `${textAt(each, 'Job')} fails`)),
-    ...(hasFailed ? [`${textAt(last, 'Kind')} failed`] : []),
-    ...(textAt(volume, 'Backups', 'Error') === '' ? [] : ['backup failed']),
-    ...(flagAt(volume, 'Backups', 'IsOverdue') ? ['backup overdue'] : []),
-    ...(isDiverged ? ['diverged copy'] : []),
-    ...(textAt(volume, 'Hindrance') === '' ? [] : ['held up']),
-  ]
+function countProblems(volume: Json): string {
+  const severities = listAt(volume, 'Problems').map((each) => textAt(each, 'Severity'))
+  const counts = ['problem', 'warning'].flatMap((severity) => {
+    const count = severities.filter((each) => each === severity).length
+    return count === 0 ? [] : `${count} ${severity}${count === 1 ? '' : 's'}`
+  })
+  return counts.join(', ')
 }
 
 function colourOf(state: string): Colour | undefined {
