@@ -8,10 +8,12 @@ const DETAIL_LENGTH_MAX = 300
 
 export type Cause =
   | 'password'
+  | 'too-new'
   | 'damaged'
   | 'locked'
   | 'node-full'
   | 'full'
+  | 'sftp-failure'
   | 'host-key'
   | 'refused-key'
   | 'no-sftp'
@@ -33,6 +35,12 @@ const RULES: readonly Rule[] = [
     /wrong password or no key found/,
     'permission-denied',
     'the password of REPOSITORY is wrong: name the secret with which the first backup there was made',
+  ],
+  [
+    'too-new',
+    /unsupported repository version/,
+    'failed-precondition',
+    'a newer restic has created REPOSITORY: upgrade restic on this node, or use another node',
   ],
   [
     'damaged',
@@ -57,6 +65,12 @@ const RULES: readonly Rule[] = [
     /no space left|quota exceeded|storage backend has reached|insufficient storage/i,
     'resource-exhausted',
     'there is no space left for REPOSITORY: free some space; the earlier backups are unharmed',
+  ],
+  [
+    'sftp-failure',
+    /SSH_FX_FAILURE/,
+    'resource-exhausted',
+    'the server of REPOSITORY could not store a file: check its free space and the quota of the user',
   ],
   [
     'host-key',

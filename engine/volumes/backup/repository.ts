@@ -21,6 +21,8 @@ const OLDEST_MINOR = 11
 const LINE_LENGTH_MAX: number = 32 * MIB
 const COMPLAINTS_MAX = 100
 const PROBE_RETRIES_MAX = 3
+/** A request may fail for this many times `answerMs`. */
+const RETRY_ANSWERS = 3
 const PROXY_VARIABLES = /^(?:https?|no)_proxy$/i
 
 export type ResticHost = {
@@ -165,6 +167,7 @@ export class Repository {
     const both = AbortSignal.any([signal, over.signal])
     const { io, ended } = await host.programs.start(argv, { signal: both, env, cwd })
     const complaints: string[] = []
+    const isOverdue = newRetryLimit(RETRY_ANSWERS * host.answerMs)
     try {
       for await (const line of readLines(io.end())) {
         const json = /^[[{]/.test(line) ? parseJson(line) : undefined
@@ -173,7 +176,7 @@ export class Repository {
         if (complaint === '') continue
         onText?.(complaint)
         if (complaints.push(complaint) > COMPLAINTS_MAX) complaints.shift()
-        if (isHopeless(complaint)) throw newFailure(address, [complaint])
+        if (isHopeless(complaint) || isOverdue(complaint)) throw newFailure(address, [complaint])
       }
     } catch (error) {
       over.abort(error)
@@ -192,7 +195,20 @@ function isRetry(line: string): boolean {
 /** A failed removal does not count, because it can follow a backup that is complete. */
 function isHopeless(line: string): boolean {
   if (!isRetry(line) || line.startsWith('Remove(')) return false
-  return !['unreachable', 'damaged', undefined].includes(findCause([line]))
+  return !['unreachable', 'damaged', 'sftp-failure', undefined].includes(findCause([line]))
+}
+
+/** Returns a function that says whether a line is about a request that has failed for too long. */
+function newRetryLimit(limitMs: number): (line: string) => boolean {
+  const sinceMs = new Map<string, number>()
+  return (line) => {
+    const request = line.slice(0, line.indexOf(' '))
+    if (line.includes('operation successful')) sinceMs.delete(request)
+    if (!isRetry(line)) return false
+    const firstMs = sinceMs.get(request) ?? performance.now()
+    sinceMs.set(request, firstMs)
+    return performance.now() - firstMs > limitMs
+  }
 }
 
 /** Returns the text of an error that ends restic, or an empty string for any other JSON. */

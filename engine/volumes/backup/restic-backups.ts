@@ -75,7 +75,7 @@ export class ResticBackups implements Backups {
       const save = (): Promise<Saved> => saveFolder(repository, request, options)
       const { snapshot, bytes, problem } = await whileLocked(save, signal).catch((error) => {
         // What the failed backup has stored would keep the disk full.
-        if (hasCause(error, 'full')) this.#removals.prune(access)
+        if (hasCause(error, 'full', 'sftp-failure')) this.#removals.prune(access)
         throw error
       })
       if (problem !== undefined) {

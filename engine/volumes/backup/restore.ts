@@ -70,7 +70,7 @@ async function runRestore(
   } catch (error) {
     // The lock only keeps a prune from failing the restore. A repository that is full, read-only
     // or locked by a dead node must still give its backups back.
-    if (!hasCause(error, 'locked', 'full', 'denied', 's3-keys')) throw error
+    if (!hasCause(error, 'locked', 'full', 'sftp-failure', 'denied', 's3-keys')) throw error
     await repository.run([...args, '--no-lock'], { onText, onJson })
   }
 }
