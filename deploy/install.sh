@@ -78,6 +78,15 @@ end_containerd() {
   done
 }
 
+# Unmounts the loop files of volumes with snapshots. Each loop device ends with its last mount.
+unmount_pools() {
+  for root in /var/lib/tsswarm/volumes/pools/*/loop-*/root; do
+    mountpoint -q "$root" || continue
+    umount --lazy "$root" || continue
+    say "Unmounted a volume. To read it, run: mount -o loop,nodiscard ${root%/root}/image $root"
+  done
+}
+
 end_processes() {
   [ $# -gt 0 ] || return 0
   kill "$@" 2>/dev/null || true
@@ -172,6 +181,7 @@ if [ "$uninstall" = yes ]; then
   done
   has_containers=no
   end_containerd
+  [ $has_containers = yes ] || unmount_pools
   each_host_file remove_host_file
   remove_help
   rm -f "$command"

@@ -238,6 +238,17 @@ describe('a standby', () => {
     expect(b.list(SNAPSHOTS).map((path) => path.split('.').at(-1))).toEqual(['s1', 's2'])
   })
 
+  test('that has failed leaves no snapshot at the home after the next measurement', async () => {
+    const a = await new VolumeNode('a').create(true, BIG)
+    const b = new VolumeNode('b')
+    await b.copy(a, round('s1'))
+    await b.copy(a, round('s2', 's1'))
+    a.setHome({ readers: [], keepSnapshots: ['s1'] })
+
+    await a.run({ kind: 'measure', epoch: 1 })
+    expect(a.list(SNAPSHOTS).map((path) => path.split('.').at(-1))).toEqual(['s1'])
+  })
+
   test('reports a nested subvolume, and such a volume can still be removed', async () => {
     const a = await new VolumeNode('a').create(true, 'btrfs subvolume create inner')
 

@@ -60,6 +60,21 @@ test('a task is rejected if its bind has no source', async () => {
   await mustTsswarm(host, 'service', 'rm', 'lost')
 })
 
+test('a volume is removed from its home only when no service mounts it', async () => {
+  const run = (command: string): Promise<string> => mustTsswarm(host, ...command.split(' '))
+  await run(`service create -d --name idle --replicas 0 --mount src=kept,dst=/data ${IMAGE}`)
+  await run(`volume adopt kept ${host.name} --empty`)
+  await expect.poll(() => run('volume ls -q')).toContain('kept')
+
+  await expect(run('volume rm kept')).rejects.toThrow('a service mounts volume kept')
+  expect(await run('volume prune --all --force')).not.toContain('kept')
+
+  await run('service rm idle')
+  await run('volume rm kept')
+  expect(await run('volume ls -q')).not.toContain('kept')
+  expect(await run('volume status -q')).not.toContain('kept')
+})
+
 describe.each(CLIENTS)('%s', (client) => {
   async function docker(command: string, ...args: readonly string[]): Promise<string> {
     const { stdout } = await promisify(execFile)(

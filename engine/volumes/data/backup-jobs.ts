@@ -38,17 +38,17 @@ export class BackupJobs {
     if (order.command.length > 0) await this.#runCommand(order, options.signal)
     const { data, subvolume } = live
     if (subvolume === undefined) return await backups.backUp({ ...request, folder: data }, options)
-    await this.deleteSnapshot(volumeId, subvolume.pool)
+    await this.#deleteSnapshot(volumeId, subvolume.pool)
     try {
       const folder = await takeSnapshot(host, subvolume, nameSnapshot(volumeId))
       return await backups.backUp({ ...request, folder }, options)
     } finally {
-      await this.deleteSnapshot(volumeId, subvolume.pool)
+      await this.#deleteSnapshot(volumeId, subvolume.pool)
     }
   }
 
   /** Deletes the snapshot from which a backup reads. A crash can leave it behind. */
-  deleteSnapshot(volumeId: string, pool: Pool): Promise<void> {
+  #deleteSnapshot(volumeId: string, pool: Pool): Promise<void> {
     return deleteSnapshots(this.#options.host, pool, (name) => name === nameSnapshot(volumeId))
   }
 

@@ -8,6 +8,7 @@ import type { VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { JobOptions, JobResult, VolumeData } from '../../runtime/volume-data.ts'
 import type { VolumeExchange, VolumePeers, VolumeSharing } from '../../runtime/volume-sharing.ts'
+import { listMountPoints } from '../mount-table.ts'
 import { BackupJobs, type BackupJobsOptions } from './backup-jobs.ts'
 import { measureDiskUse, readSpace } from './commands.ts'
 import { Copies, type CopiesOptions } from './copies.ts'
@@ -108,6 +109,8 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   async beforeRemove(name: string, folder: string): Promise<void> {
     const isHome = [...this.#homes.values()].some((home) => home.name === name)
     if (isHome || (await findMarker(folder)) !== undefined) await this.#peers?.release(name)
+    // A look at the files of a share could hang.
+    if ((await listMountPoints(folder)).length > 0) return
     if ((await this.#options.pools.findSubvolume(folder)) !== undefined)
       await this.#copies.remove(folder)
   }
@@ -136,11 +139,13 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     return this.#receiver.copy(order, from, options)
   }
 
-  async #measure({ volumeId: id, name, epoch, sizeBytes }: VolumeOrder): Promise<JobResult> {
+  async #measure(order: VolumeOrder): Promise<JobResult> {
+    const { volumeId: id, name, epoch, sizeBytes } = order
     const { host, pools } = this.#options
     await using live = await this.#live.read({ id, name, epoch })
     const pool = live.subvolume?.pool
-    if (pool !== undefined) await this.#backupJobs.deleteSnapshot(id, pool)
+    // A copy or a backup that was interrupted leaves a snapshot, which holds on to deleted data.
+    if (pool !== undefined) await this.#pruneSnapshots(order)
     if (pool?.image === undefined) return { usedBytes: await measureDiskUse(host, live.data) }
     await pools.grow(pool, sizeBytes)
     const { freeBytes, totalBytes } = await readSpace(pool.root)
@@ -151,16 +156,23 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     const { volumeId } = order
     const copies = this.#copies
     // The homes can be newer than the order.
-    const findHome = (): VolumeHome | undefined => this.#homes.get(volumeId)
-    const isWanted = (epoch: number): boolean => [order.epoch, findHome()?.epoch].includes(epoch)
+    const isWanted = (epoch: number): boolean =>
+      epoch === order.epoch || epoch === this.#homes.get(volumeId)?.epoch
     await this.#live.retire(order, isWanted)
     for (const epoch of order.discardEpochs)
       if (!isWanted(epoch)) await copies.discard(copies.folderOf(volumeId, epoch))
     await copies.discard(copies.folderOf(volumeId, 'staging'))
     await copies.sweep()
-    const listKept = () => [...order.keepSnapshots, ...(findHome()?.keepSnapshots ?? [])]
-    await copies.pruneSnapshots(order, listKept)
+    await this.#pruneSnapshots(order)
     return {}
+  }
+
+  async #pruneSnapshots(order: VolumeOrder): Promise<void> {
+    // A reader may have come since the order was given.
+    await this.#copies.pruneSnapshots(order, () => [
+      ...order.keepSnapshots,
+      ...(this.#homes.get(order.volumeId)?.keepSnapshots ?? []),
+    ])
   }
 
   async #relieveAll(): Promise<void> {

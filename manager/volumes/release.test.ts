@@ -1,0 +1,25 @@
+/** Tests what a node must ask for before it removes its own volume of a name. */
+import { expect, test } from 'vitest'
+import { VolumeSwarm } from '../../test/volume-swarm.ts'
+import { planRelease } from './release.ts'
+
+test('only the home has the managers forget a volume, and never by force', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('db')
+
+  expect(planRelease(swarm.view, 'n1', 'data')?.action).toEqual({
+    kind: 'forget',
+    forget: { force: false },
+  })
+  expect(planRelease(swarm.view, 'n2', 'data')).toBeUndefined()
+  expect(planRelease(swarm.view, 'n1', 'other')).toBeUndefined()
+})
+
+test('a former home may not remove its copy before it has set the copy aside', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('db')
+  swarm.held.add('tidy')
+  swarm.move('n2')
+
+  expect(() => planRelease(swarm.view, 'n1', 'data')).toThrow('tsswarm volume discard data')
+})
