@@ -3,7 +3,7 @@
  * parallel, and systemd must not stop them earlier.
  */
 import { readFileSync } from 'node:fs'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import type { Runtime } from '../engine/runtime/runtime.ts'
 import { type Log, silentLog } from '../lib/log.ts'
 import { emptyTask, type Task } from '../proto/gen/objects.ts'
@@ -12,7 +12,7 @@ import { getStopMs, STOP_MAX_MS, stopContainers } from './host-shutdown.ts'
 
 const task = (id: string): Task => ({ ...emptyTask, id })
 
-function runtimeWith(stop: (task: Task) => Promise<void>): Runtime {
+function runtimeWith(stop: Runtime['stop']): Runtime {
   const refuse = () => Promise.reject(new Error('not asked for here'))
   return {
     name: 'process',
@@ -47,6 +47,13 @@ test('the containers of a host that shuts down are stopped in parallel', async (
   await stopContainers(runtime, [task('a'), task('b')], silentLog, 60_000)
 
   expect(stopping).toEqual(['a', 'b'])
+})
+
+test('the exits of the containers are blamed on the host', async () => {
+  const stop = vi.fn(() => Promise.resolve())
+  await stopContainers(runtimeWith(stop), [task('a')], silentLog)
+
+  expect(stop).toHaveBeenCalledWith(task('a'), { isHostGoing: true })
 })
 
 test('a container that does not stop delays the host no longer than allowed', async () => {

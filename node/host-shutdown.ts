@@ -59,7 +59,7 @@ export async function stopContainers(
 ): Promise<void> {
   log.info({ tasks: tasks.length }, 'stopping containers because the host is shutting down')
   const stops = tasks.map((task) =>
-    runtime.stop(task).catch((error: unknown) => {
+    runtime.stop(task, { isHostGoing: true }).catch((error: unknown) => {
       log.warn({ task: task.id, error: String(error) }, 'could not stop a container')
     }),
   )

@@ -2,12 +2,13 @@
  * Checks the swarm's services for `tsswarm doctor`. Reports services with missing tasks, tasks with
  * no suitable node, and paused updates.
  *
- * If tasks are missing only because of a node that is down or because of a volume, the service gets
- * just a warning. This avoids reporting the same problem twice.
+ * If tasks are missing only because of a node that is down, a volume or a dependency, the service
+ * gets just a warning. This avoids reporting the same problem twice.
  */
 
 import { isJob } from '../../manager/model/mode.ts'
 import { nameOfNode } from '../../manager/model/node.ts'
+import { describeTaskWait } from '../../manager/model/start-order.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
@@ -24,7 +25,8 @@ export function checkServices(
   const findings = [...view.services.list()].flatMap((service) => {
     const name = service.spec?.annotations?.name ?? service.id
     const tasks = [...view.tasks.by('service', service.id)].map((task) => pending.explain(task))
-    const wait = waits.get(service.id)
+    const wait =
+      waits.get(service.id) ?? tasks.map((task) => describeTaskWait(view, task)).find(Boolean)
     return [...checkUpdate(service, name), ...checkTasks(service, { name, tasks, down, wait })]
   })
   if (findings.length > 0) return findings

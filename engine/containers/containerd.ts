@@ -469,7 +469,8 @@ export class ContainerdRuntime implements Runtime {
     }
   }
 
-  stop(task: Task): Promise<void> {
+  stop(task: Task, options?: { readonly isHostGoing: boolean }): Promise<void> {
+    if (options?.isHostGoing) this.#lifecycle.blameHost(task.id)
     const graceMs = task.spec?.container?.stopGraceMs
     const stop = { signal: undefined, graceMs }
     return withRetriableErrors(`stop task ${task.id}`, () => this.#processes.stop(task.id, stop))

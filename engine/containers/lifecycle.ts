@@ -85,6 +85,7 @@ export class Lifecycle {
   readonly #cleanups = new Map<string, Promise<Exit | undefined>>()
   /** The IDs of exited tasks that hold no resources anymore. A task is never started again. */
   readonly #released = new Set<string>()
+  readonly #stoppedByHost = new Set<string>()
   readonly #oomKills: OomKills
   #onOomKill: ((taskId: string, atMs: number) => void) | undefined
   #onExit: ((exit: Exit) => void) | undefined
@@ -160,9 +161,16 @@ export class Lifecycle {
     }
   }
 
+  /** Records the task's coming exit as one that the host's shutdown has caused. */
+  blameHost(taskId: string): void {
+    // A standalone container keeps its exit code, as in Docker.
+    if (!isStandaloneId(taskId)) this.#stoppedByHost.add(taskId)
+  }
+
   forget(taskId: string): void {
     this.#running.delete(taskId)
     this.#released.delete(taskId)
+    this.#stoppedByHost.delete(taskId)
     this.#oomKills.forget(taskId)
   }
 
@@ -326,7 +334,8 @@ export class Lifecycle {
     const killedPid = process.exitStatus === SIGKILL_EXIT_CODE ? process.pid : undefined
     const oomKilled = await this.#oomKills.checkExited(record, killedPid)
     const atMs = timestampMs(process.exitedAt)
-    return { taskId: record.id, exitCode: process.exitStatus, oomKilled, error: '', atMs }
+    const error = this.#stoppedByHost.has(record.id) ? 'its host was shut down' : ''
+    return { taskId: record.id, exitCode: process.exitStatus, oomKilled, error, atMs }
   }
 
   /**

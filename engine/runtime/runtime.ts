@@ -126,9 +126,10 @@ export interface Runtime {
   readonly inspection?: ContainerInspection
   /**
    * Sends the stop signal to the container, and kills all of its processes if it is still running
-   * after the grace period. Resolves when all of them have exited.
+   * after the grace period. Resolves when all of them have exited. With `isHostGoing`, the exit is
+   * blamed on the host, as after a power cut, so that it uses up no restart attempt.
    */
-  stop(task: Task): Promise<void>
+  stop(task: Task, options?: { readonly isHostGoing: boolean }): Promise<void>
   /** Returns the signal that `stop` sends. Absent if only the task's spec can name one. */
   readStopSignal?(taskId: string): Promise<number>
   /** Removes the container, its files and its anonymous volumes. The call is idempotent. */
@@ -540,7 +541,7 @@ export type Exit = {
   readonly exitCode: number
   /** Whether the kernel killed any process of this run for lack of memory. */
   readonly oomKilled: boolean
-  /** Why the exit code is unknown, such as `runtime lost`. Empty if the exit code is known. */
+  /** Why the exit code is unknown or says nothing, such as `runtime lost`. Otherwise empty. */
   readonly error: string
   readonly atMs: number
   /** Whether the keeper has stopped the container, because the agent could not enforce its fence. */

@@ -7,9 +7,13 @@
 import { isEqual } from '../../lib/equal.ts'
 import type { Service, Task, UpdateStatus } from '../../proto/gen/objects.ts'
 import { emptyServiceSpec, type ServiceDependency } from '../../proto/gen/specs.ts'
+import { isTerminal } from '../../proto/task-state.ts'
 import { describeAwaited } from '../../rules/dependency-goal.ts'
+import type { View } from '../store/view.ts'
 import { isJob } from './mode.ts'
+import { listAbsences } from './returning-dependencies.ts'
 import { withoutCredentials } from './stacks.ts'
+import { getState } from './task.ts'
 import { findCurrentStatus } from './update-status.ts'
 
 /**
@@ -140,4 +144,13 @@ export function listAwaited({ spec, waitsFor }: Service): readonly ServiceDepend
  */
 export function describeWait(service: Service): string {
   return describeAwaited(listAwaited(service))
+}
+
+/** Does the same for one task, which may also wait for a dependency to return. */
+export function describeTaskWait(view: View, task: Task): string {
+  const service = view.services.get(task.serviceId)
+  if (service === undefined || task.desiredState !== 'ready' || isTerminal(getState(task)))
+    return ''
+  if (isHeldBack(service, task)) return describeWait(service)
+  return describeAwaited(listAbsences(view, task, view.timeMs))
 }

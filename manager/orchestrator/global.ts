@@ -99,7 +99,9 @@ function reconcileSlot(round: Round, key: string): KeyOutcome {
     return { changes: endTasks(ended, 'shutdown', round.now) }
   }
   if (isFilled(tasks, round.now)) return NOTHING
-  const desired = desiredInSlot(round, service, all)
+  // `restart.ts` starts the task of a returning node, after it has looked at the dependencies.
+  const isReturning = tasks.length > 0 && (service.spec?.dependencies.length ?? 0) > 0
+  const desired = isReturning ? 'ready' : desiredInSlot(round, service, all)
   const made = newTask(service, { slot: 0, nodeId, desired, after: all.at(-1) }, round)
   return { changes: [createTask(made)] }
 }

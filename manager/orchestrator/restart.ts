@@ -23,6 +23,7 @@ import { isKept, wasFenced } from '../model/disconnect.ts'
 import { isGlobal } from '../model/mode.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
 import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
+import { listAbsences } from '../model/returning-dependencies.ts'
 import { isHeldBack, isWaiting, mayHaveAbandonedTasks, versionFor } from '../model/start-order.ts'
 import { getState, isExcusedFailure, newTask, wasEnforced, withDesired } from '../model/task.ts'
 import {
@@ -65,6 +66,9 @@ type Loss = 'ended' | 'unseen' | 'fenced' | 'lost' | 'drained' | 'volume'
 
 type Lost = { readonly task: Task; readonly loss: Loss }
 
+/** `awaitedIds` names the services that keep the slot's next task from starting. */
+type SlotOutcome = KeyOutcome & { readonly awaitedIds?: readonly string[] }
+
 export type SlotView = {
   readonly service: Service
   /** All tasks of the slot, oldest first. */
@@ -76,10 +80,17 @@ export type SlotView = {
  * changes, it checks all of that service's slots.
  */
 export function newRestartReconciler(): Reconcile {
+  /** The keys of the slots that wait for a dependency, by the dependency's service id. */
+  const awaiting = new Map<string, Set<string>>()
   return newReconciler({
-    listTouched,
-    reconcileKey: (round, key) =>
-      isSlotKey(key) ? reconcileSlot(round, key) : reconcileService(round, key),
+    listTouched: (round) => [...listTouched(round), ...takeAwaiting(round, awaiting)],
+    reconcileKey: (round, key) => {
+      if (!isSlotKey(key)) return reconcileService(round, key)
+      const outcome = reconcileSlot(round, key)
+      for (const id of outcome.awaitedIds ?? [])
+        awaiting.set(id, (awaiting.get(id) ?? new Set<string>()).add(key))
+      return outcome
+    },
     subjectOf: serviceOfKey,
     keysPerRound: 100,
   })
@@ -114,6 +125,23 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   return keys
 }
 
+/** Removes and returns the slots that wait for a service whose spec or tasks have changed. */
+function takeAwaiting(
+  { view, changed }: Round,
+  awaiting: Map<string, Set<string>>,
+): readonly string[] {
+  if (changed.all) awaiting.clear()
+  if (awaiting.size === 0) return []
+  const ids = [...changed.ids.tasks].flatMap(
+    (id) => view.tasks.get(id)?.serviceId ?? [...awaiting.keys()],
+  )
+  return [...changed.ids.services, ...ids].flatMap((id) => {
+    const keys = [...(awaiting.get(id) ?? [])]
+    awaiting.delete(id)
+    return keys
+  })
+}
+
 function reconcileService({ view }: Round, serviceId: string): KeyOutcome {
   const more = new Set<string>()
   for (const task of view.tasks.by('service', serviceId)) {
@@ -132,7 +160,7 @@ function needsCheck(view: View, task: Task): boolean {
   return findLostMs(view, task) !== undefined || findLoss(view, task, 0) !== undefined
 }
 
-function reconcileSlot(round: Round, key: string): KeyOutcome {
+function reconcileSlot(round: Round, key: string): SlotOutcome {
   const tasks = listSlotTasks(round.view, key)
   const service = round.view.services.get(tasks[0]?.serviceId ?? '')
   if (service === undefined) return NOTHING
@@ -161,7 +189,7 @@ function reconcileSlot(round: Round, key: string): KeyOutcome {
   nextMs = earlier(nextMs, missing.nextMs)
   if (missing.changes.length > 0) return { changes: missing.changes, nextMs }
   const promotion = reconcileHeld(round, slot)
-  return { changes: promotion.changes, nextMs: earlier(nextMs, promotion.nextMs) }
+  return { ...promotion, nextMs: earlier(nextMs, promotion.nextMs) }
 }
 
 /**
@@ -312,12 +340,13 @@ function countInRowAfter(service: Service, task: Task, loss: Loss): number {
 
 /**
  * Decides whether to start the slot's newest waiting task (desired state `ready`). The task starts
- * once its restart delay is over and it no longer has to wait for an earlier task to stop.
+ * once its restart delay is over and it no longer has to wait for an earlier task to stop, or for a
+ * dependency to return.
  *
  * If the slot already has an up-to-date task with the desired state `running`, the waiting task is
  * redundant and is shut down.
  */
-function reconcileHeld(round: Round, { service, tasks }: SlotView): KeyOutcome {
+function reconcileHeld(round: Round, { service, tasks }: SlotView): SlotOutcome {
   const held = tasks.findLast((task) => isHeld(task) && !isTerminal(getState(task)))
   if (held === undefined || isHeldBack(service, held)) return NOTHING
   const isDirty = (task: Task): boolean =>
@@ -339,6 +368,17 @@ function reconcileHeld(round: Round, { service, tasks }: SlotView): KeyOutcome {
   if (freeMs === undefined) return NOTHING
   const startMs = Math.max(freeMs, held.startAfterMs)
   if (round.now < startMs) return { changes: [], nextMs: startMs }
+  // A task cannot be held back again, and the dependencies may be gone by the time it has a node.
+  const hasDependencies = (service.spec?.dependencies.length ?? 0) > 0
+  if (hasDependencies && held.nodeId === '' && held.replaces !== '' && !held.madeByUpdate)
+    return NOTHING
+  const absences = listAbsences(round.view, held, round.now)
+  if (absences.length > 0)
+    return {
+      changes: [],
+      nextMs: absences.map(({ untilMs }) => untilMs).reduce(earlier),
+      awaitedIds: absences.map(({ serviceId }) => serviceId),
+    }
   if (isDirty(held) && mayHaveAbandonedTasks(service))
     return { changes: replaceUnstarted(round, { service, tasks }, held) }
   return { changes: [updateTask(withDesired(held, 'running', round.now))] }

@@ -49,7 +49,7 @@ describe('a service with dependencies', () => {
     },
   )
 
-  test('starts all tasks of a chain in order, and then never waits again', () => {
+  test('starts all tasks of a chain in order, and does not wait for one that fails later', () => {
     const world = newWorld({
       db: {},
       api: { dependencies: [on('db')] },

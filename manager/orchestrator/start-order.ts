@@ -1,9 +1,9 @@
 /**
  * The start-order reconciler handles services that are waiting for other services. A service lists
  * its unmet dependencies in `waitsFor`, and this reconciler keeps the list current. Once the list
- * is empty, the service can start its tasks or begin its update. Later restarts of those tasks do
- * not wait for the dependencies. The list is in the store, so a new leader picks up where the old
- * one left off.
+ * is empty, the service can start its tasks or begin its update. The list is in the store, so a new
+ * leader picks up where the old one left off. `model/returning-dependencies.ts` says when later
+ * restarts wait.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { ServiceDependency } from '../../proto/gen/specs.ts'

@@ -366,6 +366,17 @@ test('stop sends the image’s signal, and SIGKILL after the grace period', asyn
   await runtime.stop(newTask())
 })
 
+test('the exit of a task that stops for its host’s shutdown is not blamed on the task', async () => {
+  const task = await run('trap "exit 0" TERM; echo ready; while :; do sleep 0.1; done')
+  await lineOf(task, 'ready')
+
+  await runtime.stop(task, { isHostGoing: true })
+
+  const exit = { exitCode: 0, error: 'its host was shut down' }
+  expect(await exitOf(task)).toMatchObject(exit)
+  expect((await runtime.list()).find(({ taskId }) => taskId === task.id)).toMatchObject({ exit })
+})
+
 test('a service’s stop signal takes precedence over the image’s', async () => {
   const task = await run('trap "exit 4" USR1; echo ready; while :; do sleep 0.1; done', {
     image: 'rich:1',

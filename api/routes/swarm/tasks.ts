@@ -6,11 +6,10 @@ import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { formatTaskName } from '../../../manager/model/naming.ts'
 import { listTaskAddresses } from '../../../manager/model/networks.ts'
 import { isTaskDirty } from '../../../manager/model/outdated-task.ts'
-import { describeWait, isHeldBack } from '../../../manager/model/start-order.ts'
+import { describeTaskWait } from '../../../manager/model/start-order.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { NetworkAddress, Task } from '../../../proto/gen/objects.ts'
 import { TaskStateNumber } from '../../../proto/gen/types.ts'
-import { isTerminal } from '../../../proto/task-state.ts'
 import { type Filters, findObject, getFilters, passes, passesLabels } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, jsonText, type Route, readView } from '../../route.ts'
@@ -152,11 +151,9 @@ export function newTaskErrors(view: View, wallMs: number): (task: Task) => Task 
  * services.
  */
 function explainWait(view: View, task: Task): Task {
-  const service = view.services.get(task.serviceId)
-  const { status, desiredState } = task
-  if (service === undefined || desiredState !== 'ready' || !isHeldBack(service, task)) return task
-  if (status === undefined || status.error !== '' || isTerminal(status.state)) return task
-  return { ...task, status: { ...status, error: describeWait(service) } }
+  const { status } = task
+  const error = status?.error === '' ? describeTaskWait(view, task) : ''
+  return status === undefined || error === '' ? task : { ...task, status: { ...status, error } }
 }
 
 /**
