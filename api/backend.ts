@@ -103,6 +103,8 @@ export interface Backend {
    * Returns undefined if tasks run as plain processes.
    */
   findPlace(containerId: string): ContainerHostInfo | undefined
+  /** Returns those of this node's volumes that a service mounts. Throws if no manager answers. */
+  listNeededVolumes(names: readonly string[]): Promise<readonly string[]>
   /** Returns the swarm networks used by tasks on this node. Works even without a leader. */
   listNetworks(): readonly Network[]
   /**

@@ -274,6 +274,10 @@ export class NodeBackend implements Backend {
     return this.#options.runtime.findPlace?.(containerId)
   }
 
+  async listNeededVolumes(volumes: readonly string[]): Promise<readonly string[]> {
+    return (await this.#options.node.findNeeded({ images: [], volumes })).volumes
+  }
+
   listNetworks(): readonly Network[] {
     return this.#options.node.agent?.listNetworks() ?? []
   }

@@ -103,6 +103,9 @@ async function main(config: Config, log: Log): Promise<void> {
     listStandalone: () => standalone?.listRunning() ?? [],
   })
   const builds = openBuilds({ runtime, standalone, host: keeper, config, log })
+  runtime.sharing?.askBeforeCleanUp(
+    async (images) => (await node.findNeeded({ images, volumes: [] })).images,
+  )
   const backend = new NodeBackend({
     node,
     config,

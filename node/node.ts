@@ -18,11 +18,13 @@ import type { MemberState } from '../manager/consensus/consensus-interface.ts'
 import { localCaller } from '../manager/manager.ts'
 import { newRaftId } from '../manager/member-join.ts'
 import type { ManagerAddress } from '../proto/gen/dispatcher.ts'
+import type { CleanUpCandidates, NeededObjects } from '../proto/gen/images.ts'
 import type { NextRoot, NodeDescription, RootCa, Task } from '../proto/gen/objects.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { CONTROL_PORT } from '../rules/swarm-ports.ts'
 import { AgentShell } from './agent/agent-shell.ts'
 import type { FenceLeases } from './agent/fence-leases.ts'
+import { askForNeeded } from './clean-up.ts'
 import { stopContainers } from './host-shutdown.ts'
 import { requestCertificate } from './identity/certificate-requests.ts'
 import {
@@ -663,6 +665,15 @@ export class Node {
       },
     })
     return this.#images
+  }
+
+  /** Returns the candidates that a service names. Throws if the managers cannot be asked. */
+  async findNeeded(candidates: CleanUpCandidates): Promise<NeededObjects> {
+    await this.#membershipKnown.promise
+    const { identity } = this
+    if (this.#state === 'locked') throw new SwarmError('unavailable', LOCKED)
+    if (identity === undefined || this.isRemoved) return { images: [], volumes: [] }
+    return askForNeeded(candidates, this.#managersToAsk(identity), transportOf(identity))
   }
 
   /** Throws if the swarm may still need this node's volume of this name. */

@@ -8,3 +8,5 @@ export const CLOSED_PORTS_MAX = 64
 export const LOADED_IMAGES_MAX = 64
 /** The maximum number of named volumes that a node reports. */
 export const NODE_VOLUMES_MAX = 1_000
+/** A node asks about at most this many images, and as many volumes, in one call before a clean-up. */
+export const CLEAN_UP_CANDIDATES_MAX = 1_000

@@ -30,6 +30,7 @@ import { reconcileRoot } from '../manager/ca/root-rotation.ts'
 import { ControlLoops } from '../manager/control-loops.ts'
 import { expectedNetworks } from '../manager/expected-networks.ts'
 import { handleWrite, newLoops } from '../manager/handlers.ts'
+import { findNeeded } from '../manager/model/clean-up.ts'
 import { trustedRoots } from '../manager/model/keys/root-ca.ts'
 import { getUnlockKey, newUnlockKey } from '../manager/model/keys/unlock-key.ts'
 import { getState, withStatus } from '../manager/model/task.ts'
@@ -170,6 +171,12 @@ export class TestBackend implements Backend {
 
   findPlace(containerId: string): ContainerHostInfo | undefined {
     return this.places.get(containerId)
+  }
+
+  async listNeededVolumes(volumes: readonly string[]): Promise<readonly string[]> {
+    const view = this.store.view()
+    const [own] = view.nodes.list()
+    return own === undefined ? [] : findNeeded(view, own.id, { images: [], volumes }).volumes
   }
 
   listNetworks(): readonly Network[] {

@@ -2,8 +2,11 @@
  * Tests creating, listing, filtering and removing volumes, on both manager and non-manager nodes.
  */
 import { beforeEach, describe, expect, test } from 'vitest'
+import { SwarmError } from '../../lib/errors.ts'
+import { emptyMount } from '../../proto/gen/specs.ts'
 import { ApiClient, filters, member, type Reply } from '../../test/api-client.ts'
 import { TestBackend } from '../../test/backend.ts'
+import { applyTo, service } from '../../test/build.ts'
 import { EngineDefinition } from '../../test/engine-definition.ts'
 
 const definition = EngineDefinition.find()
@@ -120,5 +123,31 @@ describe('volumes', () => {
     expect(member(body, 'VolumesDeleted')).toHaveLength(count)
     expect(member(body, 'SpaceReclaimed')).toBe(count * 4_096)
     expect(await names({ name: ['web'] })).toEqual(['web-data', 'web-share'])
+  })
+
+  test('are not pruned while a service without tasks mounts them', async () => {
+    const mounts = [{ ...emptyMount, type: 'volume', source: 'db' } as const]
+    const object = service({
+      spec: { mode: { kind: 'global', global: {} }, task: { container: { mounts } } },
+    })
+    applyTo(client.backend.store, [{ kind: 'create', table: 'services', object }])
+    await client.ask('POST /volumes/create', { Name: 'spare' })
+
+    const { body } = await client.ask(`POST /volumes/prune?${filters({ all: ['1'] })}`)
+
+    expect(member(body, 'VolumesDeleted')).toEqual(['spare'])
+  })
+
+  test('are not pruned if they have names and the managers cannot be asked', async () => {
+    client.backend.listNeededVolumes = () =>
+      Promise.reject(new SwarmError('unavailable', 'no manager'))
+    await client.ask('POST /volumes/create', {})
+
+    const anonymous = await client.ask('POST /volumes/prune')
+    const all = await client.ask(`POST /volumes/prune?${filters({ all: ['1'] })}`)
+
+    expect(member(anonymous.body, 'VolumesDeleted')).toHaveLength(1)
+    expect(member(all.body, 'message')).toMatch(/^no volume was removed: .*: no manager$/)
+    expect(await names({ name: ['db'] })).toEqual(['db'])
   })
 })

@@ -7,7 +7,7 @@
 
 import { randomBytes } from 'node:crypto'
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { ANONYMOUS_LABEL, type VolumeRequest } from '../../rules/volume-options.ts'
+import { ANONYMOUS_LABEL, type Volume, type VolumeRequest } from '../../rules/volume-options.ts'
 import { emitObjectEvent } from '../containers/emit-event.ts'
 import {
   findFlag,
@@ -77,7 +77,8 @@ async function removeVolume(api: Api, ask: ApiRequest): Promise<Answer> {
 
 /**
  * Removes unused volumes. As in Docker, volumes with driver options are kept. Such a volume might
- * store its data elsewhere, so its removal might free no space here.
+ * store its data elsewhere, so its removal might free no space here. Volumes that a service mounts
+ * are kept too, even if it has no task here.
  */
 async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
   const { backend } = api
@@ -90,9 +91,11 @@ async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
       (isAll || own.has(ANONYMOUS_LABEL)) &&
       passesPruneLabels(filters, own),
   )
+  const needed = await listNeeded(api, unused)
   const deleted: string[] = []
   let reclaimed = 0
   for (const { name } of unused) {
+    if (needed.has(name)) continue
     const bytes = await backend.volumes.measure(name).catch(ignoreRefusal)
     // Skip volumes that cannot be removed. A container may have started using one since they were
     // listed.
@@ -103,6 +106,20 @@ async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
     reclaimed += bytes ?? 0
   }
   return json({ VolumesDeleted: deleted, SpaceReclaimed: reclaimed })
+}
+
+async function listNeeded(
+  { backend }: Api,
+  volumes: readonly Volume[],
+): Promise<ReadonlySet<string>> {
+  const names = volumes.filter(({ labels }) => !labels.has(ANONYMOUS_LABEL)).map(({ name }) => name)
+  try {
+    return new Set(names.length === 0 ? [] : await backend.listNeededVolumes(names))
+  } catch (cause) {
+    if (!(cause instanceof SwarmError)) throw cause
+    const message = `no volume was removed: only the managers know which ones services need, and they cannot be asked: ${cause.message}`
+    throw new SwarmError('unavailable', message, { cause })
+  }
 }
 
 function emitVolumeEvent(api: Api, action: string, id: string): void {

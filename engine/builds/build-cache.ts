@@ -34,7 +34,7 @@ export function listCache(images: readonly NodeImage[]): readonly CachedStep[] {
 
 /**
  * Removes old entries from the build cache, and returns the removed entries. Each entry is the
- * intermediate image of one build step. Images that a container uses are kept.
+ * intermediate image of one build step. Images that a container or a service needs are kept.
  */
 export async function pruneCache(
   images: LocalImages,
@@ -46,10 +46,11 @@ export async function pruneCache(
   const removed = new Set<string>()
   for (const { image } of steps) {
     try {
-      for (const id of (await images.remove(image.id, { force: true })).ids) removed.add(id)
+      for (const id of (await images.remove(image.id, { force: true, isCleanUp: true })).ids)
+        removed.add(id)
     } catch (error) {
-      // Skip this image. Either a container now uses it, or it is already gone, because removing an
-      // image also removes its unused parent images.
+      // Skip this image. A container or a service needs it, or it is already gone, because removing
+      // an image also removes its unused parent images.
       if (!(error instanceof SwarmError)) throw error
     }
   }

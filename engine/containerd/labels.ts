@@ -87,6 +87,12 @@ export const PUBLIC_LABEL = 'io.tsswarm.public'
  */
 export const PUSHED_LABEL = 'io.tsswarm.pushed'
 
+/**
+ * Marks a further name or another node's copy of an image that was built or loaded. It may become
+ * the only copy.
+ */
+export const UNPUBLISHED_LABEL = 'io.tsswarm.unpublished'
+
 /** Marks an image imported from a Docker Engine. The value is the Engine's ID for the image. */
 export const ENGINE_LABEL = 'io.tsswarm.engine'
 
@@ -97,6 +103,11 @@ export type LabelledImage = { readonly name: string; readonly labels: ReadonlyMa
 /** Whether the image was built or loaded on this node rather than pulled from a registry. */
 export function isOwnImage({ name, labels }: LabelledImage): boolean {
   return labels.has(AIRGAP_LABEL) || name.startsWith(`${UNNAMED}@`)
+}
+
+/** Whether the image was built or loaded on some node, so that it may be in no registry. */
+export function isUnpublishedImage(image: LabelledImage): boolean {
+  return isOwnImage(image) || image.labels.has(UNPUBLISHED_LABEL)
 }
 
 /** True for images loaded from an archive and for images copied from a Docker Engine. */

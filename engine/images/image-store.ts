@@ -39,7 +39,7 @@ import {
   type ResolvedImage,
   type SearchRequest,
 } from '../runtime/node-image.ts'
-import type { LocalImages } from '../runtime/node-stores.ts'
+import type { ImageRemoval, LocalImages } from '../runtime/node-stores.ts'
 import { importArchive } from './archive.ts'
 import { PARENT_LABEL } from './build-images.ts'
 import { commitContainer } from './commit.ts'
@@ -162,18 +162,23 @@ export class ContainerdImageStore implements LocalImages {
     if (first !== undefined) await this.#images.tag(first.name, name)
   }
 
-  async remove(
-    reference: string,
-    options: { readonly force: boolean; readonly keepsSteps?: boolean },
-  ): Promise<RemovedImages> {
+  async remove(reference: string, options: ImageRemoval): Promise<RemovedImages> {
     const { pruner } = this.#options
     const images = await this.list()
     const image = getNodeImage(images, reference)
     const names = planRemoval(image, reference, options)
+    const unused = options.keepsSteps === true ? [] : listUnneededSteps(images, image)
+    const namesOf = (each: NodeImage): readonly string[] => each.names.map(({ name }) => name)
+    const needed = await pruner.listNeeded(
+      [...(options.isCleanUp ? [image] : []), ...unused].flatMap(namesOf),
+    )
+    const isNeeded = (each: NodeImage): boolean => namesOf(each).some((name) => needed.has(name))
+    if (isNeeded(image))
+      throw new SwarmError('already-exists', `conflict: a service may need image ${reference}`)
     for (const { name } of names) await pruner.remove(name)
     await this.#images.tagsChanged()
     if (names.length < image.names.length) return { names, ids: [] }
-    const steps = options.keepsSteps === true ? [] : listUnneededSteps(images, image)
+    const steps = unused.filter((step) => !isNeeded(step))
     for (const { name } of steps.flatMap((step) => step.names)) await pruner.remove(name)
     return { names, ids: [image, ...steps].map(({ id }) => id) }
   }

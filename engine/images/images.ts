@@ -28,12 +28,14 @@ import {
   isLoadedImage,
   isOwnImage,
   isPublicImage,
+  isUnpublishedImage,
   NO_LABELS,
   PUBLIC_LABEL,
   PUSHED_LABEL,
+  UNPUBLISHED_LABEL,
 } from '../containerd/labels.ts'
 import { DOCUMENT_BYTES_MAX, readDocument } from '../files/document.ts'
-import type { ImagePeers } from '../runtime/image-sharing.ts'
+import type { ImagePeers, ListNeeded } from '../runtime/image-sharing.ts'
 import {
   type ImageConfig,
   type ImagePlatform,
@@ -187,6 +189,10 @@ export class Images {
   /** Registers a callback that is awaited whenever a tag is created, moved or removed. */
   watchTags(onChange: () => Promise<void>): void {
     this.#onTagged = onChange
+  }
+
+  askBeforeCleanUp(listNeeded: ListNeeded): void {
+    this.#options.pruner.askBeforeCleanUp(listNeeded)
   }
 
   tagsChanged(): Promise<void> {
@@ -499,7 +505,7 @@ export class Images {
     if (target === undefined) return undefined
     const { mediaType, size: sizeBytes } = target
     const image = await this.#findUnpacked(name, { mediaType, digest, sizeBytes })
-    const labels = isPublic ? PUBLIC : NO_LABELS
+    const labels = labelsOfCopy(isPublic, images.some(isUnpublishedImage))
     if (image !== undefined) await this.addRecord(name, { mediaType, digest, sizeBytes }, labels)
     return image
   }
@@ -570,7 +576,11 @@ export class Images {
       const labels = new Map([['containerd.io/gc.ref.content.m.0', chosen.digest]])
       await this.#content.writeBytes(target, top.bytes, { leaseId, signal, labels })
     }
-    await this.addRecord(name, target, fetch.credentials === undefined ? PUBLIC : NO_LABELS)
+    await this.addRecord(
+      name,
+      target,
+      labelsOfCopy(fetch.credentials === undefined, top.isUnpublished === true),
+    )
     this.#options.log.info({ image: name, digest: target.digest }, 'image pulled')
     return image
   }
@@ -784,6 +794,11 @@ export class Images {
     }
     if (!name.includes('@')) await this.tagsChanged()
   }
+}
+
+function labelsOfCopy(isPublic: boolean, isUnpublished: boolean): ReadonlyMap<string, string> {
+  const labels = isPublic ? PUBLIC : NO_LABELS
+  return isUnpublished ? new Map([...labels, [UNPUBLISHED_LABEL, 'yes']]) : labels
 }
 
 /**

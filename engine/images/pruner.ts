@@ -2,7 +2,8 @@
  * Removes unused images periodically, and also before a pull if the disk is too full.
  * `STATE/images.json` records which services used which images. `retention.ts` selects the images
  * to remove, and containerd's garbage collector removes their layers. Images imported from offline
- * archives (`airgap.ts`) are never removed, because no registry has them.
+ * archives (`airgap.ts`) are never removed, because no registry has them. Nor are other images
+ * that may be in no registry, as long as a service names them.
  */
 import { readFile, rename, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -13,7 +14,13 @@ import { integerAt, objectAt, parseJsonObject } from '../../lib/json/json.ts'
 import type { Log } from '../../lib/log.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
 import { listRecords } from '../containerd/container-records.ts'
-import { AIRGAP_LABEL, isLoadedImage, type LabelledImage } from '../containerd/labels.ts'
+import {
+  AIRGAP_LABEL,
+  isLoadedImage,
+  isUnpublishedImage,
+  type LabelledImage,
+} from '../containerd/labels.ts'
+import type { ListNeeded } from '../runtime/image-sharing.ts'
 import { type ImageUse, type ImageUser, listRemovable } from './retention.ts'
 
 export type Retention = {
@@ -40,6 +47,9 @@ export type PrunerOptions = {
   readonly log: Log
 }
 
+/** After the managers could not be asked, a clean-up of many images does not wait for them again. */
+const UNASKED_MS = 10_000
+
 type Use = { usedMs: number; readonly services: Map<string, number> }
 
 export class Pruner {
@@ -55,6 +65,8 @@ export class Pruner {
   readonly #claims = new Map<string, string>()
   /** Images that are being removed, by name. */
   readonly #removals = new Map<string, Promise<void>>()
+  #askManagers: ListNeeded = async () => []
+  #unaskedUntilMs = 0
   #pruning: Promise<void> | undefined
   /**
    * A promise that settles when the latest write to `images.json` has finished. The next write
@@ -159,6 +171,36 @@ export class Pruner {
     return new Set(images.map(({ name }) => name).filter((name) => !spare.has(name)))
   }
 
+  askBeforeCleanUp(listNeeded: ListNeeded): void {
+    this.#askManagers = listNeeded
+  }
+
+  /**
+   * Returns those of the names that a clean-up must spare: the image may be in no registry, and a
+   * service names it or the managers cannot be asked.
+   */
+  async listNeeded(names: readonly string[]): Promise<ReadonlySet<string>> {
+    if (names.length === 0) return new Set()
+    const { images } = await this.#client.images.list({ filters: [] }, inNamespace())
+    const digests = new Set(images.filter(isUnpublishedImage).map(({ target }) => target?.digest))
+    const wanted = new Set(names)
+    const asked = images
+      .filter(({ name, target }) => wanted.has(name) && digests.has(target?.digest))
+      .map(({ name, target }) => ({ name, digest: target?.digest ?? '' }))
+    if (asked.length > 0 && performance.now() >= this.#unaskedUntilMs)
+      try {
+        return new Set(await this.#askManagers(asked))
+      } catch (error) {
+        if (!(error instanceof SwarmError)) throw error
+        this.#unaskedUntilMs = performance.now() + UNASKED_MS
+        this.#options.log.warn(
+          { error: error.message },
+          'built and loaded images are not cleaned up, because the managers cannot say whether a service needs them',
+        )
+      }
+    return new Set(asked.map(({ name }) => name))
+  }
+
   /** Removes images that have been unused for too long, and more if the disk is too full. */
   prune(): Promise<void> {
     this.#pruning ??= this.#prune().finally(() => {
@@ -188,10 +230,14 @@ export class Pruner {
     const users = await this.#listUsers()
     const images = await this.#listImages(users, ({ labels }) => labels.has(AIRGAP_LABEL))
     let isFull = (await this.#freeRatio()) < freeRatioMin
-    for (const { name, usedMs } of listRemovable(images, users)) {
+    const due = listRemovable(images, users).filter(
+      ({ usedMs }) => isFull || Date.now() - usedMs >= unusedMsMax,
+    )
+    const needed = await this.listNeeded(due.map(({ name }) => name))
+    for (const { name, usedMs } of due) {
       const isWanted = this.#uses.get(name)?.usedMs !== usedMs
       const unusedMs = Date.now() - usedMs
-      if (isWanted || unusedMs < settledMs) continue
+      if (isWanted || needed.has(name) || unusedMs < settledMs) continue
       if (unusedMs < unusedMsMax && !isFull) continue
       await this.#remove(name, 'unused image removed')
       isFull = isFull && (await this.#freeRatio()) < freeRatioWanted

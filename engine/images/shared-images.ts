@@ -9,12 +9,13 @@ import { SwarmError } from '../../lib/errors.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
 import type { LoadedImage } from '../../proto/gen/objects.ts'
 import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
-import { AIRGAP_LABEL, isPublicImage } from '../containerd/labels.ts'
+import { AIRGAP_LABEL, isPublicImage, isUnpublishedImage } from '../containerd/labels.ts'
 import type {
   ImagePartEvent,
   ImagePartRequest,
   ImagePeers,
   ImageSharing,
+  ListNeeded,
 } from '../runtime/image-sharing.ts'
 import { readDeclaredVolumes } from './declared-volumes.ts'
 import { MANIFEST_TYPES } from './format/manifest.ts'
@@ -22,7 +23,12 @@ import type { Images } from './images.ts'
 
 type Options = { readonly hasCredentials: boolean; readonly signal: AbortSignal }
 type Part = Extract<ImagePartEvent, { readonly kind: 'found' }>
-type Stored = { readonly name: string; readonly digest: string; readonly mediaType: string }
+type Stored = {
+  readonly name: string
+  readonly digest: string
+  readonly mediaType: string
+  readonly isUnpublished: boolean
+}
 
 const POLL_INTERVAL_MS = 100
 /**
@@ -109,6 +115,10 @@ export class SharedImages implements ImageSharing {
     this.#images.watchTags(onChange)
   }
 
+  askBeforeCleanUp(listNeeded: ListNeeded): void {
+    this.#images.askBeforeCleanUp(listNeeded)
+  }
+
   /**
    * Finds the requested blob of an image. Returns undefined if this node does not have the image at
    * all. Returns `other` if an image with this name exists but lacks the blob. That happens if the
@@ -129,8 +139,14 @@ export class SharedImages implements ImageSharing {
         ({ digest }, at) => digest === request.digest || (request.digest === '' && at === 0),
       )
       if (document !== undefined) {
-        const { digest, mediaType, bytes } = document
-        return { kind: 'found', digest, mediaType, chunks: once(bytes.subarray(request.offset)) }
+        const { digest, mediaType, bytes, isUnpublished } = document
+        return {
+          kind: 'found',
+          digest,
+          mediaType,
+          isUnpublished,
+          chunks: once(bytes.subarray(request.offset)),
+        }
       }
       if (pull.parts?.has(request.digest) === false) continue
       const isHere = pull.parts !== undefined && (await this.#images.content.has(request.digest))
@@ -158,11 +174,13 @@ export class SharedImages implements ImageSharing {
     const [first] = images
     if (first?.target === undefined) return undefined
     if (!hasCredentials && !images.every(isPublicImage)) throw refusal(wanted)
-    return { name: first.name, digest: first.target.digest, mediaType: first.target.mediaType }
+    const { target, name } = first
+    const isUnpublished = images.some(isUnpublishedImage)
+    return { name, digest: target.digest, mediaType: target.mediaType, isUnpublished }
   }
 
   async #findPart(
-    { name, digest, mediaType }: Stored,
+    { name, digest, mediaType, isUnpublished }: Stored,
     request: ImagePartRequest,
     options: Options,
   ): Promise<Part | undefined> {
@@ -173,7 +191,8 @@ export class SharedImages implements ImageSharing {
       : await this.#images.findParts(name, { digest, mediaType })
     if (!isTarget && manifest?.has(wanted) !== true) return undefined
     if (!(await this.#images.content.has(wanted))) return undefined
-    return this.#open({ ...request, digest: wanted }, isTarget ? mediaType : '', options)
+    const part = this.#open({ ...request, digest: wanted }, isTarget ? mediaType : '', options)
+    return { ...part, isUnpublished }
   }
 
   #open({ digest, offset }: ImagePartRequest, mediaType: string, { signal }: Options): Part {

@@ -5,6 +5,7 @@
  * image.
  */
 import type { LoadedImage } from '../../proto/gen/objects.ts'
+import type { ImageName } from './node-image.ts'
 
 export interface ImagePeers {
   /**
@@ -55,6 +56,8 @@ export type ImagePartStream = {
   readonly digest: string
   /** The media type if the blob is a manifest or an index, or empty otherwise. */
   readonly mediaType: string
+  /** For a manifest or an index: whether the image was built or loaded on some node. */
+  readonly isUnpublished?: boolean | undefined
   readonly chunks: AsyncGenerator<Uint8Array, void>
 }
 
@@ -65,6 +68,9 @@ export type ImagePartStream = {
 export type ImagePartEvent =
   | { readonly kind: 'waiting'; readonly progress: number }
   | ({ readonly kind: 'found' } & ImagePartStream)
+
+/** Returns the names of those images that a service names. Throws if that is not known. */
+export type ListNeeded = (images: readonly ImageName[]) => Promise<readonly string[]>
 
 /** Offers the images of this node to other nodes. */
 export interface ImageSharing {
@@ -91,4 +97,6 @@ export interface ImageSharing {
    * managers before the client creates a service that uses it.
    */
   watchLoaded(onChange: () => Promise<void>): void
+  /** Sets the question that each clean-up asks about the images that may be in no registry. */
+  askBeforeCleanUp(listNeeded: ListNeeded): void
 }

@@ -37,6 +37,13 @@ export interface LocalVolumes {
   watch?(onChange: () => Promise<void>): void
 }
 
+export type ImageRemoval = {
+  readonly force: boolean
+  readonly keepsSteps?: boolean
+  /** Whether to refuse an image that may be in no registry, if a service names it. */
+  readonly isCleanUp?: boolean
+}
+
 /**
  * The interface to a node's images. When it rejects an operation, the error message matches
  * Docker's.
@@ -53,10 +60,7 @@ export interface LocalImages {
    * Untags an image. If no names remain, the image and its intermediate build images are removed
    * too. Throws if containers need the image.
    */
-  remove(
-    reference: string,
-    options: { readonly force: boolean; readonly keepsSteps?: boolean },
-  ): Promise<RemovedImages>
+  remove(reference: string, options: ImageRemoval): Promise<RemovedImages>
   /**
    * Pulls an image from its registry, and yields the progress. The image is complete after the last
    * event. The pull is cancelled if `signal` is aborted or the caller stops reading the events.

@@ -118,6 +118,7 @@ async function withReader<T>(
     {
       find: async () => ({ peers: [{ nodeId: 'w1', addr, holder: false }] }),
       checkReader: async () => ({ allowed: false, credentials: false }),
+      findNeeded: async () => ({ images: [], volumes: [] }),
     },
     { admit: () => undefined, onError: () => undefined },
   )

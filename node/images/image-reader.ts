@@ -118,6 +118,7 @@ export class ImageReader implements ImagePeers {
       return {
         digest: first.digest,
         mediaType: first.mediaType,
+        isUnpublished: first.unpublished,
         chunks: this.#receive(first, messages, () => channel.close()),
       }
     } catch (error) {

@@ -87,7 +87,12 @@ export class ImageServer {
   }
 
   async #send(
-    { digest, mediaType, chunks }: Extract<ImagePartEvent, { readonly kind: 'found' }>,
+    {
+      digest,
+      mediaType,
+      chunks,
+      isUnpublished = false,
+    }: Extract<ImagePartEvent, { readonly kind: 'found' }>,
     stream: ServerStream<ImagePart>,
   ): Promise<void> {
     if (this.#transfers >= TRANSFERS_MAX) {
@@ -103,7 +108,7 @@ export class ImageServer {
     }
     this.#transfers += 1
     try {
-      await stream.send({ ...emptyImagePart, digest, mediaType })
+      await stream.send({ ...emptyImagePart, digest, mediaType, unpublished: isUnpublished })
       for await (const data of chunks) await stream.send({ ...emptyImagePart, data })
     } finally {
       this.#transfers -= 1

@@ -11,6 +11,7 @@ import { authorize } from '../../manager/ca/authorize.ts'
 import { getCluster, getRootCa, planJoin, planRenewal } from '../../manager/ca/ca.ts'
 import { certificateLife } from '../../manager/ca/certificate-life.ts'
 import type { CertificateClaims } from '../../manager/ca/claims.ts'
+import { findNeeded } from '../../manager/model/clean-up.ts'
 import { findImageReader, listImagePeers } from '../../manager/model/image-peers.ts'
 import { listSigners, signingRoot, trustedRoots } from '../../manager/model/keys/root-ca.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -223,6 +224,10 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
         return { peers: listImagePeers(view, nodeId, image) }
       },
       checkReader: async ({ nodeId, image }) => findImageReader(await host.read(), nodeId, image),
+      findNeeded: async (candidates, call) => {
+        const { nodeId } = callerOf(call, anyRole)
+        return findNeeded(await host.read(), nodeId, candidates)
+      },
     },
     options,
   )

@@ -11,7 +11,10 @@ import {
   imageFile,
   pushImage,
 } from '../../deploy/quickstart/image.ts'
+import type { ContainerdRuntime } from '../../engine/containers/containerd.ts'
+import type { ImagePeer } from '../../engine/runtime/image-sharing.ts'
 import type { PullProgress } from '../../engine/runtime/runtime.ts'
+import { SwarmError } from '../../lib/errors.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { type ImageHost, type ImageRegistry, newImage, openImageHost } from './image-host.ts'
 
@@ -207,3 +210,57 @@ test('unused images are removed before a pull if the disk is too full', async ()
     expect(images).not.toMatch(/old:1/)
   })
 })
+
+const BUSY = { lookMs: 20, unusedMsMax: 0, settledMs: 0 }
+
+test('clean-ups spare a copy of a built image while a service may name it', async () => {
+  const [named, unnamed, pulled] = ['named:1', 'unnamed:1', 'pulled:1'].map((name) =>
+    newImage(name, name),
+  )
+  const images = [named, unnamed, pulled].flatMap((image) => image ?? [])
+  const names = images.map(({ name, manifest }) => `${registry.address}/${name}@${manifest.digest}`)
+  const list = (): Promise<string> => host.ctr('images', 'list', '-q')
+  await host.withRuntime({}, async (runtime) => {
+    for (const [at, image] of images.entries()) {
+      runtime.sharing.connect({ find: async () => [newPeer(image, image !== pulled)] })
+      const task = host.newTask(names[at] ?? '')
+      await runtime.prepare(task, forever)
+      await runtime.remove(task.id)
+    }
+  })
+  const prune = (runtime: ContainerdRuntime): Promise<unknown> =>
+    runtime.images.remove(names[0] ?? '', { force: true, isCleanUp: true })
+
+  await host.withRuntime({ imageRetention: BUSY }, async (runtime) => {
+    runtime.sharing.askBeforeCleanUp(() =>
+      Promise.reject(new SwarmError('unavailable', 'no manager')),
+    )
+    await expect.poll(list, { timeout: 60_000 }).not.toMatch(/\/pulled:1/)
+    await expect(prune(runtime)).rejects.toThrow('a service may need')
+  })
+  expect(await list()).toMatch(/\/named:1.*\/unnamed:1/s)
+  await host.withRuntime({ imageRetention: BUSY }, async (runtime) => {
+    runtime.sharing.askBeforeCleanUp(async () => names.slice(0, 1))
+    await expect.poll(list, { timeout: 60_000 }).not.toMatch(/\/unnamed:1/)
+    await expect(prune(runtime)).rejects.toThrow('a service may need')
+    expect(await list()).toMatch(/\/named:1/)
+    await runtime.images.remove(names[0] ?? '', { force: true })
+  })
+
+  expect(await list()).not.toMatch(/\/named:1/)
+})
+
+/** Returns another node that has the image. */
+function newPeer(image: BuiltImage, isUnpublished: boolean): ImagePeer {
+  return {
+    nodeId: 'other',
+    read: async ({ digest }) => ({
+      digest,
+      mediaType: '',
+      isUnpublished,
+      chunks: (async function* () {
+        yield bytesFor(image, digest)
+      })(),
+    }),
+  }
+}

@@ -178,12 +178,12 @@ async function pruneImages(api: Api, ask: ApiRequest): Promise<Answer> {
   const deleted: JsonObject[] = []
   for (const image of unused) {
     try {
-      const gone = await backend.images.remove(image.id, { force: true })
+      const gone = await backend.images.remove(image.id, { force: true, isCleanUp: true })
       deleted.push(...removedToJson(gone))
       emitRemovalEvents(api, image, gone)
       removed.push(image)
     } catch (error) {
-      // Skip images that cannot be removed, for example because a container just started using one.
+      // Skip images that cannot be removed, for example because a service names one.
       if (!(error instanceof SwarmError)) throw error
     }
   }

@@ -187,6 +187,7 @@ export class PeerReader {
         return {
           bytes,
           digest: part.digest,
+          isUnpublished: part.isUnpublished,
           mediaType: part.mediaType || mediaTypeOf(bytes, `the manifest of ${this.#image}`),
         }
       this.distrust()

@@ -53,6 +53,8 @@ export type FetchedManifest = {
   readonly digest: string
   readonly mediaType: string
   readonly bytes: Uint8Array
+  /** Set if another node sent the manifest of an image that was built or loaded on some node. */
+  readonly isUnpublished?: boolean | undefined
 }
 
 export type BlobStream = {

@@ -151,7 +151,10 @@ const checkCopy: Check = (view, volume) => {
   return [
     stoppage(
       `${node} has no usable copy of volume ${name}: ${error}`,
-      `if a disk is missing there, mount it again, or else ${command}`,
+      // The node's error may name the commands already.
+      error.includes("'tsswarm ")
+        ? ''
+        : `if a disk is missing there, mount it again, or else ${command}`,
     ),
   ]
 }

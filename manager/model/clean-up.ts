@@ -1,0 +1,100 @@
+/**
+ * Says which of a node's images and volumes a clean-up must spare, because a service names them. It
+ * does not matter whether the service has a task, or where.
+ */
+import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
+import { SwarmError } from '../../lib/errors.ts'
+import type { CleanUpCandidates, NeededObjects } from '../../proto/gen/images.ts'
+import { emptyTask, type Node, type Service } from '../../proto/gen/objects.ts'
+import { emptyContainerSpec } from '../../proto/gen/specs.ts'
+import { emptyPlatform } from '../../proto/gen/types.ts'
+import { CLEAN_UP_CANDIDATES_MAX } from '../../rules/node-reports.ts'
+import { expandContainer } from '../../rules/task-template.ts'
+import type { View } from '../store/view.ts'
+import { isGlobal } from './mode.ts'
+
+/** Stands for every slot in a name, because a service that was scaled down may grow again. */
+const ANY_SLOT = 987_654_321
+
+export function findNeeded(
+  view: View,
+  nodeId: string,
+  candidates: CleanUpCandidates,
+): NeededObjects {
+  const { images, volumes } = candidates
+  const node = view.nodes.get(nodeId)
+  if (node === undefined)
+    throw new SwarmError('not-found', `node ${nodeId} is not part of the swarm`)
+  if (Math.max(images.length, volumes.length) > CLEAN_UP_CANDIDATES_MAX)
+    throw new SwarmError(
+      'invalid-argument',
+      `a node may ask about at most ${CLEAN_UP_CANDIDATES_MAX} images or volumes at once`,
+    )
+  const services = [...view.services.list()]
+  const keys = new Set(images.length === 0 ? [] : services.flatMap(listImageKeys))
+  const mounted = new Set(
+    volumes.length === 0 ? [] : services.flatMap((each) => listVolumeNames(each, node)),
+  )
+  const perSlot = [...mounted]
+    .map((name) => name.split(String(ANY_SLOT)))
+    .filter((parts) => parts.length > 1)
+  return {
+    images: images
+      .filter(({ name, digest }) => keys.has(name) || keys.has(digest))
+      .map(({ name }) => name),
+    volumes: volumes.filter(
+      (name) => mounted.has(name) || perSlot.some((parts) => hasSlot(name, parts)),
+    ),
+  }
+}
+
+/** Returns the digests or full names of the images that the service runs, or would roll back to. */
+function listImageKeys({ spec, previousSpec }: Service): readonly string[] {
+  return [spec, previousSpec].flatMap((each) =>
+    orNone(() => {
+      const reference = parseReference(each?.task?.container?.image ?? '')
+      return [reference.digest ?? formatReference(reference)]
+    }),
+  )
+}
+
+/** Returns the names that the service's tasks would mount on the node. */
+function listVolumeNames(service: Service, { id, description }: Node): readonly string[] {
+  const { spec } = service
+  const mounts = (spec?.task?.container?.mounts ?? []).filter(({ type }) => type === 'volume')
+  const slot = isGlobal(service) ? 0 : ANY_SLOT
+  const task = {
+    ...emptyTask,
+    serviceId: service.id,
+    serviceAnnotations: spec?.annotations,
+    nodeId: id,
+    slot,
+  }
+  const host = {
+    hostname: description?.hostname ?? '',
+    platform: description?.platform ?? emptyPlatform,
+  }
+  return orNone(() =>
+    expandContainer({ ...emptyContainerSpec, mounts }, task, host).mounts.map(
+      ({ source }) => source,
+    ),
+  )
+}
+
+/** Returns whether the name consists of the parts, with one slot number between all of them. */
+function hasSlot(name: string, parts: readonly string[]): boolean {
+  const start = parts[0]?.length ?? 0
+  const length = (name.length - parts.join('').length) / (parts.length - 1)
+  const slot = name.slice(start, start + length)
+  return /^\d+$/.test(slot) && parts.join(slot) === name
+}
+
+/** A value that no task can use needs nothing. */
+function orNone(list: () => readonly string[]): readonly string[] {
+  try {
+    return list()
+  } catch (error) {
+    if (error instanceof SwarmError) return []
+    throw error
+  }
+}
