@@ -28,7 +28,7 @@ export function listAbsences(view: View, held: Task, now: number): readonly Abse
   const service = view.services.get(held.serviceId)
   // An update has waited for the dependencies already, and a rollback does not wait.
   if (service === undefined || held.madeByUpdate) return []
-  return listLasting(view, service, new Set()).flatMap(([dependency, target]) => {
+  return listLasting(view, service, new Set()).flatMap(([dependency, target]): Absence[] => {
     const slots = [
       ...Map.groupBy(view.tasks.by('service', target.id), (task) => slotKey(task)).values(),
     ].map((tasks) => tasks.toSorted(compareAge))

@@ -211,43 +211,45 @@ test('unused images are removed before a pull if the disk is too full', async ()
   })
 })
 
-const BUSY = { lookMs: 20, unusedMsMax: 0, settledMs: 0 }
-
 test('clean-ups spare a copy of a built image while a service may name it', async () => {
-  const [named, unnamed, pulled] = ['named:1', 'unnamed:1', 'pulled:1'].map((name) =>
-    newImage(name, name),
-  )
-  const images = [named, unnamed, pulled].flatMap((image) => image ?? [])
-  const names = images.map(({ name, manifest }) => `${registry.address}/${name}@${manifest.digest}`)
-  const list = (): Promise<string> => host.ctr('images', 'list', '-q')
-  await host.withRuntime({}, async (runtime) => {
-    for (const [at, image] of images.entries()) {
-      runtime.sharing.connect({ find: async () => [newPeer(image, image !== pulled)] })
-      const task = host.newTask(names[at] ?? '')
-      await runtime.prepare(task, forever)
-      await runtime.remove(task.id)
-    }
-  })
-  const prune = (runtime: ContainerdRuntime): Promise<unknown> =>
-    runtime.images.remove(names[0] ?? '', { force: true, isCleanUp: true })
+  /** Fetches an image from another node, and returns its name. Each pull finds the disk too full. */
+  const copy = async (
+    runtime: ContainerdRuntime,
+    name: string,
+    isBuilt: boolean,
+  ): Promise<string> => {
+    const image = newImage(name, name)
+    const pinned = `${registry.address}/${name}@${image.manifest.digest}`
+    const task = host.newTask(pinned)
+    runtime.sharing.connect({ find: async () => [newPeer(image, isBuilt)] })
+    await runtime.prepare(task, forever)
+    await runtime.remove(task.id)
+    return pinned
+  }
+  const list = async (): Promise<readonly string[]> =>
+    (await host.ctr('images', 'list', '-q')).match(/\w+(?=@)/g)?.sort() ?? []
+  const imageRetention = { settledMs: 0, freeRatioMin: 2, freeRatioWanted: 2 }
 
-  await host.withRuntime({ imageRetention: BUSY }, async (runtime) => {
+  const named = await host.withRuntime({ imageRetention }, async (runtime) => {
     runtime.sharing.askBeforeCleanUp(() =>
       Promise.reject(new SwarmError('unavailable', 'no manager')),
     )
-    await expect.poll(list, { timeout: 60_000 }).not.toMatch(/\/pulled:1/)
-    await expect(prune(runtime)).rejects.toThrow('a service may need')
+    const first = await copy(runtime, 'named', true)
+    await copy(runtime, 'pulled', false)
+    await copy(runtime, 'unnamed', true)
+    return first
   })
-  expect(await list()).toMatch(/\/named:1.*\/unnamed:1/s)
-  await host.withRuntime({ imageRetention: BUSY }, async (runtime) => {
-    runtime.sharing.askBeforeCleanUp(async () => names.slice(0, 1))
-    await expect.poll(list, { timeout: 60_000 }).not.toMatch(/\/unnamed:1/)
-    await expect(prune(runtime)).rejects.toThrow('a service may need')
-    expect(await list()).toMatch(/\/named:1/)
-    await runtime.images.remove(names[0] ?? '', { force: true })
-  })
+  expect(await list()).toEqual(['named', 'unnamed'])
 
-  expect(await list()).not.toMatch(/\/named:1/)
+  await host.withRuntime({ imageRetention }, async (runtime) => {
+    runtime.sharing.askBeforeCleanUp(async () => [named])
+    await copy(runtime, 'last', false)
+    const pruning = runtime.images.remove(named, { force: true, isCleanUp: true })
+    await expect(pruning).rejects.toThrow('a service may need')
+    expect(await list()).toEqual(['last', 'named'])
+    await runtime.images.remove(named, { force: true })
+  })
+  expect(await list()).toEqual(['last'])
 })
 
 /** Returns another node that has the image. */
