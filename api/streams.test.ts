@@ -8,6 +8,7 @@ import { ApiClient, filters, type Reply } from '../test/api-client.ts'
 import { SMALL_WORLD, TestBackend, WALL_MS } from '../test/backend.ts'
 import { service, task } from '../test/build.ts'
 import { EngineDefinition } from '../test/engine-definition.ts'
+import { MEASURED_VOLUME } from '../test/leader-metrics.ts'
 import type { LogEvent } from './backend.ts'
 import { newApi } from './server/server.ts'
 
@@ -96,6 +97,28 @@ describe('events', () => {
       const path = `/events?since=0&until=${NOW_S}&${filters(wanted)}`
       expect([wanted, linesOf(await client.ask(`GET ${path}`)).length]).toEqual([wanted, count])
     }
+  })
+
+  test('of volumes go only to clients that ask for their type', async () => {
+    const client = new ApiClient()
+    const object = { ...MEASURED_VOLUME, nodeId: 'node1', backups: undefined }
+    client.backend.commit([{ kind: 'create', table: 'volumes', object }])
+    const ask = async (wanted: Readonly<Record<string, string[]>>): Promise<readonly unknown[]> =>
+      linesOf(
+        await client.askUnchecked(
+          `GET /events?since=0&until=${NOW_S}&${filters(wanted)}`,
+          undefined,
+          {},
+        ),
+      )
+
+    expect(await ask({})).toEqual([])
+    expect(await ask({ type: ['volume'], volume: ['data'] })).toEqual([])
+    expect(await ask({ type: ['data'], volume: ['other'] })).toEqual([])
+    expect(await ask({ type: ['data'], volume: ['data'] })).toMatchObject([
+      { Action: 'home', Actor: { Attributes: { 'node.new': 'alpha' } } },
+      { Action: 'backup: started', EventID: expect.stringMatching(/\.2$/) },
+    ])
   })
 
   test('resume after the client’s last event, and report a gap', async () => {

@@ -20,6 +20,8 @@ const Stacks = lazy(async () => (await import('./screens/stacks.js')).StacksScre
 const Stack = lazy(async () => (await import('./screens/stack.js')).StackScreen)
 const Nodes = lazy(async () => (await import('./screens/nodes.js')).NodesScreen)
 const Node = lazy(async () => (await import('./screens/node.js')).NodeScreen)
+const Volumes = lazy(async () => (await import('./screens/volume.js')).VolumesScreen)
+const Volume = lazy(async () => (await import('./screens/volume.js')).VolumeScreen)
 const Resources = lazy(async () => (await import('./screens/resources.js')).ResourcesScreen)
 const Events = lazy(async () => (await import('./screens/events.js')).EventsScreen)
 
@@ -33,6 +35,7 @@ const SECTIONS = [
   { path: 'stacks', label: 'Stacks', list: Stacks, item: Stack, needs: 'stack:read' },
   { path: 'jobs', label: 'Jobs', list: Jobs, item: Service, needs: 'service:read' },
   { path: 'nodes', label: 'Nodes', list: Nodes, item: Node, needs: 'node:read' },
+  { path: 'volumes', label: 'Volumes', list: Volumes, item: Volume, needs: 'data:read' },
   { path: 'resources', label: 'Resources', list: Resources, item: Resources },
   { path: 'events', label: 'Events', list: Events, item: Events },
 ]

@@ -6,6 +6,7 @@
 
 import { isNewest, REFERENCE_TABLES } from '../../manager/model/references.ts'
 import { getState } from '../../manager/model/task.ts'
+import { isReplacement } from '../../manager/model/volumes/replaced-data.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { FileKind } from '../../rules/file-target.ts'
@@ -21,12 +22,13 @@ import {
   serviceToRow,
   taskToRow,
 } from './overview-rows.ts'
+import { volumeToRow } from './volume-rows.ts'
 
 type Deliveries = Parameters<Parameters<Backend['watch']>[0]>[0]
 type StoreEvent = Extract<Deliveries[number], { readonly kind: 'entry' }>['events'][number]
 type Table = (typeof TABLES)[number]
 
-const TABLES = ['nodes', 'services', 'tasks', 'networks', 'secrets', 'configs'] as const
+const TABLES = ['nodes', 'services', 'tasks', 'networks', 'secrets', 'configs', 'volumes'] as const
 
 /**
  * The heartbeat interval. The client gets a line at least this often, so that it can detect a dead
@@ -116,7 +118,7 @@ export class OverviewFeed {
     this.#isReset = false
     if (isComplete) this.#markEverything(context.view)
     this.#markDependents(context.view, local, wallMs)
-    const changes = Object.entries(this.#takeChanges(context, local))
+    const changes = Object.entries(this.#takeChanges(context, local, wallMs))
     const isQuiet = !isComplete && changes.every(([, members]) => members === '')
     if (isQuiet && Math.abs(wallMs - this.#sentMs) < HEARTBEAT_MS) return undefined
     this.#sentMs = wallMs
@@ -142,7 +144,14 @@ export class OverviewFeed {
    * row changes when one of its nodes goes down.
    */
   #markDependents(view: View, local: LocalNode, wallMs: number): void {
-    const { nodes, services, tasks, secrets, configs } = this.#rows
+    const { nodes, services, tasks, secrets, configs, volumes } = this.#rows
+    if (nodes.stale.size + this.#changedServices.size > 0) volumes.markAll(view.volumes.list())
+    // A task warns of replaced data until its volume changes.
+    for (const id of volumes.stale) {
+      const volume = view.volumes.get(id)
+      if (volume?.outcomes.some(isReplacement))
+        for (const { serviceId } of volume.users) this.#changedServices.add(serviceId)
+    }
     // A node change affects the rows of all services with tasks on that node, because tasks on a
     // down node do not count as running.
     for (const id of nodes.stale)
@@ -161,15 +170,21 @@ export class OverviewFeed {
     if (configs.stale.size > 0) configs.markAll(view.configs.list())
     if (Math.abs(wallMs - this.#explainedMs) < EXPLAIN_MS) return
     this.#explainedMs = wallMs
+    // The problems of a volume depend on the time and on its tasks.
+    volumes.markAll(view.volumes.list())
     for (const id of this.#pendingTasks) {
       tasks.stale.add(id)
       services.stale.add(view.tasks.get(id)?.serviceId ?? '')
     }
   }
 
-  #takeChanges(context: RowContext, local: LocalNode): Readonly<Record<string, string>> {
+  #takeChanges(
+    context: RowContext,
+    local: LocalNode,
+    wallMs: number,
+  ): Readonly<Record<string, string>> {
     const { view } = context
-    const { nodes, services, tasks, networks, secrets, configs } = this.#rows
+    const { nodes, services, tasks, networks, secrets, configs, volumes } = this.#rows
     const findFileRow = (kind: FileKind, id: string): object | undefined => {
       const file = view[REFERENCE_TABLES[kind]].get(id)
       return file !== undefined && isNewest(view, kind, file) ? fileToRow(file) : undefined
@@ -191,6 +206,10 @@ export class OverviewFeed {
       }),
       Secrets: secrets.take((id) => findFileRow('secret', id)),
       Configs: configs.take((id) => findFileRow('config', id)),
+      Volumes: volumes.take((id) => {
+        const volume = view.volumes.get(id)
+        return volume?.isForgotten === false ? volumeToRow(view, volume, wallMs) : undefined
+      }),
     }
   }
 
@@ -198,7 +217,9 @@ export class OverviewFeed {
     const oldTests = new Map<string, (task: Task) => boolean>()
     return (id) => {
       const task = view.tasks.get(id)
-      if (task !== undefined && getState(task) === 'pending') this.#pendingTasks.add(id)
+      const isWaiting =
+        task !== undefined && (getState(task) === 'pending' || task.desiredState === 'ready')
+      if (isWaiting) this.#pendingTasks.add(id)
       else this.#pendingTasks.delete(id)
       const service = task && view.services.get(task.serviceId)
       if (task === undefined || service === undefined) return undefined
@@ -219,6 +240,7 @@ function newTables(): Readonly<Record<Table, SentRows>> {
     networks: new SentRows(),
     secrets: new SentRows(),
     configs: new SentRows(),
+    volumes: new SentRows(),
   }
 }
 

@@ -22,6 +22,7 @@ export type OverviewLine = {
   readonly Networks: RowChanges<NetworkRow>
   readonly Secrets: RowChanges<FileRow>
   readonly Configs: RowChanges<FileRow>
+  readonly Volumes: RowChanges<VolumeRow>
 }
 
 type Labels = Readonly<Record<string, string>>
@@ -148,4 +149,56 @@ export type FileRow = {
   readonly Labels: Labels
   readonly Updated: number
   readonly Version: number
+}
+
+/** A volume that has a home, will get one, or has settings. */
+export type VolumeRow = {
+  readonly Name: string
+  readonly Labels: Labels
+  /** The ID of the node. Empty if the volume has no home. */
+  readonly Home: string
+  readonly IsPerNode: boolean
+  /** The IDs of the services that mount the volume. */
+  readonly Users: readonly string[]
+  /** The size in bytes. Undefined until the volume has been measured. */
+  readonly Used: number | undefined
+  /** The size of the volume's own file system, or 0 if it has none. */
+  readonly Capacity: number
+  /** `Taken` is the time of the standby's copy, or 0 if it has none yet. */
+  readonly Standbys: readonly { readonly Node: string; readonly Taken: number }[]
+  readonly HasBackupSettings: boolean
+  readonly BackupStops: boolean
+  /** The time of the last successful backup, or 0. */
+  readonly BackedUp: number
+  readonly Operation: VolumeOperationRow | undefined
+  readonly Outcomes: readonly VolumeOutcomeRow[]
+  readonly Problems: readonly VolumeProblemRow[]
+}
+
+type OperationKind = 'move' | 'promote' | 'restore' | 'adopt' | 'backup'
+
+export type VolumeOperationRow = {
+  readonly Kind: OperationKind
+  readonly Phase: 'preparing' | 'stopping' | 'finishing'
+  readonly Node: string
+  /** The progress of the present step. `Total` is 0 if it is unknown. */
+  readonly Bytes: number
+  readonly Total: number
+}
+
+export type VolumeOutcomeRow = {
+  readonly ID: string
+  readonly Kind: OperationKind
+  readonly Cause: string
+  /** The name of the node on which the operation worked. */
+  readonly Node: string
+  readonly Ended: number
+  readonly Err: string
+}
+
+export type VolumeProblemRow = {
+  readonly IsWarning: boolean
+  readonly StopsTasks: boolean
+  readonly Message: string
+  readonly Advice: string
 }

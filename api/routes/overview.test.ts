@@ -6,17 +6,19 @@ import { Readable } from 'node:stream'
 import { createGunzip } from 'node:zlib'
 import { describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { silentLog } from '../../lib/log.ts'
 import { ApiClient, member } from '../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
 import { secret, service, task } from '../../test/build.ts'
+import { MEASURED_VOLUME } from '../../test/leader-metrics.ts'
 import { TokenWorld } from '../../test/token-world.ts'
 import type { OverviewLine } from '../dashboard/overview.ts'
 import { OverviewFeed } from '../dashboard/overview-feed.ts'
 import { newApi } from '../server/server.ts'
 import { newTaskErrors } from './swarm/tasks.ts'
 
-const TABLES = ['Nodes', 'Services', 'Tasks', 'Networks', 'Secrets', 'Configs'] as const
+const TABLES = ['Nodes', 'Services', 'Tasks', 'Networks', 'Secrets', 'Configs', 'Volumes'] as const
 const failed = { state: 'failed', error: 'exit 3', timestampMs: 7 } as const
 const WORLD = {
   ...SMALL_WORLD,
@@ -72,6 +74,34 @@ describe('the first line', () => {
 
     expect(text).toContain('shop_web')
     expect(text).not.toMatch(/blog|Details/)
+  })
+
+  test('has the volumes in the scope of the caller, with their problems', async () => {
+    const world = await new TokenWorld().deploy()
+    world.backend.commit(
+      ['shop', 'blog'].map((stack) => {
+        const labels = new Map([[STACK_LABEL, stack]])
+        const object = {
+          ...MEASURED_VOLUME,
+          id: stack,
+          name: `${stack}_db`,
+          nodeId: 'node1',
+          labels,
+        }
+        return { kind: 'create', table: 'volumes', object }
+      }),
+    )
+    const ask = await world.asNew({ Role: 'view', Stacks: ['shop'] })
+
+    const { body, text } = await ask('GET /tsswarm/v1/overview')
+
+    expect(member(body, 'Volumes.shop')).toMatchObject({
+      Name: 'shop_db',
+      Home: 'node1',
+      Used: 300,
+    })
+    expect(text).toMatch(/"Message":"volume shop_db: it cannot get snapshots/)
+    expect(text).not.toContain('blog')
   })
 
   test('has the ended tasks of the service in `history`', async () => {

@@ -33,6 +33,7 @@ const tables = {
   Networks: rows,
   Secrets: rows,
   Configs: rows,
+  Volumes: rows,
 }
 
 export const overviewRoutes: readonly Route[] = [

@@ -246,6 +246,28 @@ volumes:
   await expectText(page.getByRole('table', { name: 'Volumes' }), /shop_data\s+h\d\s+shop_cart/)
 })
 
+test('a user moves a volume, and a viewer only sees it', async () => {
+  const row = page.getByRole('table', { name: 'Volumes' })
+  await visit('services/shop_cart')
+  await expectText(row, /shop_data\s+ready\s+h\d/)
+  const target = /ready\s+h1/.test(await row.innerText()) ? 'h2' : 'h1'
+  await row.getByRole('link', { name: 'shop_data' }).click()
+  await button('Move').click()
+  await confirm('Move')
+
+  await expectText(
+    page.getByRole('table', { name: 'Recent operations' }),
+    new RegExp(`move\\s+done\\s+${target}`),
+  )
+  await visit('events?type=data')
+  await expectText(page.getByRole('table', { name: 'Events' }), /shop_data\s+move: succeeded/)
+  const viewer = await signIn('--role', 'view')
+  await visit('volumes/shop_data', viewer)
+  await expectText(viewer.getByRole('main'), new RegExp(`Home\\s+${target}`))
+  expect(await button('Move', viewer).count()).toBe(0)
+  await viewer.close()
+})
+
 test('an administrator sees how much of its quota a token uses', async () => {
   const token = { Name: 'ci', Role: 'deploy', Stacks: ['shop'], Quota: { Tasks: 20 } }
   await cluster.call(cluster.host(1), 'POST', '/tsswarm/v1/tokens', token)

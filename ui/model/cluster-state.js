@@ -10,6 +10,7 @@
  * @typedef {Rows.TaskRow & { ID: string }} Task
  * @typedef {Rows.NetworkRow & { ID: string }} Network
  * @typedef {Rows.FileRow & { ID: string }} File
+ * @typedef {Rows.VolumeRow & { ID: string }} Volume
  *
  * @typedef {object} ClusterState
  * @property {string} manager the ID of the node that serves this page
@@ -20,6 +21,7 @@
  * @property {ReadonlyMap<string, Network>} networks
  * @property {ReadonlyMap<string, File>} secrets
  * @property {ReadonlyMap<string, File>} configs
+ * @property {ReadonlyMap<string, Volume>} volumes
  */
 
 export const STACK_LABEL = 'com.docker.stack.namespace'
@@ -45,6 +47,7 @@ export function applyLine(state, line, history) {
     networks: applyRows(before?.networks, line.Networks),
     secrets: applyRows(before?.secrets, line.Secrets),
     configs: applyRows(before?.configs, line.Configs),
+    volumes: applyRows(before?.volumes, line.Volumes),
   }
   const old = Object.values(before ?? {})
   return before && Object.values(after).every((part, at) => part === old[at]) ? before : after

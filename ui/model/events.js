@@ -26,6 +26,8 @@ const TONES = {
   rollback_paused: 'waiting',
   pending: 'waiting',
   disconnected: 'waiting',
+  succeeded: 'running',
+  diverge: 'failed',
   remove: 'stopped',
   shutdown: 'stopped',
   complete: 'stopped',
@@ -51,6 +53,14 @@ export function describeEvent({ Type, Action, Actor: { Attributes: facts } }) {
     const old = facts[`${name}.old`]
     return `${NAMES[name] ?? name}: ${old === undefined ? '' : `${old} → `}${value}`
   })
-  const details = [facts['error'], facts['message'], ...changes].filter(Boolean).join(', ')
-  return { tone: TONES[word] ?? 'starting', word: word.replace('_', ' '), details }
+  const target = facts['to'] && `to ${facts['to']}`
+  const details = [facts['error'], facts['message'] ?? target, ...changes]
+    .filter(Boolean)
+    .join(', ')
+  // The action of a volume's operation ends with its state, as in `move: failed`.
+  return {
+    tone: TONES[word.replace(/.*: /, '')] ?? 'starting',
+    word: word.replace('_', ' '),
+    details,
+  }
 }

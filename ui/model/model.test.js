@@ -10,9 +10,10 @@ import { search } from './search.js'
 import { editEnv, formatSetting } from './settings.js'
 import { statusOfService } from './status.js'
 import { listSegments, listSlots } from './timeline.js'
+import { describeOperation, statusOfVolume } from './volumes.js'
 
 /**
- * @import { NodeRow, OverviewLine, ServiceRow, TaskDetails } from '../../api/dashboard/overview.ts'
+ * @import { NodeRow, OverviewLine, ServiceRow, TaskDetails, VolumeRow } from '../../api/dashboard/overview.ts'
  */
 /** @import { Task } from './cluster-state.js' */
 
@@ -27,6 +28,7 @@ const LINE = {
   Networks: {},
   Secrets: {},
   Configs: {},
+  Volumes: {},
 }
 /** @type {NodeRow} */
 const NODE = {
@@ -86,6 +88,54 @@ describe('the state of the cluster', () => {
   test('loses removed rows, and all rows that a complete line lacks', () => {
     expect([...applyLine(state, { ...LINE, Nodes: { n1: null } }, '').nodes.keys()]).toEqual(['n2'])
     expect(applyLine(state, { ...LINE, IsComplete: true }, '').nodes.size).toBe(0)
+  })
+})
+
+describe('a volume', () => {
+  /** @type {VolumeRow} */
+  const volume = {
+    Name: 'db',
+    Labels: {},
+    Home: 'n1',
+    IsPerNode: false,
+    Users: ['s'],
+    Used: 1,
+    Capacity: 0,
+    Standbys: [],
+    HasBackupSettings: false,
+    BackupStops: false,
+    BackedUp: 0,
+    Operation: undefined,
+    Outcomes: [],
+    Problems: [],
+  }
+
+  test('that stops its service is the only problem, also after doctor has run', () => {
+    const Problems = [{ IsWarning: false, StopsTasks: true, Message: 'lost', Advice: '' }]
+    const Services = { s: { ...SERVICE, Running: 0, Err } }
+    const state = stateWith({ Services, Volumes: { v: { ...volume, Problems } } })
+    const finding = { Node: 'n1', Check: 'volumes', Result: 'problem', Message: 'lost', Advice: '' }
+
+    expect(listProblems(state, [finding], 0)).toMatchObject([
+      { title: 'lost', path: ['volumes', 'db'] },
+    ])
+    expect(statusOfVolume({ ...volume, Problems, ID: 'v' }).word).toBe('unavailable')
+  })
+
+  test('shows the progress of its move', () => {
+    const Operation = /** @type {const} */ ({
+      Kind: 'move',
+      Phase: 'finishing',
+      Node: 'n1',
+      Bytes: 1_024,
+      Total: 4_096,
+    })
+    const moving = { ...volume, Operation, ID: 'v' }
+
+    expect(statusOfVolume(moving).word).toBe('moving')
+    expect(describeOperation(stateWith({ Nodes: { n1: NODE } }), moving)).toBe(
+      'to h1: 1 KiB of 4 KiB, the tasks are stopped',
+    )
   })
 })
 

@@ -5,7 +5,7 @@ import { nameOfNode, pathOf, sortByName } from './cluster-state.js'
 import { plural } from './format.js'
 import { countOfService, statusOfService } from './status.js'
 
-/** @import { ClusterState, Node, Service } from './cluster-state.js' */
+/** @import { ClusterState, Node, Service, Volume } from './cluster-state.js' */
 /**
  * @typedef {{ Node: string, Check: string, Result: string, Message: string, Advice: string }} Finding
  *
@@ -29,14 +29,23 @@ const ROLLBACK_MS = 86_400_000
 export function listProblems(state, findings, nowMs) {
   const nodes = sortByName(state.nodes)
   const services = sortByName(state.services)
+  const volumes = sortByName(state.volumes)
+  // A service that waits for its volume is not listed again.
+  const waiting = volumes.flatMap(({ Problems, Users }) =>
+    Problems.some(({ StopsTasks }) => StopsTasks) ? Users : [],
+  )
+  const ofVolumes = new Map(volumes.flatMap(judgeVolume).map((problem) => [problem.title, problem]))
   const all = [
     ...judgeLeader(nodes),
     ...nodes.flatMap(judgeNode),
-    ...services.flatMap(judgeService),
+    ...ofVolumes.values(),
+    ...services.filter(({ ID }) => !waiting.includes(ID)).flatMap(judgeService),
     ...services.flatMap((service) => judgeRollback(service, nowMs)),
     ...judgeNetworks(state),
     ...judgeWarnings(nodes),
-    ...findings.flatMap((finding) => judgeFinding(state, finding)),
+    ...findings
+      .filter(({ Message }) => !ofVolumes.has(Message))
+      .flatMap((finding) => judgeFinding(state, finding)),
   ]
   return all.sort((a, b) => Number(b.tone === 'failed') - Number(a.tone === 'failed'))
 }
@@ -85,6 +94,16 @@ function judgeWarnings(nodes) {
       path: ['nodes', first?.node.ID ?? ''],
     }),
   )
+}
+
+/** @param {Volume} volume @returns {Problem[]} */
+function judgeVolume({ Name, Problems }) {
+  return Problems.map(({ IsWarning, Message, Advice }) => ({
+    tone: IsWarning ? 'waiting' : 'failed',
+    title: Message,
+    detail: Advice,
+    path: ['volumes', Name],
+  }))
 }
 
 /** @param {Service} service @returns {Problem[]} */
@@ -152,5 +171,6 @@ function judgeFinding(state, { Node, Check, Result, Message, Advice }) {
   if (Result !== 'problem' && Result !== 'warning') return []
   const title = `${nameOfNode(state, Node)}: ${Message}`
   const tone = Result === 'problem' ? 'failed' : 'waiting'
+  if (Check === 'volumes') return [{ tone, title: Message, detail: Advice, path: ['volumes'] }]
   return [{ tone, title, detail: Advice, path: ['nodes', Node] }]
 }

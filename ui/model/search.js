@@ -36,6 +36,8 @@ export function search(state, text) {
 function listObjects(state) {
   const { services, nodes, tasks, secrets, configs, networks } = state
   const volumes = new Set([...services.values()].flatMap(({ Volumes }) => Volumes))
+  const homed = [...state.volumes.values()]
+  for (const { Name } of homed) volumes.delete(Name)
   /** @type {(kind: string, rows: Iterable<{ ID: string, Name: string }>) => Found[]} */
   const resources = (kind, rows) =>
     [...rows].map(({ ID, Name }) => ({
@@ -61,6 +63,7 @@ function listObjects(state) {
     ...resources('secret', secrets.values()),
     ...resources('config', configs.values()),
     ...resources('network', networks.values()),
+    ...homed.map(({ Name }) => ({ kind: 'volume', ID: '', Name, path: ['volumes', Name] })),
     ...resources(
       'volume',
       [...volumes].map((Name) => ({ ID: '', Name })),

@@ -16,7 +16,7 @@ import { AuditLog } from './audit.js'
 /** @import { SwarmEvent } from '../model/events.js' */
 /** @typedef {SwarmEvent & NonNullable<ReturnType<typeof describeEvent>> & { ID: string }} Row */
 
-const TYPES = ['service', 'task', 'node', 'secret', 'config', 'network']
+const TYPES = ['service', 'task', 'node', 'secret', 'config', 'network', 'data']
 const TABS = [
   ['', 'Events'],
   ['audit', 'Audit log'],
@@ -95,6 +95,8 @@ function showObject(state, { Type, Actor: { ID, Attributes } }) {
     ? html`<a href=${href(...pathOf(service))}>${name}</a>`
     : state.nodes.has(ID)
       ? nodeLink(state, ID)
-      : name
+      : state.volumes.has(ID)
+        ? html`<a href=${href('volumes', name)}>${name}</a>`
+        : name
   return html`<span class="muted">${Type}</span> ${link}${node && html` <span class="muted">on</span> ${nodeLink(state, node)}`}`
 }

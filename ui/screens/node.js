@@ -6,6 +6,7 @@ import { useRef } from 'preact/hooks'
 import { may } from '../data/caller.js'
 import { doctor, findings } from '../data/doctor.js'
 import { html } from '../html.js'
+import { sortByName } from '../model/cluster-state.js'
 import { formatBytes, plural } from '../model/format.js'
 import { hasEnded, isPresent, roleOf, statusOfNode } from '../model/status.js'
 import { Ago, Badge, Empty, ErrorBox, Heading } from '../widgets/basics.js'
@@ -15,6 +16,7 @@ import { table } from '../widgets/table.js'
 import { DoctorButton } from './cluster.js'
 import { NodeActions } from './node-actions.js'
 import { TaskTable } from './task-table.js'
+import { VolumeSection } from './volume-table.js'
 
 /** @import { ClusterState, Node, Task } from '../model/cluster-state.js' */
 
@@ -30,6 +32,9 @@ export function NodeScreen({ state, name: id }) {
   const live = tasks.filter((task) => !hasEnded(task))
   /** @param {'Cpus' | 'Memory'} kind */
   const reserved = (kind) => live.reduce((sum, task) => sum + (task[kind] ?? 0), 0)
+  const volumes = sortByName(state.volumes).filter(
+    ({ Home, Standbys }) => Home === id || Standbys.some(({ Node }) => Node === id),
+  )
   const facts = [
     ['Address', html`<code>${node.Address}</code>`],
     ['Version', node.Version],
@@ -52,6 +57,7 @@ export function NodeScreen({ state, name: id }) {
     <${Facts} facts=${facts} />
     <${LoadCharts} kind="node" id=${id} />
     <${Section} title="Tasks"><${TaskTable} state=${state} tasks=${tasks} on="node" /><//>
+    <${VolumeSection} state=${state} volumes=${volumes} />
     <${Findings} node=${node} />`
 }
 
@@ -78,7 +84,7 @@ function DrainProgress({ state, tasks }) {
 /** @param {{ node: Node }} props */
 function Findings({ node }) {
   const rows = findings.value
-    .filter(({ Node, Check }) => Node === node.ID && Check !== 'services')
+    .filter(({ Node, Check }) => Node === node.ID && Check !== 'services' && Check !== 'volumes')
     .map((finding, at) => ({ ...finding, ID: String(at) }))
   return html`
     <${Section} title="Doctor" tools=${html`<${DoctorButton} />`}>

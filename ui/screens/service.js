@@ -1,7 +1,7 @@
 /** The detail screen for a service or job, with tabs for its tasks, logs, terminal and settings. */
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
-import { isJob, pathOf, stackOf } from '../model/cluster-state.js'
+import { isJob, pathOf, sortByName, stackOf } from '../model/cluster-state.js'
 import { shortImage } from '../model/format.js'
 import { countOfService, isPresent, statusOfService } from '../model/status.js'
 import { href, readQuery } from '../router.js'
@@ -14,6 +14,7 @@ import { RecentErrors } from './recent-errors.js'
 import { Rollout } from './rollout.js'
 import { ServiceActions } from './service-actions.js'
 import { TaskTable } from './task-table.js'
+import { VolumeSection } from './volume-table.js'
 
 /** @import { ClusterState, Service, Task } from '../model/cluster-state.js' */
 /** @typedef {{ state: ClusterState, service: Service, tasks: Task[] }} TabProps */
@@ -69,6 +70,7 @@ function Overview({ state, service, tasks }) {
     <${Section} title="Tasks" tools=${!isOver && html`<${QueryCheckbox} name="ended" label="Show ended tasks" />`}>
       <${TaskTable} state=${state} tasks=${hasHistory ? tasks : tasks.filter(isPresent)} on="service" />
     <//>
+    <${VolumeSection} state=${state} volumes=${sortByName(state.volumes).filter(({ Users }) => Users.includes(service.ID))} />
     <${LoadCharts} kind="service" id=${service.ID} />`
 }
 

@@ -46,9 +46,16 @@ export function QueryCheckbox({ name, label }) {
  * @param {{ name: string, label: string, options: (readonly [string, string])[] }} props
  */
 export function QuerySelect({ name, label, options }) {
-  /** @param {InputEvent} event */
-  const onChange = (event) => setQuery(name, event.currentTarget.value)
+  /** @param {string} value */
+  const onValue = (value) => setQuery(name, value)
   const [value] = options.find(([each]) => each === readQuery(name)) ?? options[0] ?? []
+  return html`<${Select} ...${{ label, options, value, onValue }} />`
+}
+
+/** @param {{ label: string, options: (readonly [string, string])[], value: string, onValue: (value: string) => void }} props */
+export function Select({ label, options, value, onValue }) {
+  /** @param {InputEvent} event */
+  const onChange = (event) => onValue(event.currentTarget.value)
   return html`
     <label class="inline">${label}
       <select value=${value} onChange=${onChange}>

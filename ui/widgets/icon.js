@@ -9,6 +9,7 @@ const PATHS = {
   jobs: 'M4 6l2 2 3-4M4 16l2 2 3-4M13 7h7M13 17h7',
   nodes: 'M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01',
   resources: 'M4 6c0-4 16-4 16 0s-16 4-16 0v12c0 4 16 4 16 0V6M4 12c0 4 16 4 16 0',
+  volumes: 'M3 13l3-8h12l3 8v6H3zM3 13h18M7 16h.01M11 16h.01',
   events: 'M3 12h4l3-8 4 16 3-8h4',
   search: 'M4 11a7 7 0 1 0 14 0 7 7 0 1 0-14 0M16 16l5 5',
   theme: 'M20 14A8 8 0 1 1 10 4a7 7 0 0 0 10 10z',

@@ -1,0 +1,38 @@
+/** Says what state a volume is in, and what its operation is doing. */
+import { nameOfNode } from './cluster-state.js'
+import { formatBytes } from './format.js'
+
+/** @import { ClusterState, Volume } from './cluster-state.js' */
+/** @import { Status } from './status.js' */
+
+const BUSY = {
+  move: 'moving',
+  promote: 'promoting',
+  restore: 'restoring',
+  adopt: 'adopting',
+  backup: 'backing up',
+}
+
+/** @param {Volume} volume @returns {Status} */
+export function statusOfVolume({ Operation, Problems, Home, IsPerNode }) {
+  if (Operation) return { tone: 'starting', word: BUSY[Operation.Kind] }
+  if (Problems.some(({ StopsTasks }) => StopsTasks)) return { tone: 'failed', word: 'unavailable' }
+  if (Problems.some(({ IsWarning }) => !IsWarning)) return { tone: 'failed', word: 'problem' }
+  if (Problems.length > 0) return { tone: 'waiting', word: 'warning' }
+  if (IsPerNode) return { tone: 'running', word: 'per node' }
+  return Home === '' ? { tone: 'stopped', word: 'new' } : { tone: 'running', word: 'ready' }
+}
+
+/**
+ * Returns a text such as `to h2: 1 GiB of 2 GiB`, or an empty one if no operation is under way.
+ * @param {ClusterState} state @param {Volume} volume
+ */
+export function describeOperation(state, { Operation }) {
+  if (Operation === undefined) return ''
+  const { Kind, Phase, Node, Bytes, Total } = Operation
+  const where = `${Kind === 'backup' ? 'on' : 'to'} ${nameOfNode(state, Node)}`
+  if (Phase === 'stopping') return `${where}: the tasks are stopping`
+  const copied = Bytes > 0 && `${formatBytes(Bytes)}${Total > 0 ? ` of ${formatBytes(Total)}` : ''}`
+  const steps = [copied, Phase === 'finishing' && 'the tasks are stopped'].filter(Boolean)
+  return steps.length === 0 ? where : `${where}: ${steps.join(', ')}`
+}

@@ -1,0 +1,93 @@
+/** The table of volumes that have a home, on the screens of volumes, services and nodes. */
+import { html } from '../html.js'
+import { nameOfNode, pathOf } from '../model/cluster-state.js'
+import { formatBytes } from '../model/format.js'
+import { describeOperation, statusOfVolume } from '../model/volumes.js'
+import { href } from '../router.js'
+import { Ago, Badge } from '../widgets/basics.js'
+import { nodeLink, Section } from '../widgets/details.js'
+import { table } from '../widgets/table.js'
+
+/** @import { ClusterState, Volume } from '../model/cluster-state.js' */
+/** @typedef {{ state: ClusterState, volumes: readonly Volume[] }} Props */
+
+/** Shows nothing if there are no volumes. @param {Props} props */
+export function VolumeSection(props) {
+  if (props.volumes.length === 0) return undefined
+  return html`<${Section} title="Volumes"><${VolumeTable} ...${props} /><//>`
+}
+
+/** @param {Props & { hasFilter?: boolean }} props */
+export function VolumeTable({ state, volumes, hasFilter = false }) {
+  return table({
+    label: 'Volumes',
+    rows: volumes,
+    hasFilter,
+    columns: [
+      {
+        title: 'Name',
+        width: 15,
+        value: ({ Name }) => Name,
+        show: ({ Name }) => html`<a href=${href('volumes', Name)}>${Name}</a>`,
+      },
+      {
+        title: 'State',
+        value: (volume) => statusOfVolume(volume).word,
+        show: (volume) => html`
+          <${Badge} ...${statusOfVolume(volume)} />
+          <${Progress} state=${state} volume=${volume} />
+          ${volume.Problems[0] && html`<p class="muted">${volume.Problems[0].Message}</p>`}`,
+      },
+      {
+        title: 'Home',
+        width: 9,
+        value: ({ Home }) => nameOfNode(state, Home),
+        show: ({ Home }) => nodeLink(state, Home),
+      },
+      { title: 'Size', width: 13, value: ({ Used }) => Used ?? 0, show: formatSize },
+      {
+        title: 'Used by',
+        width: 14,
+        value: ({ Users }) => Users.map((id) => state.services.get(id)?.Name).join(' '),
+        show: (volume) => userLinks(state, volume),
+      },
+      { title: 'Standbys', width: 13, show: (volume) => showStandbys(state, volume) },
+      { title: 'Last backup', width: 11, value: ({ BackedUp }) => BackedUp, show: showBackup },
+    ],
+  })
+}
+
+/** @param {{ state: ClusterState, volume: Volume }} props */
+export function Progress({ state, volume }) {
+  if (volume.Operation === undefined) return undefined
+  const { Bytes, Total } = volume.Operation
+  return html`
+    <p class="muted">${describeOperation(state, volume)}</p>
+    ${Total > 0 && html`<span class="bar"><i class="starting" style=${{ width: `${Math.min(100, (100 * Bytes) / Total)}%` }} /></span>`}`
+}
+
+/** @param {Volume} volume */
+export function formatSize({ Used, Capacity }) {
+  if (Used === undefined) return ''
+  return Capacity > 0 ? `${formatBytes(Used)} of ${formatBytes(Capacity)}` : formatBytes(Used)
+}
+
+/** @param {ClusterState} state @param {Volume} volume */
+export function userLinks({ services }, { Users }) {
+  return Users.flatMap((id) => services.get(id) ?? []).map(
+    (service) => html`<a class="tag" href=${href(...pathOf(service))}>${service.Name}</a>`,
+  )
+}
+
+/** @param {ClusterState} state @param {Volume} volume */
+export function showStandbys(state, { Standbys }) {
+  return Standbys.map(
+    ({ Node, Taken }) =>
+      html`<p>${nodeLink(state, Node)}, ${Taken === 0 ? 'no copy yet' : html`<${Ago} ms=${Taken} />`}</p>`,
+  )
+}
+
+/** @param {Volume} volume */
+export function showBackup({ BackedUp, HasBackupSettings }) {
+  return BackedUp > 0 ? html`<${Ago} ms=${BackedUp} />` : HasBackupSettings && 'none yet'
+}

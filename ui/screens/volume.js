@@ -1,0 +1,76 @@
+/** The list of volumes that have a home, and the detail screen of one. `volumes.js` asks the nodes. */
+import { may } from '../data/caller.js'
+import { html } from '../html.js'
+import { sortByName } from '../model/cluster-state.js'
+import { statusOfVolume } from '../model/volumes.js'
+import { Ago, Badge, Empty, Heading } from '../widgets/basics.js'
+import { Facts, nodeLink, Section } from '../widgets/details.js'
+import { table } from '../widgets/table.js'
+import { VolumeActions } from './volume-actions.js'
+import {
+  formatSize,
+  Progress,
+  showBackup,
+  showStandbys,
+  userLinks,
+  VolumeTable,
+} from './volume-table.js'
+
+/** @import { ClusterState } from '../model/cluster-state.js' */
+
+/** @param {{ state: ClusterState }} props */
+export function VolumesScreen({ state }) {
+  const volumes = sortByName(state.volumes)
+  const others =
+    may('volume:read') && html`<a href="#/resources/volumes">All volumes of each node</a>`
+  return html`
+    <${Heading} title="Volumes" summary=${others} />
+    ${
+      volumes.length === 0
+        ? html`<${Empty} title="No volume has a home" words=${['volume', 'status']}>A named volume gets a home when a service with one replica uses it.<//>`
+        : html`<${VolumeTable} state=${state} volumes=${volumes} hasFilter />`
+    }`
+}
+
+/** @param {{ state: ClusterState, name: string }} props */
+export function VolumeScreen({ state, name }) {
+  const volume = [...state.volumes.values()].find(({ Name }) => Name === name)
+  if (volume === undefined)
+    return html`<${Empty} title=${`Volume ${name} has no home`}>It was removed, each node keeps its own copy, or you may not see it.<//>`
+  const facts = [
+    ['Home', nodeLink(state, volume.Home)],
+    ['Size', formatSize(volume)],
+    ['Used by', userLinks(state, volume)],
+    ['Standbys', showStandbys(state, volume)],
+    ['Last backup', showBackup(volume)],
+  ]
+  return html`
+    <${Heading} title=${name} above=${html`<a href="#/volumes">Volumes</a>`} status=${statusOfVolume(volume)}>
+      <${VolumeActions} state=${state} volume=${volume} />
+    <//>
+    ${volume.Problems.map(
+      ({ IsWarning, Message, Advice }) =>
+        html`<p class="box ${IsWarning ? 'waiting' : 'failed'}"><strong>${Message}</strong>${Advice && `\n${Advice}`}</p>`,
+    )}
+    ${volume.Operation && html`<section class="card rollout" aria-label="Operation" role="status"><${Progress} state=${state} volume=${volume} /></section>`}
+    <${Facts} facts=${facts} />
+    <${Section} title="Recent operations">
+      ${table({
+        label: 'Recent operations',
+        rows: volume.Outcomes.toReversed(),
+        columns: [
+          { title: 'Operation', width: 12, show: ({ Kind }) => Kind },
+          {
+            title: 'Result',
+            width: 12,
+            show: ({ Err }) =>
+              html`<${Badge} tone=${Err ? 'failed' : 'running'} word=${Err ? 'failed' : 'done'} />`,
+          },
+          { title: 'Node', width: 12, show: ({ Node }) => Node },
+          { title: 'Cause', width: 12, show: ({ Cause }) => Cause },
+          { title: 'Ended', width: 12, show: ({ Ended }) => html`<${Ago} ms=${Ended} />` },
+          { title: 'Error', show: ({ Err }) => Err },
+        ],
+      })}
+    <//>`
+}
