@@ -146,7 +146,7 @@ const scaleCommand: CommandSpec = {
     }
     const scaled: { readonly ref: string; readonly id: string }[] = []
     const scale = async (ref: string, replicas: number): Promise<void> => {
-      const { id } = await updateService(client, ref, async (spec) => {
+      const { id, reply } = await updateService(client, ref, async (spec) => {
         if (!hasReplicas(spec))
           throw new SwarmError(
             'invalid-argument',
@@ -154,6 +154,7 @@ const scaleCommand: CommandSpec = {
           )
         return { spec: setReplicas(spec, replicas), headers: {} }
       })
+      printNotes(world, { Warnings: at(reply, 'Warnings') }, '')
       scaled.push({ ref, id })
       const output = { ID: id, Replicas: replicas }
       world.print(flags.has('json') ? JSON.stringify(output) : `${ref} scaled to ${replicas}`)

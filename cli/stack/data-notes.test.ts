@@ -1,5 +1,7 @@
 /** Tests what plans and deployments say about data, for stacks and for single services. */
 import { afterEach, describe, expect, test } from 'vitest'
+import { describeData } from '../../api/stacks/data-notes.ts'
+import { ADMIN, type Permission } from '../../manager/model/access/access.ts'
 import { node } from '../../test/build.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
@@ -79,6 +81,27 @@ describe('a named volume', () => {
       expect(err).toMatch(
         /^warning: the data of volume shop_data is on h2, but shop_db has 2 replicas/,
       )
+  })
+
+  test('that loses its home to service scale gets a warning', async () => {
+    swarm = await StackSwarm.start()
+    await swarm.deploy(fileOf('volumes: [data:/d]'))
+
+    expect((await swarm.cli.run('service', 'scale', '--detach', 'shop_db=2')).err).toMatch(
+      /^the data of volume shop_data is on h., but shop_db has 2 replicas/,
+    )
+  })
+
+  test('is described only to a caller who may read data', async () => {
+    swarm = await StackSwarm.start()
+    await swarm.deploy(fileOf('volumes: [data:/d]'))
+    const views = { now: swarm.view(), later: swarm.view() }
+    const countFor = (permission: Permission): number => {
+      const caller = { ...ADMIN, isAdmin: false, allowed: new Set([permission]) }
+      return describeData({ caller }, views, new Map([['shop_db', []]])).Notes.length
+    }
+
+    expect([countFor('data:read'), countFor('service:update')]).toEqual([1, 0])
   })
 
   test('that constraints keep from one of its services gets a warning', async () => {
