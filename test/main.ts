@@ -33,7 +33,7 @@ import { findVmObstacle, VM_COMMANDS } from './vm/requirements.ts'
 const REPORTS = join(ROOT, '.cache', 'test')
 const REPORTER = join(import.meta.dirname, 'summary-reporter.ts')
 const PACKAGES = join(ROOT, 'deploy', 'packages.sh')
-const SEEDS = 30
+const SEEDS = 36
 const TOOL_CHARACTERS_MAX = 2_000
 
 /** The commands that the end-to-end tests need, and the Debian packages that contain them. */

@@ -2,6 +2,7 @@
  * Checks that the cluster converges to a correct, stable state after the faults end:
  * - Waits until the containers on the hosts match the committed state.
  * - If tasks are waiting for resources, adds a host and waits until they start.
+ * - Drains the home of a volume, and waits until the volume has moved.
  * - Checks that the history of client requests is linearizable.
  *
  * If a wait times out, the first remaining problem is reported as a violation.
@@ -18,6 +19,8 @@ import { findLeft } from './checkers/dependencies.ts'
 import { findWrongTable } from './checkers/networks.ts'
 import { checkHistory } from './checkers/registers.ts'
 import { findUnrest, listWaiting } from './checkers/rest.ts'
+import { findVolumeUnrest } from './checkers/volume-rest.ts'
+import { setAvailability } from './faults/orchestration.ts'
 import { bringIn } from './operator.ts'
 import type { SimNode } from './sim-node.ts'
 import { StrangerWatch } from './stranger.ts'
@@ -39,8 +42,27 @@ export function converge(world: World, workload: Workload): void {
   const isShort = listWaiting(world.checkers.reference.view()).length > 0
   if (isShort && world.violations.length === 0 && addHost(world))
     settle(world, workload, CAPACITY_MS)
+  if (world.violations.length === 0) drainHome(world)
   if (world.violations.length > 0) return
   for (const problem of checkHistory(world.history)) world.violation(problem)
+}
+
+/** Drains the home of a volume that has moved before, and waits until it has moved again. */
+function drainHome(world: World): void {
+  const home = [...world.checkers.reference.view().volumes.list()].find(
+    ({ nodeId, users, epoch }) => users.length > 0 && epoch > 1 && isHealed(world, nodeId),
+  )?.nodeId
+  if (home === undefined || !world.nodes.has(home)) return
+  const untilMs = world.schedule.nowMs + HEALED_MS
+  let missing: string | undefined = `L6: node ${home} is not drained`
+  while (missing !== undefined && world.violations.length === 0) {
+    if (world.schedule.nowMs > untilMs) world.violation(`${missing} after a drain`)
+    const view = world.checkers.reference.view()
+    if (view.nodes.get(home)?.spec?.availability === 'drain')
+      missing = findVolumeUnrest(world, view)
+    else setAvailability(world, home, 'drain')
+    world.run(world.schedule.nowMs + QUIET_STEP_MS)
+  }
 }
 
 function addHost(world: World): boolean {
@@ -76,6 +98,7 @@ export function findMissing(world: World): string | undefined {
   return (
     findWrongNode(world, view, leader) ??
     findWrongRoot(world, view, hosts) ??
+    findVolumeUnrest(world, view) ??
     findUnrest(view) ??
     first(hosts, (host) => findWrongContainer(world, view, host)) ??
     first(hosts, (host) => findLeft(view, host.id, host.agent?.listDependencies() ?? [])) ??

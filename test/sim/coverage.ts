@@ -33,6 +33,17 @@ export const LANDMARKS = [
   'events continued elsewhere',
   'tasks shared a network',
   'stacks deployed',
+  'volumes moved',
+  'volumes drained',
+  'volumes failed over',
+  'standbys promoted',
+  'volumes backed up',
+  'backups on schedule',
+  'volumes restored',
+  'copies adopted',
+  'volumes followed tasks',
+  'volume operations failed',
+  'kept copies deleted',
 ] as const
 
 /**
@@ -41,19 +52,25 @@ export const LANDMARKS = [
  */
 export type Line = FaultClass | (typeof LANDMARKS)[number]
 
+/** The rows that the seeds about volumes must hit by themselves. */
+export const VOLUME_LINES: readonly Line[] = [
+  ...LANDMARKS.slice(LANDMARKS.indexOf('volumes moved')),
+  'B1', 'B2', 'B3']
+
 /** Fault classes that the simulator does not have to cover, each with the reason. */
 export const NOT_REACHED: ReadonlyMap<FaultClass, string> = new Map([
   ['I4', 'tested with real daemons'],
 ])
+
+const ALL_LINES = [...LANDMARKS, ...FAULT_CLASSES.filter((name) => !NOT_REACHED.has(name))]
 
 export class Coverage {
   #lines = new Map<Line, number>()
   #seeds = 0
   #simulatedMs = 0
 
-  constructor() {
-    for (const name of LANDMARKS) this.#lines.set(name, 0)
-    for (const name of FAULT_CLASSES) if (!NOT_REACHED.has(name)) this.#lines.set(name, 0)
+  constructor(required: readonly Line[] = ALL_LINES) {
+    for (const name of required) this.#lines.set(name, 0)
   }
 
   add(outcome: RunOutcome): void {

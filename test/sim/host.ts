@@ -24,6 +24,7 @@ export function describeHost(hostname: string, random: SeededRandom): NodeDescri
     ...emptyNodeDescription,
     plugins: [{ type: 'Network', name: 'overlay' }],
     dataPathMtu: 1_500,
+    imagePort: 2_378,
     hostname,
     platform: { architecture: draw('x86_64', 'x86_64', 'x86_64', 'aarch64'), os: 'linux' },
     resources: {

@@ -3,6 +3,7 @@
  * - `--seed S [--trace]` replays one seed.
  * - `--seeds N [--from S]` searches a range for failures, using all cores. Every tenth seed runs
  *   twice and must give the same trace. A hash of all traces lets you compare machines.
+ * - `--volumes` limits a search to the seeds that are about volumes (`volumes/seeds.ts`).
  * - `--mutant NAME --seeds N [--from S]` and `--mutants [--quick]` search for seeds that detect
  *   planted bugs (`mutants/hunt.ts`).
  * - `--solo` simulates a single leader without Raft (`solo/solo.ts`).
@@ -12,11 +13,12 @@
  */
 import { createHash } from 'node:crypto'
 import { parseArgs } from 'node:util'
-import { Coverage } from './coverage.ts'
+import { Coverage, VOLUME_LINES } from './coverage.ts'
 import { huntAll, huntOne, SEEDS_MAX } from './mutants/hunt.ts'
 import { runRange, type SeedResult } from './runner.ts'
 import { runSeed } from './simulator.ts'
 import { runSolo, type SoloOutcome } from './solo/solo.ts'
+import { listVolumeSeeds } from './volumes/seeds.ts'
 
 const TWICE_EVERY = 10
 /**
@@ -25,7 +27,7 @@ const TWICE_EVERY = 10
  */
 const COVERAGE_SEEDS_MIN = 100
 const USAGE =
-  'usage: npm run -s sim -- [--solo] --seed S [--trace] | [--mutant NAME | --solo] --seeds N [--from S] | --mutants [--quick]'
+  'usage: npm run -s sim -- [--solo] --seed S [--trace] | [--mutant NAME | --solo | --volumes] --seeds N [--from S] | --mutants [--quick]'
 
 const { values } = parseArgs({
   options: {
@@ -37,12 +39,15 @@ const { values } = parseArgs({
     mutants: { type: 'boolean', default: false },
     quick: { type: 'boolean', default: false },
     solo: { type: 'boolean', default: false },
+    volumes: { type: 'boolean', default: false },
   },
 })
 
 async function main(): Promise<boolean> {
   if (values.solo && (values.mutants || values.mutant !== undefined))
     misused('--solo is without mutants')
+  if (values.volumes && (values.solo || values.mutants || (values.mutant ?? values.seed)))
+    misused('--volumes is only for --seeds and --from')
   if (values.seed !== undefined) {
     if (values.seeds !== undefined || values.from !== undefined) misused('--seed is for one seed')
     return replay(numberOf('seed', values.seed))
@@ -71,14 +76,16 @@ function replay(seed: number): boolean {
 
 /** Returns whether all seeds passed and the coverage is complete. */
 async function searchRange(from: number, count: number): Promise<boolean> {
-  const seeds = Array.from({ length: count }, (_, at) => from + at)
-  const coverage = new Coverage()
+  const seeds = values.volumes
+    ? listVolumeSeeds(from, count)
+    : Array.from({ length: count }, (_, at) => from + at)
+  const coverage = values.volumes ? new Coverage(VOLUME_LINES) : new Coverage()
   const beganMs = performance.now()
   const hash = createHash('sha256')
   let failed = 0
   let cpuMs = 0
   await runRange(seeds, {
-    isTwice: (seed) => (seed - from) % TWICE_EVERY === 0,
+    isTwice: (seed) => seeds.indexOf(seed) % TWICE_EVERY === 0,
     onResult: (result) => {
       report(result)
       if (result.outcome !== undefined) {

@@ -17,6 +17,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import type { SeededRandom } from '../../lib/random.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
+import type { VolumeHome } from '../../proto/gen/volumes.ts'
 import { type AilmentRates, Ailments, isBroken, NO_AILMENTS } from './ailment.ts'
 import type { Schedule } from './schedule.ts'
 
@@ -42,6 +43,15 @@ export type RuntimeWorld = {
   readonly violation: (message: string) => void
   readonly reached: (name: 'A6' | 'A8') => void
   readonly isCrashLooping: (serviceId: string) => boolean
+}
+
+/** What a runtime does with the volumes of its host (`volumes/host.ts`). */
+export interface RuntimeVolumes {
+  /** Puts the home's copy in place, or returns why it cannot. */
+  open(home: VolumeHome): SwarmError | undefined
+  started(task: Task): void
+  ended(taskId: string): void
+  powerCut(): void
 }
 
 /** An unfinished operation of the container runtime, such as starting or stopping a container. */
@@ -94,6 +104,7 @@ export class SimRuntime {
   #containers = new Map<string, SimContainer>()
   #started = new Set<string>()
   #world: RuntimeWorld
+  #volumes: RuntimeVolumes | undefined
   /** The callbacks for health checks in progress. */
   #probes = new Set<(result: ProbeResult) => void>()
   readonly ailments: Ailments
@@ -115,6 +126,7 @@ export class SimRuntime {
     readonly random: SeededRandom
     readonly rates: RuntimeRates
     readonly world: RuntimeWorld
+    readonly volumes?: RuntimeVolumes
   }) {
     this.nodeId = options.nodeId
     this.#schedule = options.schedule
@@ -123,6 +135,7 @@ export class SimRuntime {
     this.rates = options.rates
     this.ailments = new Ailments(options.rates.ailments, options.random.split('ailments'))
     this.#world = options.world
+    this.#volumes = options.volumes
   }
 
   /** Passes all containers to the callback. If the runtime is hung, waits until the hang ends. */
@@ -314,7 +327,9 @@ export class SimRuntime {
     if (this.#underway.delete(underway)) underway.done(result)
   }
 
-  #carryOut({ kind, task, contents }: Operation): OperationResult {
+  #carryOut({ kind, task, contents, homes = [] }: Operation): OperationResult {
+    const error = homes.map((home) => this.#volumes?.open(home)).find(Boolean)
+    if (error !== undefined) return { kind: 'failed', error }
     switch (kind) {
       case 'prepare':
         return this.#prepare(task)
@@ -324,12 +339,18 @@ export class SimRuntime {
         this.#end(task.id, 143)
         return { kind: 'done' }
       case 'remove':
+        this.#volumes?.ended(task.id)
         this.#containers.delete(task.id)
         this.ailments.removed(task.id)
         return { kind: 'done' }
       default:
         return kind satisfies never
     }
+  }
+
+  /** Kills a container without the agent's knowledge. */
+  kill(taskId: string): void {
+    this.#end(taskId, 137)
   }
 
   /** Simulates a power failure on the host. All running containers die without an exit code. */
@@ -339,6 +360,7 @@ export class SimRuntime {
       container.state = 'exited'
       container.exit = this.#exitOf(taskId, 255, 'runtime lost')
     }
+    this.#volumes?.powerCut()
     this.#epoch++
     this.#underway.clear()
     this.#probes.clear()
@@ -409,6 +431,7 @@ export class SimRuntime {
       return { kind: 'failed', error: lack }
     }
     container.state = 'running'
+    this.#volumes?.started(task)
     container.hostPorts = this.#openPorts(task)
     this.ailments.started(task, this.#schedule.nowMs)
     if (task.jobIteration > 0) this.#planWork(task.id)
@@ -464,6 +487,7 @@ export class SimRuntime {
     if (container === undefined || container.state !== 'running') return
     container.state = 'exited'
     container.exit = this.#exitOf(taskId, exitCode, '')
+    this.#volumes?.ended(taskId)
     this.onExit?.(container.exit)
   }
 

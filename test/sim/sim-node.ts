@@ -22,7 +22,7 @@ import { TICK_MS } from '../../manager/consensus/raft-config.ts'
 import { handleWrite, newLoops } from '../../manager/handlers.ts'
 import { Manager } from '../../manager/manager.ts'
 import type { ManagerOutput } from '../../manager/manager-interface.ts'
-import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
+import { CLUSTER_VERSION, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
 import type { Message } from '../../manager/raft/message.ts'
 import { findDowngrade } from '../../manager/versions.ts'
 import { openWal } from '../../manager/wal/wal.ts'
@@ -40,6 +40,7 @@ import { admit, Life } from './life.ts'
 import type { ContainersCopy, SimRuntime } from './runtime.ts'
 import { HeardOf } from './stranger.ts'
 import { Threads } from './threads.ts'
+import type { VolumeHost } from './volumes/host.ts'
 import type { World } from './world.ts'
 
 const KEYS = { currentId: 1, keys: new Map([[1, new Uint8Array(32).fill(7)]]) }
@@ -116,6 +117,7 @@ export class SimNode {
   readonly raftAddr: string
   readonly disk: SimDisk
   readonly runtime: SimRuntime
+  readonly volumes: VolumeHost
   /** The node's Raft id, as stored in its data directory; 0 if the node is not a manager yet. */
   raftId = 0
   /**
@@ -228,7 +230,12 @@ export class SimNode {
   constructor(
     world: World,
     id: string,
-    options: { readonly random: SeededRandom; readonly log: Log; readonly runtime: SimRuntime },
+    options: {
+      readonly random: SeededRandom
+      readonly log: Log
+      readonly runtime: SimRuntime
+      readonly volumes: VolumeHost
+    },
   ) {
     this.#world = world
     this.id = id
@@ -237,6 +244,7 @@ export class SimNode {
     this.#random = options.random
     this.#log = options.log
     this.runtime = options.runtime
+    this.volumes = options.volumes
     const seals = new SealChecker()
     this.disk = new SimDisk({
       random: options.random.split('disk'),
@@ -355,6 +363,7 @@ export class SimNode {
       description: {
         ...describeHost(this.id, this.#world.random.split(`host ${this.id}`)),
         version: this.version,
+        volumeSupport: this.version < VOLUMES_SINCE ? undefined : this.volumes.describe(),
         trustRootPem: this.claims === undefined ? '' : describeRoots(this.claims),
       },
     })
@@ -511,6 +520,7 @@ export class SimNode {
     if (this.disk.crash(keep)) this.#world.reached('D2')
     this.runtime.onExit = undefined
     this.runtime.abandon()
+    this.volumes.abandon()
     this.#endManager(daemon)
     if (this.#session !== undefined) {
       const { at, held } = this.#session
@@ -1363,9 +1373,16 @@ export class SimNode {
         this.#daemon?.cancels.get(output.id)?.()
         break
       case 'command':
+        break
       case 'volume-job':
       case 'volume-cancel':
       case 'volume-homes':
+        this.volumes.apply(output, (jobId, report) =>
+          this.#whenAwake(() => {
+            this.#daemon?.agent.step({ kind: 'volume-report', jobId, report })
+            this.#pump()
+          }),
+        )
         break
       case 'networks':
         this.#setNetworks(output)

@@ -3,11 +3,13 @@
  * checks that it converges in bounded time. The result contains any violations and the events
  * leading up to them.
  */
+import { CLUSTER_VERSION, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
 import { selectRelevant } from './checkers/relevant.ts'
 import { converge } from './converge.ts'
 import { chooseCore } from './core.ts'
 import type { Line } from './coverage.ts'
 import { Chaos } from './faults/chaos.ts'
+import { isVolumeSeed } from './volumes/seeds.ts'
 import { Workload } from './workload.ts'
 import { World } from './world.ts'
 
@@ -19,6 +21,8 @@ const CHAOS_MS = 600_000
  */
 const OPERATIONS_MIN = 300
 const FAULTS_MIN = 20
+/** A run about volumes has this many times fewer of both, because a failover takes a minute. */
+const VOLUMES_SLOWER = 3
 /**
  * The maximum duration of the fault phase. It ends sooner once the minimum numbers of operations
  * and faults are reached.
@@ -64,10 +68,11 @@ export function runSeed(seed: number, onTrace?: (line: string) => void): RunOutc
 
 function run(seed: number, onTrace: ((line: string) => void) | undefined): RunOutcome {
   const world = new World(seed, onTrace)
-  const workload = new Workload(world)
+  const workload = new Workload(world, isVolumeSeed(seed))
+  if (isVolumeSeed(seed)) chooseOrigin(world)
   form(world)
   world.run(FORMING_MS)
-  const chaos = new Chaos(world)
+  const chaos = new Chaos(world, isVolumeSeed(seed))
   play(world, workload, chaos)
   if (world.random.split('core').integer(2) === 0) findCore(world)
   chaos.heal()
@@ -93,11 +98,37 @@ function summarize(world: World, workload: Workload, chaos: Chaos): string {
   )
 }
 
-/** Forms a cluster of one, three or five managers and up to three workers. */
+/**
+ * Lets some clusters not wait for the homes of volumes. Most of these begin with a version that has
+ * no homes, and their nodes are upgraded one by one while tasks run.
+ */
+function chooseOrigin(world: World): void {
+  const random = world.random.split('origin')
+  if (random.integer(4) > 0) return
+  const isOld = random.integer(3) > 0
+  const clusterVersion = isOld ? VOLUMES_SINCE - 1 : CLUSTER_VERSION
+  world.origin = { clusterVersion, waitsForVolumes: false }
+  const upgradeNext = (): void => {
+    const old = [...world.nodes.values()].filter(({ version }) => version < CLUSTER_VERSION)
+    const node = old[random.integer(Math.max(1, old.length))]
+    if (node === undefined || world.isHealed) return
+    node.version = CLUSTER_VERSION
+    if (node.isUp) world.restartLater(node)
+    node.crash('all')
+    world.schedule.after(random.integer(20_000), upgradeNext)
+  }
+  world.schedule.after(FORMING_MS + 30_000 + random.integer(60_000), upgradeNext)
+}
+
+/**
+ * Forms a cluster of one, three or five managers and up to three workers. A run about volumes has
+ * three or four nodes.
+ */
 function form(world: World): void {
   const random = world.random.split('form')
-  const managers = [1, 3, 3, 3, 5][random.integer(5)] ?? 3
-  const workers = random.integer(4)
+  const isSmall = isVolumeSeed(world.seed)
+  const managers = (isSmall ? [1, 1, 1, 3, 3] : [1, 3, 3, 3, 5])[random.integer(5)] ?? 3
+  const workers = isSmall ? 3 - managers + random.integer(2) : random.integer(4)
   world.init('m1')
   for (let n = 2; n <= managers; n++)
     world.schedule.after(3_000 + n * 500, () => world.join(`m${n}`, 'manager'))
@@ -111,7 +142,8 @@ function form(world: World): void {
  */
 function play(world: World, workload: Workload, chaos: Chaos): void {
   const random = world.random.split('play')
-  const mean = (ms: number): number => -ms * Math.log(1 - random.fraction())
+  const slower = isVolumeSeed(world.seed) ? VOLUMES_SLOWER : 1
+  const mean = (ms: number): number => -ms * slower * Math.log(1 - random.fraction())
   let isOver = false
   const client = (): void => {
     if (isOver) return
@@ -131,7 +163,7 @@ function play(world: World, workload: Workload, chaos: Chaos): void {
   fault()
   peers()
   const isEnough = (): boolean =>
-    workload.counts.asked >= OPERATIONS_MIN && chaos.total >= FAULTS_MIN
+    workload.counts.asked >= OPERATIONS_MIN / slower && chaos.total >= FAULTS_MIN / slower
   for (let untilMs = FORMING_MS + CHAOS_MS; ; untilMs += QUIET_STEP_MS) {
     world.run(untilMs)
     if (isEnough() || world.violations.length > 0 || untilMs > CHAOS_MAX_MS) break

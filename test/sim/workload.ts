@@ -46,10 +46,13 @@ import {
   ZONES,
 } from './workload/specs.ts'
 import { listSingleServices, StackWorkload } from './workload/stacks.ts'
+import { VolumeRequests } from './workload/volume-requests.ts'
+import { scaleFew, withVolumes } from './workload/volumes.ts'
 import type { World } from './world.ts'
 
 /** The maximum number of services at a time. A higher limit would overfill the nodes. */
 const SERVICES_MAX = 6
+const VOLUME_SERVICES_MAX = 3
 /** The chance that a new service is a job is 1 in `JOB_OF`. */
 const JOB_OF = 4
 /** How long a removed node's daemon keeps running before its host is reinstalled. */
@@ -73,6 +76,9 @@ export class Workload {
   #networkRandom: SeededRandom
   #client: Client
   #stacks: StackWorkload
+  #volumeRandom: SeededRandom
+  #volumes: VolumeRequests
+  #isAboutVolumes: boolean
   #isOver = false
   /**
    * The nodes with a pending request to set their availability to `active`. These requests are sent
@@ -82,7 +88,7 @@ export class Workload {
   /** The possible user actions, each with a weight that determines how often it is chosen. */
   #actions: readonly (readonly [number, (turn: Turn) => void])[] = [
     [13, (turn) => this.#createService(turn)],
-    [13, (turn) => this.#updateService(turn, scale)],
+    [13, (turn) => this.#updateService(turn, this.#isAboutVolumes ? scaleFew : scale)],
     [16, (turn) => this.#updateService(turn, deploy)],
     [6, (turn) => this.#updateService(turn, move)],
     [2, (turn) => this.#updateService(turn, force)],
@@ -101,7 +107,7 @@ export class Workload {
     [3, ({ at }) => this.#client.peek(at)],
   ]
 
-  constructor(world: World) {
+  constructor(world: World, isAboutVolumes: boolean) {
     this.#world = world
     this.#random = world.random.split('workload')
     this.#jobRandom = this.#random.split('jobs')
@@ -113,6 +119,9 @@ export class Workload {
     this.#networkRandom = world.random.split('networks')
     this.#client = new Client(world)
     this.#stacks = new StackWorkload(world)
+    this.#volumeRandom = world.random.split('volumes')
+    this.#volumes = new VolumeRequests(world)
+    this.#isAboutVolumes = isAboutVolumes
   }
 
   get counts(): Client['counts'] {
@@ -124,11 +133,13 @@ export class Workload {
    * managers.
    */
   next(): void {
-    this.#stacks.next()
+    if (!this.#isAboutVolumes) this.#stacks.next()
+    else this.#volumes.next()
     const seen = this.#world.anyManager()
     const view = seen?.manager?.view()
     if (seen === undefined || view === undefined) return
-    const act = this.#draw()
+    const isIdle = this.#isAboutVolumes && view.services.size < VOLUME_SERVICES_MAX - 1
+    const act = isIdle ? (turn: Turn) => this.#createService(turn) : this.#draw()
     act({ at: seen, view })
     const other = this.#world.anyManager()
     if (this.#random.integer(6) > 0 || other === undefined) return
@@ -142,6 +153,7 @@ export class Workload {
   settle(): void {
     this.#isOver = true
     this.#stacks.settle()
+    this.#volumes.settle()
     for (const { id } of this.#world.checkers.reference.view().nodes.list())
       if (this.#isAway(id)) this.#activate(id)
     for (const node of [...this.#world.nodes.values()]) this.#reinstall(node)
@@ -193,7 +205,8 @@ export class Workload {
    */
   #createService({ at, view }: Turn): void {
     const isFree = (name: string): boolean => [...view.services.by('name', name)].length === 0
-    if (listSingleServices(view).length >= SERVICES_MAX) {
+    const most = this.#isAboutVolumes ? VOLUME_SERVICES_MAX : SERVICES_MAX
+    if (listSingleServices(view).length >= most) {
       this.#list(at)
       return
     }
@@ -206,8 +219,9 @@ export class Workload {
     const wished = withDisconnect(meant, this.#disconnectRandom)
     const referring = withReferences(wished, view, this.#referenceRandom)
     const given = withNetworks(referring, view, this.#networkRandom)
-    const spec =
+    const fully =
       this.#optionRandom.integer(2) === 0 ? withOptions(given, this.#optionRandom) : given
+    const spec = this.#isAboutVolumes ? withVolumes(given, view, this.#volumeRandom) : fully
     const isAgain = this.#world.history.registers.has(`service ${name}`)
     this.#client.write(at, newCreation(spec, label), () => {
       if (isAgain) this.#world.reached('O9')
@@ -233,7 +247,7 @@ export class Workload {
     const isGivenOthers = edit === deploy && this.#referenceRandom.integer(3) === 0
     const referring = isGivenOthers ? withReferences(spec, turn.view, this.#referenceRandom) : spec
     const isOtherwise = edit === deploy && this.#optionRandom.integer(3) === 0
-    const other = isOtherwise ? withOptions(referring, this.#optionRandom) : referring
+    const other = isOtherwise ? this.#withOtherOptions(referring, turn.view) : referring
     const isMoved = edit === deploy && this.#networkRandom.integer(3) === 0
     const given = isMoved ? withNetworks(other, turn.view, this.#networkRandom) : other
     const from = labelOf(service)
@@ -263,6 +277,12 @@ export class Workload {
         if (isUpdating(service)) this.#world.reached(edit === scale ? 'O3' : 'O1')
       },
     )
+  }
+
+  #withOtherOptions(spec: ServiceSpec, view: View): ServiceSpec {
+    return this.#isAboutVolumes
+      ? withVolumes(spec, view, this.#volumeRandom)
+      : withOptions(spec, this.#optionRandom)
   }
 
   /**

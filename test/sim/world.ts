@@ -34,6 +34,8 @@ import { SimRuntime } from './runtime.ts'
 import { Schedule } from './schedule.ts'
 import { SimNode } from './sim-node.ts'
 import { SnapshotWatch } from './snapshot-watch.ts'
+import { VolumeHost } from './volumes/host.ts'
+import type { Backup } from './volumes/jobs.ts'
 
 /**
  * The random parameters of a simulated run: fault rates, delays and size limits. Each seed draws
@@ -94,6 +96,10 @@ export class World {
   readonly history: History = new History()
   readonly atlas: Atlas
   cluster: Cluster | undefined
+  /** The cluster version and the setting with which `init` creates the cluster. */
+  origin: { readonly clusterVersion: number; readonly waitsForVolumes: boolean } = { clusterVersion: CLUSTER_VERSION, waitsForVolumes: true }
+  /** The backups of volumes, the oldest one first. */
+  readonly backups: Backup[] = []
   /**
    * The coverage statistics of this simulation. They count how often each kind of fault and each
    * important event, such as an election, has occurred.
@@ -182,11 +188,11 @@ export class World {
   /**
    * The tsswarm feature version that the cluster uses. It increases once all managers support a
    * newer version, and it never decreases. Before the cluster is created, the value is
-   * `CLUSTER_VERSION`.
+   * that of `origin`.
    */
   get clusterVersion(): number {
     const [cluster] = this.checkers.reference.view().clusters.list()
-    return cluster?.clusterVersion ?? CLUSTER_VERSION
+    return cluster?.clusterVersion ?? this.origin.clusterVersion
   }
 
   /** Adds a line to the trace. Two runs of the same seed must produce the same trace hash. */
@@ -278,6 +284,7 @@ export class World {
     this.#clones++
     const copy = this.#newNode(node.id, this.random.split(`clone-${this.#clones}`))
     copy.isClone = true
+    copy.volumes.isClone = true
     copy.claims = node.claims
     copy.managers = node.managers
     copy.disk.restore('agent', node.disk.snapshotDirectory('agent'))
@@ -287,8 +294,10 @@ export class World {
   }
 
   #newNode(id: string, random: SeededRandom): SimNode {
+    const volumes = new VolumeHost(this, id, this.random.split(`volumes ${id}`))
     const runtime = new SimRuntime({
       nodeId: id,
+      volumes,
       schedule: this.schedule,
       random: random.split('runtime'),
       rates: {
@@ -307,7 +316,7 @@ export class World {
       },
     })
     if (this.isHealed) runtime.heal()
-    return new SimNode(this, id, { random, log: this.#logOf(id), runtime })
+    return new SimNode(this, id, { random, log: this.#logOf(id), runtime, volumes })
   }
 
   /**
@@ -347,8 +356,9 @@ export class World {
       snapshotIntervalEntries: this.rates.snapshotEntries,
       logEntriesForSlowFollowers: this.rates.keepEntries,
       nodeCertExpiryMs: certLifeMs,
+      waitsForVolumes: this.origin.waitsForVolumes,
     }
-    this.cluster = newCluster(root, spec, random)
+    this.cluster = { ...newCluster(root, spec, random), clusterVersion: this.origin.clusterVersion }
     const claims = this.#newClaims(this.cluster, id, { role: 'manager', wallMs: this.wallMs() })
     node.claims = claims
     node.managers = this.listManagerAddrs()

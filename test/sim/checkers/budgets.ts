@@ -6,6 +6,8 @@
  *   drained and the drain has timed out.
  * - An update must not stop a running task before its successor is prepared.
  *
+ * A task that stops for its volume has no successor yet. The budget holds for a move or a backup.
+ *
  * A slot counts as already down only if it has no running task both before and after the entry.
  */
 import type { View } from '../../../manager/store/view.ts'
@@ -14,6 +16,7 @@ import { TaskStateNumber } from '../../../proto/gen/types.ts'
 import { isUnplaced, mustLeave, slotOf } from './slots.ts'
 import type { Step, StepChecker } from './step.ts'
 import { isFenced, isMissing, isWanted, stateOf } from './task-facts.ts'
+import { isClosed, listBound, mustFollow } from './volume-facts.ts'
 
 export class BudgetChecker implements StepChecker {
   /**
@@ -24,14 +27,20 @@ export class BudgetChecker implements StepChecker {
 
   *check(step: Step): Iterable<string> {
     const taken = new Map<string, Set<string>>()
+    /** The id of the operation on a volume for which each slot stops. */
+    const following = new Map<string, string>()
     for (const { before, after } of step.tasks) {
       if (before === undefined || !isTakenDown(step, before, after)) continue
       if (after !== undefined && isRejected(after) && this.#restored.has(after.id)) continue
-      if (after !== undefined) yield* checkPrepared(step, after)
+      if (mustFollow(step.before, before) || mustFollow(step.after, before)) {
+        const operationId = findPlannedStop(step.after, before)
+        if (operationId === undefined) continue
+        following.set(slotOf(before), operationId)
+      } else if (after !== undefined) yield* checkPrepared(step, after)
       const slots = taken.get(before.serviceId) ?? new Set()
       taken.set(before.serviceId, slots.add(slotOf(before)))
     }
-    for (const [id, slots] of taken) yield* checkService(step, id, slots)
+    for (const [id, slots] of taken) yield* checkService(step, id, slots, following)
   }
 
   restored(view: View): void {
@@ -63,24 +72,36 @@ function* checkPrepared({ before, after }: Step, old: Task): Iterable<string> {
     yield `T8: task ${old.id} is stopped for ${next.id}, which is ${stateOf(next)} and not prepared`
 }
 
+/** Returns the id of the move or backup that stops the task, unless another operation does too. */
+function findPlannedStop(view: View, task: Task): string | undefined {
+  const operations = listBound(view, task).flatMap((v) => (isClosed(v) && v.operation) || [])
+  const isPlanned = operations.every(({ kind }) => kind === 'move' || kind === 'backup')
+  return isPlanned ? operations[0]?.id : undefined
+}
+
 function* checkService(
   { before, after }: Step,
   id: string,
   slots: ReadonlySet<string>,
+  following: ReadonlyMap<string, string>,
 ): Iterable<string> {
   const services = [before.services.get(id), after.services.get(id)]
   const budgets = services.map((service) => service?.spec?.disruptionBudget?.maxUnavailable)
   const names = [...slots].join(', ')
   if (services.every(startsFirst)) {
     const rejected = [...slots].filter((slot) => [...after.tasks.by('slot', slot)].some(isRejected))
-    const crowded = [...slots].filter((slot) => isCrowded({ before, after }, slot))
+    const crowded = [...slots].filter(
+      (slot) => following.has(slot) || isCrowded({ before, after }, slot),
+    )
     if (rejected.length + crowded.length < slots.size)
       yield `T8: start-first service ${id} loses ${names} before anything else runs there`
   }
   if (budgets.some((max) => max === undefined)) return
   const max = Math.max(...budgets.map((value) => value ?? 0))
   const down = countDown(before, after, id, slots)
-  if (slots.size + down > max)
+  // All tasks that share a volume must stop together, so they count as one.
+  const operations = new Set([...slots].map((slot) => following.get(slot) ?? slot))
+  if (operations.size + down > max)
     yield `T8: service ${id} loses ${names} at once, ${down} of its slots are down, and ${max} may be`
 }
 

@@ -34,6 +34,7 @@ import { decodeStoreEntry, emptyStoreEntry, type StoreEntry } from '../../../pro
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import type { Surviving } from '../force.ts'
 import type { SimNode } from '../sim-node.ts'
+import { enforceFences } from '../volumes/keeper.ts'
 import { findLabel } from '../workload/client.ts'
 import { labelOf } from '../workload/specs.ts'
 import type { World } from '../world.ts'
@@ -55,6 +56,7 @@ import { newRules } from './rules.ts'
 import { newStep, type Step, type StepChecker } from './step.ts'
 import { checkEnding } from './stops.ts'
 import { TaskChecker } from './tasks.ts'
+import { VolumeDataChecker } from './volume-data.ts'
 
 /** How often the running containers are inspected. */
 const INSPECT_EVERY_MS = 1_000
@@ -93,6 +95,7 @@ export class Checkers {
     tornTails: 0,
     acknowledged: 0,
   }
+  readonly volumes: VolumeDataChecker
   #world: World
   /**
    * The epoch of the current Raft group. It increases each time `--force-new-cluster` replaces a
@@ -157,7 +160,8 @@ export class Checkers {
     this.#events = this.#newEvents()
     this.#happenings = new Happenings(world)
     this.#tasks = new TaskChecker((nodeId) => world.wereCloned.has(nodeId))
-    this.#steps = [this.#tasks, ...newRules(), this.#lost, this.#happenings]
+    this.volumes = new VolumeDataChecker(world)
+    this.#steps = [this.#tasks, ...newRules(), this.volumes, this.#lost, this.#happenings]
     this.#inspectLater()
   }
 
@@ -172,8 +176,10 @@ export class Checkers {
   #inspectLater(): void {
     this.#world.schedule.after(INSPECT_EVERY_MS, () => {
       const view = this.#reference.view()
-      const hosts = [...this.#world.nodes.values()].map((node) => this.#hostOf(node))
       const { nowMs } = this.#world.schedule
+      for (const node of this.#world.nodes.values())
+        if (!this.#hostOf(node).isAble) enforceFences(node, nowMs - this.#fences.contactMs(node.id))
+      const hosts = [...this.#world.nodes.values()].map((node) => this.#hostOf(node))
       for (const problem of this.#overlaps.inspect(view, hosts, nowMs)) this.#violation(problem)
       for (const problem of this.#fences.inspect(hosts, nowMs)) this.#violation(problem)
       for (const problem of this.#group.inspect()) this.#violation(problem)

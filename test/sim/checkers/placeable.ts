@@ -8,12 +8,13 @@ import type { Node, Task } from '../../../proto/gen/objects.ts'
 import { hasGeneric } from './generic.ts'
 import { mayBeBeside } from './neighbours.ts'
 import { demandOf, isReady, isReplicaOf, listPlaced, mayRun } from './places.ts'
+import { suitsVolumes } from './volume-facts.ts'
 
 /** Returns a node on which the task could be placed now, or undefined if it has to wait. */
 export function findPlace(view: View, task: Task): Node | undefined {
   for (const node of view.nodes.list()) {
     if (task.nodeId !== '' && task.nodeId !== node.id) continue
-    if (!isReady(node) || !mayRun(task, node)) continue
+    if (!isReady(node) || !mayRun(task, node) || !suitsVolumes(view, task, node)) continue
     if (!hasRoom(node, listPlaced(view, node.id), task) || !hasGeneric(view, node, task)) continue
     if (mayBeBeside(view, task, node.id)) return node
   }

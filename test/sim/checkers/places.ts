@@ -13,6 +13,7 @@ import type { View } from '../../../manager/store/view.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
 import type { Step, StepChecker, TaskStep } from './step.ts'
 import { isPlaced, isWanted, shareRoom } from './task-facts.ts'
+import { resumesAtHome } from './volume-facts.ts'
 
 export class PlaceChecker implements StepChecker {
   *check(step: Step): Iterable<string> {
@@ -126,7 +127,8 @@ function isPlacement({ before, after }: TaskStep): boolean {
 
 function isEligible(view: View, task: Task): boolean {
   const node = view.nodes.get(task.nodeId)
-  return node !== undefined && isReady(node) && mayRun(task, node)
+  if (node === undefined || !mayRun(task, node)) return false
+  return isReady(node) || (node.status?.state === 'ready' && resumesAtHome(view, task))
 }
 
 /** Whether the node accepts new tasks. */

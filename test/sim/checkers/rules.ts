@@ -7,6 +7,7 @@ import { DelayChecker } from './delays.ts'
 import { ReplacedChecker } from './dependencies.ts'
 import { DisconnectChecker } from './disconnect.ts'
 import { GenericChecker } from './generic.ts'
+import { HomeChecker } from './homes.ts'
 import { JobChecker } from './jobs.ts'
 import { NeighbourChecker } from './neighbours.ts'
 import { AddressChecker } from './networks.ts'
@@ -31,5 +32,6 @@ export function newRules(): readonly StepChecker[] {
     new ReplacedChecker(),
     new AddressChecker(),
     new StackChecker(),
+    new HomeChecker(),
   ]
 }

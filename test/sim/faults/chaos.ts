@@ -18,6 +18,7 @@ import { orchestrationFaults } from './orchestration.ts'
 import { processFaults } from './process.ts'
 import { quorumFaults } from './quorum.ts'
 import { tailFaults } from './tails.ts'
+import { volumeFaults } from './volumes.ts'
 
 export const allFaults: readonly Fault[] = [
   ...networkFaults,
@@ -49,12 +50,14 @@ export class Chaos {
   /** The enabled faults with their weights. */
   #faults: readonly (readonly [Fault, number])[]
 
-  constructor(world: World) {
+  /** With `isAboutVolumes`, the faults that aim at the homes of volumes are enabled too. */
+  constructor(world: World, isAboutVolumes = false) {
     this.#world = world
     this.#random = world.random.split('chaos')
     const taste = world.random.split('taste of faults')
     this.#faults = allFaults
       .filter(() => taste.fraction() < SHARE_ON)
+      .concat(isAboutVolumes ? volumeFaults : [])
       .map((fault) => [fault, fault.weight * (0.25 + taste.fraction() ** 2 * 4)] as const)
     world.trace(`faults ${this.#faults.map(([fault]) => fault.name).join(', ')}`)
   }

@@ -13,8 +13,8 @@ import type { World } from '../world.ts'
 type Digit = '1' | '2' | '3' | '4' | '5' | '6' | '7' | '8' | '9'
 
 /**
- * A code such as `N1`. Its letter means network, process, disk, clock, membership, identity, agents
- * or orchestration.
+ * A code such as `N1`. Its letter means network, process, disk, clock, membership, identity, agents,
+ * orchestration or, for B, the homes of volumes.
  */
 export type FaultClass =
   | `${'N' | 'P' | 'D' | 'C' | 'M' | 'I' | 'A' | 'O'}${Digit}`
@@ -23,6 +23,7 @@ export type FaultClass =
   | 'A10'
   | 'A11'
   | 'A12'
+  | `B${'1' | '2' | '3'}`
 
 export const FAULT_CLASSES: readonly FaultClass[] = [
   ...(['N1', 'N2', 'N3', 'N4', 'N5', 'N6', 'N7', 'N8', 'N9', 'N10'] as const),
@@ -33,6 +34,7 @@ export const FAULT_CLASSES: readonly FaultClass[] = [
   ...(['I1', 'I2', 'I3', 'I4', 'I5'] as const),
   ...(['A1', 'A2', 'A3', 'A4', 'A5', 'A6', 'A7', 'A8', 'A9', 'A10', 'A11', 'A12'] as const),
   ...(['O1', 'O2', 'O3', 'O4', 'O5', 'O6', 'O7', 'O8', 'O9'] as const),
+  ...(['B1', 'B2', 'B3'] as const),
 ]
 
 /** The simulated cluster and the functions that a fault uses to change it. */

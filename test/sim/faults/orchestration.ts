@@ -5,7 +5,7 @@
  * timing.
  */
 import { emptyServiceUpdate, type WriteReply } from '../../../proto/gen/control.ts'
-import type { Node, Service } from '../../../proto/gen/objects.ts'
+import type { Service } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { creationOf } from '../checkers/history.ts'
 import { Client, type Creation, newCreation, type Write } from '../workload/client.ts'
@@ -64,7 +64,7 @@ function drainInUpdate(context: FaultContext): boolean {
     for (const task of view.tasks.by('service', service.id)) {
       const node = view.nodes.get(task.nodeId)
       if (task.specVersion !== now.specVersion || node?.spec === undefined) continue
-      drain(world, node)
+      setAvailability(world, node.id, 'drain')
       return true
     }
     return false
@@ -72,14 +72,16 @@ function drainInUpdate(context: FaultContext): boolean {
   return true
 }
 
-function drain(world: World, node: Node): void {
-  if (node.spec === undefined) return
+/** Sends one request to drain or activate the node. */
+export function setAvailability(world: World, id: string, availability: 'drain' | 'active'): void {
+  const node = world.checkers.reference.view().nodes.get(id)
+  if (node?.spec === undefined) return
   const from = labelOf(node)
   // Set a unique label on the node, so that the linearizability check can identify this write. All
   // labels of one node start with the node's id.
   const to = world.history.nextLabel(from === '' ? node.id : from)
   const annotations = withLabel(node.spec.annotations, to)
-  const spec = { ...node.spec, annotations, availability: 'drain' as const }
+  const spec = { ...node.spec, annotations, availability }
   const seen = { id: node.id, version: node.meta?.version ?? 0 }
   ask(world, {
     kind: 'node',
@@ -196,7 +198,7 @@ function countUpdated(world: World, serviceId: string): number {
 }
 
 /** Polls `isDone` until it returns true or the wait times out. */
-function wait({ world, later }: FaultContext, isDone: () => boolean): void {
+export function wait({ world, later }: FaultContext, isDone: () => boolean): void {
   const untilMs = world.schedule.nowMs + WAIT_MS
   const look = (): void => {
     if (world.schedule.nowMs < untilMs && !isDone()) later(LOOK_MS, look)

@@ -1,0 +1,97 @@
+/**
+ * Faults that strike the homes of volumes (class B in docs/contributing/simulator.md). The other
+ * faults rarely last long enough for a failover, or hit the short phases of an operation.
+ */
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import type { SimNode } from '../sim-node.ts'
+import { drawBy } from '../workload/draw.ts'
+import type { Fault, FaultContext } from './fault.ts'
+import { setAvailability, wait } from './orchestration.ts'
+import { crash } from './process.ts'
+
+export const volumeFaults: readonly Fault[] = [
+  { name: 'home away', classes: ['B1'], weight: 15, act: takeHomeAway },
+  { name: 'disk of volumes replaced', classes: ['B2'], weight: 2, act: replaceDisk },
+  { name: 'crash in an operation', classes: [], weight: 6, act: crashInOperation },
+  { name: 'home drained', classes: [], weight: 4, act: drainHome },
+]
+
+/** The home loses power, is cut off, or has a daemon that hangs or is dead, for a long time. */
+function takeHomeAway(context: FaultContext): boolean {
+  const { world, random, later } = context
+  const node = pickHome(
+    context,
+    ({ settings, standbys, nodeId }) =>
+      !!settings?.maxLossMs && standbys.length > 0 && nodeId !== world.findLeader()?.id,
+  )
+  // Without a quorum, nothing would happen while the home is away.
+  if (node === undefined || (node.manager && world.listManagers().length < 3)) return false
+  const awayMs = 40_000 + random.integer(60_000)
+  const how = drawBy(random)('power', 'network', 'network', 'hang', 'daemon')
+  if (how === 'hang') node.pause(awayMs)
+  else if (how === 'network') {
+    const others = [...world.nodes.keys()].filter((id) => id !== node.id)
+    const ways = others.flatMap((id) => [[node.id, id] as const, [id, node.id] as const])
+    for (const [from, to] of ways) world.network.cut(from, to)
+    later(awayMs, () => {
+      for (const [from, to] of ways) world.network.mend(from, to)
+    })
+  } else {
+    node.crash('some')
+    if (how === 'power') node.runtime.powerCut()
+    later(awayMs, () => {
+      if (!node.isUp) world.restart(node)
+    })
+  }
+  return true
+}
+
+/** The node keeps its identity, but all of its volumes, snapshots and kept copies are gone. */
+function replaceDisk(context: FaultContext, node: SimNode): boolean {
+  if (node.volumes.disk.list().length === 0 || !crash(context, node)) return false
+  node.runtime.powerCut()
+  node.volumes.replaceDisk()
+  return true
+}
+
+/** Kills the leader, the source or the target when the next operation reaches a chosen phase. */
+function crashInOperation(context: FaultContext): boolean {
+  const { world, random } = context
+  const draw = drawBy(random)
+  const phase = draw('preparing', 'stopping', 'finishing', 'finishing')
+  wait(context, () => {
+    const volumes = [...world.checkers.reference.view().volumes.list()]
+    const volume = volumes.find(({ operation }) => operation?.phase === phase)
+    if (volume === undefined) return false
+    const id = draw(volume.nodeId, volume.operation?.nodeId, world.findLeader()?.id)
+    context.later(random.integer(600), () => {
+      const node = world.nodes.get(id ?? '')
+      if (node === undefined || !crash(context, node)) return
+      world.reached('B3')
+      if (draw(true, false)) node.runtime.powerCut()
+    })
+    return true
+  })
+  return true
+}
+
+function drainHome(context: FaultContext): boolean {
+  const { world, random, later } = context
+  const id = pickHome(context, () => true)?.id
+  if (id === undefined) return false
+  setAvailability(world, id, 'drain')
+  later(10_000 + random.integer(30_000), () => setAvailability(world, id, 'active'))
+  return true
+}
+
+/** Picks the running home of a volume that is in use, and of a preferred one if there is one. */
+function pickHome(
+  { world, random }: FaultContext,
+  isPreferred: (volume: SwarmVolume) => boolean,
+): SimNode | undefined {
+  const used = [...world.checkers.reference.view().volumes.list()].filter(
+    ({ users, nodeId }) => users.length > 0 && world.nodes.get(nodeId)?.isUp,
+  )
+  const volumes = used.some(isPreferred) ? used.filter(isPreferred) : used
+  return world.nodes.get(volumes[random.integer(Math.max(1, volumes.length))]?.nodeId ?? '')
+}

@@ -1,0 +1,109 @@
+/**
+ * Sends the requests of `tsswarm volume`. Many are refused, because the simulated users do not look
+ * closely first. `checkers/homes.ts` and `checkers/volume-data.ts` judge those that are accepted.
+ */
+import { SwarmError } from '../../../lib/errors.ts'
+import type { SeededRandom } from '../../../lib/random.ts'
+import { localCaller } from '../../../manager/manager.ts'
+import { listVersions } from '../../../manager/model/references.ts'
+import type { View } from '../../../manager/store/view.ts'
+import { emptyClusterUpdate, type WriteRequest } from '../../../proto/gen/control.ts'
+import { emptyAnnotations, emptySecretSpec } from '../../../proto/gen/specs.ts'
+import type { SwarmVolume, VolumeChange } from '../../../proto/gen/volumes.ts'
+import { isUp } from '../checkers/volume-facts.ts'
+import { isDataLost } from '../checkers/volume-rest.ts'
+import type { World } from '../world.ts'
+import { drawBy } from './draw.ts'
+import { BACKUP_SECRET, drawBackup, drawSettings, VOLUME_NAMES } from './volumes.ts'
+
+type Action = NonNullable<VolumeChange['action']>
+
+/** The chance that a turn changes whether an upgraded swarm waits is 1 in `WAIT_OF`. */
+const WAIT_OF = 40
+
+export class VolumeRequests {
+  readonly #world: World
+  readonly #random: SeededRandom
+
+  constructor(world: World) {
+    this.#world = world
+    this.#random = world.random.split('volume requests')
+  }
+
+  next(): void {
+    const view = this.#world.checkers.reference.view()
+    const [cluster] = view.clusters.list()
+    const volume = drawBy(this.#random)(...view.volumes.list(), undefined)
+    if (listVersions(view, 'secret', BACKUP_SECRET).length === 0) {
+      const annotations = { ...emptyAnnotations, name: BACKUP_SECRET }
+      const spec = { ...emptySecretSpec, annotations, data: Uint8Array.of(1) }
+      this.#send({ kind: 'secretCreate', secretCreate: { spec } })
+    } else if (cluster?.spec && !cluster.spec.waitsForVolumes && !this.#random.integer(WAIT_OF)) {
+      const spec = { ...cluster.spec, waitsForVolumes: true }
+      const clusterUpdate = { ...emptyClusterUpdate, version: cluster.meta?.version ?? 0, spec }
+      this.#send({ kind: 'clusterUpdate', clusterUpdate })
+    } else if (volume !== undefined) {
+      const action = this.#draw(view, volume)
+      const isRenamed = action.kind === 'restore' && !action.restore.replace
+      this.#change(isRenamed ? drawBy(this.#random)(...VOLUME_NAMES) : volume.name, action)
+    }
+  }
+
+  /** Gives up the data that a replaced disk took with it, as the managers would advise. */
+  settle(): void {
+    const view = this.#world.checkers.reference.view()
+    for (const volume of view.volumes.list()) {
+      if (!isUp(view, volume.nodeId) || !isDataLost(this.#world, volume)) continue
+      const adopt = { nodeId: this.#drawNode(view), empty: true, epoch: 0 }
+      if (volume.operation === undefined) this.#change(volume.name, { kind: 'adopt', adopt })
+    }
+  }
+
+  #draw(view: View, volume: SwarmVolume): Action {
+    const random = this.#random
+    const draw = drawBy(random)
+    const nodeId = this.#drawNode(view)
+    const move: Action = { kind: 'move', move: { nodeId } }
+    const backup: Action = { kind: 'backup', backup: { settings: drawBackup(random) } }
+    const { destination } = drawBackup(random)
+    const restore = { sourceName: volume.name, destination, snapshot: '' }
+    const holder = draw(nodeId, ...volume.copies.map((copy) => copy.nodeId))
+    if (volume.operation !== undefined && random.integer(3) === 0)
+      return { kind: 'cancel', cancel: {} }
+    return draw<Action>(
+      move,
+      move,
+      move,
+      backup,
+      backup,
+      { kind: 'set', set: drawSettings(view, random) },
+      { kind: 'promote', promote: { nodeId: draw('', '', nodeId), force: draw(false, true) } },
+      {
+        kind: 'restore',
+        restore: { ...restore, nodeId: draw('', nodeId), replace: draw(true, true, false) },
+      },
+      { kind: 'adopt', adopt: { nodeId: holder, empty: draw(false, false, true), epoch: 0 } },
+      draw<Action>(
+        { kind: 'discard', discard: { nodeId: draw('', holder) } },
+        { kind: 'forget', forget: { force: draw(false, true) } },
+      ),
+    )
+  }
+
+  #drawNode(view: View): string {
+    return drawBy(this.#random)(...view.nodes.list())?.id ?? ''
+  }
+
+  #change(name: string, action: Action): void {
+    if (action.kind === 'discard' || action.kind === 'forget')
+      this.#world.checkers.volumes.asksToDiscard(name)
+    this.#send({ kind: 'volumeChange', volumeChange: { name, action } }, `${action.kind} ${name}`)
+  }
+
+  #send(body: NonNullable<WriteRequest['body']>, what: string = body.kind): void {
+    this.#world.anyManager()?.write({ caller: localCaller, body }, false, (outcome) => {
+      const answer = outcome instanceof SwarmError ? outcome.message : 'done'
+      this.#world.trace(`client asked to ${what}: ${answer}`)
+    })
+  }
+}
