@@ -52,22 +52,27 @@ export function findUnfitness(
 ): string | undefined {
   const name = nameOfNode(node)
   if (!isNodeUp(view, node.id)) return `${name} is not up`
+  if (node.description?.diskFull) return `the disk of ${name} is full`
+  // New data at the present home leaves the tasks where they are, so nothing about them refuses it.
+  const isHome = volumes.every(({ nodeId }) => nodeId === node.id)
+  return (
+    (isHome ? undefined : findMisfit(view, volumes, node)) ??
+    volumes.map((volume) => findOtherUser(view, volume, node.id)).find(Boolean)
+  )
+}
+
+function findMisfit(view: View, volumes: readonly SwarmVolume[], node: Node): string | undefined {
+  const name = nameOfNode(node)
   if (node.spec?.availability !== 'active')
     return `${name} has the availability ${node.spec?.availability}`
-  if (node.description?.diskFull) return `the disk of ${name} is full`
   const excluded = listUserServices(view, volumes).find((each) => !matchesPlacement(each, node))
   if (excluded !== undefined)
     return `the constraints of service ${excluded.spec?.annotations?.name} exclude ${name}`
   const tasks = volumes.flatMap((volume) => listVolumeTasks(view, volume))
-  if (
-    !couldAllRunOn(
-      view,
-      node,
-      tasks.map((task) => withCurrentSpec(view, task)),
-    )
-  )
-    return `the tasks do not fit on ${name}: check its reservations, ports, networks and affinities`
-  return volumes.map((volume) => findOtherUser(view, volume, node.id)).find(Boolean)
+  const successors = tasks.map((task) => withCurrentSpec(view, task))
+  return couldAllRunOn(view, node, successors)
+    ? undefined
+    : `the tasks do not fit on ${name}: check its reservations, ports, networks and affinities`
 }
 
 /** Returns why the volumes cannot be copied to the node. */

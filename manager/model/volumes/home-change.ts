@@ -35,6 +35,8 @@ export function withNextHome(volume: SwarmVolume, next: NextHome, stamp: Stamp):
             untilMs: former === 'moved' ? stamp.now + getKeepOldMs(volume.settings) : undefined,
           },
         ]
+  // Unless a move has just used them, a former standby's snapshots and staged files are left over.
+  const isLittered = former !== 'moved' && volume.standbys.some((s) => s.nodeId === home.nodeId)
   return withUntidy(
     {
       ...volume,
@@ -47,7 +49,7 @@ export function withNextHome(volume: SwarmVolume, next: NextHome, stamp: Stamp):
       usage: volume.usage && { ...volume.usage, nextMs: 0 },
       needsRestore: false,
     },
-    [volume.nodeId],
+    isLittered ? [volume.nodeId, home.nodeId] : [volume.nodeId],
   )
 }
 

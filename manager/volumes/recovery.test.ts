@@ -1,0 +1,30 @@
+/** Tests rare paths on the way back from a fault. The simulator reaches them only by chance. */
+import { expect, test } from 'vitest'
+import { VolumeSwarm } from '../../test/volume-swarm.ts'
+
+function adoptEmpty(swarm: VolumeSwarm, nodeId: string): void {
+  swarm.ask({ kind: 'adopt', adopt: { nodeId, empty: true, epoch: 0 } })
+}
+
+test('the home can begin without data although it would not be chosen as a new home', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('db')
+  swarm.setAvailability('n1', 'pause')
+  swarm.setAvailability('n2', 'pause')
+
+  adoptEmpty(swarm, 'n1')
+
+  expect(swarm.volume()).toMatchObject({ nodeId: 'n1', epoch: 2, claim: undefined })
+  expect(() => adoptEmpty(swarm, 'n2')).toThrow('n2 has the availability pause')
+})
+
+test('a standby that becomes the home with other data deletes its snapshots', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('db', { settings: { standbys: 1 } })
+  const [{ nodeId = '', snapshot = '' } = {}] = swarm.volume().standbys
+
+  adoptEmpty(swarm, nodeId)
+
+  const tidy = swarm.answered.find((order) => order.nodeId === nodeId && order.kind === 'tidy')
+  expect(tidy).toMatchObject({ epoch: 2, keepSnapshots: expect.not.arrayContaining([snapshot]) })
+})
