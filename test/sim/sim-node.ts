@@ -1297,6 +1297,8 @@ export class SimNode {
 
   #pumpAgent(): boolean {
     const agent = this.#daemon?.agent
+    // A real daemon reads the clock before it acts, so it notices a pause or a stall at once.
+    if (this.#world.schedule.nowMs - this.tickedMs > 2 * TICK_MS) agent?.tick(this.#now())
     const outputs = agent?.ready()
     if (agent === undefined || outputs === undefined) return false
     for (const output of outputs) this.#carryOutAgent(output)

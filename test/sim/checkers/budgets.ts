@@ -32,7 +32,7 @@ export class BudgetChecker implements StepChecker {
     for (const { before, after } of step.tasks) {
       if (before === undefined || !isTakenDown(step, before, after)) continue
       if (after !== undefined && isRejected(after) && this.#restored.has(after.id)) continue
-      if (mustFollow(step.before, before) || mustFollow(step.after, before)) {
+      if (mustFollow(step, before)) {
         const operationId = findPlannedStop(step.after, before)
         if (operationId === undefined) continue
         following.set(slotOf(before), operationId)
@@ -98,9 +98,12 @@ function* checkService(
   }
   if (budgets.some((max) => max === undefined)) return
   const max = Math.max(...budgets.map((value) => value ?? 0))
-  const down = countDown(before, after, id, slots)
   // All tasks that share a volume must stop together, so they count as one.
   const operations = new Set([...slots].map((slot) => following.get(slot) ?? slot))
+  const stopped = [...after.tasks.by('service', id)]
+    .filter((task) => operations.has(findPlannedStop(after, task) ?? ''))
+    .map(slotOf)
+  const down = countDown(before, after, id, new Set([...slots, ...stopped]))
   if (operations.size + down > max)
     yield `T8: service ${id} loses ${names} at once, ${down} of its slots are down, and ${max} may be`
 }

@@ -14,6 +14,7 @@ import { satisfiesAll } from './places.ts'
 import { slotOf } from './slots.ts'
 import type { Step, StepChecker } from './step.ts'
 import { fenceMsOf, isFenced, isMissing, isWanted, keepMsOf, stateOf } from './task-facts.ts'
+import { mustFollow } from './volume-facts.ts'
 
 /**
  * How long the leader may take to replace a lost task. This allows for an election and a stalled
@@ -61,6 +62,7 @@ function* checkSuccessor({ before, after }: Step, made: Task): Iterable<string> 
   const was = before.tasks.get(made.replaces)
   const is = after.tasks.get(made.replaces)
   if (made.madeByUpdate || was === undefined || is === undefined) return
+  if (mustFollow({ before, after }, was)) return
   const ran = was.desiredState === 'running' && !isMissing(was) && stateOf(was) === 'running'
   const lostMs = findLostMs(after, was)
   if (!ran || stateOf(is) !== 'running' || lostMs === undefined || isMisplaced(after, was)) return

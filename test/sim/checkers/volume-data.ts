@@ -246,7 +246,8 @@ export class VolumeDataChecker implements StepChecker {
       ...users.map(({ task }) => task),
       ...step.before.tasks.by('node', before.nodeId),
     ]
-    const isAsked = outcome?.cause === 'request' && !isUp(step.before, before.nodeId)
+    const isAway = !isUp(step.before, before.nodeId) || !isUp(step.after, before.nodeId)
+    const isAsked = outcome?.cause === 'request' && isAway
     for (const task of tasks)
       if (isAll || (isAsked && !isFenced(task))) this.#bound.get(task.id)?.delete(before.id)
   }

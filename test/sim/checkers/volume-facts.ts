@@ -6,6 +6,7 @@ import type { View } from '../../../manager/store/view.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts, type Mounter } from '../../../rules/volume-mounts.ts'
+import type { Step } from './step.ts'
 
 export function findNamed(view: View, name: string): SwarmVolume | undefined {
   return [...view.volumes.list()].find((volume) => volume.name === name && !volume.isForgotten)
@@ -41,11 +42,14 @@ export function isClosed({ operation }: SwarmVolume): boolean {
   return operation !== undefined && operation.phase !== 'preparing'
 }
 
-/** Whether the task must end because of one of its volumes. */
-export function mustFollow(view: View, task: Task): boolean {
-  return listBound(view, task).some(
-    (volume) =>
-      isClosed(volume) || (![task.nodeId, ''].includes(volume.nodeId) && waits(view, volume)),
+/** Whether the task must end because of one of its volumes, at some point in the log entry. */
+export function mustFollow({ before, after }: Pick<Step, 'before' | 'after'>, task: Task): boolean {
+  return [before, after].some((view) =>
+    listBound(view, task).some((volume) => {
+      const isAway = volume.nodeId !== '' && volume.nodeId !== task.nodeId
+      const hasLeft = before.volumes.get(volume.id)?.nodeId === task.nodeId
+      return isClosed(volume) || (isAway && (hasLeft || waits(view, volume)))
+    }),
   )
 }
 

@@ -54,7 +54,11 @@ export class VolumeRequests {
     const view = this.#world.checkers.reference.view()
     for (const volume of view.volumes.list()) {
       if (!isUp(view, volume.nodeId) || !isDataLost(this.#world, volume)) continue
-      const adopt = { nodeId: this.#drawNode(view), empty: true, epoch: 0 }
+      const adopt = {
+        nodeId: drawBy(this.#random)(volume.nodeId, this.#drawNode(view)),
+        empty: true,
+        epoch: 0,
+      }
       if (volume.operation === undefined) this.#change(volume.name, { kind: 'adopt', adopt })
     }
   }
