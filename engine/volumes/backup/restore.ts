@@ -1,7 +1,8 @@
 /** Restores one backup of a repository into a folder. */
 import { mkdtemp, readdir, rename, rmdir, statfs } from 'node:fs/promises'
+import { MIB } from '../../../lib/amount.ts'
 import { SECOND_MS } from '../../../lib/clock.ts'
-import { SwarmError } from '../../../lib/errors.ts'
+import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import { type Json, numberAt, textAt } from '../../../lib/json/json.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type { Programs } from '../programs.ts'
@@ -35,6 +36,10 @@ export async function restoreInto(
   const timer = setInterval(estimate, SECOND_MS)
   try {
     await runRestore(repository, ['restore', id, `--target=${target}`], report, options.signal)
+  } catch (error) {
+    // Version 0.11 does not notice a full disk. It only finds afterwards that a file is too short.
+    const isFull = isCode(error, 'data-loss') && (await readFreeBytes(folder)) < MIB
+    throw isFull ? newFullError(messageOf(error)) : error
   } finally {
     isEstimating = false
     clearInterval(timer)
@@ -76,8 +81,11 @@ async function runRestore(
 }
 
 function newFileError(text: string): SwarmError {
-  if (findCause([text]) !== 'full')
-    return new SwarmError('data-loss', `a file could not be restored: ${toDetail(text)}`)
+  if (findCause([text]) === 'full') return newFullError(text)
+  return new SwarmError('data-loss', `a file could not be restored: ${toDetail(text)}`)
+}
+
+function newFullError(text: string): SwarmError {
   const message = `there is no space left for the restored files: free some space, choose another node, or raise the volume's size (${toDetail(text)})`
   return new SwarmError('resource-exhausted', message)
 }
