@@ -72,6 +72,7 @@ const E2E_COMMANDS = [
   'ssh:openssh-client',
   'sshd:openssh-server',
   'setfattr:attr',
+  'pg_ctlcluster:postgresql',
 ]
 /** Exit status of `deploy/packages.sh` if commands are missing and the system has no apt-get. */
 const NO_APT_STATUS = 2

@@ -93,7 +93,7 @@ export function busyboxLayer(path: string = BUSYBOX): readonly ImageFile[] {
  * Returns the shared libraries that the program needs, including the loader. A static program needs
  * none.
  */
-function listLibraries(path: string): readonly string[] {
+export function listLibraries(path: string): readonly string[] {
   const { status, stdout } = spawnSync('ldd', [path], { encoding: 'utf8' })
   if (status !== 0) return []
   return [...stdout.matchAll(/(?:=> |^\s+)(\/\S+)/gm)].map(([, library = '']) => library)

@@ -1,0 +1,63 @@
+/**
+ * Runs PostgreSQL on a volume with a standby, and takes its hosts away. `bench/volumes.ts` measures
+ * the times, and interrupts a move at every step.
+ */
+import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
+import { asList, type Cluster, openCluster } from './cluster.ts'
+import { Database, loadPostgres, untilCopied } from './database.ts'
+import { interruptMove, loseHome, type MoveFault } from './database-faults.ts'
+
+/** A busy machine sends copies late, and must not keep the failover from happening. */
+const MAX_LOSS_MS = 120_000
+let cluster: Cluster
+let database: Database
+
+beforeAll(async () => {
+  cluster = await openCluster(51, { hosts: 3, managers: 3 })
+  await loadPostgres(cluster)
+  database = new Database(cluster, 'shop', 5432)
+  await database.deploy({ size: '512m', standbys: 1, interval: '5s', max_loss: `${MAX_LOSS_MS}ms` })
+})
+
+afterAll(() => cluster.close())
+beforeEach(() => database.startWriters())
+afterEach(() => database.stopWriters())
+
+test.for<MoveFault>([
+  { victim: 'leader', phase: 'stopping' },
+  { victim: 'target', phase: 'finishing' },
+])('a move loses nothing if the $victim loses power while $phase', async (fault) => {
+  await database.untilWritten()
+
+  await interruptMove(cluster, database, fault)
+
+  expect(await database.listLost()).toEqual([])
+  expect(database.listOverlapping()).toEqual([])
+  expect((await cluster.listContainers(await database.home())).size).toBe(1)
+  expect((await cluster.listAllContainers()).size).toBe(1)
+})
+
+test.for(['power', 'network'] as const)(
+  'the standby takes over if the home loses its %s',
+  async (cut) => {
+    const copied = await database.untilWritten()
+
+    const { home, standby } = await loseHome(cluster, database, cut)
+
+    expect((await database.home()).name).toBe(standby)
+    await database.checkIntegrity()
+    const lost = await database.listLost()
+    expect(lost.filter((row) => row.acknowledgedMs <= copied.acknowledgedMs)).toEqual([])
+    expect(lost.filter((row) => row.server !== copied.server)).toEqual([])
+    expect(database.listOverlapping()).toEqual([])
+    const { Copies } = await database.until('to be known', Boolean)
+    expect(asList(Copies)).toContainEqual(
+      expect.objectContaining({ Node: home.name, Reason: 'diverged' }),
+    )
+    await database.until('to be copied to its former home', ({ Standbys }) =>
+      asList(Standbys).some(({ Node, TakenAt }) => Node === home.name && TakenAt),
+    )
+    await database.discardCopies()
+    await untilCopied(cluster, database.volume)
+  },
+)

@@ -1,0 +1,192 @@
+/**
+ * PostgreSQL as a stack on a test cluster, with clients that record each acknowledged row. The
+ * end-to-end tests and `bench/volumes.ts` use it.
+ */
+import { execFile } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { type Host, isRunning, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { inNamespace } from '../../engine/network/command.ts'
+import { defined } from '../../lib/assert.ts'
+import { asJson, asList, type Cluster } from './cluster.ts'
+import {
+  POSTGRES_DATA,
+  POSTGRES_IMAGE,
+  postgresProgram,
+  writePostgresImage,
+} from './postgres-image.ts'
+import { type Row, RowWriter } from './row-writer.ts'
+
+const WAIT_MS = 180_000
+const PASSWORD = 'test'
+/** With these, a client gives up a server that has lost power or its network. */
+const TIMEOUTS = 'connect_timeout=2&tcp_user_timeout=2000&keepalives_idle=1&keepalives_interval=1'
+
+type Json = Readonly<Record<string, unknown>>
+
+export async function loadPostgres(cluster: Cluster): Promise<void> {
+  const archive = join(cluster.state.place.folder, 'postgres.tar')
+  writePostgresImage(archive)
+  await mustTsswarm(cluster.host(1), 'image', 'load', '--input', archive)
+}
+
+/** Returns the status of a volume once it meets the condition. It asks any manager that is up. */
+export function untilVolume(
+  cluster: Cluster,
+  name: string,
+  what: string,
+  holds: (status: Json) => unknown,
+): Promise<Json> {
+  let last: unknown
+  return waitFor(`volume ${name} ${what}`, WAIT_MS, async () => {
+    const asked = cluster.hosts.filter(isRunning)
+    last = await Promise.any(
+      asked.map((host) => cluster.call(host, 'GET', `/tsswarm/v1/volumes/${name}`)),
+    ).catch(() => undefined)
+    return last !== undefined && holds(asJson(last)) ? asJson(last) : undefined
+  }).catch((cause) => {
+    throw new Error(`volume ${name} is ${JSON.stringify(last)}`, { cause })
+  })
+}
+
+/** Waits until a standby has a copy from after this call, and returns its host's name. */
+export async function untilCopied(cluster: Cluster, name: string): Promise<string> {
+  const sinceMs = Date.now()
+  const find = ({ Standbys }: Json): Json | undefined =>
+    asList(Standbys).find(({ TakenAt }) => Date.parse(String(TakenAt)) > sinceMs)
+  return String(find(await untilVolume(cluster, name, 'to be copied', find))?.['Node'])
+}
+
+export class Database {
+  readonly stack: string
+  readonly service: string
+  readonly volume: string
+  readonly #cluster: Cluster
+  readonly #port: number
+  #writers: RowWriter[] = []
+  #deployments = 0
+
+  constructor(cluster: Cluster, stack: string, port: number) {
+    this.#cluster = cluster
+    this.#port = port
+    this.stack = stack
+    this.service = `${stack}_db`
+    this.volume = `${stack}_data`
+  }
+
+  /** Runs `tsswarm` on the first host that has power. */
+  tsswarm(...args: readonly string[]): Promise<string> {
+    return mustTsswarm(defined(this.#cluster.hosts.find(isRunning), 'a host is up'), ...args)
+  }
+
+  /** Deploys a Compose file that replaces the task. `settings` are those of the volume. */
+  async deploy(settings?: Json, ...flags: readonly string[]): Promise<void> {
+    const db = {
+      image: POSTGRES_IMAGE,
+      environment: { POSTGRES_PASSWORD: PASSWORD, DEPLOYMENT: String(++this.#deployments) },
+      ports: [`${this.#port}:5432`],
+      volumes: [`data:${POSTGRES_DATA}`],
+    }
+    const file = join(this.#cluster.state.place.folder, `${this.stack}.yaml`)
+    const data = settings === undefined ? {} : { 'x-tsswarm': settings }
+    writeFileSync(file, JSON.stringify({ services: { db }, volumes: { data } }))
+    await this.tsswarm('stack', 'deploy', ...flags, '-c', file, this.stack)
+    // The table is created only once, so clients cannot write to a database that is new.
+    if (this.#deployments === 1)
+      await this.query('create table if not exists rows (id uuid primary key)')
+  }
+
+  /** Returns the address of the published port on these hosts. */
+  url(hosts: readonly Host[] = this.#cluster.hosts.filter(isRunning)): string {
+    const places = hosts.map(({ address }) => `${address}:${this.#port}`)
+    return `postgresql://postgres:${PASSWORD}@${places.join()}/postgres?${TIMEOUTS}`
+  }
+
+  /** Runs one of PostgreSQL's clients against the database, and returns its output. */
+  async run(program: string, ...args: readonly string[]): Promise<string> {
+    const options = { maxBuffer: 1 << 28 }
+    const run = promisify(execFile)
+    return (await run(postgresProgram(program), [...args, this.url()], options)).stdout.trim()
+  }
+
+  /** Repeats a statement until the database answers. */
+  query(sql: string): Promise<string> {
+    return waitFor(`an answer to "${sql}"`, WAIT_MS, () =>
+      this.run('psql', '-qAtXc', sql).catch(() => undefined),
+    )
+  }
+
+  /** Throws if `pg_amcheck` finds a damaged table or index. */
+  async checkIntegrity(): Promise<void> {
+    await this.run('pg_amcheck', '--install-missing', '--heapallindexed')
+  }
+
+  /** Starts one client on each host. It goes on when its host is cut off from the others. */
+  startWriters(): void {
+    this.#writers = this.#cluster.hosts.map(
+      (host) => new RowWriter(this.url([host]), inNamespace(host.netns)),
+    )
+  }
+
+  async stopWriters(): Promise<void> {
+    await Promise.all(this.#writers.map((writer) => writer.stop()))
+  }
+
+  /** Returns the rows since `startWriters`, in the order of their acknowledgement. */
+  listRows(): readonly Row[] {
+    return this.#writers
+      .flatMap(({ rows }) => rows)
+      .toSorted((a, b) => a.acknowledgedMs - b.acknowledgedMs)
+  }
+
+  /** Waits for a row that is sent after this call. It can be limited to a new server. */
+  untilWritten(formerServer = ''): Promise<Row> {
+    const sinceMs = performance.now()
+    return waitFor('an acknowledged row', WAIT_MS, async () =>
+      this.listRows().find(({ sentMs, server }) => sentMs > sinceMs && server !== formerServer),
+    )
+  }
+
+  /** Returns the acknowledged rows that the database does not have. */
+  async listLost(): Promise<readonly Row[]> {
+    const rows = this.listRows()
+    const stored = new Set((await this.query('select id from rows')).split('\n'))
+    return rows.filter(({ id }) => !stored.has(id))
+  }
+
+  /** Returns the rows that a server took although a later server had answered already. */
+  listOverlapping(): readonly Row[] {
+    const rows = this.listRows()
+    const firsts = [...Map.groupBy(rows, ({ server }) => server).values()].flatMap(
+      ([first]) => first ?? [],
+    )
+    return rows.filter((row) =>
+      firsts
+        .slice(firsts.findIndex(({ server }) => server === row.server) + 1)
+        .some(({ acknowledgedMs }) => acknowledgedMs < row.sentMs),
+    )
+  }
+
+  until(what: string, holds: (status: Json) => unknown): Promise<Json> {
+    return untilVolume(this.#cluster, this.volume, what, holds)
+  }
+
+  /** Deletes the copies that earlier operations have left. Unfinished ones go by themselves. */
+  async discardCopies(): Promise<void> {
+    const { Copies } = await this.until('to be known', Boolean)
+    if (asList(Copies).some(({ Reason }) => Reason !== 'unfinished'))
+      await this.tsswarm('volume', 'discard', this.volume)
+    await this.until('to have one copy', ({ Copies }) => asList(Copies).length === 0)
+  }
+
+  /** Waits until no operation is under way, and returns the home. */
+  async home(): Promise<Host> {
+    const { Home } = await this.until('to be ready', ({ State }) => State === 'ready')
+    const { Node } = asJson(Home)
+    return defined(
+      this.#cluster.hosts.find(({ name }) => name === Node),
+      'the home is a host',
+    )
+  }
+}

@@ -1,0 +1,87 @@
+/**
+ * Builds an image from the host's PostgreSQL package. It stands in for the official image: it has
+ * the same volume, variables and stop signal, and creates a database if it finds none.
+ */
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import {
+  buildImage,
+  busyboxLayer,
+  formatDockerArchive,
+  type ImageFile,
+  imageFile,
+  listLibraries,
+} from '../../deploy/quickstart/image.ts'
+
+export const POSTGRES_IMAGE = 'postgres:17'
+export const POSTGRES_DATA = '/var/lib/postgresql/data'
+
+const PROGRAMS = ['postgres', 'initdb', 'psql', 'pg_isready', 'pg_dump']
+const MODULES = ['plpgsql', 'amcheck', 'dict_snowball']
+const ENTRYPOINT = `#!/bin/sh
+set -e
+chown postgres:postgres "$PGDATA"
+chmod 700 "$PGDATA"
+if [ ! -s "$PGDATA/PG_VERSION" ]; then
+  if [ -n "$POSTGRES_PASSWORD_FILE" ]; then cat "$POSTGRES_PASSWORD_FILE"; else echo "$POSTGRES_PASSWORD"; fi >/tmp/password
+  su postgres -c "$BIN/initdb --data-checksums --pwfile /tmp/password"
+  echo 'host all all all md5' >>"$PGDATA/pg_hba.conf"
+fi
+exec su postgres -c "exec $BIN/postgres -h '*' -k /var/run/postgresql"
+`
+
+/** Returns the path of a PostgreSQL program on this machine. */
+export function postgresProgram(name: string): string {
+  return join('/usr/lib/postgresql', findVersion(), 'bin', name)
+}
+
+/** Writes the image to an archive that `image load` reads. */
+export function writePostgresImage(path: string): void {
+  const version = findVersion()
+  const code = [
+    ...PROGRAMS.map(postgresProgram),
+    ...MODULES.map((name) => `/usr/lib/postgresql/${version}/lib/${name}.so`),
+  ]
+  const share = `/usr/share/postgresql/${version}`
+  const data = readdirSync(share, { recursive: true, encoding: 'utf8' })
+    .map((name) => join(share, name))
+    .filter(
+      (file) => !file.includes('/man/') && statSync(file, { throwIfNoEntry: false })?.isFile(),
+    )
+  const files = new Set([
+    ...code,
+    ...code.flatMap(listLibraries),
+    ...data,
+    '/usr/share/zoneinfo/UTC',
+  ])
+  const bin = postgresProgram('')
+  const image = buildImage({
+    name: POSTGRES_IMAGE,
+    layers: [
+      busyboxLayer(),
+      [
+        ...[...files].map((file) => imageFile(file.slice(1), readFileSync(file), 0o755)),
+        imageFile('etc/passwd', 'root:x:0:0::/root:/bin/sh\npostgres:x:999:999::/tmp:/bin/sh\n'),
+        imageFile('etc/group', 'root:x:0:\npostgres:x:999:\n'),
+        imageFile('entrypoint', ENTRYPOINT, 0o755),
+        ownFolder('/var/run/postgresql'),
+        ownFolder(POSTGRES_DATA),
+      ],
+    ],
+    config: {
+      Cmd: ['/entrypoint'],
+      Env: [`PATH=${bin}:/bin`, `BIN=${bin}`, `PGDATA=${POSTGRES_DATA}`],
+      StopSignal: 'SIGINT',
+      Volumes: { [POSTGRES_DATA]: {} },
+    },
+  })
+  writeFileSync(path, formatDockerArchive(image))
+}
+
+function findVersion(): string {
+  return String(Math.max(...readdirSync('/usr/lib/postgresql').map(Number)))
+}
+
+function ownFolder(path: string): ImageFile {
+  return { path: path.slice(1), kind: 'folder', mode: 0o700, uid: 999, gid: 999, content: '' }
+}
