@@ -74,3 +74,22 @@ test.each([
   expect(await first(true)).toBe('found')
   expect(await first(false)).toBe(isSent ? 'found' : 'permission-denied')
 })
+
+test.each([
+  ['io.tsswarm.public', false],
+  ['io.tsswarm.airgap', true],
+  ['io.tsswarm.unpublished', true],
+])(
+  'a node says that an image with the label %s may be in no registry: %s',
+  async (label, isUnpublished) => {
+    const content = { has: async () => true, read: async function* () {} }
+    const images = { listPulls: () => [], content } as unknown as Images
+    const shared = new SharedImages(clientOf(new Map([[label, 'x']])), images, '')
+    const { signal } = new AbortController()
+    const part = { image: `shop@${DIGEST}`, digest: '', offset: 0, isRefused: false }
+
+    const { value } = await shared.read(part, { hasCredentials: true, signal }).next()
+
+    expect(value).toMatchObject({ kind: 'found', isUnpublished })
+  },
+)

@@ -157,13 +157,13 @@ test('a node waits for a part and then gets all of it', async () => {
     asked.push(request)
     for (let progress = 0; progress < 3; progress++) yield { kind: 'waiting', progress }
     const chunks = chunksOf(data.subarray(0, 1_000_000), data.subarray(1_000_000))
-    yield { kind: 'found', digest: request.digest, mediaType: 'type', chunks }
+    yield { kind: 'found', digest: request.digest, mediaType: 'type', isUnpublished: true, chunks }
   })
   const peer = await findPeer(await identityOf('w2', root))
 
   const found = await peer.read({ ...part, offset: 7 }, signal)
 
-  expect(found).toMatchObject({ digest: 'sha256:a', mediaType: 'type' })
+  expect(found).toMatchObject({ digest: 'sha256:a', mediaType: 'type', isUnpublished: true })
   expect((await readAll(found.chunks)).equals(data)).toBe(true)
   expect(asked).toEqual([{ ...part, offset: 7 }])
 })

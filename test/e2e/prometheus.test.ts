@@ -19,7 +19,7 @@ import { silentLog } from '../../lib/log.ts'
 import { formatMetrics } from '../../node/metrics.ts'
 import { emptyIpamConfig } from '../../proto/gen/specs.ts'
 import { SMALL_WORLD, TestBackend } from '../backend.ts'
-import { network } from '../build.ts'
+import { network, storeWith } from '../build.ts'
 import { MEASURED_VOLUME, newLeaderMetrics } from '../leader-metrics.ts'
 import { asJson, asList } from './cluster.ts'
 
@@ -46,11 +46,7 @@ let metrics: Server
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'tsswarm-prometheus-'))
   const socket = join(folder, 'docker.sock')
-  const backend = new TestBackend({
-    ...SMALL_WORLD,
-    networks: [INGRESS],
-    volumes: [MEASURED_VOLUME],
-  })
+  const backend = new TestBackend({ ...SMALL_WORLD, networks: [INGRESS] })
   api = newApi({ backend, log: silentLog })
   await api.listen({ kind: 'unix', path: socket })
   await create(socket, '/networks/create', { Name: 'front', Driver: 'overlay' })
@@ -66,9 +62,11 @@ beforeAll(async () => {
     EndpointSpec: { Ports: [{ Name: 'http', TargetPort: 80, PublishedPort: 8080 }] },
   })
   const target = await findPort()
+  // The control loops of the backend would drop the volume's standbys, whose nodes it lacks.
+  const { volumes } = storeWith({ volumes: [MEASURED_VOLUME] }).view()
   metrics = createHttpServer((_request, response) => {
     response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4' })
-    response.end(formatMetrics(newLeaderMetrics(backend.store.view())))
+    response.end(formatMetrics(newLeaderMetrics({ ...backend.store.view(), volumes })))
   }).listen(target, '127.0.0.1')
   await once(metrics, 'listening')
   address = `127.0.0.1:${await findPort()}`
