@@ -63,7 +63,7 @@ describe('a file', () => {
     const written = volume.replace('FOLDER', basename(folder)).replace('UP', relative('', folder))
 
     expect((await swarm.deploy(fileOf(written))).err).toBe(
-      'note: web: ./a is sent along with the stack: its files are read-only, and changes in the container are not kept\n',
+      'note: web: ./a is sent along with the stack, so writes to it fail: for data, use a named volume, or else add :ro\n',
     )
     expect(filesOf()).toEqual(['/a 444 text'])
   })
@@ -127,8 +127,8 @@ test.each<readonly [string, Record<string, string>, string]>([
     {},
     './d does not exist, and the nodes do not have it: for data, use a named volume',
   ],
-  ['./d:/var/lib/postgresql/data', { 'd/a': 'x' }, './d looks like data'],
-  ['./pgdata:/x', { 'pgdata/a': 'x' }, 'if web only reads it, add :ro'],
+  ['./d:/var/lib/postgresql/data', { 'd/PG_VERSION': '17' }, './d looks like data'],
+  ['./pgdata:/x', { 'pgdata/a': '' }, 'if web only reads it, add :ro'],
   ['./d:/config', { 'd/a.yaml': 'x', 'd/app.db': 'x' }, 'looks like data'],
   ['./d:/x', { 'd/.gitkeep': '\n' }, 'looks like data'],
   ['./acme.json:/x', { 'acme.json': '{}' }, 'looks like data'],
@@ -158,12 +158,16 @@ test.each([
   )
 })
 
-test('a folder that one service writes for another is refused', async () => {
-  swarm = await StackSwarm.start({ files: { 'd/a': 'x' } })
-  const file =
-    'services:\n  a: { image: x, volumes: [./d:/d] }\n  b: { image: x, volumes: ["./d:/d:ro"] }'
+test.each(['', ':ro'])('a sent folder%s is read-only, so no write is lost', async (mode) => {
+  swarm = await StackSwarm.start({ files: { 'uploads/sample': 'x' } })
+  mkdirSync(swarm.pathOf('uploads/new'))
+  const { err } = await swarm.deploy(fileOf(`./uploads:/u${mode}`))
 
-  expect((await swarm.deploy(file)).err).toContain('./d is written by a and read by b')
+  expect(err.includes('writes to it fail')).toBe(mode === '')
+  expect(mountsOf()).toMatchObject([
+    { target: '/u', readOnly: true },
+    { target: '/u/new', readOnly: true },
+  ])
 })
 
 describe('a folder with data', () => {

@@ -154,26 +154,21 @@ function decide(
     throw project.refuse(['services', key, 'volumes', String(bind.index)], `${shown} ${obstacle}`)
   if (!isReadOnly)
     say(
-      'is sent along with the stack: its files are read-only, and changes in the container are not kept',
+      'is sent along with the stack, so writes to it fail: for data, use a named volume, or else add :ro',
     )
-  const place = { stack, path, target, isReadOnly }
+  const place = { stack, path, target }
   return { mounts: toFolderMounts(found, place), files: toSentFiles(found, place) }
 }
 
 /** Returns why the source cannot be sent, followed by the alternatives. */
 function findObstacle(sharers: readonly Bind[]): string | undefined {
   const forData = `for data, use a named volume, or ${ON_ONE_NODE}`
-  for (const bind of sharers) {
-    const { found, isReadOnly, key } = bind
+  for (const { source, found, isReadOnly, key } of sharers) {
     if (typeof found === 'string')
       return `${found}, and the nodes do not have it: ${forData}; other files belong into the image, or into configs or secrets`
     if (found.isFolder && found.files.length === 0) return `has no files: ${forData}`
-    if (isReadOnly) continue
-    const reader = sharers.find((other) => other.isReadOnly && other.key !== key)
-    const advice = `${forData}; if ${key} only reads it, add :ro, and it is sent along with the stack`
-    if (looksLikeData(bind, found)) return `looks like data, which a copy would not keep: ${advice}`
-    if (reader !== undefined && found.isFolder)
-      return `is written by ${key} and read by ${reader.key}, which copies would keep apart: ${advice}`
+    if (!isReadOnly && looksLikeData(source, found))
+      return `looks like data, which a copy would not keep: ${forData}; if ${key} only reads it, add :ro, and it is sent along with the stack`
   }
   return undefined
 }

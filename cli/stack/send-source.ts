@@ -1,7 +1,6 @@
 /** Converts a file or folder of the project to configs, secrets and mounts of a service. */
 import { createHash } from 'node:crypto'
 import { posix } from 'node:path'
-import { MIB } from '../../lib/amount.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { compact, type JsonObject } from '../../lib/json/json.ts'
 import { isPrivate, type Source, type SourceFile } from './read-source.ts'
@@ -9,8 +8,6 @@ import { isPrivate, type Source, type SourceFile } from './read-source.ts'
 const NAME_LENGTH_MAX = 64
 /** A config cannot be empty, but a template can expand to nothing. */
 const EMPTY_TEMPLATE = '{{""}}'
-/** What a container adds to a sent folder is kept in the node's memory. */
-const FOLDER_BYTES_MAX = 64 * MIB
 
 export type SentFile = {
   readonly kind: 'Config' | 'Secret'
@@ -23,7 +20,6 @@ type Place = {
   /** The source's path from the project's folder, which is the same in every checkout. */
   readonly path: string
   readonly target: string
-  readonly isReadOnly: boolean
 }
 
 export function toSentFiles(
@@ -47,17 +43,14 @@ export function toSentFiles(
 
 /**
  * Returns the tmpfs that hides the image's files at the target of a folder, as a bind mount does,
- * and one for each empty folder. None is read-only, or runc 1.0 could not mount the files in it.
+ * and one for each empty folder. They are read-only, because a write would be lost with the task.
  */
-export function toFolderMounts(
-  source: Source,
-  { target, isReadOnly }: Place,
-): readonly JsonObject[] {
-  const TmpfsOptions = { SizeBytes: FOLDER_BYTES_MAX, Mode: isReadOnly ? 0o555 : 0o1777 }
+export function toFolderMounts(source: Source, { target }: Place): readonly JsonObject[] {
   return (source.isFolder ? ['', ...source.emptyFolders] : []).map((path) => ({
     Type: 'tmpfs',
     Target: posix.join(target, path),
-    TmpfsOptions,
+    ReadOnly: true,
+    TmpfsOptions: { Mode: 0o555 },
   }))
 }
 

@@ -626,6 +626,28 @@ test('binds and tmpfs are mounted with their options', async () => {
   rmSync(folder, { recursive: true })
 })
 
+test('root cannot write to a read-only tmpfs with a config, but to a volume in it', async () => {
+  const script = 'exec 2>&1; cat /t/sub/conf; touch /t/new /t/sub/new /t/sub/conf /t/v/new; ls /t/v'
+  const task = newTask({
+    command: ['sh', '-c', script],
+    mounts: [
+      { type: 'tmpfs', target: '/t', readOnly: true },
+      { type: 'volume', target: '/t/v' },
+    ],
+    configs: [{ ...emptyFileReference, id: 'c', name: 'c', target: '/t/sub/conf', mode: 0o444 }],
+  })
+
+  await runtime.prepare(task, forever)
+  await runtime.start(task, new Map([['c', { data: Buffer.from('text\n'), isTemplate: false }]]))
+  await exitOf(task)
+
+  expect((await output(task)).split('\n')).toEqual([
+    'text',
+    ...['new', 'sub/new', 'sub/conf'].map((path) => `touch: /t/${path}: Read-only file system`),
+    'new',
+  ])
+})
+
 test('a bind includes submounts, can make them read-only, and can create its source', async () => {
   const folder = mkdtempSync('/var/tmp/tsswarm-bind-')
   mkdirSync(join(folder, 'below'))

@@ -143,6 +143,28 @@ export function withTmpfsOwner(mount: OciMount, owners: readonly TmpfsOwner[]): 
   return { ...mount, options: [...mount.options, `uid=${owner.uid}`, `gid=${owner.gid}`] }
 }
 
+/**
+ * Returns the mounts with every read-only tmpfs that holds other mounts made writable, and the paths
+ * that runc must make read-only afterwards. runc 1.0 cannot create mount points in a read-only tmpfs.
+ */
+export function deferReadOnly(given: readonly OciMount[]): {
+  readonly mounts: readonly OciMount[]
+  readonly readonlyPaths: readonly string[]
+} {
+  const deferred = given.filter(
+    ({ type, options, destination }) =>
+      type === 'tmpfs' &&
+      options.includes('ro') &&
+      given.some((other) => other.destination.startsWith(`${destination}/`)),
+  )
+  const mounts = given.map((mount) =>
+    deferred.includes(mount)
+      ? { ...mount, options: mount.options.filter((option) => option !== 'ro') }
+      : mount,
+  )
+  return { mounts, readonlyPaths: deferred.map(({ destination }) => destination) }
+}
+
 /** Removes the options that would clear the flags of a bind mount's source. */
 export function withSourceFlags(mount: OciMount): OciMount {
   if (mount.type !== 'bind' && !mount.options.some((option) => /^r?bind$/.test(option)))

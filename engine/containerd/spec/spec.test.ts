@@ -375,6 +375,16 @@ test('no bind mount has an option that clears the flags of its source', () => {
   expect(new Set(used)).toEqual(new Set(['rbind', 'rprivate', 'nosuid']))
 })
 
+test('a read-only tmpfs becomes read-only after the mounts in it, also in a privileged container', () => {
+  const tmpfs = { type: 'tmpfs', source: 'tmpfs', options: ['ro', 'mode=555'] }
+  const given = ['/a', '/a/b', '/a/bc'].map((destination) => ({ ...tmpfs, destination }))
+
+  const { linux, mounts } = spec({ spec: { privileged: true }, mounts: given })
+
+  expect(linux.readonlyPaths).toEqual(['/a'])
+  expect(mounts.slice(-3).map(({ options }) => options.includes('ro'))).toEqual([false, true, true])
+})
+
 test.each<[1 | 2, string, boolean]>([
   [1, '/data', true],
   [1, '/sys/fs/cgroup', false],

@@ -17,7 +17,7 @@ import type { ImageConfig } from '../../runtime/node-image.ts'
 import { listCapabilities, newCapabilitySets } from './capabilities.ts'
 import { ALL_ACCESS, type DeviceEdits } from './device-edits.ts'
 import { parseDeviceRule } from './device-rule.ts'
-import { withSourceFlags, withTmpfsOwner } from './mounts.ts'
+import { deferReadOnly, withSourceFlags, withTmpfsOwner } from './mounts.ts'
 import type { OciDeviceRule, OciMount, OciResources, OciSpec } from './oci.ts'
 import { isPlainAnnotation } from './reserved-names.ts'
 import { listRlimits, type RlimitCeilings } from './rlimits.ts'
@@ -157,6 +157,7 @@ export function newSpec(input: SpecInput): OciSpec {
     lastKnown: host.capabilityLast,
     held: host.capabilitiesHeld,
   })
+  const { mounts, readonlyPaths: readonlyMounts } = deferReadOnly(listMounts(input))
   return {
     ociVersion: '1.0.2',
     root: { path: 'rootfs', readonly: container.readOnly },
@@ -184,7 +185,7 @@ export function newSpec(input: SpecInput): OciSpec {
         ? {}
         : { apparmorProfile: isUnconfined ? UNCONFINED : host.apparmorProfile }),
     },
-    mounts: listMounts(input),
+    mounts,
     ...(Object.keys(hooks).length === 0 ? {} : { hooks }),
     ...(annotations.size === 0 ? {} : { annotations: Object.fromEntries(annotations) }),
     linux: {
@@ -200,7 +201,10 @@ export function newSpec(input: SpecInput): OciSpec {
         ...Object.fromEntries(container.sysctls),
       },
       maskedPaths: maskedPaths?.paths ?? (privileged ? [] : MASKED_PATHS),
-      readonlyPaths: readonlyPaths?.paths ?? (privileged ? [] : listReadonlyPaths(input)),
+      readonlyPaths: [
+        ...(readonlyPaths?.paths ?? (privileged ? [] : listReadonlyPaths(input))),
+        ...readonlyMounts,
+      ],
       rootfsPropagation: input.rootPropagation,
       ...newSeccomp(container, { ...host, capabilities }),
     },
