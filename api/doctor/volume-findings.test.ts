@@ -6,6 +6,7 @@ import type { View } from '../../manager/store/view.ts'
 import type { Node, Task, VolumeSupport } from '../../proto/gen/objects.ts'
 import {
   emptyBackupSettings,
+  emptyDisconnect,
   emptyMount,
   emptyVolumeSettings,
   type VolumeSettings,
@@ -41,6 +42,7 @@ type Scene = {
   readonly h1?: Part<Node> | 'removed'
   readonly h2?: Part<Node>
   readonly task?: Part<Task>
+  readonly isFenced?: boolean
   readonly waits?: boolean | 'unset'
 }
 
@@ -53,13 +55,14 @@ function has(support: Partial<VolumeSupport>): Part<Node> {
   return { description: { volumeSupport: { ...all, ...support } } }
 }
 
-function viewOf({ volume, h1 = {}, h2 = {}, task: part, waits = true }: Scene): View {
+function viewOf({ volume, h1 = {}, h2 = {}, task: part, waits = true, isFenced }: Scene): View {
+  const disconnect = isFenced ? { ...emptyDisconnect, stopAfterMs: 10_000 } : undefined
   const host = (id: string, given: Part<Node>): Node => node({ id, ...has({}), ...given })
   const status = { state: 'running' } as const
   return storeWith({
     clusters: [cluster({ spec: { waitsForVolumes: waits === 'unset' ? undefined : waits } })],
     nodes: [...(h1 === 'removed' ? [] : [host('h1', h1)]), host('h2', h2)],
-    services: [service({ id: 'db', spec: { task: SPEC } })],
+    services: [service({ id: 'db', spec: { task: { ...SPEC, disconnect } } })],
     tasks: [task({ serviceId: 'db', nodeId: 'h1', spec: SPEC, status, ...part })],
     volumes: [{ ...DATA, ...volume }],
   }).view()
@@ -225,8 +228,13 @@ test.each<[string, Scene, RegExp]>([
   ],
   [
     'a standby beyond max-loss',
-    { volume: withStandby(31_000, { maxLossMs: 30_000 }) },
+    { volume: withStandby(31_000, { maxLossMs: 30_000 }), isFenced: true },
     /^problem .* cannot take over by itself: .* max-loss is 30s/,
+  ],
+  [
+    'max-loss without a fence',
+    { volume: withStandby(1_000, { maxLossMs: 30_000 }) },
+    /^problem .* would not fail over, because service db has no fence \| .*stop-after 10s db/,
   ],
   [
     'a hindrance',

@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { VolumeSwarm, type Wanted } from '../../test/volume-swarm.ts'
+import { listVolumeProblems } from '../model/volumes/problems.ts'
 
 const MANUAL = { standbys: 1, intervalMs: 5_000 }
 const FENCED = { disconnect: { stopAfterMs: 10_000 } }
@@ -139,6 +140,17 @@ describe('a failover', () => {
     expect(swarm.volume()).toMatchObject({ nodeId: 'n1', hindrance: expect.stringMatching(reason) })
     expect(swarm.reasons('db')).toEqual([expect.stringMatching(reason)])
   })
+})
+
+test('a second volume without max-loss is a problem while the home is still up', () => {
+  const swarm = withDatabase()
+  const listMessages = (): readonly string[] =>
+    listVolumeProblems(swarm.view, swarm.volume(), 0).map(({ message }) => message)
+  expect(listMessages()).toEqual([])
+
+  swarm.create('app', { mounts: ['data', 'files'], task: FENCED })
+
+  expect(listMessages()).toEqual([expect.stringContaining('volume files, which has no max-loss')])
 })
 
 describe('a promotion', () => {

@@ -121,6 +121,11 @@ export function listUserServices(view: View, volumes: readonly SwarmVolume[]): r
   return [...ids].flatMap((id) => view.services.get(id) ?? [])
 }
 
+/** Returns the users whose tasks go on running on a node that is cut off. */
+export function listUnfencedUsers(view: View, volumes: readonly SwarmVolume[]): readonly Service[] {
+  return listUserServices(view, volumes).filter(({ spec }) => !spec?.task?.disconnect?.stopAfterMs)
+}
+
 /** Returns the volume, followed by all that must have the same home because they share tasks. */
 export function listGroup(view: View, first: SwarmVolume): readonly SwarmVolume[] {
   const group = new Map([[first.id, first]])

@@ -154,16 +154,23 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
 
 /** Says what a user can do about a volume whose home is down or was removed. */
 export function adviseOnLostHome(view: View, volume: SwarmVolume): string {
-  const { name, nodeId, standbys, backups } = volume
-  const hasCopy = standbys.some(({ snapshot }) => snapshot !== '')
-  const command = hasCopy
-    ? `switch to its standby with 'tsswarm volume promote ${name}'`
-    : backups?.snapshot
-      ? `restore its backup with 'tsswarm volume restore ${name} --replace'`
-      : `give up its data with 'tsswarm volume adopt ${name} NODE --empty'`
+  const { name, nodeId } = volume
+  const command = adviseOnLostData(volume)
   return view.nodes.get(nodeId) === undefined
     ? `if the host has joined again, run 'tsswarm volume adopt ${name} NODE', or else ${command}`
     : `start that node, or ${command}`
+}
+
+/** Names the way out that loses least. `upHome` is the name of a home that is up without its copy. */
+export function adviseOnLostData(
+  { name, standbys, backups }: SwarmVolume,
+  upHome?: string,
+): string {
+  if (standbys.some(({ snapshot }) => snapshot !== ''))
+    return `switch to its standby with 'tsswarm volume promote ${name}${upHome ? ' --force' : ''}'`
+  return backups?.snapshot
+    ? `restore its backup with 'tsswarm volume restore ${name} --replace'`
+    : `give up its data with 'tsswarm volume adopt ${name} ${upHome ?? 'NODE'} --empty'`
 }
 
 function listExternal(view: View, task: Task): readonly string[] {

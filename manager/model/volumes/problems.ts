@@ -9,6 +9,7 @@ import type { Standby, SwarmVolume, VolumeOutcome } from '../../../proto/gen/vol
 import { isWanted } from '../../../proto/task-state.ts'
 import { getIntervalMs, needsHome, wantsSnapshots } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
+import { isJob } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { getState } from '../task.ts'
@@ -18,12 +19,13 @@ import {
   isHomeLost,
   isNodeUp,
   listGroup,
+  listUnfencedUsers,
   listUserServices,
   listUserTasks,
   nameOfNodeId,
   waitsForHome,
 } from './homes.ts'
-import { adviseOnLostHome, describeHome, UNDER_WAY } from './placement.ts'
+import { adviseOnLostData, adviseOnLostHome, describeHome, UNDER_WAY } from './placement.ts'
 import { describeOutcome, findReplacement } from './replaced-data.ts'
 
 export type VolumeProblem = {
@@ -65,6 +67,7 @@ export function listVolumeProblems(
           checkPrograms,
           checkHindrance,
           checkAutomatic,
+          checkFailover,
           checkStandbys,
           checkBackups,
           checkSpace,
@@ -77,8 +80,9 @@ export function listVolumeProblems(
 /** Returns the problem of a task that waits because an external volume does not exist. */
 export function findExternalProblem(task: Task): VolumeProblem | undefined {
   const isWaiting = isWanted(task.desiredState) && getState(task) === 'pending'
-  const [reason] = /(?<=\().*external volume .*(?=\))/.exec(task.status?.error ?? '') ?? []
-  if (!isWaiting || reason === undefined) return undefined
+  const error = task.status?.error ?? ''
+  const reason = error.slice(error.indexOf('(') + 1, error.lastIndexOf(')'))
+  if (!isWaiting || !reason.includes('external volume ')) return undefined
   return stoppage(
     `service ${task.serviceAnnotations?.name} waits, because ${reason}`,
     "create it on a node with 'tsswarm volume create', restore it with 'tsswarm volume restore', or correct its name",
@@ -122,7 +126,7 @@ const checkReplacement: Check = (view, volume, wallMs) => {
 
 /** A task finds a missing copy at once. Without a task, the next measurement finds it. */
 const checkCopy: Check = (view, volume) => {
-  const { name, nodeId, failures, standbys, backups } = volume
+  const { name, nodeId, failures } = volume
   const home = view.nodes.get(nodeId)
   if (home !== undefined && !isNodeUp(view, nodeId)) return []
   const tasks = volume.users.flatMap((user) => [...listUserTasks(view, user)])
@@ -143,18 +147,13 @@ const checkCopy: Check = (view, volume) => {
   const node = nameOfNodeId(view, nodeId)
   if (stuck === undefined && tasks.some((task) => getState(task) === 'running'))
     return [problem(`${node} cannot check volume ${name}: ${error}`, `see the log of ${node}`)]
-  const command = standbys.some(({ snapshot }) => snapshot !== '')
-    ? `switch to its standby with 'tsswarm volume promote ${name} --force'`
-    : backups?.snapshot
-      ? `restore its backup with 'tsswarm volume restore ${name} --replace'`
-      : `give up its data with 'tsswarm volume adopt ${name} ${node} --empty'`
   return [
     stoppage(
       `${node} has no usable copy of volume ${name}: ${error}`,
       // The node's error may name the commands already.
       error.includes("'tsswarm ")
         ? ''
-        : `if a disk is missing there, mount it again, or else ${command}`,
+        : `if a disk is missing there, mount it again, or else ${adviseOnLostData(volume, node)}`,
     ),
   ]
 }
@@ -251,6 +250,33 @@ function isStillDue(view: View, volume: SwarmVolume, { cause }: VolumeOutcome): 
     default:
       return cause satisfies never
   }
+}
+
+/** Finds what would prevent a failover. Once the home is lost, the volume's hindrance says it. */
+const checkFailover: Check = (view, volume) => {
+  if (!volume.settings?.maxLossMs || isHomeLost(view, volume)) return []
+  const group = listGroup(view, volume)
+  const start = `volume ${volume.name} has max-loss, but would not fail over, because`
+  return [
+    // A job is an obstacle only while it runs.
+    ...listUnfencedUsers(view, group)
+      .filter((service) => !isJob(service))
+      .map(({ spec }) => spec?.annotations?.name)
+      .map((name) =>
+        problem(
+          `${start} service ${name} has no fence`,
+          `run 'tsswarm service update --disconnect-stop-after 10s ${name}'`,
+        ),
+      ),
+    ...group
+      .filter(({ settings }) => !settings?.maxLossMs)
+      .map(({ name }) =>
+        problem(
+          `${start} its tasks also use volume ${name}, which has no max-loss`,
+          `give ${name} a standby and max-loss too, or run 'tsswarm volume set ${name} --per-node' if it is a cache`,
+        ),
+      ),
+  ]
 }
 
 const checkStandbys: Check = (view, volume, wallMs) => {
