@@ -96,7 +96,7 @@ export function withScopeLabels(caller: ApiCaller, change: Change): Change {
 }
 
 /** Returns the grants that a caller needs to read from or write to a destination. */
-export function listDestinationGrants(
+function listDestinationGrants(
   view: View,
   caller: ApiCaller,
   destination: BackupDestination | undefined,

@@ -210,6 +210,18 @@ describe('a role', () => {
     expect((await (await withRole(...READ, ...permissions, needed))(path, body)).status).toBe(200)
   })
 
+  test.each([
+    ['service:read', `GET ${VOLUMES}`, 200],
+    ['service:update', `POST ${VOLUMES}/included/set`, 200],
+    ['service:update', `POST ${VOLUMES}/none/backup`, 404],
+    ['service:delete', `POST ${VOLUMES}/none/forget`, 404],
+  ])('with %s needs no permission for data to %s', async (permission, request, status) => {
+    const others = ['service:create', 'service:logs', 'node:read', 'volume:read', 'volume:delete']
+
+    await expectDenial((await withRole(...others))(request), 'lacks the permission data:')
+    expect((await (await withRole(permission, 'node:read'))(request)).status).toBe(status)
+  })
+
   test('that only creates services declares no settings', async () => {
     const ask = await withRole(...READ, 'service:create')
     const spec = specOf('shop', 'kept', mounting('shop_kept'))
