@@ -157,7 +157,7 @@ export class VolumeSwarm extends Orchestration {
   }
 
   ask(action: VolumeChange['action'], name = 'data'): Handled['reply'] {
-    return this.send({ kind: 'volumeChange', volumeChange: { name, action } })
+    return this.send({ kind: 'volumeChange', volumeChange: { name, action, version: undefined } })
   }
 
   set(settings: Partial<VolumeSettings>, name = 'data'): void {

@@ -32,6 +32,7 @@ const OPERATION: Properties = {
 export const VOLUME_STATUS_SCHEMA: JsonObject = objectOf(
   {
     Name: text,
+    Version: objectOf({ Index: { ...integer, description: '0 if the managers do not store it' } }),
     State: { ...text, enum: VOLUME_STATES },
     Nodes: { ...listOf(PLACE), description: 'the nodes that report a volume of this name' },
     Labels: { type: 'object', additionalProperties: text },

@@ -52,6 +52,7 @@ export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: numbe
   const { name, nodeId, usage, declared } = volume
   return {
     Name: name,
+    Version: { Index: volume.meta?.version ?? 0 },
     State: getState(view, known),
     Home: nodeId === '' ? undefined : placeToJson(view, nodeId),
     Nodes: nodeIds.map((id) => placeToJson(view, id)),

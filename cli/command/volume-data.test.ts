@@ -307,6 +307,24 @@ describe('set', () => {
     expect(at(await getStatus(), 'Settings')).toEqual(settings)
   })
 
+  test.each(['data', 'new'])('keeps a change to %s that comes after its read', async (name) => {
+    await startDatabase()
+    const { backend } = swarm
+    const write = backend.write.bind(backend)
+    backend.write = async (...request) => {
+      backend.write = write
+      await succeed(`volume set ${name} --keep-old 1h`)
+      return write(...request)
+    }
+
+    await succeed(`volume set ${name} ${TO}`)
+
+    expect(at(await getStatus(name), 'Settings')).toEqual({
+      KeepOld: 36e11,
+      Backup: { Destination: DESTINATION },
+    })
+  })
+
   test('warns that a declaration replaces the settings', async () => {
     await startDatabase('--mount src=cache,dst=/c,volume-per-node ')
 

@@ -1,7 +1,7 @@
 /** The API calls about the volumes of the whole swarm. */
 import { isCode } from '../../lib/errors.ts'
 import { type Json, type JsonObject, textAt, textsAt } from '../../lib/json/json.ts'
-import type { Client } from '../client.ts'
+import type { Client, Query } from '../client.ts'
 import type { Invocation } from '../command.ts'
 
 export const VOLUMES_PATH = '/tsswarm/v1/volumes'
@@ -27,8 +27,12 @@ export async function sendChange(
   name: string,
   action: string,
   body: JsonObject,
+  query: Query = {},
 ): Promise<string> {
-  const reply = await client.post(`${VOLUMES_PATH}/${encodeURIComponent(name)}/${action}`, { body })
+  const reply = await client.post(`${VOLUMES_PATH}/${encodeURIComponent(name)}/${action}`, {
+    body,
+    query,
+  })
   for (const warning of textsAt(reply, 'Warnings')) world.warn(`WARNING: ${warning}`)
   return textAt(reply, 'ID')
 }

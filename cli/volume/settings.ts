@@ -7,9 +7,11 @@ import {
   type Json,
   type JsonObject,
   listAt,
+  numberAt,
   objectAt,
   textAt,
 } from '../../lib/json/json.ts'
+import { retryOnConflict } from '../client.ts'
 import type { Flags, Invocation } from '../command.ts'
 import { parseBytes, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -32,9 +34,13 @@ export async function changeSettings(given: Invocation): Promise<void> {
   const name = args[0] ?? ''
   if (![...BACKUP_FLAGS, ...OTHER_FLAGS].some(flags.isGiven))
     throw usageError('name a setting to change')
-  const volume = await findVolume(client, name)
-  const settings = editSettings(objectAt(volume, 'Settings'), flags)
-  await sendChange(given, name, 'set', settings)
+  const { volume, settings } = await retryOnConflict(async () => {
+    const volume = await findVolume(client, name)
+    const settings = editSettings(objectAt(volume, 'Settings'), flags)
+    const version = String(numberAt(volume, 'Version', 'Index'))
+    await sendChange(given, name, 'set', settings, { version })
+    return { volume, settings }
+  })
   if (volume === undefined)
     world.warn(`WARNING: volume ${name} does not exist yet: the settings apply from its first use`)
   if (at(volume, 'Declared') !== undefined && listAt(volume, 'Users').length > 0)

@@ -11,7 +11,7 @@ import type { View } from '../store/view.ts'
 export function planRelease(view: View, nodeId: string, name: string): VolumeChange | undefined {
   const volume = findVolume(view, name)
   if (volume?.nodeId === nodeId)
-    return { name, action: { kind: 'forget', forget: { force: false } } }
+    return { name, action: { kind: 'forget', forget: { force: false } }, version: undefined }
   if (
     volume?.untidyNodeIds.includes(nodeId) &&
     volume.copies.some((copy) => copy.nodeId === nodeId)

@@ -30,11 +30,12 @@ import {
   findVolume,
   isNodeUp,
   listGroup,
-  listUserServices,
+  listUnfencedUsers,
   mayHaveVolume,
   nameOfNodeId,
 } from '../model/volumes/homes.ts'
 import { UNDER_WAY } from '../model/volumes/placement.ts'
+import { requireVersion } from '../store/change.ts'
 import type { Handle, Handled } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { beginPromotion, findUnfenced, listUnended, planPromotion } from './failover.ts'
@@ -47,9 +48,13 @@ import { findMissingTool, findUnfitness } from './targets.ts'
 /** The id of a backup, or enough of its beginning. */
 const BACKUP_ID = /^(?:[\da-f]{4,64})?$/
 
-export const handleVolumeChange: Handle<VolumeChange> = (view, { name, action }, context) => {
+export const handleVolumeChange: Handle<VolumeChange> = (view, request, context) => {
+  const { name, action, version } = request
   const moment = { ...context, view }
   checkVolume({ name, labels: new Map(), options: new Map() })
+  const stored = findVolume(view, name)
+  if (version !== undefined && (stored !== undefined || version !== 0))
+    requireVersion(stored ?? emptySwarmVolume, version)
   switch (action?.kind) {
     case 'set':
       return store(view, [set(moment, name, action.set)])
@@ -82,9 +87,7 @@ function set(moment: Moment, name: string, settings: VolumeSettings): SwarmVolum
   checkVolumeSettings(settings)
   refuseIf(findMissingSecret(view, listSecretNames(settings.backup?.destination)))
   if (settings.perNode) refuseBusy(volume)
-  const unfenced = listUserServices(view, [volume]).find(
-    ({ spec }) => !spec?.task?.disconnect?.stopAfterMs,
-  )?.spec?.annotations?.name
+  const unfenced = listUnfencedUsers(view, [volume])[0]?.spec?.annotations?.name
   if (settings.maxLossMs > 0 && unfenced !== undefined)
     refuseIf(
       `max-loss needs a fence, or two tasks could write at once: first run 'tsswarm service update --disconnect-stop-after 10s ${unfenced}'`,

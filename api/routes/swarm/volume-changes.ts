@@ -4,6 +4,7 @@
  */
 import type { Permission } from '../../../manager/model/access/access.ts'
 import type { VolumeChange } from '../../../proto/gen/volumes.ts'
+import { getVersion } from '../../query.ts'
 import { json, type Route } from '../../route.ts'
 import type { Shape } from '../../shape/shape.ts'
 import {
@@ -90,6 +91,7 @@ function newRoute(
     permission,
     answer: async (api, ask) => {
       const name = ask.params['name'] ?? ''
+      const version = ask.query.has('version') ? getVersion(ask.query) : undefined
       const action = await readAction({
         name,
         read: (shape) => readStrictly(shape, ask.body),
@@ -101,7 +103,7 @@ function newRoute(
       })
       const reply = await api.backend.write({
         kind: 'volumeChange',
-        volumeChange: { name, action },
+        volumeChange: { name, action, version },
       })
       return json({ ID: reply.id || undefined, Warnings: reply.warnings })
     },
@@ -109,6 +111,12 @@ function newRoute(
       id: `${kind}Volume`,
       summary,
       params: { name: 'name of the volume' },
+      query: {
+        version: {
+          description: 'refuses the request unless the volume still has this Version.Index',
+          schema: { type: 'integer' },
+        },
+      },
       success: {
         status: 200,
         description: 'the request is stored',

@@ -101,7 +101,10 @@ export class VolumeRequests {
   #change(name: string, action: Action): void {
     if (action.kind === 'discard' || action.kind === 'forget')
       this.#world.checkers.volumes.asksToDiscard(name)
-    this.#send({ kind: 'volumeChange', volumeChange: { name, action } }, `${action.kind} ${name}`)
+    this.#send(
+      { kind: 'volumeChange', volumeChange: { name, action, version: undefined } },
+      `${action.kind} ${name}`,
+    )
   }
 
   #send(body: NonNullable<WriteRequest['body']>, what: string = body.kind): void {
