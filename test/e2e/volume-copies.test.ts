@@ -159,6 +159,15 @@ test('a switch waits for running containers, and finishes after a crash between 
   expect(node.list('copies/db.unknown.*/_data/x')).toHaveLength(1)
 })
 
+test('an empty claim that a container holds up builds no copy, however often it is tried', async () => {
+  const node = await new VolumeNode('a').create(false)
+  node.users = [{ taskId: 'writer', names: [NAME], state: 'started' }]
+
+  await expect(claim(node, 2, { mode: 'empty' })).rejects.toThrow('container writer still runs')
+  await expect(claim(node, 2, { mode: 'empty' })).rejects.toThrow('container writer still runs')
+  expect(node.list('copies/*')).toEqual([])
+})
+
 test('a loop file is preallocated, has direct I/O, grows, and must exist', async () => {
   const node = await new VolumeNode('a').create(true)
   const image = join(node.directory, node.list('pools/db/*/image').join())

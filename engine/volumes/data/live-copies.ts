@@ -98,13 +98,15 @@ export class LiveCopies {
 
   /** Makes the files that the claim asks for the node's volume of this name. */
   async #provide(volume: LockedVolume, order: VolumeOrder): Promise<void> {
-    const { copies } = this.#options
+    const { copies, store } = this.#options
     const { volumeId: id, name, epoch, claim } = order
     const { mode = 'existing', fromEpoch = 0 } = claim ?? {}
     if (fromEpoch !== 0) return this.#putInPlace(volume, { id, name, epoch: fromEpoch })
     if (mode !== 'empty' && (await volume.adopt())) return
     if (mode === 'existing') throw newMissing(name, 'it has no volume of this name')
     if (!(await copies.isMade(order))) {
+      // Each attempt is a new job, so one that fails later would leave its copy behind.
+      await refuseWriters(store, name)
       await copies.stageEmpty(order)
       await copies.seal(order, newBlankRecord())
     }
