@@ -168,6 +168,14 @@ test('an empty claim that a container holds up builds no copy, however often it 
   expect(node.list('copies/*')).toEqual([])
 })
 
+test('a tidy job of managers that have gone back in time leaves a newer copy in place', async () => {
+  const node = await new VolumeNode('a').create(false)
+  await claim(node, 2, { mode: 'empty' })
+
+  await node.run({ kind: 'tidy', epoch: 1 })
+  await expect(node.open(1)).rejects.toThrow('a newer copy')
+})
+
 test('a loop file is preallocated, has direct I/O, grows, and must exist', async () => {
   const node = await new VolumeNode('a').create(true)
   const image = join(node.directory, node.list('pools/db/*/image').join())

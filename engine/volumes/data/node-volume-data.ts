@@ -158,7 +158,9 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     // The homes can be newer than the order.
     const isWanted = (epoch: number): boolean =>
       epoch === order.epoch || epoch === this.#homes.get(volumeId)?.epoch
-    await this.#live.retire(order, isWanted)
+    // At the home, a newer copy means that the managers have gone back in time. `open` reports it.
+    const isNewer = (epoch: number): boolean => order.epoch !== 0 && epoch > order.epoch
+    await this.#live.retire(order, (epoch) => isWanted(epoch) || isNewer(epoch))
     for (const epoch of order.discardEpochs)
       if (!isWanted(epoch)) await copies.discard(copies.folderOf(volumeId, epoch))
     await copies.discard(copies.folderOf(volumeId, 'staging'))
