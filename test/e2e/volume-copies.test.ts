@@ -176,6 +176,15 @@ test('a tidy job of managers that have gone back in time leaves a newer copy in 
   await expect(node.open(1)).rejects.toThrow('a newer copy')
 })
 
+test('a backup of plain files without a command is refused while a container runs', async () => {
+  const node = await new VolumeNode('a').create(false)
+  node.users = [{ taskId: 'writer', names: [NAME], state: 'started' }]
+
+  await expect(node.run({ kind: 'backup', epoch: 1, access: emptyBackupAccess })).rejects.toThrow(
+    'container writer still runs',
+  )
+})
+
 test('a loop file is preallocated, has direct I/O, grows, and must exist', async () => {
   const node = await new VolumeNode('a').create(true)
   const image = join(node.directory, node.list('pools/db/*/image').join())

@@ -8,7 +8,7 @@ import { findShownRecord, newBlankRecord } from '../volume-record.ts'
 import type { VolumeStore } from '../volume-store.ts'
 import type { Commands } from './commands.ts'
 import type { Copies } from './copies.ts'
-import type { LiveCopies } from './live-copies.ts'
+import { type LiveCopies, refuseWriters } from './live-copies.ts'
 import type { Pool } from './pools.ts'
 import { deleteSnapshots, takeSnapshot } from './snapshots.ts'
 
@@ -31,12 +31,14 @@ export class BackupJobs {
   }
 
   async backUp(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
-    const { host, backups } = this.#options
+    const { host, backups, store } = this.#options
     const { volumeId, name, epoch, keep } = order
     const request = { access: getAccess(order), name, volumeId, keep }
     await using live = await this.#options.live.read({ id: volumeId, name, epoch })
-    if (order.command.length > 0) await this.#runCommand(order, options.signal)
     const { data, subvolume } = live
+    if (order.command.length > 0) await this.#runCommand(order, options.signal)
+    // The managers have stopped the volume's tasks, but they cannot stop other containers.
+    else if (subvolume === undefined) await refuseWriters(store, name)
     if (subvolume === undefined) return await backups.backUp({ ...request, folder: data }, options)
     await this.#deleteSnapshot(volumeId, subvolume.pool)
     try {
