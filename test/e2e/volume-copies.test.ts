@@ -185,6 +185,27 @@ test('a backup of plain files without a command is refused while a container run
   )
 })
 
+test('plain volumes are measured one at a time', async () => {
+  const steps: string[] = []
+  const run = async (argv: readonly string[]) => {
+    if (argv[0] === 'du') steps.push('begin')
+    return runProgram(argv).finally(() => argv[0] === 'du' && steps.push('end'))
+  }
+  const node = await new VolumeNode('a', { host: { run } }).create(false)
+  const other = { volumeId: 'v2', name: 'other', epoch: 1 }
+  await node.run({
+    ...other,
+    kind: 'claim',
+    claim: { mode: 'any', fromEpoch: 0, isFirstUse: true },
+  })
+
+  await Promise.all([
+    node.run({ kind: 'measure', epoch: 1 }),
+    node.run({ ...other, kind: 'measure' }),
+  ])
+  expect(steps).toEqual(['begin', 'end', 'begin', 'end'])
+})
+
 test('a loop file is preallocated, has direct I/O, grows, and must exist', async () => {
   const node = await new VolumeNode('a').create(true)
   const image = join(node.directory, node.list('pools/db/*/image').join())

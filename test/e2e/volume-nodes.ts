@@ -34,7 +34,9 @@ import { newLocalPrograms } from '../local-programs.ts'
 export const NAME = 'db'
 export const SIZE_BYTES: number = 256 * MIB
 
-export type NodeSetup = Partial<Pick<NodeVolumeDataOptions, 'backups' | 'exec' | 'provideImage'>> &
+export type NodeSetup = Partial<
+  Pick<NodeVolumeDataOptions, 'backups' | 'exec' | 'host' | 'provideImage'>
+> &
   Pick<VolumeStoreOptions, 'engine'> & {
     /** Gives the node a disk of its own with this file system. */
     readonly disk?: 'btrfs' | 'tmpfs'

@@ -4,6 +4,7 @@
  */
 import { refusal } from '../../../lib/errors.ts'
 import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
+import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import type { VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { JobOptions, JobResult, VolumeData } from '../../runtime/volume-data.ts'
@@ -34,6 +35,8 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   readonly #backupJobs: BackupJobs
   readonly #images: WantedImages
   readonly #relief = new CoalescedRuns(() => this.#relieveAll())
+  /** A walk through a large volume takes long, and the keeper runs only a few commands at once. */
+  readonly #walks = new KeyedLock()
   #reliefTimer: NodeJS.Timeout | undefined
   #homes: ReadonlyMap<string, VolumeHome> = new Map()
   #peers: VolumePeers | undefined
@@ -146,7 +149,8 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     const pool = live.subvolume?.pool
     // A copy or a backup that was interrupted leaves a snapshot, which holds on to deleted data.
     if (pool !== undefined) await this.#pruneSnapshots(order)
-    if (pool?.image === undefined) return { usedBytes: await measureDiskUse(host, live.data) }
+    if (pool?.image === undefined)
+      return { usedBytes: await this.#walks.run('all', () => measureDiskUse(host, live.data)) }
     await pools.grow(pool, sizeBytes)
     const { freeBytes, totalBytes } = await readSpace(pool.root)
     return { usedBytes: totalBytes - freeBytes, capacityBytes: totalBytes }
