@@ -238,6 +238,15 @@ describe('a standby', () => {
     expect(b.list(SNAPSHOTS).map((path) => path.split('.').at(-1))).toEqual(['s1', 's2'])
   })
 
+  test('deletes the loop file that a crash has left unfinished', async () => {
+    const a = await new VolumeNode('a').create(true)
+    const b = new VolumeNode('b')
+    sh(b.directory, 'mkdir -p pools/db/loop-0/root; touch pools/db/loop-0/image.new')
+
+    await b.copy(a, round('s1'))
+    expect(b.list('pools/db/loop-0')).toEqual([])
+  })
+
   test('that has failed leaves no snapshot at the home after the next measurement', async () => {
     const a = await new VolumeNode('a').create(true, BIG)
     const b = new VolumeNode('b')

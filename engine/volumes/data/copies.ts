@@ -136,7 +136,8 @@ export class Copies {
       if (mounted.some(({ folder }) => folder === pool.folder)) {
         await deleteSnapshots(host, pool, isSpare)
         if (!(await pools.removeIfEmpty(pool))) remaining.push(pool)
-      } else if (listKept().length === 0) await this.#removeIfUnlinked(pool)
+      } else if (listKept().length === 0 || !(await exists(pool.image ?? pool.root)))
+        await this.#removeIfUnlinked(pool)
     }
     return remaining
   }
