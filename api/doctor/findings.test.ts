@@ -42,6 +42,7 @@ test.each<readonly [Partial<HostReport>, string]>([
   [{ freeBytes: 4 * GIB }, 'nearly full: 4.0 GiB free'],
   [{ freeInodes: 3 }, 'only has room for 3 more files'],
   [{ warnings: ['install conntrack'] }, 'install conntrack'],
+  [{ volumeWarnings: ['a copy was set aside'] }, 'a copy was set aside'],
   [{ damagedFiles: ['/s/containers/1'] }, '/s/containers/1 cannot be read'],
   [
     { damagedRecords: [{ name: 'volume db', reason: 'why', advice: '' }] },

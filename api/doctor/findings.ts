@@ -92,6 +92,9 @@ export function checkHost(report: HostReport): readonly Finding[] {
     ...report.damagedRecords.map(({ name, reason, advice }) =>
       problem('disk', `the record of ${name} is damaged: ${reason}`, advice),
     ),
+    ...report.volumeWarnings.map(
+      (message): Finding => ({ check: 'volumes', result: 'warning', message, advice: '' }),
+    ),
   ]
 }
 

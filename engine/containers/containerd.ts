@@ -417,6 +417,11 @@ export class ContainerdRuntime implements Runtime {
     return withRetriableErrors('list containers', () => this.#lifecycle.list())
   }
 
+  async listVolumeWarnings(): Promise<readonly string[]> {
+    const ofBackups = this.#options.volumeTools?.backups.listWarnings() ?? []
+    return [...((await this.volumeData?.listWarnings()) ?? []), ...ofBackups]
+  }
+
   async listDamaged(): Promise<readonly DamagedRecord[]> {
     const records = await listRecords(this.#client, CONTAINER_FILTERS)
     const containers = records.flatMap((record) => findRecordDamage(record) ?? [])

@@ -97,6 +97,8 @@ export interface Runtime {
   list(): Promise<readonly Container[]>
   /** Returns the containers and volumes whose records are damaged, for `tsswarm doctor`. */
   listDamaged?(): Promise<readonly DamagedRecord[]>
+  /** Returns what is wrong with volumes and backups, as far as the managers cannot know it. */
+  listVolumeWarnings?(): Promise<readonly string[]>
   /**
    * Pulls the image and creates the volumes and the container, but starts nothing. Throws a
    * SwarmError on failure. If the error is `retriable`, the same call may succeed later. Any other

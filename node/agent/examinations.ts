@@ -21,7 +21,7 @@ import { parseAddress } from '../io/address.ts'
 import { listDamagedFiles } from './damaged-files.ts'
 
 export type ExamineOptions = {
-  readonly runtime: Pick<Runtime, 'describe' | 'diagnosis' | 'listDamaged'>
+  readonly runtime: Pick<Runtime, 'describe' | 'diagnosis' | 'listDamaged' | 'listVolumeWarnings'>
   readonly stateDirectory: string
 }
 
@@ -95,6 +95,7 @@ async function reportHost(
     closedPorts,
     damagedFiles: listDamagedFiles(stateDirectory),
     damagedRecords: (await runtime.listDamaged?.()) ?? [],
+    volumeWarnings: (await runtime.listVolumeWarnings?.()) ?? [],
     freeBytes: disk.bavail * disk.bsize,
     totalBytes: disk.blocks * disk.bsize,
     freeInodes: disk.ffree,

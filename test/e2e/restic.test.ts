@@ -164,6 +164,26 @@ describe('a folder', () => {
     expect(await listIds(access)).toEqual([...former, made.snapshot])
   })
 
+  test('a failed prune is reported until the next backup has made up for it', async () => {
+    const broken = join(root, 'prune-is-broken')
+    const script = `case "$*" in *' prune') [ ! -e ${broken} ] || exit 1; esac; exec "$@"`
+    const own = newBackups(['sh', '-c', script, 'sh'])
+    const folder = newFolder('touch file')
+    const backUpKeeping = async (last: number): Promise<void> => {
+      const keep = { ...emptyBackupRetention, last }
+      await own.backUp(requestFor(access, { name: 'pruned', folder, keep }), options)
+      await own.settle()
+    }
+    writeFileSync(broken, '')
+    await backUpKeeping(0)
+    await backUpKeeping(1)
+    expect(own.listWarnings()).toEqual([expect.stringContaining(`removed from ${path}`)])
+
+    rmSync(broken)
+    await backUpKeeping(9)
+    expect(own.listWarnings()).toEqual([])
+  })
+
   test('a full disk fails a backup or a restore, and loses nothing', async () => {
     const disk = newSmallDisk()
     const small = to(disk)

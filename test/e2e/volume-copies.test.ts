@@ -206,6 +206,22 @@ test('plain volumes are measured one at a time', async () => {
   expect(steps).toEqual(['begin', 'end', 'begin', 'end'])
 })
 
+test('copies that the managers cannot know are kept and reported', async () => {
+  const node = await new VolumeNode('a').create(false)
+  node.data.setHomes([])
+  expect(await node.data.listWarnings()).toEqual([])
+
+  // The managers have forgotten the first volume, and then give out an epoch twice.
+  await claim(node, 1, { mode: 'empty' }, 'v2')
+  sh(node.directory, 'cp -a named/db copies/v2.1')
+  await claim(node, 2, { mode: 'empty' }, 'v2')
+
+  const folders = node.list('copies/*.unknown.*').map((path) => join(node.directory, path))
+  expect(folders).toHaveLength(2)
+  expect(await node.data.listWarnings()).toEqual(folders.map((f) => expect.stringContaining(f)))
+  expect(sh(node.directory, 'cat copies/db.unknown.*/_data/file')).toBe('one')
+})
+
 test('a loop file is preallocated, has direct I/O, grows, and must exist', async () => {
   const node = await new VolumeNode('a').create(true)
   const image = join(node.directory, node.list('pools/db/*/image').join())

@@ -33,4 +33,6 @@ export interface Backups {
   list(request: ListRequest, signal: AbortSignal): Promise<readonly StoredBackup[]>
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult>
   restore(request: RestoreRequest, options: JobOptions): Promise<BackupResult>
+  /** Describes the removals of old backups that have failed after their jobs had ended. */
+  listWarnings(): readonly string[]
 }

@@ -2,11 +2,12 @@
  * Removes backups from repositories. restic does that only under an exclusive lock, which it does
  * not get while any node backs up, and freeing the space can take long. The volume's tasks may be
  * stopped for the backup, so a job makes only one quick attempt, and the rest happens after the job.
- * A failure is only logged: it leaves more backups than were asked for, and the next job tries again.
+ * A failure is a warning: it leaves more backups than were asked for, and the next job tries again.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Backoff, backoffMs } from '../../../lib/backoff.ts'
 import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
+import { messageOf } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import { systemRandom } from '../../../lib/io/random.ts'
 import { type Json, listAt } from '../../../lib/json/json.ts'
@@ -26,6 +27,8 @@ export class Removals {
   /** The commands that wait or run, by repository and subject. A newer one replaces its like. */
   readonly #wanted = new Map<string, readonly string[]>()
   readonly #loops = new Set<Promise<void>>()
+  /** Why the last removal has failed, by repository. */
+  readonly #failures = new Map<string, string>()
 
   constructor(host: ResticHost, log: Log) {
     this.#host = host
@@ -47,6 +50,7 @@ export class Removals {
     try {
       await repository.run(['forget', '--json', ...choice], { onJson })
       if (isAnyRemoved) this.prune(access)
+      else this.repeatFailed(access)
     } catch {
       this.#runLater(access, subject, ['forget', '--prune', ...choice])
     }
@@ -55,6 +59,18 @@ export class Removals {
   /** Frees the space that no backup needs, as soon as no other restic uses the repository. */
   prune(access: BackupAccess): void {
     this.#runLater(access, 'prune', ['prune'])
+  }
+
+  /** Frees the space again if the last attempt has failed. */
+  repeatFailed(access: BackupAccess): void {
+    if (this.#failures.has(access.repository)) this.prune(access)
+  }
+
+  listWarnings(): readonly string[] {
+    return [...this.#failures].map(
+      ([repository, reason]) =>
+        `old backups could not be removed from ${repository} (${reason}): remove the cause, and the next backup tries again`,
+    )
   }
 
   /** Resolves when nothing is left to remove. */
@@ -68,6 +84,7 @@ export class Removals {
     const loop = this.#repeat(access, args, () => this.#wanted.get(key) === args)
       .catch((error) => {
         const { repository } = access
+        this.#failures.set(repository, messageOf(error))
         this.#log.warn({ repository, error }, 'old backups could not be removed')
       })
       .finally(() => {
@@ -85,8 +102,9 @@ export class Removals {
     // The end of the daemon ends the programs, and nothing else needs to.
     const { signal } = new AbortController()
     const run = async (): Promise<void> => {
-      if (isWanted())
-        await withRepository(this.#host, access, signal, (each) => each.runUnlocking(args))
+      if (!isWanted()) return
+      await withRepository(this.#host, access, signal, (each) => each.runUnlocking(args))
+      this.#failures.delete(access.repository)
     }
     for (let attempt = 1; ; attempt++) {
       try {

@@ -93,6 +93,7 @@ export class ResticBackups implements Backups {
           '--group-by=host',
           ...policy,
         ])
+      else this.#removals.repeatFailed(access)
       return { snapshot, bytes }
     })
   }
@@ -104,6 +105,10 @@ export class ResticBackups implements Backups {
       const bytes = await restoreInto(this.#host.programs, repository, { id, folder }, options)
       return { snapshot: id.slice(0, ID_LENGTH), bytes }
     })
+  }
+
+  listWarnings(): readonly string[] {
+    return this.#removals.listWarnings()
   }
 
   /** Resolves when the old backups that earlier calls gave up have been removed. */

@@ -27,6 +27,8 @@ export type CopiesOptions = {
 /** The beginnings of the names of folders that are being deleted, without and with snapshots. */
 const DISCARDED = '.discarded.'
 const REMOVED = '.removed.'
+/** Marks the name of a copy that no order will ever name. */
+const UNKNOWN = '.unknown.'
 const NAME_LENGTH_MAX = 200
 
 export class Copies {
@@ -89,16 +91,22 @@ export class Copies {
     await syncFolders(this.#options.directory)
   }
 
-  /** Moves a volume's folder to the copies. */
-  async setAside(folder: string): Promise<void> {
+  /** Moves a folder to the copies. Only a copy of this volume gets a name that orders can find. */
+  async setAside(folder: string, volumeId: string): Promise<void> {
     const marker = await findMarker(folder)
     const volume = basename(folder)
     const to =
-      marker === undefined
-        ? join(this.directory, `${volume.slice(0, NAME_LENGTH_MAX)}.unknown.${Date.now()}`)
-        : this.folderOf(marker.volumeId, marker.epoch)
+      marker?.volumeId === volumeId
+        ? this.folderOf(volumeId, marker.epoch)
+        : join(this.directory, `${volume.slice(0, NAME_LENGTH_MAX)}${UNKNOWN}${Date.now()}`)
     await this.#moveTo(folder, to)
     this.#options.log.info({ volume, folder: to }, 'set a copy of a volume aside')
+  }
+
+  /** Returns the folders that were set aside, and that only the operator can delete. */
+  async listUnknown(): Promise<readonly string[]> {
+    const entries = (await listEntries(this.directory)).filter((each) => each.includes(UNKNOWN))
+    return entries.toSorted().map((entry) => join(this.directory, entry))
   }
 
   /** Deletes a copy, if it exists. */
@@ -163,7 +171,7 @@ export class Copies {
   async #moveTo(from: string, to: string): Promise<void> {
     await mkdir(this.directory, { recursive: true, mode: 0o700 })
     // Managers that were restored from a backup can give out an epoch for the second time.
-    if (await exists(to)) await rename(to, `${to}.${Date.now()}`)
+    if (await exists(to)) await rename(to, `${to}${UNKNOWN}${Date.now()}`)
     await rename(from, to)
     await syncFolders(...new Set([this.directory, dirname(from)]))
   }

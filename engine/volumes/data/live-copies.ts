@@ -92,7 +92,7 @@ export class LiveCopies {
     return this.#options.store.withLock(order.name, async (volume) => {
       const marker = await findMarker(volume.folder)
       if (marker?.volumeId === order.volumeId && !isWanted(marker.epoch))
-        await this.#setAside(volume, order.name)
+        await this.#setAside(volume, { id: order.volumeId, name: order.name })
     })
   }
 
@@ -120,17 +120,17 @@ export class LiveCopies {
     const copy = copies.folderOf(wanted.id, wanted.epoch)
     if (!(await holds(copy, wanted)))
       throw newMissing(wanted.name, 'its disk may have been replaced')
-    if (await exists(folder)) await this.#setAside(volume, wanted.name)
+    if (await exists(folder)) await this.#setAside(volume, wanted)
     await mkdir(dirname(folder), { recursive: true })
     await rename(copy, folder)
     await syncFolders(dirname(folder), copies.directory)
     volume.changed()
   }
 
-  async #setAside(volume: LockedVolume, name: string): Promise<void> {
+  async #setAside(volume: LockedVolume, { id, name }: Omit<CopyName, 'epoch'>): Promise<void> {
     await refuseWriters(this.#options.store, name)
     await volume.unmount()
-    await this.#options.copies.setAside(volume.folder)
+    await this.#options.copies.setAside(volume.folder, id)
     volume.changed()
   }
 

@@ -118,6 +118,13 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
       await this.#copies.remove(folder)
   }
 
+  async listWarnings(): Promise<readonly string[]> {
+    return (await this.#copies.listUnknown()).map(
+      (folder) =>
+        `${folder} holds files that were in the way of a volume, and no task uses them: save what you need from its folder _data, and then delete it`,
+    )
+  }
+
   /** Finishes the deletions that the last daemon began. */
   async clean(): Promise<void> {
     await this.#copies.sweep().catch((error: unknown) => {
