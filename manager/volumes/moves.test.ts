@@ -280,6 +280,18 @@ describe('a drain', () => {
     ])
   })
 
+  test('names the setting that keeps the home from sending its volumes', () => {
+    const home = volumeNode('n1')
+    const description = home.description && { ...home.description, imagePort: 0 }
+    const nodes = [{ ...home, description }, volumeNode('n2')]
+    const swarm = withDatabase({}, new VolumeSwarm({ nodes }))
+
+    swarm.setAvailability('n1', 'drain')
+    swarm.pass(61 * MINUTE_MS)
+
+    expect(swarm.reasons('db')).toEqual([expect.stringContaining('setting image-exchange')])
+  })
+
   test('stops a task that is pinned to the node', () => {
     const swarm = withDatabase({ on: 'n1' })
 

@@ -90,7 +90,9 @@ export function findCopyObstacle(
       return [
         home && findMissingTool(home, [tool]),
         findMissingTool(target, wants ? [tool, 'btrfs'] : [tool]),
-        isClosed ? `${nameOfNode(home)} has not opened its port for other nodes` : undefined,
+        isClosed
+          ? `${nameOfNode(home)} has not opened its port for other nodes: turn its setting image-exchange on, and free that port`
+          : undefined,
         findOtherUser(view, volume, volume.nodeId),
       ]
     })
