@@ -98,6 +98,24 @@ ls /usr/local/bin /opt
   expect(parts[2]).toMatch(/^Removed tsswarm\. [^\n]*\n\/opt:\n\n\/usr\/local\/bin:\n$/)
 }, 180_000)
 
+test('the uninstaller unmounts the loop files of volumes, and says how to read them', () => {
+  const output = run(`
+pool=/var/lib/tsswarm/volumes/pools/db/loop-1
+mkdir -p $pool/root $pool/../loop-unmounted/root
+truncate -s 32m $pool/image
+mkfs.btrfs -q --mixed $pool/image >/dev/null
+mount -o loop $pool/image $pool/root
+echo rows >$pool/root/file
+$install --uninstall >/run/said
+ls $pool/root
+until_true sh -c "! losetup --associated $pool/image | grep ."
+sed -n 's/.*To read it, run: //p' /run/said | sh -e
+cat $pool/root/file
+`)
+
+  expect(output).toBe('rows\n')
+})
+
 test('the installer installs missing optional packages, and goes on without them', () => {
   // The shell code below hides programs such as `docker-init` from the installer. It also replaces
   // apt-get with a stub that records the requested package.
