@@ -9,7 +9,7 @@ import {
   type VolumeHome,
   type VolumeOrder,
 } from '../proto/gen/volumes.ts'
-import { change, full, Host } from '../test/agent-host.ts'
+import { change, container, full, Host } from '../test/agent-host.ts'
 import { task } from '../test/build.ts'
 import { volumeMount } from '../test/volume-swarm.ts'
 import { Volumes } from './volumes.ts'
@@ -166,6 +166,21 @@ describe('a task', () => {
     ['that the managers have deleted', { removedIds: ['old'] }],
   ])('waits until a writer %s has stopped, however long that takes', (_name, next) => {
     const host = withSuccessor(user('old'), next)
+    host.wait(5_000)
+    const stopping = host.underway()
+
+    host.done('stop old')
+    host.wait(50)
+
+    expect(stopping).toEqual(['stop old'])
+    expect(host.underway()).toContain('start new')
+  })
+
+  test('waits until a container of which nothing is known has stopped', () => {
+    const host = new Host({ containers: [container('old', 'running')] })
+    host.run()
+    host.assign(full(1, [user('new')]))
+    host.done('prepare new')
     host.wait(5_000)
     const stopping = host.underway()
 

@@ -619,15 +619,17 @@ export class Worker {
   /**
    * Returns whether the task's volumes are open, and no task that should have ended can still write
    * to one of them. That task may belong to a removed service, which the managers do not wait for.
+   * If the agent has lost its state, it does not know what such a task's container mounts.
    */
   #mayWrite({ record: { task } }: Entry): boolean {
     const names = listVolumeMounts(task).map(({ name }) => name)
     if (names.length === 0) return true
     const isInTheWay = ({ record }: Entry): boolean =>
       isOverstaying(record) &&
-      listVolumeMounts(record.task).some(
-        ({ name, isWritable }) => isWritable && names.includes(name),
-      )
+      (record.task.spec === undefined ||
+        listVolumeMounts(record.task).some(
+          ({ name, isWritable }) => isWritable && names.includes(name),
+        ))
     return this.#volumes.findHomes(task) !== undefined && ![...this.#busy].some(isInTheWay)
   }
 
