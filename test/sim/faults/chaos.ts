@@ -126,6 +126,7 @@ export class Chaos {
     node.onAgentSaved = undefined
     node.disk.heal()
     node.runtime.heal()
+    node.volumes.closedUntilMs = 0
     this.#upgrade(node)
     this.#world.atlas.repair(node)
     this.#start(node)

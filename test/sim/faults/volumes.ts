@@ -2,6 +2,7 @@
  * Faults that strike the homes of volumes (class B in docs/contributing/simulator.md). The other
  * faults rarely last long enough for a failover, or hit the short phases of an operation.
  */
+import { localCaller } from '../../../manager/manager.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { SimNode } from '../sim-node.ts'
 import { drawBy } from '../workload/draw.ts'
@@ -11,6 +12,7 @@ import { crash } from './process.ts'
 
 export const volumeFaults: readonly Fault[] = [
   { name: 'home away', classes: ['B1'], weight: 15, act: takeHomeAway },
+  { name: 'home away after its standbys', classes: [], weight: 5, act: starveStandbys },
   { name: 'disk of volumes replaced', classes: ['B2'], weight: 2, act: replaceDisk },
   { name: 'crash in an operation', classes: [], weight: 6, act: crashInOperation },
   { name: 'home drained', classes: [], weight: 4, act: drainHome },
@@ -19,13 +21,33 @@ export const volumeFaults: readonly Fault[] = [
 /** The home loses power, is cut off, or has a daemon that hangs or is dead, for a long time. */
 function takeHomeAway(context: FaultContext): boolean {
   const { world, random, later } = context
-  const node = pickHome(
-    context,
-    ({ settings, standbys, nodeId }) =>
-      !!settings?.maxLossMs && standbys.length > 0 && nodeId !== world.findLeader()?.id,
-  )
+  const { name = '', nodeId = '' } = pickVolume(context) ?? {}
+  const node = world.nodes.get(nodeId)
+  if (node === undefined || !takeAway(context, node)) return false
+  // An impatient user promotes a standby before the old task is fenced.
+  const action = { kind: 'promote', promote: { nodeId: '', force: true } } as const
+  const body = { kind: 'volumeChange', volumeChange: { name, action } } as const
+  if (random.integer(3) === 0)
+    later(5_000 + random.integer(10_000), () =>
+      world.anyManager()?.write({ caller: localCaller, body }, false, () => undefined),
+    )
+  return true
+}
+
+/** Copies to the standbys fail for a while, and then the home goes away. */
+function starveStandbys(context: FaultContext): boolean {
+  const { world, random, later } = context
+  const volume = pickVolume(context)
+  const node = world.nodes.get(volume?.nodeId ?? '')
+  if (node === undefined || !volume?.settings?.maxLossMs) return false
+  node.volumes.closedUntilMs = world.schedule.nowMs + 10_000 + random.integer(90_000)
+  later(node.volumes.closedUntilMs - world.schedule.nowMs, () => takeAway(context, node))
+  return true
+}
+
+function takeAway({ world, random, later }: FaultContext, node: SimNode): boolean {
   // Without a quorum, nothing would happen while the home is away.
-  if (node === undefined || (node.manager && world.listManagers().length < 3)) return false
+  if (!node.isUp || (node.manager && world.listManagers().length < 3)) return false
   const awayMs = 40_000 + random.integer(60_000)
   const how = drawBy(random)('power', 'network', 'network', 'hang', 'daemon')
   if (how === 'hang') node.pause(awayMs)
@@ -77,21 +99,20 @@ function crashInOperation(context: FaultContext): boolean {
 
 function drainHome(context: FaultContext): boolean {
   const { world, random, later } = context
-  const id = pickHome(context, () => true)?.id
+  const id = pickVolume(context)?.nodeId
   if (id === undefined) return false
   setAvailability(world, id, 'drain')
   later(10_000 + random.integer(30_000), () => setAvailability(world, id, 'active'))
   return true
 }
 
-/** Picks the running home of a volume that is in use, and of a preferred one if there is one. */
-function pickHome(
-  { world, random }: FaultContext,
-  isPreferred: (volume: SwarmVolume) => boolean,
-): SimNode | undefined {
+/** Picks a volume that is in use and whose home runs. It prefers one that can fail over. */
+function pickVolume({ world, random }: FaultContext): SwarmVolume | undefined {
+  const isPreferred = ({ settings, standbys, nodeId }: SwarmVolume): boolean =>
+    !!settings?.maxLossMs && standbys.length > 0 && nodeId !== world.findLeader()?.id
   const used = [...world.checkers.reference.view().volumes.list()].filter(
     ({ users, nodeId }) => users.length > 0 && world.nodes.get(nodeId)?.isUp,
   )
   const volumes = used.some(isPreferred) ? used.filter(isPreferred) : used
-  return world.nodes.get(volumes[random.integer(Math.max(1, volumes.length))]?.nodeId ?? '')
+  return volumes[random.integer(Math.max(1, volumes.length))]
 }

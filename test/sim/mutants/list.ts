@@ -13,6 +13,7 @@ import { placementMutants } from './placement.ts'
 import { raftMutants } from './raft.ts'
 import { stackMutants } from './stacks.ts'
 import { updateMutants } from './updates.ts'
+import { volumeMutants } from './volumes.ts'
 
 export const allMutants: readonly Mutant[] = [
   ...raftMutants,
@@ -28,6 +29,7 @@ export const allMutants: readonly Mutant[] = [
   ...eventMutants,
   ...networkMutants,
   ...stackMutants,
+  ...volumeMutants,
 ]
 
 /**

@@ -29,6 +29,8 @@ export class VolumeHost implements RuntimeVolumes {
   homes: readonly VolumeHome[] = []
   /** Whether this is a second host with the identity of another one. It has none of its data. */
   isClone = false
+  /** Other nodes cannot read this host's volumes until this simulated time. */
+  closedUntilMs = 0
   readonly #world: World
   /** What each running container has mounted, by its task's id. */
   readonly #mounted = new Map<string, readonly Mounted[]>()

@@ -115,10 +115,11 @@ export class SimJob {
   }
 
   #findSource(): VolumeHost | undefined {
-    const { network, nodes } = this.#world
+    const { network, nodes, schedule } = this.#world
     const own = this.#host.nodeId
     const node = nodes.get(this.#order.source?.nodeId ?? '')
     if (node === undefined || !node.isUp || node.isPaused) return undefined
+    if (schedule.nowMs < node.volumes.closedUntilMs) return undefined
     return network.isCut(own, node.id) || network.isCut(node.id, own) ? undefined : node.volumes
   }
 

@@ -24,10 +24,13 @@ const WAIT_OF = 40
 export class VolumeRequests {
   readonly #world: World
   readonly #random: SeededRandom
+  /** One turn in this many has a request. Busy users leave no time for a failover. */
+  readonly #requestOf: number
 
   constructor(world: World) {
     this.#world = world
     this.#random = world.random.split('volume requests')
+    this.#requestOf = drawBy(this.#random)(1, 3, 10)
   }
 
   next(): void {
@@ -42,7 +45,7 @@ export class VolumeRequests {
       const spec = { ...cluster.spec, waitsForVolumes: true }
       const clusterUpdate = { ...emptyClusterUpdate, version: cluster.meta?.version ?? 0, spec }
       this.#send({ kind: 'clusterUpdate', clusterUpdate })
-    } else if (volume !== undefined) {
+    } else if (volume !== undefined && this.#random.integer(this.#requestOf) === 0) {
       const action = this.#draw(view, volume)
       const isRenamed = action.kind === 'restore' && !action.restore.replace
       this.#change(isRenamed ? drawBy(this.#random)(...VOLUME_NAMES) : volume.name, action)
