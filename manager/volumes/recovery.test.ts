@@ -18,6 +18,19 @@ test('the home can begin without data although it would not be chosen as a new h
   expect(() => adoptEmpty(swarm, 'n2')).toThrow('n2 has the availability pause')
 })
 
+test('a global task that waits for the data at the home does not prevent a new start', () => {
+  const swarm = new VolumeSwarm()
+  swarm.held.add('claim')
+  swarm.create('db')
+  swarm.create('exporter', { mode: 'global' })
+
+  adoptEmpty(swarm, 'n1')
+  swarm.release()
+
+  expect(swarm.volume()).toMatchObject({ nodeId: 'n1', epoch: 2, claim: undefined })
+  expect(() => adoptEmpty(swarm, 'n1')).toThrow('a service that keeps a copy on each node uses')
+})
+
 test('a standby that becomes the home with other data deletes its snapshots', () => {
   const swarm = new VolumeSwarm()
   swarm.create('db', { settings: { standbys: 1 } })

@@ -1,12 +1,14 @@
 /** Says whether a node can become the home of a group of volumes, and why not. */
 import type { Node, Task } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { compareTaskState } from '../../proto/task-state.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { wantsSnapshots } from '../../rules/volume-settings.ts'
 import { nameOfNode } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isHolding } from '../model/reservations.ts'
 import { couldAllRunOn } from '../model/room.ts'
+import { getState } from '../model/task.ts'
 import {
   isNodeUp,
   listUserServices,
@@ -55,9 +57,12 @@ export function findUnfitness(
   if (node.description?.diskFull) return `the disk of ${name} is full`
   // New data at the present home leaves the tasks where they are, so nothing about them refuses it.
   const isHome = volumes.every(({ nodeId }) => nodeId === node.id)
+  // At the home, a task that has not started may be waiting for this very data.
+  const counts = (task: Task): boolean =>
+    !isHome || compareTaskState(getState(task), 'starting') >= 0
   return (
     (isHome ? undefined : findMisfit(view, volumes, node)) ??
-    volumes.map((volume) => findOtherUser(view, volume, node.id)).find(Boolean)
+    volumes.map((volume) => findOtherUser(view, volume, node.id, counts)).find(Boolean)
   )
 }
 
@@ -110,13 +115,19 @@ function withCurrentSpec(view: View, task: Task): Task {
 }
 
 /** Such a task is not stopped for an operation, so it would write to a copy that is set aside. */
-function findOtherUser(view: View, volume: SwarmVolume, nodeId: string): string | undefined {
+function findOtherUser(
+  view: View,
+  volume: SwarmVolume,
+  nodeId: string,
+  counts: (task: Task) => boolean = () => true,
+): string | undefined {
   const task = volume.otherServiceIds
     .flatMap((id) => [...view.tasks.by('service', id)])
     .find(
       (each) =>
         each.nodeId === nodeId &&
         isHolding(each) &&
+        counts(each) &&
         listVolumeMounts(each).some(({ name }) => name === volume.name),
     )
   return (
