@@ -12,7 +12,7 @@ import { crash } from './process.ts'
 
 export const volumeFaults: readonly Fault[] = [
   { name: 'home away', classes: ['B1'], weight: 15, act: takeHomeAway },
-  { name: 'home away after its standbys', classes: [], weight: 5, act: starveStandbys },
+  { name: 'home away after its standbys', classes: [], weight: 15, act: starveStandbys },
   { name: 'disk of volumes replaced', classes: ['B2'], weight: 2, act: replaceDisk },
   { name: 'crash in an operation', classes: [], weight: 6, act: crashInOperation },
   { name: 'home drained', classes: [], weight: 4, act: drainHome },
@@ -40,7 +40,7 @@ function starveStandbys(context: FaultContext): boolean {
   const volume = pickVolume(context)
   const node = world.nodes.get(volume?.nodeId ?? '')
   if (node === undefined || !volume?.settings?.maxLossMs) return false
-  node.volumes.closedUntilMs = world.schedule.nowMs + 10_000 + random.integer(90_000)
+  node.volumes.closedUntilMs = world.schedule.nowMs + 20_000 + random.integer(100_000)
   later(node.volumes.closedUntilMs - world.schedule.nowMs, () => takeAway(context, node))
   return true
 }
