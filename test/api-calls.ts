@@ -327,6 +327,11 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'GET /tsswarm/v1/reservations': {},
   'GET /tsswarm/v1/volumes': { hasVolumes: true },
   'GET /tsswarm/v1/volumes/{name}': { id: 'shop_files', hasVolumes: true },
+  'GET /tsswarm/v1/volumes/{name}/backups': {
+    id: 'shop_files',
+    hasVolumes: true,
+    also: { 400: { id: 'shop_busy' }, 404: { query: 'node=none' } },
+  },
   ...Object.fromEntries(
     Object.entries<Calls>({
       set: {
