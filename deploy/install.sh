@@ -219,10 +219,15 @@ version=$("$here/bin/node" -p 'require(process.argv[1]).version' "$here/package.
   "$here/deploy/packages.sh" container-init:tini-static ||
   say 'Without such a program this host rejects tasks of services with "init: true".'
 
+# One run of apt is much faster than five. If it fails, the calls below install what they can.
+if command -v apt-get >/dev/null 2>&1; then
+  "$here/deploy/packages.sh" wg:wireguard-tools rsync:rsync btrfs:btrfs-progs restic:restic \
+    ssh:openssh-client || true
+fi
+
 "$here/deploy/packages.sh" wg:wireguard-tools ||
   say 'Without wg this host runs no tasks on encrypted networks.'
 
-# Each package is installed by itself, because some distributions lack one. RHEL has no btrfs.
 "$here/deploy/packages.sh" rsync:rsync ||
   say 'Without rsync this host cannot move volumes or keep standbys of them.'
 "$here/deploy/packages.sh" btrfs:btrfs-progs mkfs.btrfs:btrfs-progs losetup:mount ||
