@@ -1,4 +1,5 @@
 /** Claims, switches, measures and removes the copies of a volume on one node, with real btrfs. */
+import { once } from 'node:events'
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
@@ -245,6 +246,23 @@ test('a loop file that does not fit on the disk is refused, and leaves nothing',
 
   await expect(node.create(true)).rejects.toThrow(/volume db needs .* but only .* are free/)
   expect(node.list('named/* pools/*')).toEqual([])
+})
+
+test('a restore ends before it fills the disk of the node', async () => {
+  const backups: Pick<Backups, 'backUp' | 'restore'> = {
+    backUp: () => Promise.reject(refusal('unused')),
+    restore: async ({ folder }, { signal }) => {
+      sh(folder, 'head -c 64M /dev/zero > file')
+      await once(signal, 'abort')
+      throw signal.reason
+    },
+  }
+  const node = await new VolumeNode('a', { disk: 'tmpfs', backups }).create(false)
+
+  await expect(node.run({ kind: 'restore', epoch: 2, access: emptyBackupAccess })).rejects.toThrow(
+    'there is no space left for the restored files',
+  )
+  expect(node.sh('cat file')).toBe('one')
 })
 
 test("a Docker Engine's volume is claimed, measured and moved, and its files stay", async () => {

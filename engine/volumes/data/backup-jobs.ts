@@ -6,7 +6,7 @@ import type { JobOptions, JobResult } from '../../runtime/volume-data.ts'
 import type { Backups } from '../backup/backups.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
 import type { VolumeStore } from '../volume-store.ts'
-import type { Commands } from './commands.ts'
+import { type Commands, watchRoom } from './commands.ts'
 import type { Copies } from './copies.ts'
 import { type LiveCopies, refuseWriters } from './live-copies.ts'
 import type { Pool } from './pools.ts'
@@ -22,6 +22,8 @@ export type BackupJobsOptions = {
 }
 
 const OUTPUT_BYTES_MAX = 500
+const FULL =
+  'there is no space left for the restored files: free some space, or choose another node'
 
 export class BackupJobs {
   readonly #options: BackupJobsOptions
@@ -62,7 +64,13 @@ export class BackupJobs {
     if (await copies.isMade(order))
       await copies.discard(copies.folderOf(order.volumeId, order.epoch))
     const folder = await copies.stageEmpty(order)
-    const result = await backups.restore({ access, name, snapshot, folder }, options)
+    // Sparse files make the size unknown beforehand. A loop file has taken its room already.
+    const full = refusal(FULL, 'resource-exhausted')
+    using room = order.wantsSnapshots ? undefined : watchRoom(folder, full)
+    const signal = AbortSignal.any([options.signal, room?.signal ?? options.signal])
+    const result = await backups
+      .restore({ access, name, snapshot, folder }, { ...options, signal })
+      .catch((error: unknown) => Promise.reject(room?.signal.aborted ? full : error))
     // A backup has no labels. The copy gets those of the volume that it replaces, and of its mount.
     const { labels = new Map() } = (await findShownRecord(store.folderOf(order.name))) ?? {}
     await copies.seal(order, { ...newBlankRecord(), labels })

@@ -11,6 +11,7 @@ export type Space = { readonly freeBytes: number; readonly totalBytes: number }
 
 /** A copy leaves this much room on the node's disk, because the Raft log may be there too. */
 const RESERVE_BYTES = 128 * MIB
+const ROOM_CHECK_MS = 100
 
 /** Returns the command's output. Throws a SwarmError if the command fails. */
 export async function runCommand(host: Commands, argv: readonly string[]): Promise<string> {
@@ -69,4 +70,15 @@ export async function requireRoom(path: string, bytes: number, name: string): Pr
     'resource-exhausted',
     `volume ${name} needs ${formatDiskSize(bytes + RESERVE_BYTES)} in ${path}, but only ${formatDiskSize(freeBytes)} are free: free up space on the node`,
   )
+}
+
+/** Returns a signal that aborts with `reason` when the disk of `path` has only its reserve left. */
+export function watchRoom(path: string, reason: Error): Disposable & { signal: AbortSignal } {
+  const abort = new AbortController()
+  const check = async (): Promise<void> => {
+    const space = await readSpace(path).catch(() => undefined)
+    if (space !== undefined && space.freeBytes < RESERVE_BYTES) abort.abort(reason)
+  }
+  const timer = setInterval(check, ROOM_CHECK_MS)
+  return { signal: abort.signal, [Symbol.dispose]: () => clearInterval(timer) }
 }
