@@ -152,6 +152,9 @@ class Solo {
       for (let step = 0; step < 20 && this.#isFine; step++) this.#live(GOOD_MOODS, 100)
       this.#commit(Number.POSITIVE_INFINITY)
       unrest = findUnrest(this.#view) ?? this.#findStray()
+      // A request is refused if its node registers at the same moment.
+      if ([...this.#view.nodes.list()].some(({ spec }) => spec?.availability !== 'active'))
+        this.#activateNodes()
     }
     if (this.#isFine && unrest !== undefined) this.#violate(`${unrest}: not at rest`)
   }
@@ -396,10 +399,13 @@ class Solo {
 
   #heal(): void {
     this.#trace('heal')
-    for (const agent of this.#agents) {
-      agent.isCut = false
-      this.#editNode(agent.nodeId, (spec) => ({ ...spec, availability: 'active' }))
-    }
+    for (const agent of this.#agents) agent.isCut = false
+    this.#activateNodes()
+  }
+
+  #activateNodes(): void {
+    for (const { nodeId } of this.#agents)
+      this.#editNode(nodeId, (spec) => ({ ...spec, availability: 'active' }))
   }
 
   // The following methods send user requests.
