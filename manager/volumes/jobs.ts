@@ -218,6 +218,7 @@ function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob
       return {
         ...volume,
         claim: undefined,
+        formerEpochs: [],
         hasSnapshots: report.hasSnapshots,
         copies: without([volume.claim?.fromEpoch]),
         usage: { ...emptyVolumeUsage, askedBytes, nextMs: now + FIRST_MEASURE_MS },

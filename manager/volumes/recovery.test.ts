@@ -1,6 +1,7 @@
 /** Tests rare paths on the way back from a fault. The simulator reaches them only by chance. */
 import { expect, test } from 'vitest'
-import { VolumeSwarm } from '../../test/volume-swarm.ts'
+import { cluster } from '../../test/build.ts'
+import { holding, VolumeSwarm, volumeNode } from '../../test/volume-swarm.ts'
 
 function adoptEmpty(swarm: VolumeSwarm, nodeId: string): void {
   swarm.ask({ kind: 'adopt', adopt: { nodeId, empty: true, epoch: 0 } })
@@ -40,4 +41,33 @@ test('a standby that becomes the home with other data deletes its snapshots', ()
 
   const tidy = swarm.answered.find((order) => order.nodeId === nodeId && order.kind === 'tidy')
   expect(tidy).toMatchObject({ epoch: 2, keepSnapshots: expect.not.arrayContaining([snapshot]) })
+})
+
+test('files whose claim was overtaken stay listed, under both epochs that they may have', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('db')
+  swarm.put(volumeNode('n1', holding('data')))
+  swarm.held.add('claim')
+  swarm.ask({ kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 0 } })
+
+  adoptEmpty(swarm, 'n2')
+
+  expect(swarm.volume().copies).toMatchObject([
+    { nodeId: 'n1', epoch: 2, reason: 'diverged' },
+    { nodeId: 'n1', epoch: 1, reason: 'diverged' },
+  ])
+})
+
+test('a standby that is left over deletes its snapshots when the volume follows its task', () => {
+  const swarm = new VolumeSwarm({ clusters: [cluster({ rootCa: {} })] })
+  swarm.create('db', { settings: { standbys: 1 } })
+  const [{ nodeId = '' } = {}] = swarm.volume().standbys
+  swarm.setAvailability(nodeId, 'pause')
+  swarm.turn('n1', 'down')
+
+  swarm.set({})
+  swarm.pass(60_000)
+
+  expect(swarm.volume()).toMatchObject({ epoch: 2, standbys: [] })
+  expect(swarm.answered).toContainEqual(expect.objectContaining({ nodeId, kind: 'tidy' }))
 })

@@ -23,33 +23,40 @@ export type NextHome = Pick<
 
 export function withNextHome(volume: SwarmVolume, next: NextHome, stamp: Stamp): SwarmVolume {
   const { former, standbys, ...home } = next
-  const kept: readonly KeptCopy[] =
-    former === undefined || volume.nodeId === '' || volume.claim !== undefined
+  const keep = (epochs: readonly number[]): readonly KeptCopy[] =>
+    former === undefined || volume.nodeId === ''
       ? []
-      : [
-          {
-            nodeId: volume.nodeId,
-            epoch: volume.epoch,
-            reason: former,
-            sinceWallMs: stamp.wallMs,
-            untilMs: former === 'moved' ? stamp.now + getKeepOldMs(volume.settings) : undefined,
-          },
-        ]
+      : epochs.map((epoch) => ({
+          nodeId: volume.nodeId,
+          epoch,
+          reason: former,
+          sinceWallMs: stamp.wallMs,
+          untilMs: former === 'moved' ? stamp.now + getKeepOldMs(volume.settings) : undefined,
+        }))
+  const { claim, epoch, formerEpochs } = volume
+  const likely = claim === undefined ? [epoch] : formerEpochs
+  // A claim may have marked an older copy without the managers hearing of it. Such a copy comes
+  // first in the list, because an adoption takes the last one.
+  const doubtful = claim !== undefined && (claim.fromEpoch > 0 || likely.length > 0) ? [epoch] : []
+  const staying = standbys.filter(({ nodeId }) => nodeId !== home.nodeId)
   // Unless a move has just used them, a former standby's snapshots and staged files are left over.
-  const isLittered = former !== 'moved' && volume.standbys.some((s) => s.nodeId === home.nodeId)
+  const littered = volume.standbys
+    .map(({ nodeId }) => nodeId)
+    .filter((id) => former !== 'moved' && staying.every(({ nodeId }) => nodeId !== id))
   return withUntidy(
     {
       ...volume,
       ...home,
       lastEpoch: Math.max(volume.lastEpoch, home.epoch),
-      standbys: standbys.filter(({ nodeId }) => nodeId !== home.nodeId),
-      copies: [...volume.copies, ...kept],
+      standbys: staying,
+      copies: [...keep(doubtful), ...volume.copies, ...keep(likely)],
+      formerEpochs: former === undefined ? [...doubtful, ...likely] : [],
       jobs: [],
       failures: [],
       usage: volume.usage && { ...volume.usage, nextMs: 0 },
       needsRestore: false,
     },
-    isLittered ? [volume.nodeId, home.nodeId] : [volume.nodeId],
+    [volume.nodeId, ...littered],
   )
 }
 

@@ -109,12 +109,14 @@ function* checkService(
 }
 
 /**
- * Whether the cluster lacked the resources to run the slot's new task alongside the old one.
+ * Whether the slot's new task could not run alongside the old one, because the old one is fenced
+ * or the cluster lacked the resources.
  * Sometimes the checker has to guess. If one log entry stops the old task and creates the new task
  * on the same node, the checker assumes that the new task needed the old task's resources.
  */
 function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: string): boolean {
   const ended = [...before.tasks.by('slot', slot)].filter(runs)
+  if (ended.some(isFenced)) return true
   return [...after.tasks.by('slot', slot)].some((task) => {
     const was = before.tasks.get(task.id)
     const isInItsRoom = ended.some(({ nodeId }) => nodeId === task.nodeId)

@@ -26,7 +26,7 @@ function takeHomeAway(context: FaultContext): boolean {
   if (node === undefined || !takeAway(context, node)) return false
   // An impatient user promotes a standby before the old task is fenced.
   const action = { kind: 'promote', promote: { nodeId: '', force: true } } as const
-  const body = { kind: 'volumeChange', volumeChange: { name, action } } as const
+  const body = { kind: 'volumeChange', volumeChange: { name, action, version: undefined } } as const
   if (random.integer(3) === 0)
     later(5_000 + random.integer(10_000), () =>
       world.anyManager()?.write({ caller: localCaller, body }, false, () => undefined),
