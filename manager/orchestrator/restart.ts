@@ -18,14 +18,21 @@
  * tasks of global services on lost or drained nodes.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
-import { isTerminal } from '../../proto/task-state.ts'
+import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
 import { isKept, wasFenced } from '../model/disconnect.ts'
 import { isGlobal } from '../model/mode.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
 import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
 import { listAbsences } from '../model/returning-dependencies.ts'
 import { isHeldBack, isWaiting, mayHaveAbandonedTasks, versionFor } from '../model/start-order.ts'
-import { getState, isExcusedFailure, newTask, wasEnforced, withDesired } from '../model/task.ts'
+import {
+  getState,
+  isExcusedFailure,
+  isJobTask,
+  newTask,
+  wasEnforced,
+  withDesired,
+} from '../model/task.ts'
 import {
   isClosed,
   listUserTasks,
@@ -315,7 +322,7 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
  * Returns whether the task's replica is moving to another node. The task is then replaced
  * regardless of the restart policy. A replica is moving in four cases:
  * - The task's node is drained.
- * - The task follows its volume.
+ * - The task follows its volume. A job that has begun runs again only if its policy allows that.
  * - `enforcer.ts` evicted the task from its node, and the service limits its unavailable replicas.
  * - The replica has a second task, and that task is being moved off its node.
  */
@@ -324,7 +331,8 @@ function isBeingMoved(
   { service, tasks }: SlotView,
   { task, loss }: Lost,
 ): boolean {
-  if (loss === 'volume' || (loss === 'drained' && isMovable(service))) return true
+  const isBegunJob = isJobTask(task) && compareTaskState(getState(task), 'starting') >= 0
+  if ((loss === 'volume' && !isBegunJob) || (loss === 'drained' && isMovable(service))) return true
   if (wasEnforced(task) && service.spec?.disruptionBudget !== undefined) return true
   return tasks.some((other) => other !== task && isLeaving(view, service, other))
 }

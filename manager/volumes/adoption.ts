@@ -49,7 +49,9 @@ function giveUpUnused(view: View, volume: SwarmVolume): SwarmVolume | undefined 
  */
 function followTask(round: Round, volume: SwarmVolume): SwarmVolume | undefined {
   const { view, wallMs, random } = round
-  if (waitsForHome(view, volume)) return undefined
+  // Only the result of a claim says whether there is a marked copy to keep.
+  if (waitsForHome(view, volume) || volume.jobs.some(({ kind }) => kind === 'claim'))
+    return undefined
   const tasks = listVolumeTasks(view, volume).filter(
     ({ serviceId }) => serviceId === volume.users[0]?.serviceId,
   )

@@ -71,3 +71,12 @@ test('a standby that is left over deletes its snapshots when the volume follows 
   expect(swarm.volume()).toMatchObject({ epoch: 2, standbys: [] })
   expect(swarm.answered).toContainEqual(expect.objectContaining({ nodeId, kind: 'tidy' }))
 })
+
+test('a job that may not restart does not run again after a switch has stopped it', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('migrate', { mode: 'job', task: { restart: { condition: 'none' } } })
+
+  adoptEmpty(swarm, 'n2')
+
+  expect(swarm.tasks('migrate')).toMatchObject([{ nodeId: 'n1', desiredState: 'shutdown' }])
+})

@@ -10,9 +10,11 @@
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
+import { TaskStateNumber } from '../../../proto/gen/types.ts'
 import { slotOf } from './slots.ts'
 import type { Step, StepChecker } from './step.ts'
 import { isWanted, stateOf } from './task-facts.ts'
+import { mustFollow } from './volume-facts.ts'
 
 /**
  * The time limit for the leader to shut down the old tasks when a job is rerun. A stalled leader
@@ -83,6 +85,9 @@ export class JobChecker implements StepChecker {
     if (total?.kind === 'replicatedJob' && slot > total.replicatedJob.totalCompletions)
       yield `J2: task ${id} was made in slot ${slot} of job ${serviceId}, which has ${total.replicatedJob.totalCompletions} completions`
     if (!isRetry(task)) return
+    const old = before.tasks.get(task.replaces) ?? after.tasks.get(task.replaces)
+    const isUnbegun = old !== undefined && TaskStateNumber[stateOf(old)] < TaskStateNumber.starting
+    if (isUnbegun && mustFollow({ before, after }, old)) return
     const { condition = 'any', maxAttempts = 0, windowMs = 0 } = task.spec?.restart ?? {}
     if (condition !== 'none' && !hasFailedBefore([after, before], task)) return
     const count = this.#count(task)
