@@ -46,6 +46,8 @@ export class VolumeDataChecker implements StepChecker {
   readonly #madeFrom = new Map<Copy, History>()
   /** The copies that went down with a disk, as `volume/epoch`, and snapshots, as `volume/name`. */
   readonly #destroyed = new Set<string>()
+  /** The epochs of claims on unmarked files that were given up, as `volume/epoch`. */
+  readonly #unconfirmed = new Set<string>()
   /** The backups whose files were read while they changed. */
   readonly #torn = new Set<string>()
   /** When a user last asked to delete the kept copies of each name. */
@@ -86,6 +88,11 @@ export class VolumeDataChecker implements StepChecker {
   /** Whether a fault has destroyed the volume's copy with this epoch, or its snapshot. */
   isDestroyed({ id }: SwarmVolume, what: number | string): boolean {
     return this.#destroyed.has(`${id}/${what}`) || this.#setBack.has(id)
+  }
+
+  /** Whether the managers cannot know that a node has marked its own files with this epoch. */
+  isUnconfirmed({ volumeId, epoch }: Copy): boolean {
+    return this.#unconfirmed.has(`${volumeId}/${epoch}`)
   }
 
   isSetBack(volumeId: string): boolean {
@@ -208,6 +215,8 @@ export class VolumeDataChecker implements StepChecker {
 
   *#checkSwitch(step: Step, volume: VolumeStep): Iterable<string> {
     const { before, after } = volume
+    if (before.claim?.fromEpoch === 0 && before.formerEpochs.length === 0)
+      this.#unconfirmed.add(`${before.id}/${before.epoch}`)
     const outcome = findSwitch(volume)
     const host = this.#findHost(before.nodeId)
     const old = host?.disk.find({ volumeId: before.id, epoch: before.epoch })

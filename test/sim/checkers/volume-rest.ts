@@ -144,8 +144,11 @@ function findLitter(world: World, view: View, { nodeId, disk }: VolumeHost): str
     const { id, copies, standbys } = volume
     if (world.checkers.volumes.isSetBack(id) || (isOn(volume) && volume.claim)) continue
     const epochs = [volume, ...copies].filter(isOn).map(({ epoch }) => epoch)
-    const copy = disk.list().find((each) => each.volumeId === id && !epochs.includes(each.epoch))
-    if (copy?.history !== undefined) return `epoch ${copy.epoch} of volume ${id}`
+    const copy = disk
+      .list()
+      .filter((each) => each.volumeId === id && !world.checkers.volumes.isUnconfirmed(each))
+      .find(({ epoch, history }) => history !== undefined && !epochs.includes(epoch))
+    if (copy !== undefined) return `epoch ${copy.epoch} of volume ${id}`
     if (standbys.some(isOn)) continue
     if (disk.staged.has(id)) return `staged files of volume ${id}`
     if (!isOn(volume) && disk.snapshotsOf(id).size > 0) return `snapshots of volume ${id}`
