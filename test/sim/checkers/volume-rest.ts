@@ -97,7 +97,12 @@ function findSureTarget(view: View, volumes: readonly SwarmVolume[], home: Node)
         return !endpoint?.ports.length && !placement && !resources?.reservations
       }),
     )
-  if (!volumes.every(isSimple)) return undefined
+  // The volumes of a service's idle slots have no users, but must move with its shared volume.
+  const mayHaveIdle = volumes
+    .flatMap(({ users }) => users.filter(({ slot }) => slot === 0))
+    .flatMap(({ serviceId }) => view.services.get(serviceId)?.spec?.task?.container?.mounts ?? [])
+    .some(({ source }) => source.includes('.Task.Slot'))
+  if (mayHaveIdle || !volumes.every(isSimple)) return undefined
   return [...view.nodes.list()].find(
     (node) =>
       isReady(node) && node.description?.volumeSupport?.btrfs && suitsUsers(view, volumes, node),
