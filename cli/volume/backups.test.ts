@@ -60,7 +60,7 @@ function setRestic(id: string, restic: boolean): void {
   const known = world.backend.store.view().nodes.get(id)
   const object = node({
     ...known,
-    description: { ...known?.description, volumeSupport: { restic } },
+    description: { ...known?.description, volumeSupport: { restic, volumes: [] } },
   })
   world.backend.commit([{ kind: 'update', table: 'nodes', object }])
 }

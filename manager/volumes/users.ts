@@ -2,16 +2,18 @@
  * Keeps a stored volume in line with the services that mount its name. It creates the object, takes
  * over declared settings, and decides which services are bound to the home.
  */
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { newId } from '../../lib/id.ts'
 import { sortByRank } from '../../lib/sort-by-rank.ts'
-import type { Node } from '../../proto/gen/objects.ts'
+import type { Node, Service } from '../../proto/gen/objects.ts'
 import type { VolumeSettings } from '../../proto/gen/specs.ts'
 import { emptySwarmVolume, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { needsHome } from '../../rules/volume-settings.ts'
 import { isGlobal, isJob } from '../model/mode.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { hostPortsOf } from '../model/reservations.ts'
+import { findStackName, listStackServices } from '../model/stacks.ts'
 import { findDeclaration, findVolume, isSoleUser, waitsForHome } from '../model/volumes/homes.ts'
 import { isShared } from '../model/volumes/placement.ts'
 import type { Change } from '../store/change.ts'
@@ -37,7 +39,7 @@ export function reconcileUsers(
     ...known,
     declared,
     settings,
-    labels: uses[0]?.service.spec?.annotations?.labels ?? known.labels,
+    labels: (uses[0] && findLabels(view, name, uses[0].service)) ?? known.labels,
     users: bound.map(({ service, slot }) => ({ serviceId: service.id, slot })),
     otherServiceIds: uses.filter((use) => !bound.includes(use)).map(({ service }) => service.id),
   }
@@ -52,6 +54,15 @@ export function reconcileUsers(
       : undefined
   if (!isNeeded) return { kind: 'remove', table: 'volumes', id: stored.id }
   return isEqual(volume, stored) ? undefined : updateVolume(volume)
+}
+
+/** A service that borrows a volume with another stack's prefix does not take it into its scope. */
+function findLabels(view: View, name: string, user: Service): SwarmVolume['labels'] | undefined {
+  const own = findStackName(user)
+  const prefixes = [...name.matchAll(/_/g)].map(({ index }) => name.slice(0, index))
+  const stack = prefixes.findLast((each) => each === own || listStackServices(view, each)[0])
+  if (stack === undefined || stack === own) return user.spec?.annotations?.labels
+  return new Map([[STACK_LABEL, stack]])
 }
 
 /** The first use is the one that matters most: usually the database, not its helper. */

@@ -55,7 +55,10 @@ export type Line = FaultClass | (typeof LANDMARKS)[number]
 /** The rows that the seeds about volumes must hit by themselves. */
 export const VOLUME_LINES: readonly Line[] = [
   ...LANDMARKS.slice(LANDMARKS.indexOf('volumes moved')),
-  'B1', 'B2', 'B3']
+  'B1',
+  'B2',
+  'B3',
+]
 
 /** Fault classes that the simulator does not have to cover, each with the reason. */
 export const NOT_REACHED: ReadonlyMap<FaultClass, string> = new Map([

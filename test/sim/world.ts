@@ -97,7 +97,10 @@ export class World {
   readonly atlas: Atlas
   cluster: Cluster | undefined
   /** The cluster version and the setting with which `init` creates the cluster. */
-  origin: { readonly clusterVersion: number; readonly waitsForVolumes: boolean } = { clusterVersion: CLUSTER_VERSION, waitsForVolumes: true }
+  origin: { readonly clusterVersion: number; readonly waitsForVolumes: boolean } = {
+    clusterVersion: CLUSTER_VERSION,
+    waitsForVolumes: true,
+  }
   /** The backups of volumes, the oldest one first. */
   readonly backups: Backup[] = []
   /**

@@ -79,6 +79,7 @@ test('the installer adds the missing packages, and returns when the API answers'
   )
 
   expect(outputs[0]).toContain('installing containerd runc')
+  expect(outputs[0]).toContain('installing wireguard-tools rsync btrfs-progs restic')
   for (const output of outputs) {
     expect(output).toContain('The daemon runs')
     expect(output).not.toContain('WARNING')

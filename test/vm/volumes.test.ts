@@ -4,14 +4,20 @@
  */
 import { beforeAll, expect, test } from 'vitest'
 import { type Server, useServers } from './server.ts'
-import { DEBIAN_12, DEBIAN_13 } from './systems.ts'
+import { DEBIAN_12, DEBIAN_13, type System } from './systems.ts'
 
-/** At the normal rate, a busy emulated machine misses heartbeats and is taken for dead. */
-const CLOCK_RATE = 0.25
+/** apt takes many minutes in an emulator, and `three-hosts.test.ts` tests that the installer runs it. */
+const PREPARED_12: System = {
+  ...DEBIAN_12,
+  name: 'debian-12-prepared',
+  packages: [...DEBIAN_12.packages, ...DEBIAN_12.downloads],
+  downloads: [],
+}
 const DESTINATION = '/srv/backups --password-secret password'
-const LIST = `find . ! -name starts -printf '%p %y %U:%G %m %n\\n' | sort; sha1sum file sparse`
+const LIST = `find . ! -name starts -printf '%p %y %U:%G %m\\n' | sort
+  stat -c %h file; sha1sum file sparse`
 
-const bootServer = useServers({ prefix: 'tsvv', number: 69 }, CLOCK_RATE)
+const bootServer = useServers({ prefix: 'tsvv', number: 69 })
 let servers: readonly [Server, Server]
 /** The result of `LIST` before the first move. */
 let files: string
@@ -47,7 +53,7 @@ async function untilCopied(): Promise<void> {
 }
 
 beforeAll(async () => {
-  servers = await Promise.all([bootServer(DEBIAN_13, 1), bootServer(DEBIAN_12, 2)])
+  servers = await Promise.all([bootServer(DEBIAN_13, 1), bootServer(PREPARED_12, 2)])
   await servers[1].machine.sh(`date --set=@${await servers[0].machine.sh('date +%s.%N')}`)
   await Promise.all(servers.map((server) => server.install()))
   await tsswarm('init --dispatcher-heartbeat 10s')
