@@ -39,7 +39,7 @@ export function reconcileUsers(
     ...known,
     declared,
     settings,
-    labels: (uses[0] && findLabels(view, name, uses[0].service)) ?? known.labels,
+    labels: (uses[0] && findLabels(view, known, uses[0].service)) ?? known.labels,
     users: bound.map(({ service, slot }) => ({ serviceId: service.id, slot })),
     otherServiceIds: uses.filter((use) => !bound.includes(use)).map(({ service }) => service.id),
   }
@@ -57,7 +57,13 @@ export function reconcileUsers(
 }
 
 /** A service that borrows a volume with another stack's prefix does not take it into its scope. */
-function findLabels(view: View, name: string, user: Service): SwarmVolume['labels'] | undefined {
+function findLabels(
+  view: View,
+  { name, labels }: SwarmVolume,
+  user: Service,
+): SwarmVolume['labels'] | undefined {
+  // The search below reads all services, so it is not repeated.
+  if (isEqual(labels, user.spec?.annotations?.labels)) return labels
   const own = findStackName(user)
   const prefixes = [...name.matchAll(/_/g)].map(({ index }) => name.slice(0, index))
   const stack = prefixes.findLast((each) => each === own || listStackServices(view, each)[0])
