@@ -23,6 +23,8 @@ const BESIDE: readonly RegExp[] = [
   // The API definition's schemas omit both.
   /^GET \/tasks.*\.NetworksAttachments$/,
   /^GET \/services.*\.PreviousSpec$/,
+  // Only tsswarm's own client gets `Notes`, which say where the volumes live.
+  /^POST \/services\/(?:create|\{id\}\/update)\.Notes$/,
   // The API definition spells this JSON field `HealthCheck`, but Docker's replies use
   // `Healthcheck`.
   /\.ContainerSpec\.Healthcheck$/,

@@ -18,7 +18,7 @@ let cluster: Cluster
 let database: Database
 
 beforeAll(async () => {
-  cluster = await openCluster(50, { hosts: 3, managers: 3 })
+  cluster = await openCluster(54, { hosts: 3, managers: 3 })
   await loadPostgres(cluster)
   database = new Database(cluster, 'shop', 5432)
   await database.deploy()
