@@ -11,7 +11,8 @@ const LONGEST: readonly string[] = [
   'test/sim/solo/solo.test.ts',
   'test/sim/machine.test.ts',
   ...[
-    ...['transcripts', 'networks', 'cluster', 'stack', 'standalone', 'keeper', 'doctor', 'health'],
+    ...['database', 'transcripts', 'database-standby', 'database-guide', 'restic', 'install'],
+    ...['networks', 'cluster', 'stack', 'standalone', 'keeper', 'doctor', 'health'],
     ...['image-exchange', 'kill', 'disaster', 'joining', 'disconnect', 'wrong-clock'],
   ].map((name) => `test/e2e/${name}.test.ts`),
 ]

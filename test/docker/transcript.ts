@@ -91,6 +91,8 @@ export function formatSteps(steps: readonly Step[]): string {
  * - `TEXT` selects that text within a line.
  * - `…TEXT` selects from the start of a line through that text.
  * - `$ docker …` selects the complete output of that command.
+ *
+ * An added line that begins with `…` repeats what precedes the selected text.
  */
 export type Difference = { readonly engine: string; readonly tsswarm: readonly string[] }
 
@@ -128,7 +130,9 @@ function withDifference(line: string, difference: Difference): readonly string[]
   const [first = '', ...more] = difference.tsswarm
   const mark = line.slice(0, 2)
   const changed = line.replace(part, () => first)
-  return [...(changed.trim() === mark.trim() ? [] : [changed]), ...more.map((text) => mark + text)]
+  const start = line.slice(0, line.indexOf(part))
+  const added = more.map((text) => (text.startsWith('…') ? start + text.slice(1) : mark + text))
+  return [...(changed.trim() === mark.trim() ? [] : [changed]), ...added]
 }
 
 function findPart(line: string, { engine }: Difference): string {
