@@ -43,7 +43,10 @@ export function isDataLost(world: World, volume: SwarmVolume): boolean {
 
 function findUnfinished(world: World, view: View, volume: SwarmVolume): string | undefined {
   const { operation, claim, nodeId, copies, untidyNodeIds, isForgotten } = volume
-  if (operation !== undefined) return `is still in a ${operation.kind}, ${operation.phase}`
+  if (operation !== undefined)
+    return waitsForBudget(view, volume)
+      ? undefined
+      : `is still in a ${operation.kind}, ${operation.phase}`
   if (
     claim !== undefined &&
     !volume.settings?.perNode &&
@@ -56,6 +59,19 @@ function findUnfinished(world: World, view: View, volume: SwarmVolume): string |
   const late = untidy.find((id) => isUp(view, id) && !(claim && id === nodeId))
   if (late !== undefined) return `is not tidied up on ${late}`
   return isForgotten && untidy.length === 0 ? 'is forgotten but not removed' : undefined
+}
+
+/** Replicas whose home stays down can use up a disruption budget for good. */
+function waitsForBudget(view: View, { operation, hindrance, users }: SwarmVolume): boolean {
+  if (operation?.phase !== 'preparing' || !hindrance.includes('disruption budget')) return false
+  return users.some(({ serviceId }) => {
+    const { mode, disruptionBudget } = view.services.get(serviceId)?.spec ?? {}
+    if (mode?.kind !== 'replicated' || disruptionBudget === undefined) return false
+    const running = [...view.tasks.by('service', serviceId)].filter(
+      ({ status, nodeId }) => status?.state === 'running' && isUp(view, nodeId),
+    )
+    return mode.replicated.replicas - running.length >= disruptionBudget.maxUnavailable
+  })
 }
 
 /** A move or a failover that is due must be under way, wait after a failure, or name its reason. */
