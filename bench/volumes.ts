@@ -13,7 +13,7 @@ import { assert, defined } from '../lib/assert.ts'
 import { type Cluster, openCluster } from '../test/e2e/cluster.ts'
 import { Database, loadPostgres, untilCopied } from '../test/e2e/database.ts'
 import { interruptMove, loseHome, PHASES, VICTIMS } from '../test/e2e/database-faults.ts'
-import { formatTable, medianOf, printFigures } from './report.ts'
+import { formatTable, printFigures } from './report.ts'
 
 const CLUSTER = 53
 const MUST_STOP_MS = 10_000
@@ -116,24 +116,29 @@ async function failover(cluster: Cluster, rounds: number): Promise<void> {
 
 async function pgbench(cluster: Cluster, rounds: number): Promise<void> {
   const sides = []
-  for (const [at, settings] of [undefined, STANDBY].entries()) {
+  const kinds = { plain: undefined, 'with a standby': STANDBY, 'with snapshots only': SNAPSHOTS }
+  for (const [at, [name, settings]] of Object.entries(kinds).entries()) {
     const database = new Database(cluster, `shop${at}`, 5432 + at)
     await database.deploy(settings)
     await database.run('pgbench', '--initialize', '--scale', '10')
     await database.query('checkpoint')
-    if (settings !== undefined) await untilCopied(cluster, database.volume)
-    const name = settings === undefined ? 'plain' : 'with a standby every 5 s'
+    if (settings === STANDBY) await untilCopied(cluster, database.volume)
     sides.push({ database, name, unit: 'per s', samples: [] as number[] })
   }
   for (let round = 0; round < rounds; round++)
     for (const { database, samples } of sides) {
       const output = await database.run('pgbench', '--client', '4', '--time', '15')
       samples.push(Number(/^tps = (\S+)/m.exec(output)?.[1]))
-      await untilCopied(cluster, 'shop1_data')
+      // The copy of what the standby's side has written must not slow down the next side.
+      if (database === sides[1]?.database) await untilCopied(cluster, database.volume)
     }
-  const reference = medianOf(sides[0]?.samples ?? [])
-  const figures = sides.map((side) => ({ ...side, reference }))
-  printFigures('transactions of pgbench with four clients; more is better', figures)
+  const plain = sides[0]?.samples ?? []
+  const ratios = sides.slice(1).map(({ name, samples }) => ({
+    name: `${name}, beside plain`,
+    unit: '×',
+    samples: samples.map((each, round) => each / (plain[round] ?? Number.NaN)),
+  }))
+  printFigures('transactions of pgbench with four clients', [...sides, ...ratios])
 }
 
 async function fill(
