@@ -74,7 +74,7 @@ export class Volumes {
     // A job from before this node became the home could still set the volume aside.
     const isReady = ({ id, isOpen, epoch }: VolumeHome): boolean => {
       const order = this.#running.get(id)?.order
-      const isHarmful = order?.kind === 'tidy' || order?.kind === 'claim'
+      const isHarmful = order !== undefined && ['tidy', 'claim', 'open'].includes(order.kind)
       return isOpen && !(isHarmful && order.epoch !== epoch)
     }
     return homes.every(isReady) ? homes : undefined

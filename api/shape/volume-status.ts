@@ -108,7 +108,7 @@ function getState(view: View, { volume, nodeIds, services }: KnownVolume): strin
   }
   if (nodeId === '') return 'new'
   if (isHomeLost(view, volume)) return view.nodes.get(nodeId) ? 'home-down' : 'home-removed'
-  return volume.claim === undefined ? 'ready' : 'setting-up'
+  return volume.claim === undefined && !volume.isOpening ? 'ready' : 'setting-up'
 }
 
 function problemsToJson(view: View, volume: SwarmVolume, wallMs: number): readonly JsonObject[] {

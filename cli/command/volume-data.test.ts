@@ -124,6 +124,7 @@ describe('move', () => {
     expect(await succeed('volume move data alpha')).toMatchInlineSnapshot(`
       "data: copying to alpha
       data: copying the rest to alpha
+      data: setting up
       db: Waiting to verify that tasks are stable...
       db: Service db converged
       Volume data moved from beta to alpha. Its tasks were stopped for 20s. The old copy is kept on beta until 2023-11-15 22:13 UTC.
@@ -373,6 +374,22 @@ describe('backups', () => {
     expect((await run('volume adopt data beta')).err).toContain('add --copy 1 for the kept copy')
     expect(lastLine(await succeed('volume adopt data beta --copy 1'))).toContain('switched')
   })
+
+  test.each(['restore data --as copy --node alpha', 'move data alpha'])(
+    '%s succeeds only when the new home has the copy in place',
+    async (line) => {
+      await startDatabase()
+      await succeed(`volume set data ${TO}`)
+      await succeed('service scale -d db=0')
+
+      const result = await run(`volume ${line}`, {
+        report: ({ isOfOperation, nodeId }) =>
+          isOfOperation || nodeId !== 'node1' ? {} : { state: 'failed', error: 'it is in use' },
+      })
+
+      expect(result).toMatchObject({ code: 1, err: expect.stringContaining('alpha: it is in use') })
+    },
+  )
 
   test.each([
     ['', { last: 1 }],

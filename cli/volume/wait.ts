@@ -79,12 +79,12 @@ async function follow(wait: Wait, name: string): Promise<string> {
     !isBusy(each, id) &&
     (textAt(each, 'State') !== 'setting-up' ||
       textAt(findOutcome(each, id), 'Error') !== '' ||
-      findClaimError(each) !== '')
+      findSetupError(each) !== '')
   const found = await pollUntil(wait, isSettled)
   const isNamed = (each: Json): number => Number(textAt(each, 'Name') === name)
   const volumes = found.toSorted((a, b) => isNamed(b) - isNamed(a))
   const outcome = objectAt(findOutcome(volumes[0], id))
-  const error = textAt(outcome, 'Error') || volumes.map(findClaimError).find(Boolean)
+  const error = textAt(outcome, 'Error') || volumes.map(findSetupError).find(Boolean)
   if (error) throw fail(`the ${nameOfOperation(outcome)} of volume ${name} failed: ${error}`)
   const summary = `Volume ${textAt(volumes[0], 'Name')} ${describeSuccess(outcome)}`
   const hasStopped = textAt(outcome, 'Kind') !== 'backup' || numberAt(outcome, 'StoppedFor') > 0
@@ -197,8 +197,10 @@ function findOutcome(volume: Json, id: string): Json {
   return listAt(volume, 'Outcomes').find((each) => textAt(each, 'ID') === id)
 }
 
-function findClaimError(volume: Json): string {
-  const failure = listAt(volume, 'Failures').find((each) => textAt(each, 'Job') === 'claim')
+function findSetupError(volume: Json): string {
+  const failure = listAt(volume, 'Failures').find((each) =>
+    ['claim', 'open'].includes(textAt(each, 'Job')),
+  )
   return failure === undefined ? '' : `${textAt(failure, 'Node')}: ${textAt(failure, 'Error')}`
 }
 

@@ -90,6 +90,9 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
   const isLive = homeId !== '' && claim === undefined && !volume.isForgotten
   const isCopied = isLive && volume.hasSnapshots && !isClosed(volume) && isNodeUp(view, homeId)
   const isResized = usage?.askedBytes !== (settings?.sizeBytes ?? 0)
+  const check: Wish = volume.isOpening
+    ? { nodeId: homeId, kind: 'open', atMs: 0 }
+    : { nodeId: homeId, kind: 'measure', atMs: isResized ? 0 : (usage?.nextMs ?? 0) }
   const chores: readonly Wish[] = [
     ...volume.untidyNodeIds.map((nodeId): Wish => ({ nodeId, kind: 'tidy', atMs: 0 })),
     ...listExpiring(volume).map(
@@ -99,9 +102,7 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
       const atMs = snapshot === '' ? 0 : takenMs + getIntervalMs(settings)
       return { nodeId, kind: 'copy', atMs }
     }),
-    ...(isLive && operation === undefined && !settings?.perNode
-      ? [{ nodeId: homeId, kind: 'measure', atMs: isResized ? 0 : (usage?.nextMs ?? 0) } as const]
-      : []),
+    ...(isLive && operation === undefined && !settings?.perNode ? [check] : []),
   ]
   // A chore would delete what the operation has copied so far, or the copy that is to be claimed.
   const reserved = [operation?.nodeId, claim && homeId]
@@ -223,6 +224,8 @@ function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob
         copies: without([volume.claim?.fromEpoch]),
         usage: { ...emptyVolumeUsage, askedBytes, nextMs: now + FIRST_MEASURE_MS },
       }
+    case 'open':
+      return { ...volume, isOpening: false }
     case 'copy': {
       const { id: snapshot, startedMs: takenMs, startedWallMs: takenWallMs } = job
       const standbys = volume.standbys.map((standby) =>

@@ -130,6 +130,7 @@ describe('a token for one stack', () => {
     const restore = { Source: 'shop_data', Destination: OWN }
     expect((await shop(`POST ${VOLUMES}/shop_copy/restore`, restore)).status).toBe(200)
     reportJobs(world.backend)
+    reportJobs(world.backend)
     expect((await shop(`GET ${VOLUMES}/shop_copy`)).body).toMatchObject({ State: 'ready' })
   })
 

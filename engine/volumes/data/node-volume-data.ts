@@ -86,6 +86,9 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     switch (order.kind) {
       case 'claim':
         return { hasSnapshots: await this.#live.claim(order) }
+      case 'open':
+        await this.#live.open({ id: order.volumeId, name: order.name, epoch: order.epoch })
+        return {}
       case 'measure':
         return this.#measure(order)
       case 'tidy':

@@ -51,6 +51,7 @@ export function withNextHome(volume: SwarmVolume, next: NextHome, stamp: Stamp):
       standbys: staying,
       copies: [...keep(doubtful), ...volume.copies, ...keep(likely)],
       formerEpochs: former === undefined ? [...doubtful, ...likely] : [],
+      isOpening: home.claim === undefined,
       jobs: [],
       failures: [],
       usage: volume.usage && { ...volume.usage, nextMs: 0 },

@@ -87,6 +87,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
   const { epoch = 0, snapshot = '', backup, sourceName = '' } = operation ?? {}
   const access = backup?.destination && getBackupAccess(view, backup.destination)
   switch (job.kind) {
+    case 'open':
     case 'measure':
       return order
     case 'claim':

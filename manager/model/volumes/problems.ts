@@ -140,7 +140,7 @@ const checkCopy: Check = (view, volume) => {
       names(task.status?.error, name),
   )
   const failure = failures.find(
-    (each) => each.nodeId === nodeId && (each.kind === 'claim' || each.kind === 'measure'),
+    (each) => each.nodeId === nodeId && ['claim', 'open', 'measure'].includes(each.kind),
   )
   const error = stuck?.status?.error ?? failure?.error
   if (error === undefined) return []

@@ -60,6 +60,7 @@ export class SimJob {
     else if (kind === 'backup') this.#backUp()
     else if (kind === 'restore') this.#transfer(() => this.#restore())
     else if (kind === 'claim') this.#finish(() => this.#claim())
+    else if (kind === 'open') this.#finish(() => this.#open())
     else if (kind === 'promote') this.#finish(() => this.#promote())
     else if (kind === 'tidy') this.#finish(() => this.#tidy())
     else this.#finish(() => (this.#findOwn() ? { usedBytes: 1 } : 'the copy is missing'))
@@ -77,6 +78,11 @@ export class SimJob {
     const copy = found ?? host.create(name, wantsSnapshots && host.hasBtrfs)
     host.disk.putInPlace(Object.assign(copy, { volumeId, epoch }))
     return { hasSnapshots: copy.hasSnapshots }
+  }
+
+  #open(): Result {
+    const copy = this.#host.putInPlace(this.#order)
+    return typeof copy === 'string' ? copy : {}
   }
 
   #copy(untilMs: number): void {
