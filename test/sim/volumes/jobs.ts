@@ -141,11 +141,17 @@ export class SimJob {
     const { jobId, name, command } = this.#order
     const copy = this.#findOwn()
     const history = copy?.history
+    const readsFiles = copy !== undefined && !copy.hasSnapshots && command.length === 0
+    // A clone can report the end of a running task, and only the node's own check helps then. Other
+    // hosts lack that check here, so that it cannot hide a mistake of the managers.
+    if (readsFiles && this.#world.wereCloned.has(this.#host.nodeId) && this.#host.isUsed(copy)) {
+      this.#end('a container uses it')
+      return
+    }
     this.#transfer(() => {
       if (copy === undefined) return 'the copy is missing'
       const id = Buffer.from(jobId).toString('hex')
-      if (!copy.hasSnapshots && command.length === 0)
-        this.#world.checkers.volumes.readFiles(id, copy, history)
+      if (readsFiles) this.#world.checkers.volumes.readFiles(id, copy, history)
       this.#world.backups.push({ id, name, history })
       return { snapshot: id }
     })
