@@ -107,7 +107,7 @@ function* checkReturn({ before, after }: Step, was: Task, is: Task): Iterable<st
   const service = after.services.get(is.serviceId)
   if (is.desiredState !== 'shutdown' || service === undefined || stateOf(is) !== 'running') return
   const mayReturn = mayBeKept(before, service, was) && mayBeKept(after, service, was)
-  if (!mayReturn || !slot.some(isKeptFor)) return
+  if (!mayReturn || !slot.some(isKeptFor) || mustFollow({ before, after }, was)) return
   if (after.nodes.get(is.nodeId)?.status?.state === 'ready')
     yield `D4: task ${is.id} ends although its node ${is.nodeId} is back with it`
   else yield `D5: task ${is.id} ends although its node ${is.nodeId} may return in time`
