@@ -56,7 +56,7 @@ const RULES: readonly Rule[] = [
   ],
   [
     'node-full',
-    /restic-temp-pack-.*no space left/,
+    /restic-temp-pack-.{0,500}no space left/,
     'resource-exhausted',
     "the disk of this node's state directory is full, and restic needs about 100 MB there: free some space",
   ],
@@ -128,7 +128,7 @@ const RULES: readonly Rule[] = [
   ],
   [
     'missing',
-    /unable to open config file: .*(?:no such file|file does not exist|key does not exist)/i,
+    /unable to open config file: .{0,1000}(?:no such file|file does not exist|key does not exist)/i,
     'not-found',
     'there is no repository at REPOSITORY: check the address, and for a folder also the node',
   ],
