@@ -1,9 +1,10 @@
 /**
  * Helpers that derive properties from a node object: whether it accepts new tasks, its addresses,
- * and its normalized architecture name. `withNodeStatus` changes a node's state and records when it
+ * and the platforms that it matches. `withNodeStatus` changes a node's state and records when it
  * changed.
  */
 import { findAddress, findHostAddress } from '../../lib/cidr.ts'
+import { normalizeArchitecture } from '../../lib/docker/platform.ts'
 import type { Node, NodeStatus } from '../../proto/gen/objects.ts'
 import type { Platform } from '../../proto/gen/types.ts'
 import { VXLAN_BYTES } from '../../rules/vxlan.ts'
@@ -56,33 +57,6 @@ export function withNodeStatus(node: Node, status: NodeStatus, now: number): Nod
 }
 
 /**
- * Normalizes an architecture to the name that images use. `x86_64` becomes `amd64`, `aarch64`
- * becomes `arm64`, all 32-bit ARM variants become `arm`, and all 32-bit x86 variants become `386`.
- */
-function normalArchitecture(architecture: string): string {
-  const lower = architecture.toLowerCase()
-  switch (lower) {
-    case 'x86_64':
-    case 'x86-64':
-    case 'x64':
-      return 'amd64'
-    case 'aarch64':
-    case 'arm64/v8':
-      return 'arm64'
-    case 'i386':
-    case 'i486':
-    case 'i586':
-    case 'i686':
-    case 'x86':
-      return '386'
-    default:
-      // Matches all 32-bit ARM variants: armv6l, armv7l, armhf, armel and arm/v7. Also matches
-      // armv8l, a 64-bit processor in 32-bit mode.
-      return /^arm(?:v\d|hf|el|\/v\d)/.test(lower) ? 'arm' : lower
-  }
-}
-
-/**
  * Returns whether an image for the platform `wanted` runs on the node. Empty fields of the platform
  * match every node.
  */
@@ -91,6 +65,6 @@ export function matchesPlatform(node: Node, wanted: Platform): boolean {
   if (own === undefined) return false
   const isArchitecture =
     wanted.architecture === '' ||
-    normalArchitecture(wanted.architecture) === normalArchitecture(own.architecture)
+    normalizeArchitecture(wanted.architecture) === normalizeArchitecture(own.architecture)
   return isArchitecture && (wanted.os === '' || wanted.os.toLowerCase() === own.os.toLowerCase())
 }
