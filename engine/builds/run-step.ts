@@ -28,6 +28,8 @@ export type RunRequest = {
   readonly command: readonly string[]
   readonly env: readonly string[]
   readonly hostConfig: JsonObject
+  /** If unset, the container gets the usual host name. */
+  readonly hostname?: string | undefined
 }
 
 export type RunReport = {
