@@ -53,6 +53,7 @@ const endpoint = fc.record({
   id: last.map((each) => `t${each}`),
   nodeAddr,
   serving: fc.boolean(),
+  lost: fc.boolean(),
   addresses: fc.array(address, { maxLength: 3 }),
   serviceId: fc.constantFrom('s1', 's2', 's3'),
 })

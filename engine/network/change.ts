@@ -24,6 +24,8 @@ export type NetworkChange =
       readonly address: string
       readonly isForwardingEnded: boolean
     }
+  /** Makes the host remember half-closed TCP connections for longer. */
+  | { readonly kind: 'set-host-timeout' }
   | LinkChange
   | RemovedLink
   /**
@@ -51,7 +53,7 @@ export type NetworkChange =
    * Flushes the conntrack entries of a published UDP port. Otherwise these entries would keep
    * directing existing clients to the port's old backend.
    */
-  | { readonly kind: 'flush-udp'; readonly publishedPort: number }
+  | { readonly kind: 'flush-udp'; readonly namespace: string; readonly publishedPort: number }
   /**
    * Deletes conntrack entries that point to removed tasks, so that UDP packets are no longer sent
    * to those tasks.

@@ -23,10 +23,9 @@ import { linkName, linkPrefix, namespaceName, pathsName, segmentName, tableName 
 import { formatTableRemoval, type NftTable } from './nft-table.ts'
 import type { Firewall } from './other-firewalls.ts'
 import { indexIn } from './pool.ts'
-import type { PublishedPort } from './published.ts'
 import { isSameTunnel, type Segment } from './segment.ts'
-import type { VirtualIp } from './segment-table.ts'
 import type { SegmentLink, TaskLink } from './task-link.ts'
+import { listUdpFlushes } from './udp-flushes.ts'
 
 /**
  * The agent's view of the kernel's network state. The view is either read from the kernel, or
@@ -92,8 +91,7 @@ export function diffNetwork(known: KnownNetwork, plan: NetworkPlan): readonly Ne
     ...addLanLinks(known, plan),
     ...openSandbox(known, plan),
     ...setTaskTables(known, plan),
-    ...plan.ports.flatMap((port) => flushPort(known.last, port)),
-    ...flushBackends(known.last, plan),
+    ...listUdpFlushes(known.last, plan),
   ]
 }
 
@@ -170,6 +168,8 @@ function diffHost(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChang
     changes.push({ kind: 'set-gateway', address: plan.gateway })
   }
   if (known.hostTable !== plan.hostTable.version) changes.push(setTable('', plan.hostTable))
+  // The setting exists only after the table has made the kernel load conntrack.
+  if (known.last === undefined) changes.push({ kind: 'set-host-timeout' })
   const [wanted, opened] = [plan.droppingFirewalls, known.openedFirewalls]
   for (const firewall of wanted)
     if (!opened.includes(firewall)) changes.push(setFirewallRules(plan, firewall, true))
@@ -370,25 +370,6 @@ function openSandbox(known: KnownNetwork, plan: NetworkPlan): readonly NetworkCh
   return [{ kind: 'open-sandbox', namespace, gateway: plan.gateway }]
 }
 
-function flushBackends(
-  before: NetworkPlan | undefined,
-  plan: NetworkPlan,
-): readonly NetworkChange[] {
-  if (before === undefined) return []
-  return before.segments.flatMap(({ networkId }) => {
-    const [last, next] = [before, plan].map(({ virtualIps }) => virtualIps.get(networkId))
-    if (last === undefined || last === next || !plan.segmentTables.has(networkId)) return []
-    const serving = listBackends(next ?? [])
-    const addresses = [...listBackends(last)].filter((address) => !serving.has(address))
-    const namespace = segmentName(plan.hash, networkId)
-    return addresses.length === 0 ? [] : [{ kind: 'flush-backends', namespace, addresses }]
-  })
-}
-
-function listBackends(virtualIps: readonly VirtualIp[]): ReadonlySet<string> {
-  return new Set(virtualIps.flatMap((virtualIp) => virtualIp.backends))
-}
-
 function setTable(namespace: string, table: NftTable): NetworkChange {
   const { name, version, text } = table
   return { kind: 'set-table', namespace, table: name, version, text }
@@ -447,26 +428,6 @@ function setFirewallRules(
   isWanted: boolean,
 ): NetworkChange {
   return { kind: 'set-firewall-rules', firewall, linkPrefix: `${linkPrefix(hash)}-`, isWanted }
-}
-
-/**
- * Returns the changes that flush outdated conntrack entries of a published UDP port. Entries become
- * outdated when the port's destination changes or one of its tasks is gone. Without the flush,
- * existing clients would keep sending to the old destination.
- */
-function flushPort(before: NetworkPlan | undefined, port: PublishedPort): readonly NetworkChange[] {
-  const { protocol, publishedPort, backends, openOn } = port
-  if (protocol !== 'udp') return []
-  const known = before?.ports.find(
-    (each) => each.protocol === protocol && each.publishedPort === publishedPort,
-  )
-  const gone = known?.backends.filter((backend) => !backends.includes(backend)) ?? []
-  const isNew =
-    known === undefined ||
-    known.openOn?.join() !== openOn?.join() ||
-    (gone.length === known.backends.length && known.backends.join() !== backends.join())
-  if (isNew) return [{ kind: 'flush-udp', publishedPort }]
-  return gone.length === 0 ? [] : [{ kind: 'flush-backends', namespace: '', addresses: gone }]
 }
 
 function includesLink(links: readonly TaskLink[], link: TaskLink): boolean {

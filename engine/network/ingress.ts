@@ -13,11 +13,11 @@ import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { Network, NetworkAddress } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import { joinLines, type NetworkCommand, run, runSysctls, tryRun } from './command.ts'
-import { setConnectTimeout } from './connect-timeout.ts'
 import { NAMESPACE_TABLE } from './names.ts'
 import { formatChain, formatHook, formatSet, type NftTable, newNftTable } from './nft-table.ts'
 import type { PublishedPort } from './published.ts'
 import type { NetworkTable } from './swarm/network-table.ts'
+import { setTcpTimeouts } from './tcp-timeouts.ts'
 
 /**
  * A pseudo task id for the ingress sandbox, the network namespace that forwards published ports. No
@@ -48,9 +48,14 @@ export type IngressPort = Pick<PublishedPort, 'protocol' | 'publishedPort' | 'ta
 /**
  * Returns the plan for the ingress sandbox, the namespace that forwards published ports. Returns
  * undefined if there is no ingress network, if this node has no address on it, or if no port is
- * published.
+ * published. An existing sandbox (`isOpen`) stays until the network's last task has ended, because
+ * stopping tasks still have connections through it.
  */
-export function planIngress(tables: readonly NetworkTable[], nodeId: string): Ingress | undefined {
+export function planIngress(
+  tables: readonly NetworkTable[],
+  nodeId: string,
+  isOpen = false,
+): Ingress | undefined {
   const table = tables.find(({ network }) => network.spec?.ingress === true)
   const own = table?.endpoints.get(nodeId)
   if (table === undefined || own === undefined) return undefined
@@ -62,7 +67,8 @@ export function planIngress(tables: readonly NetworkTable[], nodeId: string): In
       targetPort,
       backends: listAddresses(serving),
     }))
-  if (ports.length === 0) return undefined
+  const isInUse = isOpen && [...table.endpoints.values()].some(({ serviceId }) => serviceId !== '')
+  if (ports.length === 0 && !isInUse) return undefined
   const addresses = own.addresses.map((address) => withPrefix(address, table.network))
   return { end: { networkId: table.network.id, addresses }, ports }
 }
@@ -150,7 +156,7 @@ export function openSandbox(namespace: string, gateway: string): readonly Networ
       '0',
       ['all', OUTSIDE, INSIDE].map((link) => `ipv4/conf/${link}/rp_filter`),
     ),
-    setConnectTimeout(namespace),
+    ...setTcpTimeouts(namespace),
     tryRun(['ip', '-n', namespace, 'rule', 'delete', ...rule]),
     run(
       ['ip', '-n', namespace, '-batch', '-'],

@@ -57,7 +57,7 @@ const kinds = (changes: readonly NetworkChange[]): readonly string[] =>
 test('a new host gets its gateway and its table before any link', () => {
   const changes = diffNetwork(nothing, plan({ links: [link('t1', 2)] }))
 
-  expect(kinds(changes)).toEqual(['set-gateway', 'set-table', 'add-link'])
+  expect(kinds(changes)).toEqual(['set-gateway', 'set-table', 'set-host-timeout', 'add-link'])
 })
 
 test('an applied plan needs no changes, whatever the order of its parts', () => {
@@ -116,6 +116,7 @@ test.each<[string, Partial<PublishedPort>, Partial<PublishedPort>, Partial<Netwo
   ['another task', {}, { backends: ['172.28.0.9'] }, [{ kind: 'flush-udp', publishedPort: 8_080 }]],
   ['another address', {}, { openOn: ['192.0.2.7'] }, [{ kind: 'flush-udp' }]],
   ['the first task', { backends: [] }, {}, [{ kind: 'flush-udp' }]],
+  ['another target port', {}, { targetPort: 81 }, [{ kind: 'flush-udp' }]],
   ['one more task', {}, { backends: ['172.28.0.2', '172.28.0.3'] }, []],
   [
     'one task less',
@@ -243,7 +244,10 @@ test.each<[Exclude<NetworkChange, LinkChange | SegmentLinkChange>, readonly stri
     { kind: 'remove-gateway', address: '10.0.0.1', isForwardingEnded: false },
     ['ip address delete 10.0.0.1/32 dev lo'],
   ],
-  [{ kind: 'flush-udp', publishedPort: 53 }, ['conntrack -D -p udp --orig-port-dst 53']],
+  [
+    { kind: 'flush-udp', namespace: '', publishedPort: 53 },
+    ['conntrack -D -p udp --orig-port-dst 53'],
+  ],
   [
     { kind: 'set-firewall-rules', firewall: 'docker', linkPrefix: 'tsx-', isWanted: true },
     [

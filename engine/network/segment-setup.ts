@@ -8,8 +8,8 @@
  */
 import type { IpamConfig } from '../../proto/gen/specs.ts'
 import { inNamespace, type NetworkCommand, run, runBatch, runSysctls } from './command.ts'
-import { setConnectTimeout } from './connect-timeout.ts'
 import { digestVersion } from './nft-table.ts'
+import { setTcpTimeouts } from './tcp-timeouts.ts'
 
 /**
  * One of a network's subnets. `gateway` is the address of the network's bridge in this subnet. An
@@ -101,7 +101,7 @@ function formatSetup(
     // the ones that exist.
     { ...runSysctls(namespace, '1', ROUTER_ON), mayFail: true },
     { ...runSysctls(namespace, '0', ROUTER_OFF), mayFail: true },
-    setConnectTimeout(namespace),
+    ...setTcpTimeouts(namespace),
     run([...inNamespace(namespace), 'nft', '-f', '-'], ANTI_SPOOF_RULES),
     runBatch(
       ['ip', '-n', namespace],

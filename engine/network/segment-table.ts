@@ -6,10 +6,11 @@
  * The table translates a service's virtual IP to the address of a backend (a task that accepts
  * connections), and preserves the client's address. If a virtual IP has no backends, connections to
  * it are rejected immediately. A task that is removed from load balancing keeps its existing
- * connections.
+ * connections. They are reset when the task is lost or has left the network.
  */
 import { defined } from '../../lib/assert.ts'
 import { findAddress } from '../../lib/cidr.ts'
+import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import { NAMESPACE_TABLE } from './names.ts'
 import {
   formatChain,
@@ -20,6 +21,9 @@ import {
   REFUSE,
 } from './nft-table.ts'
 import type { NetworkTable } from './swarm/network-table.ts'
+
+/** The conntrack mark of a connection whose two ends have both been on the network. */
+const KNOWN = 1
 
 /**
  * A virtual IP of a service. `backends` contains the sorted addresses of the tasks that accept its
@@ -51,6 +55,7 @@ export function planVirtualIps({ services, endpoints }: NetworkTable): readonly 
 export function newSegmentTable(
   virtualIps: readonly VirtualIp[],
   gateways: readonly string[],
+  endpoints: readonly Endpoint[] = [],
 ): NftTable {
   const served = virtualIps.filter((each) => each.backends.length > 0)
   const body = [
@@ -69,8 +74,34 @@ export function newSegmentTable(
       ...byFamily(virtualIps, '', (each) => each.address).map((match) => `${match} jump refuse`),
     ]),
     formatChain('refuse', REFUSE),
+    ...(['ip', 'ip6'] as const).map((family) => formatResets(family, endpoints)),
   ].join('')
   return newNftTable(NAMESPACE_TABLE, body)
+}
+
+/**
+ * Returns the rules that answer a TCP packet with a reset if its destination is gone. The sender
+ * would otherwise repeat the packet for about 15 minutes.
+ *
+ * An unknown address may also belong to a new task that this table does not list yet. So only
+ * connections that were once marked as known are reset.
+ */
+function formatResets(family: 'ip' | 'ip6', endpoints: readonly Endpoint[]): string {
+  const addresses = endpoints.flatMap(({ lost, addresses }) => (lost ? [] : addresses))
+  const present = formatSet(
+    [...new Set(addresses)].filter((each) => familyOf(each) === family).sort(),
+  )
+  if (present === undefined) return ''
+  const set = `present-${family}`
+  return `  set ${set} {
+    type ${family === 'ip' ? 'ipv4_addr' : 'ipv6_addr'}
+    elements = ${present}
+  }
+${formatChain(`gone-${family}`, [
+  'type filter hook forward priority filter; policy accept;',
+  `${family} saddr @${set} ${family} daddr @${set} ct mark set ${KNOWN} accept`,
+  `${family} saddr @${set} ct mark ${KNOWN} meta l4proto tcp reject with tcp reset`,
+])}`
 }
 
 /**

@@ -213,6 +213,31 @@ test('a task that stops serving is removed from the rules, and UDP clients get a
   ])
 })
 
+test('a stopping task keeps its connections, and a lost one does not', () => {
+  const endpoints = [endpoint(2), endpoint(3, { lost: true }), endpoint(4, { serving: false })]
+
+  const text = plan([table(endpoints)], [link(2)]).segmentTables.get('front')?.text
+
+  expect(text?.match(/elements = .*/g)).toEqual([
+    'elements = { 10.0.1.2, 10.0.1.4 }',
+    'elements = { fd00::2, fd00::4 }',
+  ])
+})
+
+test('a restarted daemon flushes the UDP flows of tasks that stopped serving without it', () => {
+  const serving = (last: number): Endpoint => endpoint(last, { serving: true })
+  const { segments } = plan([table([2, 3, 4].map(serving))], [link(2)])
+
+  const changes = diffNetwork(
+    toKnownNetwork(plan([], [link(2)], segments)),
+    plan([table([serving(2), endpoint(3)])], [link(2)]),
+  )
+
+  expect(changes.filter(({ kind }) => kind === 'flush-backends')).toMatchObject([
+    { addresses: ['10.0.1.3', 'fd00::3', '10.0.1.4', 'fd00::4'] },
+  ])
+})
+
 test('VXLAN packets are accepted from nodes on the network, and never from tasks', () => {
   const far = endpoint(7, { nodeAddr: '192.0.2.2' })
 

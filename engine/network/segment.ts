@@ -51,6 +51,8 @@ export type Segment = {
    * desired state. Empty if the object was read from the kernel.
    */
   readonly subnets: readonly SegmentSubnet[]
+  /** The network's tasks and nodes. Absent if this object was read from the kernel. */
+  readonly endpoints?: readonly Endpoint[]
   /**
    * The inputs from which this object was computed. They serve as a cache key: the object is reused
    * until one of them changes. If this field is absent, the object is always recomputed.
@@ -149,6 +151,7 @@ function planSegment(
     neighbours,
     tunnel,
     subnets,
+    endpoints: [...endpoints.values()],
     setup: findSetupVersion(subnets),
     source: { table, nodeAddr: own },
   }

@@ -292,7 +292,8 @@ function endpointOf(
   const { on, network, node } = place
   const nodeAddr = node === undefined ? '' : getDataPathAddr(node)
   if (node === undefined || nodeAddr === '') return undefined
-  const isMeantToRun = task.desiredState === 'running' && node.status?.state !== 'down'
+  const isDown = node.status?.state === 'down'
+  const isMeantToRun = task.desiredState === 'running' && !isDown
   return {
     id: task.id,
     nodeAddr,
@@ -303,6 +304,7 @@ function endpointOf(
     // Only tasks with a health check are announced as starting. Others start too quickly to justify
     // a message to every node on the network.
     starting: isMeantToRun && getState(task) === 'starting' && hasHealthCheck(task),
+    lost: isDown && task.desiredState !== 'running',
     path: pathOf(node, network),
   }
 }
@@ -335,6 +337,7 @@ function nodeEndpointOf(
     name: '',
     serving: false,
     starting: false,
+    lost: false,
     path: pathOf(node, network),
   }
 }
@@ -358,6 +361,7 @@ function standaloneEndpointOf(
     name: findAttachment(node, id, network)?.name ?? '',
     serving: node.status?.state !== 'down',
     starting: false,
+    lost: false,
     path: pathOf(node, network),
   }
 }

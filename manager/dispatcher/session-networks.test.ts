@@ -194,6 +194,24 @@ test.each<[string, readonly string[], boolean]>([
   expect([found?.serving, found?.starting]).toEqual([false, starting])
 })
 
+test.each<[TaskState, NodeState, boolean]>([
+  ['shutdown', 'down', true],
+  ['remove', 'down', true],
+  ['running', 'down', false],
+  ['shutdown', 'ready', false],
+])(
+  'a task with the desired state %s on a node that is %s is lost: %s',
+  (desiredState, state, lost) => {
+    const store = storeWith({
+      networks: NETWORKS,
+      nodes: [at('n1'), at('n2', { status: { state, addr: '192.0.2.2' } })],
+      tasks: [on('t1', ['front']), on('t2', ['front'], { nodeId: 'n2', desiredState })],
+    })
+
+    expect(new Desk(store, 'n1').known.get('front')?.endpoints.get('t2')?.lost).toBe(lost)
+  },
+)
+
 test.each<[string, Part<Task>, Part<Node>, boolean]>([
   ['runs', {}, {}, true],
   ['is not up yet', { status: { state: 'starting' } }, {}, false],

@@ -104,7 +104,14 @@ test('requests during a round are combined in the next one', async () => {
   const links = await Promise.all(['t1', 't2', 't3'].map((taskId) => network.attach(taskId)))
 
   expect(new Set(links.map((link) => link.address)).size).toBe(3)
-  expect(kinds(kernel)).toEqual(['set-gateway', 'set-table', 'add-link', 'add-link', 'add-link'])
+  expect(kinds(kernel)).toEqual([
+    'set-gateway',
+    'set-table',
+    'set-host-timeout',
+    'add-link',
+    'add-link',
+    'add-link',
+  ])
 })
 
 test('a restarted daemon adopts links and remembers the pool', async () => {
@@ -561,7 +568,7 @@ test('links on macvlan networks are restored when their parent is back, without 
   expect(kernel.state()).toEqual(state)
 })
 
-test('the sandbox exists while a port is published through the ingress network, also after a restart', async () => {
+test('the sandbox exists from the first ingress port until the last of its tasks has ended, also after a restart', async () => {
   const kernel = new SimKernel()
   const network = await open(kernel)
   const { endpoints, ...rest } = table([1], 'ingress')
@@ -584,6 +591,10 @@ test('the sandbox exists while a port is published through the ingress network, 
   await next.setTables([ingress], 't1')
   expect(next.ingressPorts?.get('ingress-tcp-8080')?.backends).toEqual([address])
   expect(kernel.state()).toEqual(state)
+  const stopping = { ...emptyEndpoint, id: 't9', serviceId: 'web' }
+  const draining = new Map([...endpoints, ['t9', stopping]])
+  await next.setTables([{ ...ingress, endpoints: draining, services: new Map() }], 't1')
+  expect((await kernel.read()).links).toMatchObject([{ address }])
   await next.setTables([{ ...ingress, services: new Map() }], 't1')
   expect((await kernel.read()).links).toEqual([])
 })

@@ -313,7 +313,7 @@ export class HostNetwork {
         return [id, known ?? planVirtualIps(table)]
       }),
     )
-    const ingress = planIngress(tables, nodeId)
+    const ingress = planIngress(tables, nodeId, this.#links.has(SANDBOX))
     this.#desired = { tables, nodeId, linkOptions, virtualIps, ingress }
     this.#setSandbox(ingress)
     throwFirst(await this.reconcile())
@@ -548,7 +548,7 @@ export class HostNetwork {
 
   /**
    * Creates or removes the ingress sandbox, the network namespace that load-balances connections to
-   * published ports. It exists only while ports are published through the ingress network.
+   * published ports.
    */
   #setSandbox(ingress: Ingress | undefined): void {
     const before = this.#links.get(SANDBOX)?.networks[0]

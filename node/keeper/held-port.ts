@@ -18,6 +18,7 @@ import type { HostPort } from './protocol.ts'
  * Additional connections are closed immediately.
  */
 const CONNECTIONS_MAX = 1_024
+const KEEPALIVE_MS = 10_000
 /** The IPv6 wildcard address. A socket bound to it also receives IPv4 traffic. */
 const ANY_ADDRESS = '::'
 
@@ -45,8 +46,7 @@ export class HeldPort {
 
   /**
    * Listens on the host addresses that `port.openOn` lists, and forwards new connections to
-   * `backends`. Each call replaces the previous settings. An existing connection is closed only if
-   * its host address is missing from the new `port.openOn`.
+   * `backends`. Each call replaces the previous settings. Existing TCP connections stay open.
    *
    * Throws a SwarmError if an address is unavailable. The port then keeps its previous addresses.
    */
@@ -67,7 +67,7 @@ export class HeldPort {
     this.#backends = backends
   }
 
-  /** Closes the port and all connections that are forwarded through it. */
+  /** Closes the port. Its TCP connections stay open, so that a stopping task can finish its work. */
   close(): void {
     for (const listener of this.#listeners.values()) listener.close()
     this.#listeners.clear()
@@ -149,7 +149,8 @@ async function openTcp(
   const publishedPort = await listenOn(server, port, address)
   const close = (): void => {
     server.close()
-    for (const socket of sockets) socket.destroy()
+    // Keepalive ends the connections whose task or client has vanished.
+    for (const socket of sockets) socket.setKeepAlive(true, KEEPALIVE_MS)
   }
   return { publishedPort, close }
 }

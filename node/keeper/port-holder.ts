@@ -50,7 +50,7 @@ export class PortHolder {
     })
   }
 
-  /** Closes the task's ports and the connections that are forwarded through them. */
+  /** Closes the task's ports. Existing TCP connections stay open. */
   close(taskId: string): Promise<void> {
     return this.#runLocked(taskId, () => {
       rmSync(join(this.#directory, `${taskId}.json`), { force: true })

@@ -106,7 +106,7 @@ export async function listen(namespace: string, port: number): Promise<readonly 
 
 /**
  * Opens a persistent connection. Returns a function that sends a message over it and returns the
- * reply.
+ * reply or the connection error.
  */
 export async function hold(
   namespace: string,
@@ -114,6 +114,7 @@ export async function hold(
   port: number,
 ): Promise<() => Promise<string>> {
   const script = `const s = require('net').connect({ host: '${host}', port: ${port} })
+    s.on('error', (e) => console.log(e.code))
     s.once('data', () => { console.log('ready'); s.pipe(process.stdout); process.stdin.pipe(s) })`
   const child = await start(namespace, script)
   return () => {

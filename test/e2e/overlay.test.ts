@@ -335,6 +335,7 @@ test('an ingress port leads to tasks on all nodes, from any node', async () => {
   await setServing([])
   expect(await call(OUTSIDE, first.address, 8_080)).toBe('ECONNREFUSED')
   told.ports = []
+  told.members = told.members.filter(({ endpoint }) => endpoint.serviceId === '')
   await tell()
   expect(namesOf(first.paths)).toEqual([
     `ts-${first.paths.hash}-net-ingress`,

@@ -2,10 +2,10 @@
  * Tests published ports on real kernels: the client address that tasks see, the addresses that
  * ports are bound to, and SCTP.
  */
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { netnsOf } from '../../deploy/quickstart/hosts.ts'
 import { emptyPortConfig, type PortConfig } from '../../proto/gen/types.ts'
-import { call, ip, listen, openUdp, serve } from './namespaces.ts'
+import { call, hold, ip, listen, openUdp, outputIn, serve } from './namespaces.ts'
 import { useOverlayHosts } from './overlay-hosts.ts'
 import { callSctp, serveSctp } from './sctp.ts'
 import { namesOf, restartDaemon, type ToldHost } from './told-hosts.ts'
@@ -102,6 +102,78 @@ test('UDP callers reach another task when theirs stops serving', async () => {
     return after
   }
   await expect.poll(arrived).toContain('after')
+})
+
+test('a UDP sender of an ingress port follows its tasks and its target port', async () => {
+  const [first] = threeHosts()
+  addNetwork('ingress', { ingress: true })
+  addEnds('ingress')
+  told.ports = [port({ protocol: 'udp', targetPort: 9 })]
+  const [one = '', other = ''] = await addTasks(
+    'ingress',
+    [
+      [1, 2],
+      [2, 3],
+    ],
+    'web',
+  )
+  const [atOne, atOther, atTen] = await Promise.all([
+    listen(one, 9),
+    listen(other, 9),
+    listen(one, 10),
+  ])
+  await setServing([])
+  const send = await openUdp(OUTSIDE, first.address, 8_080)
+  const sendUntil = (text: string, read: () => unknown): Promise<void> =>
+    vi.waitFor(() => {
+      send(text)
+      expect(String(read())).toContain(text)
+    })
+  const sandbox = `ts-${first.paths.hash}-ingress`
+  await sendUntil('dport=8080', () => outputIn(sandbox, 'sh', '-c', 'conntrack -L 2>&1'))
+
+  await setServing(['t2'])
+  await sendUntil('first task', () => atOne)
+
+  await setServing(['t2', 't3'])
+  await setServing(['t3'])
+  await sendUntil('remaining task', () => atOther)
+
+  await restartDaemon(first)
+  await setServing(['t2'])
+  await sendUntil('new daemon', () => atOne)
+
+  told.ports = [port({ protocol: 'udp', targetPort: 10 })]
+  await tell()
+  await sendUntil('new port', () => atTen)
+})
+
+test('connections outlive the last ingress port, and are reset when their task is gone', async () => {
+  const [first] = threeHosts()
+  addNetwork('ingress', { ingress: true })
+  addEnds('ingress')
+  told.ports = [port({})]
+  const [task = ''] = await addTasks(
+    'ingress',
+    [
+      [1, 2],
+      [2, 3],
+    ],
+    'web',
+  )
+  await serve(task, 80)
+  await setServing(['t2'])
+  const outside = await hold(OUTSIDE, first.address, 8_080)
+  const loopback = await hold(first.namespace, '127.0.0.1', 8_080)
+
+  told.ports = []
+  await setServing([])
+  expect(await call(OUTSIDE, first.address, 8_080)).toBe('ECONNREFUSED')
+  expect([await loopback(), await outside()]).toEqual(['10.9.0.101', '10.9.0.101'])
+
+  told.members = told.members.filter(({ endpoint }) => endpoint.id !== 't2')
+  await tell()
+  expect(await outside()).toBe('ECONNRESET')
 })
 
 test('a port for an address or interface is open only there, and follows changes', async () => {

@@ -1,8 +1,8 @@
 /**
  * Validates the syntax of network commands in the simulator, as a real host's tools would. It
- * rejects `ip` and `bridge` commands with a missing, empty or malformed part, and invalid rulesets
- * (`ruleset-grammar.ts`). It recognizes only the command forms that tsswarm uses, so new forms must
- * be added here.
+ * rejects `ip`, `bridge` and `conntrack` commands with a missing, empty or malformed part, and
+ * invalid rulesets (`ruleset-grammar.ts`). It recognizes only the command forms that tsswarm uses,
+ * so new forms must be added here.
  */
 import type { NetworkCommand } from '../../engine/network/command.ts'
 import { findAddress, findSubnet } from '../../lib/cidr.ts'
@@ -53,6 +53,8 @@ const LINES: readonly string[] = [
   'fdb replace MAC dev LINK dst ADDRESS self permanent',
   'fdb delete MAC dev LINK dst ADDRESS self',
   'fdb replace MAC dev LINK master static',
+  '-D -p udp --orig-port-dst NUMBER',
+  '-D -p udp --reply-src ADDRESS',
 ]
 
 const VALUES: Readonly<Record<string, (text: string) => boolean>> = {
@@ -74,7 +76,7 @@ export function findCommandFault(command: NetworkCommand): string | undefined {
   const [program = '', ...args] = dropNamespace(command.argv)
   const input = command.kind === 'run' ? command.input : ''
   if (program === 'nft') return findRulesetFault(input)
-  if (program !== 'ip' && program !== 'bridge')
+  if (!['ip', 'bridge', 'conntrack'].includes(program))
     return args.some((each) => each === '' || each.includes('\n'))
       ? `${program}: an argument is empty or has several lines`
       : undefined

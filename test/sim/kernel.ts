@@ -343,6 +343,7 @@ export class SimKernel implements Kernel {
         for (const [name, group] of this.#parents)
           if (group === change.group) this.#parents.delete(name)
         return
+      case 'set-host-timeout':
       case 'set-firewall-rules':
       case 'flush-udp':
       case 'flush-backends':

@@ -29,6 +29,7 @@ const PARTS: readonly RegExp[] = [
     const address = family === 'ip' ? V4 : V6
     return [
       `${family} [sd]addr ${oneOrSet(`${address}(?:/${NUMBER})?`)}`,
+      `${family} [sd]addr @${NAME}`,
       `${family} daddr vmap ${setOf(`${address} : ${VERDICT}`)}`,
       `${family} saddr \\. ${family} daddr ${setOf(`${address} \\. ${address}`)}`,
       `[sd]nat ${family} to ${address}(?::${NUMBER})?`,
@@ -82,12 +83,26 @@ export function findRulesetFault(text: string): string | undefined {
     const wrong = list.find((each) => !PUBLISHED.test(each)) ?? findTwice(list)
     if (wrong !== undefined) return `syntax error in elements: "${wrong}"`
   }
-  const lines = text.replace(/^ {4,}elements = \{[^}]*\}$/m, '').split('\n')
+  const setFault = findSetFault(text)
+  if (setFault !== undefined) return setFault
+  const lines = text.replace(/^ {4,}elements = \{(?:\n[^}]*| .*)\}$/gm, '').split('\n')
   for (const line of lines.map((each) => each.trim())) {
     if (line === '' || line === '}' || line.startsWith('#') || HEAD.test(line)) continue
     if (DECLARATIONS.some((each) => each.test(line))) continue
     const fault = findRuleFault(line, chains)
     if (fault !== undefined) return fault
+  }
+  return undefined
+}
+
+/** Checks that each named set exists, and that its addresses have the declared family. */
+function findSetFault(text: string): string | undefined {
+  for (const [, name] of text.matchAll(/addr @(\S+)/g))
+    if (!text.includes(`set ${name} {`)) return `no set "${name}"`
+  for (const [, family, list = ''] of text.matchAll(/ipv([46])_addr\n +elements = \{ (.*) \}$/gm)) {
+    const bits = family === '4' ? 32 : 128
+    const wrong = list.split(', ').find((each) => findAddress(each)?.bits !== bits)
+    if (wrong !== undefined) return `"${wrong}" is no IPv${family} address`
   }
   return undefined
 }

@@ -10,6 +10,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { NetworkChange } from '../../engine/network/change.ts'
 import { inNamespace } from '../../engine/network/command.ts'
 import { readVirtualIps } from '../../engine/network/diagnosis/comparison.ts'
+import { SANDBOX } from '../../engine/network/ingress.ts'
 import { namespaceName, pathsName, segmentName } from '../../engine/network/names.ts'
 import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import { readChains } from '../../node/host/ruleset.ts'
@@ -27,6 +28,7 @@ import type { System } from './systems.ts'
 const KINDS: Readonly<Record<NetworkChange['kind'], true>> = {
   'set-gateway': true,
   'remove-gateway': true,
+  'set-host-timeout': true,
   'add-link': true,
   'remove-link': true,
   'set-table': true,
@@ -52,6 +54,8 @@ const KINDS: Readonly<Record<NetworkChange['kind'], true>> = {
  */
 const HARMLESS =
   /Cannot find device|No such file or directory|File exists|0 flow entries|does a matching rule exist/
+
+const HALF_CLOSED = '/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait'
 
 /**
  * Each node has links with the names and the indexes that other software might leave on a host:
@@ -81,6 +85,8 @@ done
 ip link add link lan name lan.7 up type vlan id 7
 ip address add 10.9.7.1/24 dev lan.7
 ip netns exec h2 sh -c 'iptables -P FORWARD DROP; iptables -N DOCKER-USER; iptables -A FORWARD -j DOCKER-USER'
+modprobe nf_conntrack
+echo 600 | ip netns exec h2 tee ${HALF_CLOSED}
 `
 
 const NETWORKS = [
@@ -98,7 +104,13 @@ const PORTS = [
   { ...emptyPortConfig, publishedPort: 8082, targetPort: 80, address: '198.18.0.1' },
   { ...emptyPortConfig, publishedPort: 8053, targetPort: 53, protocol: 'udp' },
   { ...emptyPortConfig, publishedPort: 8054, targetPort: 54, protocol: 'sctp' },
+  { ...emptyPortConfig, publishedPort: 8007, targetPort: 7 },
 ] as const
+/** A Bash script that talks to an echo server once a second, until the connection fails. */
+const TALK = `exec 3<>/dev/tcp/$1/$2
+echo >&3 && read <&3 && echo answered
+while echo >&3 && read <&3; do sleep 1; done
+`
 /** The ids of two standalone containers. */
 const CONTAINERS = ['a'.repeat(64), 'b'.repeat(64)] as const
 
@@ -124,6 +136,7 @@ export function describeKernel(system: System): void {
     let second: GuestHost
     /** The tasks that accept connections. Each node has one task, named after the node. */
     let serving: readonly string[] = ['webh2']
+    let lost: readonly string[] = []
 
     function listTables(): readonly NetworkTable[] {
       const tables = NETWORKS.map((each) => {
@@ -137,7 +150,14 @@ export function describeKernel(system: System): void {
           const addresses = listAddresses(each, 11 + at)
           return [
             { ...node, id: name, addresses: listAddresses(each, 101 + at) },
-            { ...node, id, addresses, serviceId: 'web', serving: serving.includes(id) },
+            {
+              ...node,
+              id,
+              addresses,
+              serviceId: 'web',
+              serving: serving.includes(id),
+              lost: lost.includes(id),
+            },
           ]
         })
         return {
@@ -295,7 +315,7 @@ export function describeKernel(system: System): void {
       expect(restarted.encryption.describe().keys).toEqual(first.encryption.describe().keys)
       // A restarted daemon writes rules and routes again, but it keeps every link.
       const kinds = new Set(journal.changes.slice(before).map(({ kind }) => kind))
-      expect(kinds).toEqual(new Set(['set-table', 'open-sandbox']))
+      expect(kinds).toEqual(new Set(['set-table', 'set-host-timeout', 'open-sandbox']))
     })
 
     test('`doctor` can read the virtual IPs and the rules of another firewall', async () => {
@@ -327,6 +347,53 @@ export function describeKernel(system: System): void {
 
       await expect.poll(listFlows, { interval: 1_000, timeout: 60_000 }).toBe('')
       expect(await fetchFrom(taskOf(first), '10.9.1.200')).toContain('refused')
+    })
+
+    test('a UDP flow that began while its port had no task is flushed', async () => {
+      const conntrack = `ip netns exec ${namespaceName(first.hash, SANDBOX)} conntrack`
+      await machine.sh(
+        `${conntrack} -I -p udp -t 900 --sport 999 --dport 8053 -s 198.18.0.254 -d ${first.network.findLinkAddress(SANDBOX)}`,
+      )
+
+      serving = ['webh2']
+      await tell(first)
+
+      expect(await machine.sh(`${conntrack} -L -p udp`)).toBe('')
+    })
+
+    test('half-closed connections last for hours, unless the host has its own timeout', async () => {
+      const read = (namespace: string): Promise<string> =>
+        machine.sh(`ip netns exec ${namespace} cat ${HALF_CLOSED}`)
+      const { name, hash } = first
+
+      for (const namespace of [name, namespaceName(hash, SANDBOX), segmentName(hash, 'plain')])
+        expect(await read(namespace), namespace).toBe('10800')
+      expect(await read(second.name)).toBe('600')
+    })
+
+    test('connections to a lost task are reset', async () => {
+      const clients = [
+        ...['10.9.1.12', '10.9.1.200', 'fd09:1::200', '10.9.2.200'].map(
+          (address) => `ip netns exec ${taskOf(first)} bash /run/talk ${address} 7`,
+        ),
+        'bash /run/talk 198.18.0.1 8007',
+      ]
+      await machine.run(['tee', '/run/talk'], TALK)
+      await machine.sh(`exec </dev/null >>/run/talked 2>&1
+        ip netns exec ${taskOf(second)} busybox nc -ll -p 7 -e cat &
+        until ip netns exec ${taskOf(second)} ss -ltn | grep -q ':7 '; do sleep 0.2; done
+        ${clients.join(' &\n')} &`)
+      const untilAllSay = (text: string): Promise<void> =>
+        expect
+          .poll(() => machine.sh('cat /run/talked'), { interval: 500, timeout: 120_000 })
+          .toMatch(new RegExp(`(${text}.*){${clients.length}}`, 's'))
+      await untilAllSay('answered')
+
+      serving = []
+      lost = ['webh2']
+      await tell(first)
+
+      await untilAllSay('reset by peer')
     })
 
     test('nodes that leave remove all of their links, namespaces and rules', async () => {

@@ -30,6 +30,7 @@ import { taskLinkName } from '../names.ts'
 import { formatFirewallRules } from '../other-firewalls.ts'
 import { RESOLVER_ADDRESS } from '../resolver.ts'
 import type { TaskLink } from '../task-link.ts'
+import { setHostTimeout } from '../tcp-timeouts.ts'
 import { addLanLink, findLanMark, formatLanMark, removeVlan } from './lan-commands.ts'
 import { formatSegmentChange } from './segment-commands.ts'
 
@@ -68,6 +69,8 @@ export function formatChange(
         ...(change.isForwardingEnded ? [setForwarding('0')] : []),
         tryRun(['ip', 'address', 'delete', `${change.address}/32`, 'dev', 'lo']),
       ]
+    case 'set-host-timeout':
+      return [setHostTimeout()]
     case 'remove-link':
       // Delete only the namespace, and let the kernel remove both ends of the task's link in the
       // background. Deleting the link by name would block all network changes for 20 ms.
@@ -78,15 +81,11 @@ export function formatChange(
       return [run([...inNamespace(change.namespace), 'nft', '-f', '-'], change.text)]
     case 'set-firewall-rules':
       return formatFirewallRules(change.firewall, change.linkPrefix, change.isWanted)
-    case 'flush-udp': {
-      const port = String(change.publishedPort)
-      return [tryRun(['conntrack', '-D', '-p', 'udp', '--orig-port-dst', port])]
-    }
-    case 'flush-backends': {
+    case 'flush-udp':
+      return [flushUdp(change.namespace, '--orig-port-dst', String(change.publishedPort))]
+    case 'flush-backends':
       // Each address gets its own command, because `conntrack` reads batches only since 1.4.7.
-      const flush = [...inNamespace(change.namespace), 'conntrack', '-D', '-p', 'udp']
-      return change.addresses.map((address) => tryRun([...flush, '--reply-src', address]))
-    }
+      return change.addresses.map((address) => flushUdp(change.namespace, '--reply-src', address))
     case 'set-mark':
       return [formatMarks([change])]
     case 'open-sandbox':
@@ -98,6 +97,10 @@ export function formatChange(
     default:
       return formatSegmentChange(change)
   }
+}
+
+function flushUdp(namespace: string, ...filter: readonly string[]): NetworkCommand {
+  return tryRun([...inNamespace(namespace), 'conntrack', '-D', '-p', 'udp', ...filter])
 }
 
 function setForwarding(value: string): NetworkCommand {

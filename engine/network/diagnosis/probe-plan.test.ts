@@ -124,6 +124,19 @@ test('a node is skipped however its IPv6 address is written', () => {
   expect(listServing(table('vxlan', places), { vxlan: new Set(['2001:db8::3']) })).toEqual(['t0'])
 })
 
+test('a task that the managers have given up is lost only if its node does not answer', () => {
+  const givenUp = [NEAR, FAR].map((nodeAddr) => ({ nodeAddr, serving: false, lost: true }))
+  const given = table('vxlan', [{ nodeAddr: OWN }, ...givenUp, { nodeAddr: FAR }])
+  const listLost = (...silent: readonly string[]): readonly string[] =>
+    skipUnreachable([given], { vxlan: new Set(silent), wireguard: new Set(), lan: new Set() })
+      .flatMap(({ endpoints }) => [...endpoints.values()].filter(({ lost }) => lost))
+      .map(({ id }) => id)
+
+  expect([...plan([given]).vxlan.keys()]).toEqual([NEAR, FAR])
+  expect(listLost()).toEqual([])
+  expect(listLost(FAR)).toEqual(['t2'])
+})
+
 const PATHS = ['vxlan', 'wireguard', 'lan'] as const
 
 test.each(PATHS)('a broken %s path matters only to the networks that use it', (broken) => {

@@ -46,8 +46,8 @@ export const NO_PROBES: ProbePlan = {
 }
 
 /**
- * Returns the other nodes with a task that accepts connections from this node. `segments` are the
- * overlay networks that exist on this host.
+ * Returns the other nodes with a task that accepts connections from this node, or with a lost task.
+ * `segments` are the overlay networks that exist on this host.
  */
 export function planProbes(
   tables: readonly NetworkTable[],
@@ -82,8 +82,8 @@ export function planProbes(
 }
 
 /**
- * Returns the other nodes that have a serving task on the network, each with its address on the
- * network's data path. Adds all other nodes of the network to `nodes`.
+ * Returns the other nodes that have a serving or lost task on the network, each with its address on
+ * the network's data path. Adds all other nodes of the network to `nodes`.
  */
 function listPeers(
   { network, endpoints }: NetworkTable,
@@ -92,12 +92,12 @@ function listPeers(
 ): ReadonlyMap<string, string> {
   const peers = new Map<string, string>()
   for (const endpoint of endpoints.values()) {
-    const { nodeAddr, serving } = endpoint
+    const { nodeAddr, serving, lost } = endpoint
     if (nodeAddr === '' || peers.has(nodeAddr)) continue
     const address = findNodeAddr(network, endpoint)
     if (address === own) continue
     nodes.add(nodeAddr)
-    if (serving) peers.set(nodeAddr, address)
+    if (serving || lost) peers.set(nodeAddr, address)
   }
   return peers
 }
@@ -145,27 +145,29 @@ function getDataPath(network: Network): DataPath {
  * Returns copies of the network tables, with tasks on unreachable nodes removed from load
  * balancing. If all of a service's tasks are on unreachable nodes, none of them is removed, because
  * an attempt is better than a certain refusal.
+ *
+ * A task stays lost only if its node is unreachable. The managers also give up the tasks of a node
+ * whose daemon is stopped, but the connections to those tasks still work.
  */
 export function skipUnreachable(
   tables: readonly NetworkTable[],
   unreachable: Unreachable,
 ): readonly NetworkTable[] {
   return tables.map((table) => {
-    const lost = unreachable[getDataPath(table.network)]
-    if (lost.size === 0) return table
-    const serving = [...table.endpoints.values()].filter((endpoint) => endpoint.serving)
+    const silent = unreachable[getDataPath(table.network)]
+    const all = [...table.endpoints.values()]
+    if (silent.size === 0 && !all.some(({ lost }) => lost)) return table
     // The probes use the sanitized address, which may be written differently.
     const sanitized = sanitizeTable(table).endpoints
-    const isLost = ({ id }: Endpoint): boolean => lost.has(sanitized.get(id)?.nodeAddr ?? '')
-    if (!serving.some(isLost)) return table
+    const isSilent = ({ id }: Endpoint): boolean => silent.has(sanitized.get(id)?.nodeAddr ?? '')
     const reached = new Set(
-      serving.filter((endpoint) => !isLost(endpoint)).map(({ serviceId }) => serviceId),
+      all.filter((each) => each.serving && !isSilent(each)).map(({ serviceId }) => serviceId),
     )
-    const skip = (endpoint: Endpoint): Endpoint =>
-      endpoint.serving && isLost(endpoint) && reached.has(endpoint.serviceId)
-        ? { ...endpoint, serving: false }
-        : endpoint
-    const endpoints = new Map([...table.endpoints].map(([id, each]) => [id, skip(each)]))
-    return { ...table, endpoints }
+    const changed = all.flatMap((each): readonly Endpoint[] => {
+      if (!isSilent(each)) return each.lost ? [{ ...each, lost: false }] : []
+      return each.serving && reached.has(each.serviceId) ? [{ ...each, serving: false }] : []
+    })
+    if (changed.length === 0) return table
+    return { ...table, endpoints: new Map([...all, ...changed].map((each) => [each.id, each])) }
   })
 }

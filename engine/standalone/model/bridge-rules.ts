@@ -17,7 +17,7 @@ import {
   withoutPrefixLength,
 } from '../../../lib/cidr.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
-import type { Endpoint, NetworkService } from '../../../proto/gen/dispatcher.ts'
+import { type Endpoint, emptyEndpoint, type NetworkService } from '../../../proto/gen/dispatcher.ts'
 import { emptyTask, type Network, type NetworkAddress } from '../../../proto/gen/objects.ts'
 import { emptyIpamConfig, type IpamConfig, type NetworkSpec } from '../../../proto/gen/specs.ts'
 import type { StandaloneContainer, StandaloneEndpoint } from '../../../proto/gen/standalone.ts'
@@ -224,15 +224,13 @@ export function planBridgeTables(
       if (own === undefined || own.addresses.length === 0) continue
       const isOn = isAlive(statusOf(container))
       const addresses = own.addresses.map(withoutPrefixLength)
-      const path = { nodeAddr: '', path: undefined }
       endpoints.set(id, {
+        ...emptyEndpoint,
         id,
         name: isOn ? name : '',
         addresses,
         serviceId: id,
-        ...path,
         serving: isOn,
-        starting: false,
       })
       const endpoint = container.endpoints.find(({ networkId }) => networkId === network.id)
       const [first, ...aliases] = endpoint?.aliases ?? []
