@@ -1,24 +1,22 @@
 /**
  * Finds and kills all processes of a simulated host: the daemon, the daemon's helper process (the
- * keeper), containerd, shims and containers. A process belongs to the host if its command line
- * mentions the host's state directory or run directory. All descendants of such a process also
- * belong to the host.
+ * keeper), containerd, shims and containers. A process belongs to the host if it was told to work
+ * in the host's state directory or run directory, or descends from such a process. A shell or a
+ * pager that only mentions such a directory does not.
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs'
 
-type Process = { readonly pid: number; readonly parent: number; readonly command: string }
+type Process = { readonly pid: number; readonly parent: number; readonly args: readonly string[] }
 
-/**
- * Returns the PIDs of all processes whose command line mentions one of the folders, along with
- * their descendants.
- */
+/** The flags that give a folder to the daemon and keeper, containerd, a shim, runc and dockerd. */
+const FOLDER_FLAGS = ['--state-dir', '--config', '-address', '--root', '--data-root']
+
+/** Returns the PIDs of all processes that work in one of the folders, and of their descendants. */
 export function findProcesses(folders: readonly string[]): readonly number[] {
   const all = listProcesses()
   const found = new Set(
-    all
-      .filter(({ command }) => folders.some((folder) => mentionsFolder(command, folder)))
-      .map(({ pid }) => pid),
+    all.filter(({ args }) => folders.some((folder) => worksIn(args, folder))).map(({ pid }) => pid),
   )
   found.delete(process.pid)
   for (let before = -1; before !== found.size; ) {
@@ -127,14 +125,15 @@ function listProcesses(): readonly Process[] {
       // /proc/PID/stat has the format `pid (name) state parent …`. The name may contain any
       // character, so only the fields after its closing parenthesis are parsed.
       const parent = Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1] ?? 0)
-      const command = readText(`/proc/${name}/cmdline`).replaceAll('\0', ' ')
-      return { pid: Number(name), parent, command }
+      const args = readText(`/proc/${name}/cmdline`).split('\0')
+      return { pid: Number(name), parent, args }
     })
 }
 
-function mentionsFolder(command: string, folder: string): boolean {
-  const at = command.indexOf(folder)
-  return at >= 0 && !/[\w-]/.test(command[at + folder.length] ?? ' ')
+function worksIn(args: readonly string[], folder: string): boolean {
+  return args.some(
+    (arg, at) => FOLDER_FLAGS.includes(args[at - 1] ?? '') && `${arg}/`.startsWith(`${folder}/`),
+  )
 }
 
 function isKillable(pid: number): boolean {
