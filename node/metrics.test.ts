@@ -80,3 +80,15 @@ test('other managers do not repeat the metrics of nodes and services', () => {
   expect(text).toContain('\ntsswarm_raft_has_leader 1\n')
   expect(text).not.toMatch(/tsswarm_(?:node|service|volume)_/)
 })
+
+test('a state without objects has the value 0', () => {
+  expect(formatMetrics(newLeaderMetrics(view)).split('\n')).toEqual(
+    expect.arrayContaining([
+      'swarm_manager_nodes{state="down"} 1',
+      'swarm_manager_nodes{state="disconnected"} 0',
+      'swarm_manager_tasks_total{state="running"} 1',
+      'swarm_manager_tasks_total{state="failed"} 0',
+      'swarm_manager_networks_total 0',
+    ]),
+  )
+})

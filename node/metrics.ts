@@ -14,8 +14,8 @@ import { hasFailedBackup } from '../manager/model/volumes/problems.ts'
 import { findReplacement } from '../manager/model/volumes/replaced-data.ts'
 import type { View } from '../manager/store/view.ts'
 import type { NodeUsage } from '../proto/gen/container-streams.ts'
-import type { Node, Service } from '../proto/gen/objects.ts'
-import type { TaskState } from '../proto/gen/types.ts'
+import type { Node, Service, Task } from '../proto/gen/objects.ts'
+import { NodeStateNumber, TaskStateNumber } from '../proto/gen/types.ts'
 import type { SwarmVolume } from '../proto/gen/volumes.ts'
 import { getIntervalMs } from '../rules/volume-settings.ts'
 import type { AgentShell } from './agent/agent-shell.ts'
@@ -87,20 +87,16 @@ function managerFamilies(manager: ManagerSource | undefined): readonly Family[] 
   const view = manager.view()
   const status = manager.status()
   const { snapshotsInstalled, commit } = manager.metrics()
-  const nodes = new Map<string, number>()
-  for (const node of view.nodes.list()) add(nodes, node.status?.state ?? 'unknown')
-  const tasks = new Map<string, number>()
-  for (const task of view.tasks.list()) {
-    const state: TaskState = task.status?.state ?? 'new'
-    add(tasks, state)
-  }
+  const nodes = countStates(NodeStateNumber, view.nodes.list(), 'unknown')
+  const tasks = countStates(TaskStateNumber, view.tasks.list(), 'new')
   return [
     gauge('swarm_manager_leader', 'Whether this manager is the leader', [
       { value: status.isLeading ? 1 : 0 },
     ]),
-    gauge('swarm_manager_nodes', 'Nodes by state', samplesOf(nodes)),
-    gauge('swarm_manager_tasks_total', 'Tasks by state', samplesOf(tasks)),
+    gauge('swarm_manager_nodes', 'Nodes by state', nodes),
+    gauge('swarm_manager_tasks_total', 'Tasks by state', tasks),
     gauge('swarm_manager_services_total', 'Services', [{ value: view.services.size }]),
+    gauge('swarm_manager_networks_total', 'Networks', [{ value: view.networks.size }]),
     gauge('swarm_manager_secrets_total', 'Secrets', [{ value: view.secrets.size }]),
     gauge('swarm_manager_configs_total', 'Configs', [{ value: view.configs.size }]),
     gauge('tsswarm_raft_has_leader', 'Whether this manager knows of a leader', [
@@ -371,11 +367,17 @@ function agentFamilies(agent: MetricsSource['agent']): readonly Family[] {
   ]
 }
 
-function add(counts: Map<string, number>, key: string): void {
-  counts.set(key, (counts.get(key) ?? 0) + 1)
-}
-
-function samplesOf(counts: ReadonlyMap<string, number>): readonly Sample[] {
+/** Returns a sample for every state, so that a graph shows 0 rather than "no data". */
+function countStates(
+  states: object,
+  objects: Iterable<Node | Task>,
+  initial: string,
+): readonly Sample[] {
+  const counts = new Map(Object.keys(states).map((state) => [state, 0]))
+  for (const { status } of objects) {
+    const state = status?.state ?? initial
+    counts.set(state, (counts.get(state) ?? 0) + 1)
+  }
   return [...counts].map(([state, value]) => ({ labels: { state }, value }))
 }
 
