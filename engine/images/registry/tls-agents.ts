@@ -7,8 +7,9 @@
 import { hash } from 'node:crypto'
 import { Agent as PlainAgent } from 'node:http'
 import { Agent } from 'node:https'
-import { createSecureContext, getCACertificates } from 'node:tls'
+import { createSecureContext } from 'node:tls'
 import { messageOf, SwarmError } from '../../../lib/errors.ts'
+import { listTrustedAuthorities } from '../../../lib/io/trusted-authorities.ts'
 import type { Certificates } from './host-config.ts'
 
 /**
@@ -27,8 +28,6 @@ export function plainAgent(proxy: string): PlainAgent | undefined {
 
 export class TlsAgents {
   readonly #agents = new Map<string, Agent>()
-  /** The trusted CA certificates, cached because reading them is slow. */
-  #trusted: readonly string[] | undefined
 
   /**
    * Returns the HTTP agent for encrypted connections to `registry`. Throws SwarmError
@@ -39,12 +38,9 @@ export class TlsAgents {
     const known = this.#agents.get(key)
     if (known !== undefined) return known
     const { authorities, own } = certificates
-    this.#trusted ??= [
-      ...new Set([...getCACertificates('default'), ...getCACertificates('system')]),
-    ]
     try {
       const secureContext = createSecureContext({
-        ca: [...this.#trusted, ...authorities],
+        ca: [...listTrustedAuthorities(), ...authorities],
         cert: own.map(({ cert }) => cert),
         key: own.map((each) => each.key),
       })

@@ -4,10 +4,11 @@
  * waits, keeping only one batch in memory.
  */
 import { addAbortListener } from 'node:events'
-import { connect, type Socket } from 'node:net'
-import { connect as connectTls } from 'node:tls'
+import { connect, isIP, type Socket } from 'node:net'
+import { connect as connectTls, createSecureContext, type SecureContext } from 'node:tls'
 import { readNamedFile } from '../../../lib/io/named-file.ts'
 import { withTimeout } from '../../../lib/io/timeout.ts'
+import { listTrustedAuthorities } from '../../../lib/io/trusted-authorities.ts'
 import { systemCodeOf } from '../../../lib/system-error.ts'
 import { decodePem } from '../../../lib/text-file.ts'
 import type { LogTarget } from '../../../rules/log-target.ts'
@@ -15,6 +16,10 @@ import type { Batch, LogSender } from './log-sender.ts'
 
 const CONNECT_MS = 10_000
 const RESETS = ['ECONNRESET', 'EPIPE']
+const CONTEXTS_MAX = 16
+
+/** All senders share their TLS contexts, because one with the host's CAs is large and slow to make. */
+const contexts = new Map<string, SecureContext>()
 
 export class ConnectionSender implements LogSender {
   readonly #target: LogTarget
@@ -113,16 +118,12 @@ export class ConnectionSender implements LogSender {
     if ('path' in address) return connect(address.path)
     const { host, port } = address
     if (address.kind === 'tcp') return connect({ host, port, keepAlive: true })
-    const read = (path: string): string | undefined =>
-      path === '' ? undefined : decodePem(readNamedFile(path, `TLS file ${path}`))
-    const [ca, cert, key] = [tls.caPath, tls.certPath, tls.keyPath].map(read)
     return connectTls({
       host,
       port,
+      servername: isIP(host) ? '' : host,
       rejectUnauthorized: !tls.isUnchecked,
-      ...(ca === undefined ? {} : { ca }),
-      ...(cert === undefined ? {} : { cert }),
-      ...(key === undefined ? {} : { key }),
+      secureContext: getContext(tls),
     })
   }
 
@@ -143,4 +144,17 @@ export class ConnectionSender implements LogSender {
         this.#onReceived = resolve
       })
   }
+}
+
+function getContext({ caPath, certPath, keyPath }: LogTarget['tls']): SecureContext {
+  const [ca, cert, key] = [caPath, certPath, keyPath].map((path) =>
+    path === '' ? undefined : decodePem(readNamedFile(path, `TLS file ${path}`)),
+  )
+  const files = JSON.stringify([ca, cert, key])
+  const known = contexts.get(files)
+  if (known !== undefined) return known
+  const context = createSecureContext({ ca: ca ?? [...listTrustedAuthorities()], cert, key })
+  if (contexts.size >= CONTEXTS_MAX) contexts.clear()
+  contexts.set(files, context)
+  return context
 }
