@@ -46,6 +46,17 @@ export function decodePem(bytes: Uint8Array): string {
 }
 
 /**
+ * Names the first character that an editor shows as an ordinary space or not at all. Such
+ * characters come with text that was copied from a web page or a document.
+ */
+export function findHiddenCharacter(text: string): string | undefined {
+  const [found] = /(?! )[\p{Z}\p{Cf}]/u.exec(text) ?? []
+  if (found === undefined) return undefined
+  const code = found.codePointAt(0)?.toString(16).toUpperCase().padStart(4, '0')
+  return `${/[\u00A0\u2007\u202F]/.test(found) ? 'a no-break space' : 'an invisible character'} (U+${code})`
+}
+
+/**
  * Returns the reason why a file could not be read, such as `no such file`. The path is not
  * included.
  */

@@ -4,6 +4,7 @@
  * value.
  */
 import { type Json, type JsonObject, labelsAt } from '../../lib/json/json.ts'
+import { findHiddenCharacter } from '../../lib/text-file.ts'
 import { readText } from '../text/read-text.ts'
 import { usageError } from '../usage-error.ts'
 import type { ListEdit } from './list-edit.ts'
@@ -55,8 +56,16 @@ function readEnvFile(path: string, warn?: (line: string) => void): readonly stri
       const [key, value] = splitPair(line)
       const place = `--env-file ${path}: line ${at + 1}`
       if (key === '') throw usageError(`${place} has no variable name before the "="`)
+      const hidden = findHiddenCharacter(key)
+      if (hidden !== undefined)
+        throw usageError(`${place}: the variable name contains ${hidden}: delete it`)
       if (/\s/.test(key))
         throw usageError(`${place}: the variable name "${key}" contains a space or tab`)
+      const edge = findHiddenCharacter(`${value?.at(0) ?? ''}${value?.at(-1) ?? ''}`)
+      if (edge !== undefined)
+        throw usageError(
+          `${place}: the value of ${key} starts or ends with ${edge}: delete it, or use --env`,
+        )
       const surprise = findUnstrippedPart(value ?? '')
       if (surprise !== undefined)
         warn?.(`WARNING: ${place}: the value of ${key} includes ${surprise}, as in Docker`)

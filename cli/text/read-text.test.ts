@@ -91,3 +91,29 @@ test('Docker’s config.json is read in every encoding, and its errors give the 
     'config.json is not valid JSON: line 3, column 1: a comma before } is not allowed',
   )
 })
+
+test.each([
+  ['B\u00A0=2', 'a no-break space (U+00A0)'],
+  ['B=2\u00A0', 'a no-break space (U+00A0)'],
+  ['\u200BB=2', 'an invisible character (U+200B)'],
+])('--env-file names the hidden character in %j', async (line, cause) => {
+  writeFileSync(join(folder, 'env'), `A=1\n${line}\n`)
+
+  const { code, err } = await daemon.run([...SERVICE, '--env-file', join(folder, 'env'), 'img'])
+
+  expect([code, err]).toEqual([125, expect.stringContaining('line 2')])
+  expect(err).toContain(cause)
+})
+
+test.each([
+  ['\u00A0export\u00A0B\u00A0=\u00A0two\u00A0', 'B: two\n'],
+  ['B=2\u00A0# note', 'line 2: a no-break space (U+00A0) comes before "#"'],
+  ['\u200BB=2', 'line 2: the variable name contains an invisible character (U+200B)'],
+])('the env_file of a stack reads %j, or names the cause', async (line, expected) => {
+  writeFileSync(join(folder, 'env'), `A=1\n${line}\n`)
+  writeFileSync(join(folder, 'compose.yaml'), 'services: { web: { image: a, env_file: env } }')
+
+  const { out, err } = await daemon.run(['stack', 'config', '-c', join(folder, 'compose.yaml')])
+
+  expect(out + err).toContain(expected)
+})

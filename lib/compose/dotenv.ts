@@ -4,6 +4,7 @@
  * file's contents, because any line could be part of a password or key.
  */
 import { refusal, SwarmError } from '../errors.ts'
+import { findHiddenCharacter } from '../text-file.ts'
 import { type Lookup, type Substitution, substitute } from './template.ts'
 
 const SPACE = /[^\S\n]*/y
@@ -111,6 +112,9 @@ class DotenvParser {
         return { name, hasValue: true }
       }
       if (/\s/.test(character) || KEY.test(character)) continue
+      const hidden = findHiddenCharacter(character)
+      if (hidden !== undefined)
+        throw this.#refuse(start, `the variable name contains ${hidden}: delete it`)
       throw this.#refuse(start, `unexpected character "${character}" in variable name`)
     }
     return { name: this.#text.slice(start, this.#at).trimEnd(), hasValue: false }
@@ -124,7 +128,14 @@ class DotenvParser {
     const end = this.#lineEnd()
     const line = this.#text.slice(this.#at, end)
     const comment = line.indexOf(' #')
-    const value = this.#expand(comment < 0 ? line : line.slice(0, comment), this.#at)
+    const written = comment < 0 ? line : line.slice(0, comment)
+    const hidden = findHiddenCharacter(written.match(/.#/g)?.join('') ?? '')
+    if (hidden !== undefined)
+      throw this.#refuse(
+        this.#at,
+        `${hidden} comes before "#": use a space to start a comment, or quote the value`,
+      )
+    const value = this.#expand(written, this.#at)
     this.#at = end
     return value
   }

@@ -4,6 +4,7 @@
  * find the line, the column and the reason.
  */
 import { SwarmError } from '../errors.ts'
+import { findHiddenCharacter } from '../text-file.ts'
 
 const TOKEN =
   /"(?:[^"\\\p{Cc}]|\\(?:["\\/bfnrt]|u[\da-f]{4}))*"|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:e[+-]?\d+)?|true|false|null|[{}[\],:]/iuy
@@ -86,6 +87,9 @@ function describeCharacter(text: string): string {
   if (text.startsWith("'")) return 'JSON strings must use double quotes'
   if (text.startsWith('"'))
     return 'this string is not closed on the same line, or has an invalid escape'
+  if (/^[\u2018-\u201F]/.test(text)) return 'JSON strings must use straight double quotes'
+  const hidden = findHiddenCharacter(text.slice(0, 1))
+  if (hidden !== undefined) return `there is ${hidden}: delete it`
   return `unexpected ${JSON.stringify(text.slice(0, 1))}`
 }
 

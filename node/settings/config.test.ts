@@ -162,6 +162,10 @@ describe('invalid settings are refused by name', () => {
 
   test.each<[unknown, RegExp]>([
     ['not JSON', /is not valid JSON: line 1, column 1/],
+    ['{\n\u00A0"label": []}', /line 2, column 1: .*a no-break space \(U\+00A0\)/],
+    ['{\n\u201Clabel\u201D: []}', /line 2, column 1: .*straight double quotes/],
+    ['{\n"state-dir": "/data\u00A0"}', /line 2: .*a no-break space/],
+    ['{\n"\u200Blisten": ""}', /line 2: .*an invisible character \(U\+200B\)/],
     [[], /must hold a JSON object/],
     ['null', /must hold a JSON object/],
     [{ nonsense: 'x' }, /"nonsense" is not a known setting/],

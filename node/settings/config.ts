@@ -12,7 +12,7 @@ import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import { readNamedFile } from '../../lib/io/named-file.ts'
 import { isObject } from '../../lib/json/json.ts'
 import { parseJsonText } from '../../lib/json/json-text.ts'
-import { decodeText } from '../../lib/text-file.ts'
+import { decodeText, findHiddenCharacter } from '../../lib/text-file.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import { parseGenericResources } from '../../manager/model/generic-resources.ts'
 import type { GenericResource } from '../../proto/gen/types.ts'
@@ -202,7 +202,9 @@ function parseFlags(args: readonly string[]): Values {
  */
 function readConfigFile(path: string): Values {
   const name = `--config ${path}`
-  const parsed = parseJsonText(decodeText(readNamedFile(path, name), name), name)
+  const text = decodeText(readNamedFile(path, name), name)
+  const parsed = parseJsonText(text, name)
+  refuseHiddenEdges(text, name)
   if (!isObject(parsed)) throw refusal(`--config ${path} must hold a JSON object`)
   const values: Record<string, string | readonly string[]> = {}
   for (const [key, value] of Object.entries(parsed)) {
@@ -220,6 +222,15 @@ function readConfigFile(path: string): Values {
       )
   }
   return values
+}
+
+/** A hidden character next to a quote would silently make a path or a label another one. */
+function refuseHiddenEdges(text: string, name: string): void {
+  for (const [at, line] of text.split('\n').entries()) {
+    const hidden = findHiddenCharacter(line.match(/.(?=")|(?<=")./g)?.join('') ?? '')
+    if (hidden !== undefined)
+      throw refusal(`${name}: line ${at + 1}: a string starts or ends with ${hidden}: delete it`)
+  }
 }
 
 function textOf(values: Values, name: string): string | undefined {
