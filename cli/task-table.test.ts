@@ -1,6 +1,6 @@
-/** Tests how published ports are shown in service and task lists. */
+/** Tests how published ports and errors are shown in service and task lists. */
 import { expect, test } from 'vitest'
-import { formatPortRanges, formatPorts } from './task-table.ts'
+import { formatPortRanges, formatPorts, withCauseFirst } from './task-table.ts'
 
 const port = (
   PublishedPort: number,
@@ -27,4 +27,16 @@ test('formatPorts() shows each port of a task', () => {
   expect(formatPorts([port(8080, 80), port(8081, 81), port(0, 1)])).toBe(
     '*:8080->80/tcp,*:8081->81/tcp',
   )
+})
+
+test.each([
+  [
+    'task: non-zero exit (137): dockerexec: unhealthy container: wget: refused',
+    'unhealthy: wget: refused (exit 137)',
+  ],
+  ['dockerexec: unhealthy container', 'unhealthy'],
+  ['task: non-zero exit (137): OOM killed, limit 8 MiB', 'OOM killed, limit 8 MiB (exit 137)'],
+  ['task: non-zero exit (1)', 'task: non-zero exit (1)'],
+])('withCauseFirst("%s") is "%s"', (error, text) => {
+  expect(withCauseFirst(error)).toBe(text)
 })

@@ -169,9 +169,17 @@ function rowOf(
     CurrentState:
       `${state} ${formatAgo(timeAt(task, 'Status', 'Timestamp'), nowMs).toLowerCase()}`.trimEnd() +
       formatPull(textAt(task, 'Status', 'Message')),
-    Error: error === '' ? '' : `"${ellipsis(error, errorLengthMax)}"`,
+    Error:
+      error === '' ? '' : `"${ellipsis(isFull ? error : withCauseFirst(error), errorLengthMax)}"`,
     Ports: formatPorts(listAt(task, 'Status', 'PortStatus', 'Ports')),
   }
+}
+
+/** Moves the cause to the start of a task's error, because a table cuts off the end. */
+export function withCauseFirst(error: string): string {
+  return error
+    .replace(/^task: non-zero exit \((\d+)\): (.+)/s, '$2 (exit $1)')
+    .replace(/^dockerexec: unhealthy container/, 'unhealthy')
 }
 
 /**

@@ -100,3 +100,20 @@ test('without a leader the finding counts the managers and explains how to recov
   expect(lost.advice).toContain('--force-new-cluster')
   expect(newQuorumFinding({ total: 3, missing: [] }).advice).toContain('again')
 })
+
+test.each([
+  ['pending', 0, false],
+  ['rejected', 0, false],
+  ['failed', 0, false],
+  ['failed', 5, true],
+] as const)(
+  'for a %s task that started at %i, the logs are advised: %s',
+  (state, startedMs, isAdvised) => {
+    const tasks = [of('t1', { state, error: 'no luck', container: { startedMs } })]
+
+    const [finding] = checkServices(storeWith({ services: [web()], tasks }).view())
+
+    expect(finding?.advice).toContain('service ps')
+    expect(finding?.advice.includes('service logs')).toBe(isAdvised)
+  },
+)

@@ -66,7 +66,8 @@ function checkTasks(
   const nodeIds = new Set(wanted.map(({ nodeId }) => nodeId))
   const count = mode?.kind === 'replicated' ? mode.replicated.replicas : nodeIds.size
   if (running >= count) return []
-  const error = wait ?? findError(tasks)
+  const { status } = findTaskWithError(tasks) ?? {}
+  const error = wait ?? status?.error ?? ''
   const message = `"${name}" has ${running} of ${count} tasks running${error === '' ? '' : `: ${error}`}`
   // The service has too few running tasks. If no task reports an error, the other tasks might still
   // be starting, so report only a warning.
@@ -75,15 +76,16 @@ function checkTasks(
   const cause = down.find((node) => error.includes(`${nameOfNode(node)} is down`))
   if (cause !== undefined)
     return [{ check: 'services', result: 'warning', message, advice: '', causeId: cause.id }]
-  const advice = `see tsswarm service ps --no-trunc ${name}, and its output: tsswarm service logs ${name}`
+  const logs = status?.container?.startedMs ? `, and its output: tsswarm service logs ${name}` : ''
+  const advice = `see tsswarm service ps --no-trunc ${name}${logs}`
   return [{ check: 'services', result: 'problem', message, advice }]
 }
 
 /**
- * Returns the error that best explains a service's missing tasks. Prefers the error of a task that
+ * Returns the task whose error best explains a service's missing tasks. Prefers a task that
  * cannot start, and falls back to the most recently failed task.
  */
-function findError(tasks: readonly Task[]): string {
+function findTaskWithError(tasks: readonly Task[]): Task | undefined {
   const told = tasks.filter(({ status }) => status !== undefined && status.error !== '')
   const waiting = told.find(
     ({ status, desiredState }) =>
@@ -92,5 +94,5 @@ function findError(tasks: readonly Task[]): string {
   const failed = told
     .filter(({ status }) => status?.state === 'failed' || status?.state === 'rejected')
     .toSorted((a, b) => (a.status?.timestampMs ?? 0) - (b.status?.timestampMs ?? 0))
-  return (waiting ?? failed.at(-1))?.status?.error ?? ''
+  return waiting ?? failed.at(-1)
 }

@@ -61,7 +61,7 @@ async function examine({ flags, world, client }: Invocation): Promise<void> {
       Findings: findings,
     }))
     world.print(JSON.stringify(report, undefined, 2))
-  } else world.write(`${formatExamination(examined, newPaint(world))}\n`)
+  } else world.write(`${formatExamination(examined, newPaint(world), world.columns)}\n`)
   if (countProblems(examined) > 0) throw exitWith(1)
 }
 

@@ -115,3 +115,18 @@ test('the command combines partial reports, and exits with 1 if there is a probl
   expect(JSON.parse(json.out)).toMatchObject([{ Name: 'h1', Findings: [{}, { Check: 'network' }] }])
   await daemon.close()
 })
+
+test('long lines break between words, and a command stays in one piece', () => {
+  const message = 'no packet of this node gets to any other node'
+  const findings = [finding('network', 'problem', message, 'open the port: ufw allow 4789/udp')]
+  const paint = newPaint({ columns: undefined, env: {} })
+
+  expect(
+    formatExamination([{ id: '', name: 'h1', role: 'manager', findings }], paint, 40),
+  ).toContain(`
+  PROBLEM  network: no packet of this
+           node gets to any other node
+           open the port:
+           ufw allow 4789/udp
+`)
+})

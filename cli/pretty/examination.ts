@@ -5,6 +5,7 @@
  */
 import { type Json, objectAt, textAt } from '../../lib/json/json.ts'
 import type { Colour, Paint } from '../text/colour.ts'
+import { wrap } from '../text/wrap.ts'
 
 export type ExaminedNode = {
   readonly id: string
@@ -27,16 +28,20 @@ const NOTES: ReadonlyMap<string, string> = new Map([
 
 /**
  * Returns the report as text. `paint` adds colours and escapes control characters in the daemon's
- * messages.
+ * messages. `columns` is the width of the terminal.
  */
-export function formatExamination(examined: readonly ExaminedNode[], paint: Paint): string {
+export function formatExamination(
+  examined: readonly ExaminedNode[],
+  paint: Paint,
+  columns: number = Number.POSITIVE_INFINITY,
+): string {
   const nodes = groupByCause(examined)
   const problems = countProblems(nodes)
   const count =
     problems === 0 ? 'no problem' : problems === 1 ? '1 problem' : `${problems} problems`
   const note = nodes.length === 1 ? NOTES.get(nodes[0]?.role ?? '') : undefined
   const end = `${nodes.length === 1 ? '1 node' : `${nodes.length} nodes`}, ${count}`
-  const format = (node: ExaminedNode): string => formatNode(node, paint)
+  const format = (node: ExaminedNode): string => formatNode(node, paint, columns)
   const swarm = (...checks: readonly string[]): readonly string[] => {
     const findings = nodes.flatMap((node) =>
       node.findings.filter((each) => checks.includes(checkOf(each))),
@@ -55,7 +60,7 @@ export function formatExamination(examined: readonly ExaminedNode[], paint: Pain
     // request. The other nodes have no check results at all, so the report omits them.
     ...hosts.filter(({ findings }) => nodes.length === 1 || findings.length > 0).map(format),
     ...swarm('subnets', 'volumes', 'services', 'quotas'),
-    ...(note === undefined ? [] : [note]),
+    ...(note === undefined ? [] : [wrap(note, columns).join('\n')]),
     end,
   ].join('\n\n')
 }
@@ -104,13 +109,18 @@ export function countProblems(nodes: readonly ExaminedNode[]): number {
   return nodes.flatMap(({ findings }) => findings).filter(isProblem).length
 }
 
+const INDENT = ' '.repeat('  PROBLEM  '.length)
 const COLOURS: ReadonlyMap<string, Colour> = new Map([
   ['ok', 'green'],
   ['warning', 'yellow'],
   ['problem', 'red'],
 ])
 
-function formatNode({ name, role, findings }: ExaminedNode, paint: Paint): string {
+function formatNode({ name, role, findings }: ExaminedNode, paint: Paint, columns: number): string {
+  const indented = (text: string): string =>
+    wrap(text, columns - INDENT.length)
+      .map((line) => paint(line))
+      .join(`\n${INDENT}`)
   const fine = findings.filter((each) => textAt(each, 'Result') === 'ok')
   const others = findings.filter((each) => textAt(each, 'Result') !== 'ok')
   const label = (result: string): string => {
@@ -119,13 +129,13 @@ function formatNode({ name, role, findings }: ExaminedNode, paint: Paint): strin
   }
   return [
     paint(role === 'none' ? name : `${name} (${role})`),
-    ...(fine.length === 0 ? [] : [`  ${label('ok')}${paint(fine.map(checkOf).join(', '))}`]),
+    ...(fine.length === 0 ? [] : [`  ${label('ok')}${indented(fine.map(checkOf).join(', '))}`]),
     ...others.flatMap((each) => {
       const advice = textAt(each, 'Advice')
       const prefix = checkOf(each) === SIDE_EFFECT_CHECK ? '' : `${checkOf(each)}: `
       return [
-        `  ${label(textAt(each, 'Result'))}${paint(`${prefix}${textAt(each, 'Message')}`)}`,
-        ...(advice === '' ? [] : [`           ${paint(advice)}`]),
+        `  ${label(textAt(each, 'Result'))}${indented(`${prefix}${textAt(each, 'Message')}`)}`,
+        ...(advice === '' ? [] : [INDENT + indented(advice)]),
       ]
     }),
   ].join('\n')

@@ -90,7 +90,7 @@ describe('on a terminal', () => {
 
     expect(out.split('\n')[0]?.split(/ {2,}/)).toEqual(['NAME', 'NODE', 'CURRENT STATE', 'ERROR'])
     expect(out).toMatch(/^shop_\S+…\S+ame\.2 /m)
-    expect(out).toMatch(/"task: non-zero exit .*"$/m)
+    expect(out).toMatch(/"out of memory \(exit 137\)"$/m)
   })
 
   test('states have colours, and headings have none', async () => {
