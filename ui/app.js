@@ -12,7 +12,10 @@ import { Icon } from './widgets/icon.js'
 import { lazy } from './widgets/loading.js'
 import { Notices } from './widgets/notices.js'
 
-const Search = lazy(async () => (await import('./screens/search.js')).Search)
+const Search = lazy(
+  async () => (await import('./screens/search.js')).Search,
+  () => undefined,
+)
 const Services = lazy(async () => (await import('./screens/services.js')).ServicesScreen)
 const Service = lazy(async () => (await import('./screens/service.js')).ServiceScreen)
 const Jobs = lazy(async () => (await import('./screens/services.js')).JobsScreen)

@@ -4,6 +4,11 @@
  * changes rather than the cluster size.
  */
 
+import {
+  findClosedPorts,
+  listClosedPorts,
+  type PortClosedOn,
+} from '../../manager/model/closed-ports.ts'
 import { isNewest, REFERENCE_TABLES } from '../../manager/model/references.ts'
 import { getState } from '../../manager/model/task.ts'
 import { isReplacement } from '../../manager/model/volumes/replaced-data.ts'
@@ -92,6 +97,7 @@ export class OverviewFeed {
    */
   readonly #changedServices = new Set<string>()
   readonly #pendingTasks = new Set<string>()
+  #closedPorts: ReadonlyMap<string, readonly PortClosedOn[]> = new Map()
   #isReset = true
   #sentMs = 0
   #explainedMs = 0
@@ -156,6 +162,14 @@ export class OverviewFeed {
     // down node do not count as running.
     for (const id of nodes.stale)
       for (const { serviceId } of view.tasks.by('node', id)) services.stale.add(serviceId)
+    // A port can also be taken on a node that runs no task of the port's service.
+    if (nodes.stale.size > 0) {
+      const before = this.#closedPorts
+      this.#closedPorts = listClosedPorts(view)
+      const affected = new Map([...before, ...this.#closedPorts])
+      for (const service of affected.size > 0 ? view.services.list() : [])
+        if (findClosedPorts(affected, service).length > 0) services.stale.add(service.id)
+    }
     // Always recompute the dashboard rows of manager nodes, because leadership and reachability can
     // change without a store update.
     for (const { id } of view.nodes.by('manager', 'manager')) nodes.stale.add(id)
@@ -197,7 +211,9 @@ export class OverviewFeed {
       }),
       Services: services.take((id) => {
         const service = view.services.get(id)
-        return service && serviceToRow(service, context)
+        return (
+          service && serviceToRow(service, context, findClosedPorts(this.#closedPorts, service))
+        )
       }),
       Tasks: tasks.take(this.#newTaskFinder(context)),
       Networks: networks.take((id) => {

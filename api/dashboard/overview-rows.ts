@@ -4,6 +4,7 @@
  */
 
 import { NANO_CPUS_PER_CPU } from '../../lib/amount.ts'
+import type { PortClosedOn } from '../../manager/model/closed-ports.ts'
 import { listAttachments, listPorts } from '../../manager/model/networks.ts'
 import { nameOfNode } from '../../manager/model/node.ts'
 import { newDirtyTest } from '../../manager/model/outdated-task.ts'
@@ -12,7 +13,15 @@ import { getReservations } from '../../manager/model/resources.ts'
 import { getState, isOfOldIteration } from '../../manager/model/task.ts'
 import { findCurrentStatus } from '../../manager/model/update-status.ts'
 import type { View } from '../../manager/store/view.ts'
-import type { Config, Network, Node, Secret, Service, Task } from '../../proto/gen/objects.ts'
+import type {
+  ClosedPort,
+  Config,
+  Network,
+  Node,
+  Secret,
+  Service,
+  Task,
+} from '../../proto/gen/objects.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
 import { isActive, isTerminal } from '../../proto/task-state.ts'
 import type { KnownManager } from '../backend.ts'
@@ -60,17 +69,19 @@ export function nodeToRow(node: Node, manager: KnownManager | undefined): NodeRo
     Memory: resources?.memoryBytes ?? 0,
     Labels: labelsOf(spec),
     IsDiskFull: description?.diskFull ?? false,
-    Warnings: [
-      ...warnings,
-      ...closedPorts.map(
-        ({ publishedPort, protocol, reason }) =>
-          `port ${publishedPort}/${protocol} is not open: ${reason}`,
-      ),
-    ],
+    Warnings: [...warnings, ...closedPorts.map(describeClosedPort)],
   }
 }
 
-export function serviceToRow(service: Service, { view, explain }: RowContext): ServiceRow {
+function describeClosedPort({ publishedPort, protocol, reason }: ClosedPort): string {
+  return `port ${publishedPort}/${protocol} is not open: ${reason}`
+}
+
+export function serviceToRow(
+  service: Service,
+  { view, explain }: RowContext,
+  closed: readonly PortClosedOn[],
+): ServiceRow {
   const { spec, previousSpec, meta } = service
   const tasks = [...view.tasks.by('service', service.id)].filter(
     (task) => !isOfOldIteration(task, service),
@@ -101,6 +112,10 @@ export function serviceToRow(service: Service, { view, explain }: RowContext): S
       Target: port.targetPort,
       Protocol: port.protocol,
       Mode: port.publishMode,
+    })),
+    ClosedPorts: closed.map(({ node, port }) => ({
+      Node: node.id,
+      Warning: describeClosedPort(port),
     })),
     Networks: listAttachments(spec?.task).map(({ target }) => target),
     Secrets: listReferences(spec, 'secret').map(({ name }) => name),

@@ -8,9 +8,11 @@ import { describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { silentLog } from '../../lib/log.ts'
+import { emptyEndpointSpec } from '../../proto/gen/specs.ts'
+import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { ApiClient, member } from '../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
-import { secret, service, task } from '../../test/build.ts'
+import { node, secret, service, task } from '../../test/build.ts'
 import { MEASURED_VOLUME } from '../../test/leader-metrics.ts'
 import { TokenWorld } from '../../test/token-world.ts'
 import type { OverviewLine } from '../dashboard/overview.ts'
@@ -188,4 +190,25 @@ describe('the following lines', () => {
     backend.node = { ...backend.node, isManager: false }
     await expect.poll(() => lines.readableEnded).toBe(true)
   })
+})
+
+test('the row of a service follows a port that is taken on a node without its tasks', () => {
+  const endpoint = { ...emptyEndpointSpec, ports: [{ ...emptyPortConfig, publishedPort: 80 }] }
+  const backend = new TestBackend({
+    ...WORLD,
+    services: [service({ id: 'web', spec: { endpoint } })],
+  })
+  const take = follow(backend)
+  const closedPorts = [{ protocol: 'tcp', publishedPort: 80, reason: 'httpd uses it' }] as const
+  take()
+
+  backend.commit([
+    { kind: 'create', table: 'nodes', object: node({ id: 'n7', description: { closedPorts } }) },
+  ])
+  expect(take()?.Services['web']?.ClosedPorts).toEqual([
+    { Node: 'n7', Warning: 'port 80/tcp is not open: httpd uses it' },
+  ])
+
+  backend.commit([{ kind: 'update', table: 'nodes', object: node({ id: 'n7' }) }])
+  expect(take()?.Services['web']?.ClosedPorts).toEqual([])
 })

@@ -225,6 +225,7 @@ test('a user deploys a stack from its plan', async () => {
     image: ${IMAGE}
     command: [sh, -c, '${STOPPABLE}']
     volumes: ['data:/data']
+    environment: { PASSWORD: hunter2 }
 volumes:
   data:
 `
@@ -244,6 +245,33 @@ volumes:
   await expectText(page.getByRole('table', { name: 'Services' }), /shop_cart\s+running\s+1\/1/)
   await visit('resources/volumes')
   await expectText(page.getByRole('table', { name: 'Volumes' }), /shop_data\s+h\d\s+shop_cart/)
+})
+
+test('the file of a stack hides the values of variables until the user asks', async () => {
+  await visit('stacks/shop/file')
+  const file = page.getByLabel('Compose file')
+  expect(await file.inputValue()).toContain('PASSWORD: ••••••')
+  expect(await file.isEditable()).toBe(false)
+
+  await page.getByLabel('Show the values of variables').check()
+
+  await expect.poll(() => file.inputValue()).toContain('PASSWORD: hunter2')
+  expect(await file.isEditable()).toBe(true)
+})
+
+test('a link may name a node, and its screen says that its code is loading', async () => {
+  await visit('cluster')
+  await page.reload()
+  await page.getByRole('heading', { name: 'Cluster', exact: true }).waitFor()
+  const released = Promise.withResolvers<void>()
+  await page.route('**/screens/node.js*', (route) => released.promise.then(() => route.continue()))
+
+  await page.evaluate("location.hash = '#/nodes/h1'")
+
+  await expectText(page.getByRole('main'), /^Loading…$/)
+  released.resolve()
+  await page.getByRole('heading', { name: 'h1', exact: true }).waitFor()
+  await page.unrouteAll({ behavior: 'wait' })
 })
 
 test('a user moves a volume, and a viewer only sees it', async () => {

@@ -93,6 +93,16 @@ export function stackOf({ Labels }) {
   return Labels[STACK_LABEL] ?? ''
 }
 
+/**
+ * Finds a node by its ID or name. A reinstalled host shares its name with a node that is down.
+ * @param {ClusterState} state
+ * @param {string} name
+ */
+export function findNode({ nodes }, name) {
+  const named = [...nodes.values()].filter(({ Name }) => Name === name)
+  return nodes.get(name) ?? named.find(({ State }) => State !== 'down') ?? named[0]
+}
+
 /** @param {ClusterState} state @param {string} id */
 export function nameOfNode({ nodes }, id) {
   return nodes.get(id)?.Name ?? id.slice(0, 12)

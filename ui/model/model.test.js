@@ -1,13 +1,13 @@
 /** Tests the pure functions of the dashboard. `test/e2e/dashboard.test.ts` tests its screens. */
 import { describe, expect, test } from 'vitest'
 import { splitStyles } from './ansi.js'
-import { applyLine } from './cluster-state.js'
+import { applyLine, findNode } from './cluster-state.js'
 import { describeEvent } from './events.js'
 import { escapeControls, formatBytes, formatCommand } from './format.js'
 import { LINES_MAX, mergeLines, newLogParser } from './log-lines.js'
 import { listProblems } from './problems.js'
 import { search } from './search.js'
-import { editEnv, formatSetting } from './settings.js'
+import { editEnv, formatSetting, hideVariables } from './settings.js'
 import { statusOfService } from './status.js'
 import { listSegments, listSlots } from './timeline.js'
 import { describeOperation, statusOfVolume } from './volumes.js'
@@ -64,6 +64,7 @@ const SERVICE = {
   Err: undefined,
   Rollout: undefined,
   Ports: [],
+  ClosedPorts: [],
   Networks: [],
   Secrets: [],
   Configs: [],
@@ -318,4 +319,48 @@ test('texts are formatted for people and for shells', () => {
 
 test('editEnv() replaces, adds and removes variables', () => {
   expect(editEnv(['A=1', 'B=2', 'C'], ['A=x=y', 'D=4'], ['B'])).toEqual(['A=x=y', 'C', 'D=4'])
+})
+
+test('a taken port is a problem of its service, and comes before warnings', () => {
+  const Warning = 'port 80/tcp is not open: httpd uses it'
+  const web = { ...SERVICE, ClosedPorts: [{ Node: 'n1', Warning }] }
+  const state = stateWith({
+    Nodes: { n1: { ...NODE, Warnings: ['no swap limit', Warning] } },
+    Services: { web },
+  })
+
+  expect(statusOfService({ ...web, ID: 'web' }).word).toBe('port not open')
+  expect(listProblems(state, [], 0)).toMatchObject([
+    { tone: 'failed', title: 'web cannot be reached on h1', detail: Warning },
+    { detail: 'no swap limit' },
+  ])
+})
+
+test('a node is found by its ID or its name, and a name prefers a node that is up', () => {
+  const state = stateWith({ Nodes: { old: { ...NODE, State: 'down' }, n1: NODE } })
+
+  expect(['old', 'h1', 'h2'].map((name) => findNode(state, name)?.ID)).toEqual([
+    'old',
+    'n1',
+    undefined,
+  ])
+})
+
+test('the values of variables in a Compose file are hidden, also over several lines', () => {
+  const file = `services:
+  environment:
+    environment:
+      PASSWORD: <"a: b">
+      KEY: <|->
+        <first: line>
+
+        <last line>
+    image: shop
+    post_start:
+      - environment:
+          TOKEN: <c>
+        user: root
+`
+
+  expect(hideVariables(file.replace(/[<>]/g, ''))).toBe(file.replace(/<.*>/g, '••••••'))
 })

@@ -1,7 +1,7 @@
 /**
  * Lists the cluster's current problems, which the dashboard shows at the top of its home screen.
  */
-import { nameOfNode, pathOf, sortByName } from './cluster-state.js'
+import { isJob, nameOfNode, pathOf, sortByName } from './cluster-state.js'
 import { plural } from './format.js'
 import { countOfService, statusOfService } from './status.js'
 
@@ -40,9 +40,10 @@ export function listProblems(state, findings, nowMs) {
     ...nodes.flatMap(judgeNode),
     ...ofVolumes.values(),
     ...services.filter(({ ID }) => !waiting.includes(ID)).flatMap(judgeService),
+    ...services.flatMap((service) => judgePorts(state, service)),
     ...services.flatMap((service) => judgeRollback(service, nowMs)),
     ...judgeNetworks(state),
-    ...judgeWarnings(nodes),
+    ...judgeWarnings(nodes, services),
     ...findings
       .filter(({ Message }) => !ofVolumes.has(Message))
       .flatMap((finding) => judgeFinding(state, finding)),
@@ -78,13 +79,19 @@ function judgeNode({ ID, Name, State, Raft, Message, Updated, IsDiskFull }) {
 }
 
 /**
- * Converts node warnings to problems. A warning that several nodes share is listed once.
+ * Converts node warnings to problems. A warning that several nodes share is listed once. A
+ * warning about a service's port is left to `judgePorts`.
  * @param {Node[]} nodes
+ * @param {Service[]} services
  */
-function judgeWarnings(nodes) {
+function judgeWarnings(nodes, services) {
+  const ofPorts = new Set(
+    services.flatMap(({ ClosedPorts }) => ClosedPorts.map(({ Warning }) => Warning)),
+  )
   const warnings = nodes
     .filter(({ State }) => State !== 'down')
     .flatMap((node) => node.Warnings.map((text) => ({ node, text })))
+    .filter(({ text }) => !ofPorts.has(text))
   return [...Map.groupBy(warnings, ({ text }) => text)].map(
     /** @returns {Problem} */
     ([detail, [first, ...others]]) => ({
@@ -116,6 +123,7 @@ function judgeService(service) {
     const tone = Running === 0 ? 'failed' : 'waiting'
     return [{ tone, title: `${Name}: ${word}`, detail, path, sinceMs: Updated }]
   }
+  if (!isJob(service) && Running >= Desired) return []
   // A rollout in progress counts as a problem only if the service has an error and no running task.
   const isStuck = Rollout?.Completed === 0 && Running === 0 && Desired > 0 && Err !== undefined
   if (tone !== 'failed' && tone !== 'waiting' && !isStuck) return []
@@ -128,6 +136,16 @@ function judgeService(service) {
       sinceMs: Err?.Since ?? Updated,
     },
   ]
+}
+
+/** @param {ClusterState} state @param {Service} service @returns {Problem[]} */
+function judgePorts(state, service) {
+  const [first] = service.ClosedPorts
+  if (first === undefined) return []
+  const { size } = new Set(service.ClosedPorts.map(({ Node }) => Node))
+  const place = size === 1 ? nameOfNode(state, first.Node) : plural(size, 'node')
+  const title = `${service.Name} cannot be reached on ${place}`
+  return [{ tone: 'failed', title, detail: first.Warning, path: pathOf(service) }]
 }
 
 /** @param {Service} service @param {number} nowMs @returns {Problem[]} */

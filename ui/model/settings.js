@@ -43,3 +43,24 @@ export function editEnv(env, added, removed) {
   const kept = env.filter((entry) => !removed.includes(nameOf(entry) ?? ''))
   return [...new Map([...kept, ...added].map((entry) => [nameOf(entry), entry])).values()]
 }
+
+/**
+ * Hides the values of environment variables in a Compose file, and keeps its line numbers. The file
+ * must have the layout that the manager writes: block mappings, indented by two spaces.
+ * @param {string} file
+ */
+export function hideVariables(file) {
+  /** The indentation of the variables' names, or 0 outside an `environment`. */
+  let depth = 0
+  const lines = file.split('\n').map((line) => {
+    const indent = line.search(/[^ ]/)
+    if (indent < 0) return line
+    if (depth === 0 || indent < depth) {
+      depth = /^ {4,}(?:- )?environment:$/.test(line) ? line.indexOf('environment') + 2 : 0
+      return line
+    }
+    const colon = indent === depth ? line.indexOf(': ') : -1
+    return `${line.slice(0, colon < 0 ? indent : colon + 2)}••••••`
+  })
+  return lines.join('\n')
+}

@@ -75,6 +75,8 @@ export function statusOfService(service) {
   }
   if (Rollout && Rollout.Completed === 0) return statusOfRollout(Rollout)
   if (Desired === 0) return { tone: 'stopped', word: 'stopped' }
+  if (Running >= Desired && service.ClosedPorts.length > 0)
+    return { tone: 'waiting', word: 'port not open' }
   if (Running >= Desired) return { tone: 'running', word: 'running' }
   if (!Err && Active >= Desired) return { tone: 'starting', word: 'starting' }
   return Running > 0 ? { tone: 'waiting', word: 'degraded' } : { tone: 'failed', word: 'down' }

@@ -6,7 +6,7 @@ import { useRef } from 'preact/hooks'
 import { may } from '../data/caller.js'
 import { doctor, findings } from '../data/doctor.js'
 import { html } from '../html.js'
-import { sortByName } from '../model/cluster-state.js'
+import { findNode, sortByName } from '../model/cluster-state.js'
 import { formatBytes, plural } from '../model/format.js'
 import { hasEnded, isPresent, roleOf, statusOfNode } from '../model/status.js'
 import { Ago, Badge, Empty, ErrorBox, Heading } from '../widgets/basics.js'
@@ -24,10 +24,11 @@ import { VolumeSection } from './volume-table.js'
 const RESULT_TONES = { ok: 'running', warning: 'waiting', problem: 'failed', unknown: 'stopped' }
 
 /** @param {{ state: ClusterState, name: string }} props */
-export function NodeScreen({ state, name: id }) {
-  const node = state.nodes.get(id)
+export function NodeScreen({ state, name }) {
+  const node = findNode(state, name)
   if (node === undefined)
     return html`<${Empty} title="There is no such node">It was removed, or you may not see it.<//>`
+  const id = node.ID
   const tasks = [...state.tasks.values()].filter((task) => task.Node === id && isPresent(task))
   const live = tasks.filter((task) => !hasEnded(task))
   /** @param {'Cpus' | 'Memory'} kind */

@@ -1,7 +1,7 @@
 /** The detail screen for a service or job, with tabs for its tasks, logs, terminal and settings. */
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
-import { isJob, pathOf, sortByName, stackOf } from '../model/cluster-state.js'
+import { isJob, nameOfNode, pathOf, sortByName, stackOf } from '../model/cluster-state.js'
 import { shortImage } from '../model/format.js'
 import { countOfService, isPresent, statusOfService } from '../model/status.js'
 import { href, readQuery } from '../router.js'
@@ -64,6 +64,7 @@ function Overview({ state, service, tasks }) {
   const isAiling = (tone === 'failed' || tone === 'waiting') && service.Err
   return html`
     ${isAiling && html`<p class="box ${tone}"><strong>${tone === 'failed' ? 'Why it is not running:' : 'Last error:'}</strong> ${service.Err?.Text}</p>`}
+    ${service.ClosedPorts.map(({ Node, Warning }) => html`<p class="box failed">On <a href=${href('nodes', Node)}>${nameOfNode(state, Node)}</a>, ${Warning}</p>`)}
     <${Facts} facts=${listFacts(state, service)} />
     <${Rollout} ...${{ state, service, tasks }} />
     <${RecentErrors} ...${{ state, service, tasks }} />

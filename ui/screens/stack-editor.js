@@ -5,6 +5,7 @@
 import { useRef, useState } from 'preact/hooks'
 import { ask, messageOf } from '../data/api.js'
 import { html } from '../html.js'
+import { hideVariables } from '../model/settings.js'
 import { href } from '../router.js'
 import { Command, ErrorBox } from '../widgets/basics.js'
 import { Checkbox } from '../widgets/fields.js'
@@ -18,6 +19,11 @@ import { Plan } from '../widgets/plan.js'
 /** @param {{ name: string, file: string, revision: number, isEditable: boolean, children: unknown }} props */
 export function StackEditor({ name, file, revision, isEditable, children }) {
   const [text, setText] = useState(file)
+  const [showsValues, setShowsValues] = useState(false)
+  // Variables often contain passwords. Once the user has edited the file, its layout is unknown, so
+  // they cannot be hidden again.
+  const hidden = text === file ? hideVariables(file) : text
+  const shown = showsValues ? text : hidden
   const [isPruning, setPruning] = useState(false)
   const [progress, setProgress] = useState(/** @type {Progress} */ ({}))
   const body = { File: text, Expect: revision, Prune: isPruning }
@@ -58,7 +64,8 @@ export function StackEditor({ name, file, revision, isEditable, children }) {
     <form class=${isEditable ? 'halves' : ''} onSubmit=${submit}>
       <div class="section">
         ${children}
-        <${CodeArea} onValue=${setText} ...${{ text, errorLine, isEditable }} />
+        ${hidden !== text && html`<${Checkbox} label=${`Show the values of variables${isEditable ? ', and edit the file' : ''}`} isOn=${showsValues} onValue=${setShowsValues} />`}
+        <${CodeArea} text=${shown} isEditable=${isEditable && shown === text} errorLine=${errorLine} onValue=${setText} />
       </div>
       ${
         isEditable &&

@@ -2,7 +2,7 @@
 import { useEffect, useState } from 'preact/hooks'
 import { messageOf } from '../data/api.js'
 import { html } from '../html.js'
-import { ErrorBox } from './basics.js'
+import { ErrorBox, Loading } from './basics.js'
 
 /**
  * Calls `load` whenever an input changes. The previous value is kept until the next one arrives.
@@ -26,8 +26,9 @@ export function useLoaded(load, inputs) {
 /**
  * Returns a component whose code is loaded when it is first shown.
  * @param {() => Promise<unknown>} load
+ * @param {() => unknown} [showMeanwhile]
  */
-export function lazy(load) {
+export function lazy(load, showMeanwhile = Loading) {
   /** @type {unknown} */
   let component
   /** @param {object} props */
@@ -35,8 +36,7 @@ export function lazy(load) {
     const { error } = useLoaded(async () => {
       component = await load()
     }, [])
-    return component
-      ? html`<${component} ...${props} />`
-      : html`<${ErrorBox} error=${error && `${error}. Reload the page.`} />`
+    if (component) return html`<${component} ...${props} />`
+    return error ? html`<${ErrorBox} error=${`${error}. Reload the page.`} />` : showMeanwhile()
   }
 }
