@@ -37,6 +37,7 @@ import { checkSubnets } from '../doctor/subnet-findings.ts'
 import { checkVolumes } from '../doctor/volume-findings.ts'
 import { type Answer, type Api, encodeJsonLine, type Route } from '../route.ts'
 import type { JsonObject } from '../shape/shape.ts'
+import { findReplacedFinding } from '../swarm/replaced-nodes.ts'
 
 const HOST_TIMEOUT_MS = 8_000
 /**
@@ -175,9 +176,11 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
     return
   }
   const present = nodes.filter(({ status }) => status?.state !== 'down')
-  for (const { id, status } of nodes)
-    if (status?.state === 'down')
-      yield formatFindings({ id, findings: [newDownFinding(status.message)] })
+  for (const node of nodes) {
+    if (node.status?.state !== 'down') continue
+    const finding = findReplacedFinding(view, node) ?? newDownFinding(node.status.message)
+    yield formatFindings({ id: node.id, findings: [finding] })
+  }
   const answering = new Set(present)
   const examined = present.map(async (node) => {
     const findings = await examineHost(api, toAsked(node), signal)

@@ -85,6 +85,8 @@ type Peer = {
   retryMs: number
   retryTimer: NodeJS.Timeout | undefined
   heardMs: number
+  /** Why the last connection was refused. The same reason is logged only once. */
+  refusal: string | undefined
 }
 
 /** A connection that another manager has opened to this one. */
@@ -289,6 +291,7 @@ export class RaftTransport {
       retryMs: RECONNECT_MIN_MS,
       retryTimer: undefined,
       heardMs: 0,
+      refusal: undefined,
     }
     this.#peers.set(raftId, peer)
     return peer
@@ -312,8 +315,10 @@ export class RaftTransport {
     socket.on('secureConnect', () => {
       clearTimeout(timer)
       const refusal = this.#refusalOf(socket, peer.raftId)
-      if (refusal !== undefined) {
+      if (refusal !== undefined && refusal !== peer.refusal)
         this.#config.log.warn({ peer: peer.raftId, addr: peer.addr, refusal }, 'raft peer refused')
+      peer.refusal = refusal
+      if (refusal !== undefined) {
         socket.destroy()
         return
       }

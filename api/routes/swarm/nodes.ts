@@ -3,6 +3,7 @@
  * leadership and reachability, is not stored in the cluster state but added to each reply.
  */
 
+import { refusal } from '../../../lib/errors.ts'
 import { may } from '../../../manager/model/access/access.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { WriteReply } from '../../../proto/gen/control.ts'
@@ -40,16 +41,20 @@ export const nodeRoutes: readonly Route[] = [
 
 /** Finds a node by name, hostname, ID or ID prefix. */
 export function findNode(view: View, reference: string): Node {
-  return findObject(
-    {
-      kind: 'node',
-      get: (id) => view.nodes.get(id),
-      list: () => view.nodes.list(),
-      hasName: ({ spec, description }, name) =>
-        spec?.annotations?.name === name || description?.hostname === name,
-    },
-    reference,
+  const get = (id: string): Node | undefined => view.nodes.get(id)
+  const list = (): readonly Node[] => [...view.nodes.list()]
+  const named = get(reference) ? [] : list().filter((node) => hasName(node, reference))
+  if (named.length < 2 || reference === '')
+    return findObject({ kind: 'node', get, list, hasName }, reference)
+  // A reinstalled host has the name of its old node.
+  const choices = named.map(({ id, status }) => `${id} (${status?.state ?? 'unknown'})`).sort()
+  throw refusal(
+    `node ${reference} is ambiguous (${named.length} matches found): use one of the IDs ${choices.join(', ')}`,
   )
+}
+
+function hasName({ spec, description }: Node, name: string): boolean {
+  return spec?.annotations?.name === name || description?.hostname === name
 }
 
 async function listNodes(api: Api, ask: ApiRequest): Promise<Answer> {

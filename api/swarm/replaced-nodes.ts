@@ -1,0 +1,42 @@
+/**
+ * Points out the old node of a host that was reinstalled and has joined again. The swarm does not
+ * remove that node by itself: a name and an address prove nothing, and the node may hold volumes.
+ */
+import { getPeerAddr, nameOfNode } from '../../manager/model/node.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { Node } from '../../proto/gen/objects.ts'
+import type { Finding } from '../doctor/findings.ts'
+
+/** Returns a warning for each other manager that has the Raft address of this running manager. */
+export function warnOfReplaced(view: View | undefined, nodeId: string): readonly string[] {
+  const own = view?.nodes.get(nodeId)
+  if (view === undefined || own === undefined) return []
+  return [...view.nodes.by('manager', 'manager')]
+    .filter((old) => old.id !== nodeId && hasSameRaftAddr(old, own))
+    .map(
+      (old) =>
+        `the manager ${nameOfNode(old)} (${old.id}) had the address of this node, and still counts for the quorum; ${adviseRemoval(old)}`,
+    )
+}
+
+/** Returns the finding of `tsswarm doctor` for a node that is down, if another is in its place. */
+export function findReplacedFinding(view: View, old: Node): Finding | undefined {
+  const isSameHost = (node: Node): boolean =>
+    hasSameRaftAddr(old, node) ||
+    (nameOfNode(node) === nameOfNode(old) && getPeerAddr(node) === getPeerAddr(old))
+  const next = [...view.nodes.list()].find(
+    (node) => node.status?.state === 'ready' && isSameHost(node),
+  )
+  if (next === undefined) return undefined
+  const message = `is down, and the node ${next.id} has its address now`
+  return { check: 'node', result: 'problem', message, advice: adviseRemoval(old) }
+}
+
+function hasSameRaftAddr(a: Node, b: Node): boolean {
+  return a.member !== undefined && a.member.raftAddr === b.member?.raftAddr
+}
+
+function adviseRemoval({ id, spec }: Node): string {
+  const demote = spec?.role === 'manager' ? `tsswarm node demote ${id} && ` : ''
+  return `if the host was reinstalled, remove its old node: ${demote}tsswarm node rm --force ${id}`
+}
