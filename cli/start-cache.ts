@@ -23,7 +23,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { stripTypeScriptTypes } from 'node:module'
-import { dirname, join } from 'node:path'
+import { basename, dirname, join, relative } from 'node:path'
 
 const FOLDERS = ['lib', 'proto', 'rules', 'manager', 'engine', 'agent', 'api', 'node', 'cli']
 /**
@@ -94,11 +94,15 @@ export function stripSource(text: string): string {
 /**
  * Converts the sources in `root` to JavaScript and stores them in a subfolder of `cache`. The
  * subfolder is named after a hash of the sources, and is reused if it already exists. Finally, the
- * subfolder's name is written to `cache/current`.
+ * subfolder's name is written to `cache/current`. `generated` has files that are not in `root`.
  */
-export function refreshStartCache(root: string, cache: string): void {
+export function refreshStartCache(
+  root: string,
+  cache: string,
+  generated: readonly StrippedFile[] = [],
+): void {
   const startedAt = new Date(Date.now() - CLOCK_LAG_MS)
-  const files = stripSources(root)
+  const files = [...stripSources(root), ...generated]
   const hash = createHash('sha256').update(`${FORMAT}\0${root}\0`)
   for (const { path, text } of files) hash.update(`${path}\0${text}\0`)
   const name = hash.digest('hex').slice(0, 16)
@@ -113,7 +117,7 @@ export function refreshStartCache(root: string, cache: string): void {
   renameSync(pointer, join(cache, 'current'))
   // Remove old cache folders, but keep the new one and the previous one. A process that is just
   // starting may have already read the previous name from the `current` file.
-  removeUnused(cache, [name, before], startedAt.getTime())
+  removeUnused(cache, [name, before, 'current', 'node_modules'], startedAt.getTime())
 }
 
 /**
@@ -150,7 +154,7 @@ function removeUnused(cache: string, kept: readonly string[], nowMs: number): vo
   const commands = listCommands()
   for (const name of readdirSync(cache)) {
     const path = join(cache, name)
-    if (kept.includes(name) || name === 'current' || commands.includes(path)) continue
+    if (kept.includes(name) || commands.includes(path)) continue
     const modifiedMs = statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? nowMs
     if (nowMs - modifiedMs > RETENTION_MS) rmSync(path, { recursive: true, force: true })
   }
@@ -193,10 +197,23 @@ function describe(error: unknown): string {
 async function main(root: string, cache: string): Promise<void> {
   // Import the protobuf code generator here and not at the top of the file. Releases omit the
   // generator, so a top-level import would fail in a release.
-  const { generate } = await import('../proto/generate.ts')
-  generate(join(root, 'proto'), join(root, 'proto', 'gen'))
+  const { emitTree, generate } = await import('../proto/generate.ts')
+  const folders = [join(root, 'proto'), join(root, 'proto', 'gen')] as const
+  const isPackage = basename(dirname(root)) === 'node_modules'
+  if (!isPackage) generate(...folders)
   mkdirSync(cache, { recursive: true, mode: 0o755 })
-  refreshStartCache(root, cache)
+  if (!isPackage) return refreshStartCache(root, cache)
+  // An installed package may have its libraries next to it, and may be read-only.
+  try {
+    symlinkSync(dirname(root), join(cache, 'node_modules'))
+  } catch (error) {
+    if (!isExistsError(error)) throw error
+  }
+  const generated = emitTree(...folders).map(([path, text]) => ({
+    path: toJsPath(relative(root, path)),
+    text: stripSource(text),
+  }))
+  refreshStartCache(root, cache, generated)
 }
 
 if (import.meta.main) {
@@ -206,7 +223,7 @@ if (import.meta.main) {
     process.exit(125)
   }
   main(root, cache).catch((error: unknown) => {
-    process.stderr.write(`tsswarm: no start-up cache, running the sources: ${describe(error)}\n`)
+    process.stderr.write(`tsswarm: no start-up cache: ${describe(error)}\n`)
     process.exit(1)
   })
 }

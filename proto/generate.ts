@@ -48,13 +48,7 @@ export function generate(
   protoDir: string,
   outDir: string,
 ): { readonly written: readonly string[]; readonly removed: readonly string[] } {
-  const texts = readTree(protoDir).files.map((file) => {
-    const path = join(outDir, outputName(file.path))
-    const text = emitFile(file, importPath(path, WIRE_PATH), (home) =>
-      importPath(file.path, outputName(home)),
-    )
-    return [path, text] as const
-  })
+  const texts = emitTree(protoDir, outDir)
   const changed = texts.filter(
     ([path, text]) => !(existsSync(path) && readFileSync(path, 'utf8') === text),
   )
@@ -66,6 +60,17 @@ export function generate(
   const removed = listFiles(outDir, '.ts').filter((path) => !expected.has(path))
   for (const path of removed) rmSync(path)
   return { written: changed.map(([path]) => path), removed }
+}
+
+/** Returns the path and the text of each file that `generate` would write. */
+export function emitTree(protoDir: string, outDir: string): readonly (readonly [string, string])[] {
+  return readTree(protoDir).files.map((file) => {
+    const path = join(outDir, outputName(file.path))
+    const text = emitFile(file, importPath(path, WIRE_PATH), (home) =>
+      importPath(file.path, outputName(home)),
+    )
+    return [path, text] as const
+  })
 }
 
 /**

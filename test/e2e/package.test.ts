@@ -1,7 +1,6 @@
 /**
- * Tests the npm package in the layout that npm installs: its dependencies sit next to it, and it
- * contains no sources. The test runs a daemon from the package, creates a swarm and starts a
- * service.
+ * Tests the npm package in the layout that npm installs: its dependencies sit next to it. The test
+ * runs a daemon from the package, creates a swarm and starts a service.
  */
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process'
 import {
@@ -12,15 +11,17 @@ import {
   rmSync,
   statSync,
   symlinkSync,
+  writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
 import { KeeperClient } from '../../node/keeper/client/keeper-client.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
+import manifest from '../../package.json' with { type: 'json' }
 
 const CHECKOUT = join(import.meta.dirname, '../..')
-const ARCHIVE_BYTES_MAX = 2_000_000
+const ARCHIVE_BYTES_MAX = 2_500_000
 /** A loopback address that no other test uses. */
 const ADDRESS = '127.88.0.1'
 
@@ -45,6 +46,7 @@ beforeAll(() => {
 })
 
 afterAll(() => {
+  vi.unstubAllEnvs()
   daemon?.kill('SIGKILL')
   rmSync(folder, { recursive: true })
 })
@@ -53,16 +55,29 @@ function tsswarm(...args: readonly string[]) {
   return spawnSync(join(root, 'cli', 'tsswarm'), ['--host', host, ...args], { encoding: 'utf8' })
 }
 
-test('package is small and contains neither sources nor tests', () => {
+test('package is small and contains neither generated code nor tests', () => {
   const files = readdirSync(root, { recursive: true, encoding: 'utf8' })
 
   expect(statSync(archive).size).toBeLessThan(ARCHIVE_BYTES_MAX)
-  expect(files.filter((path) => /\.ts$|\.test\.|^test|^bench/.test(path))).toEqual([])
-  expect(files).toContain('dist/cli/main.js')
-  expect(files).toContain('dist/ui/page.html')
+  expect(files.filter((path) => /^proto\/gen\/|testdata|\.test\.|^test|^bench/.test(path))).toEqual(
+    [],
+  )
+  expect(files).toContain('cli/main.ts')
+  expect(files).toContain('ui/page.html')
+})
+
+test('package has none of the scripts that break a global installation from Git', () => {
+  const breaking = /^(?:prepare|prepack|build|(?:pre|post)?install)$/
+
+  expect(Object.keys(manifest.scripts).filter((name) => breaking.test(name))).toEqual([])
 })
 
 test('package runs a daemon, forms a swarm and starts a service', async () => {
+  // A file in the place of the cache makes the package as good as read-only, also for root.
+  writeFileSync(join(root, '.cache'), '')
+  vi.stubEnv('XDG_CACHE_HOME', join(folder, 'cache'))
+  expect(tsswarm('--version')).toMatchObject({ status: 0, stderr: '' })
+  expect(existsSync(join(root, 'proto', 'gen'))).toBe(false)
   daemon = spawn(
     join(root, 'cli', 'tsswarm'),
     [
