@@ -109,14 +109,14 @@ test('a command for another node is not sent to an older daemon, which would run
 })
 
 test('docker commands in daemon errors are rewritten to tsswarm, unless only Docker has them', async () => {
-  const message = 'use "docker swarm unlock", \'docker service ps\' or `docker login r`'
+  const message = 'use "docker swarm unlock", \'docker login r\' or `docker buildx ls`'
   const daemon = await ScriptedDaemon.start(() => ({ status: 503, body: { message } }))
 
   const { err } = await daemon.run(['node', 'ls'])
 
   await daemon.close()
   expect(err).toBe(
-    'Error response from daemon: use "tsswarm swarm unlock", \'tsswarm service ps\' or `docker login r`\n',
+    'Error response from daemon: use "tsswarm swarm unlock", \'tsswarm login r\' or `docker buildx ls`\n',
   )
 })
 

@@ -41,7 +41,8 @@ export type Endpoint = {
   readonly token: { readonly text: string; readonly fingerprint: string } | undefined
 }
 
-export type Query = Readonly<Record<string, string | undefined>>
+/** The parameters of a request. A list repeats its parameter. */
+export type Query = Readonly<Record<string, string | readonly string[] | undefined>>
 export type Call = {
   readonly query?: Query
   readonly headers?: Readonly<Record<string, string>>
@@ -413,7 +414,7 @@ export function encodeFilters(
 
 function encodeQuery(query: Query): string {
   const given = Object.entries(query).flatMap(([key, value]) =>
-    value === undefined ? [] : [`${encodeURIComponent(key)}=${encodeURIComponent(value)}`],
+    [value ?? []].flat().map((each) => `${encodeURIComponent(key)}=${encodeURIComponent(each)}`),
   )
   return given.length === 0 ? '' : `?${given.join('&')}`
 }
@@ -423,7 +424,7 @@ function encodeQuery(query: Query): string {
  * subcommands that tsswarm also has, such as `docker service`.
  */
 const SHARED_COMMANDS =
-  /(["'`])docker (?=(?:swarm|node|service|network|secret|config|volume|info|events)\b)/g
+  /(["'`])docker (?=(?:swarm|node|service|network|secret|config|volume|info|events|login)\b)/g
 
 /**
  * Replaces `docker` commands in a daemon message with their `tsswarm` equivalents. The daemon's

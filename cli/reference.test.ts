@@ -16,7 +16,18 @@ const ALIASES: Readonly<Record<string, string>> = { deploy: 'up', ls: 'list', rm
  * Top-level aliases of other commands, such as `init` for `swarm init`. The table of unsupported
  * Docker flags omits these aliases, because their rows would repeat those of the original commands.
  */
-const SHORTCUTS = ['init', 'images', 'pull', 'push', 'rmi', 'cp', 'create']
+const SHORTCUTS = [
+  'init',
+  'images',
+  'pull',
+  'push',
+  'rmi',
+  'cp',
+  'create',
+  'history',
+  'save',
+  'load',
+]
 
 const specs = new Map<string, CommandSpec>()
 for (const { entry, isGroup, commands } of await loadAll())
@@ -70,7 +81,7 @@ function* listRefused(): Generator<string> {
       const flags = Object.keys(refused).filter(
         (name) => refused[name] === reason && !name.startsWith('-'),
       )
-      if (!SHORTCUTS.includes(command))
+      if (!SHORTCUTS.includes(command) && !command.startsWith('container '))
         yield `| \`${command}\` | ${flags.map((name) => `\`--${name}\``).join(', ')} | ${reason} |`
     }
   for (const [command, reason] of Object.entries(REFUSED_COMMANDS))

@@ -1,6 +1,6 @@
 /**
  * Explains invalid command lines. The commander library already suggests corrections for typos.
- * This module adds two kinds of hints:
+ * This module drops the dangerous ones, and adds two kinds of hints:
  * - the reason why a Docker flag or command is not supported
  * - the full command if the user omits the command group, as in `tsswarm scale`
  *
@@ -10,15 +10,34 @@ import type { CommandSpec, Loaded } from './command.ts'
 import { loadAll } from './command-list.ts'
 
 const NETWORK_HINT = "networks are attached to services: see 'tsswarm service update --network-add'"
-/**
- * Docker's swarm commands that this version does not support, with the reason. docs/cli.md lists
- * them.
- */
+const DOCKER_HINT = "use the docker command, with DOCKER_HOST set to tsswarm's socket"
+const BUILD_HINT = "use 'tsswarm build'"
+/** Docker's commands that this version does not support, with the reason. docs/cli.md lists them. */
 export const REFUSED_COMMANDS: Readonly<Record<string, string>> = {
   'network connect': NETWORK_HINT,
   'network disconnect': NETWORK_HINT,
   'volume update': 'there are no cluster volumes (CSI)',
+  'container update': DOCKER_HINT,
+  'image build': BUILD_HINT,
+  'system prune':
+    "use 'tsswarm system df' to see what takes space; containers, images, networks and volumes each have their own prune command",
+  builder: DOCKER_HINT,
+  buildx: BUILD_HINT,
+  checkpoint: 'there are no checkpoints',
+  compose: "use 'tsswarm stack deploy'",
+  context: 'choose the daemon with --host or TSSWARM_HOST',
+  manifest: DOCKER_HINT,
+  plugin: 'there are no plugins',
+  search: DOCKER_HINT,
+  trust: 'images are not signed',
 }
+
+/** Commands that stop, remove or replace something. A similar spelling never suggests one. */
+const DESTRUCTIVE = [
+  ...['rm', 'rmi', 'remove', 'prune', 'down', 'discard', 'forget', 'revoke', 'leave', 'logout'],
+  ...['stop', 'kill', 'pause', 'restart', 'cancel', 'demote', 'promote', 'adopt', 'restore'],
+  ...['rollback', 'move'],
+]
 
 const HINTS_MAX = 4
 
@@ -41,11 +60,12 @@ async function explainCommand(message: string, path: string, name: string): Prom
   const refused = REFUSED_COMMANDS[`${path} ${name}`.replace(/^tsswarm /, '')]
   if (refused !== undefined)
     return `'${name}' is a Docker command that is not supported yet: ${refused}`
-  // Add no hint if commander already made a suggestion, or if the unknown command is inside a group
-  // such as `tsswarm service`.
-  if (message.includes('\n') || path !== 'tsswarm') return message
-  const hints = findElsewhere(await loadAll(), name)
-  return hints.length === 0 ? message : `${message}\n(Did you mean ${hints.join(' or ')}?)`
+  const elsewhere = path === 'tsswarm' ? findElsewhere(await loadAll(), name) : []
+  const similar = /\(Did you mean (?:one of )?(.+)\?\)$/.exec(message)?.[1]?.split(', ') ?? []
+  const hints =
+    elsewhere.length > 0 ? elsewhere : similar.filter((each) => !DESTRUCTIVE.includes(each))
+  const unknown = `unknown command '${name}'`
+  return hints.length === 0 ? unknown : `${unknown}\n(Did you mean ${hints.join(' or ')}?)`
 }
 
 /**

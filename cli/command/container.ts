@@ -3,20 +3,27 @@
  * flags. They act on the node that the CLI talks to, unless `--node` names another. Commands that
  * also work for tasks, such as `exec` and `cp`, share code with `tsswarm task`.
  */
+
+import { formatDiskSize } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { flagAt, type Json } from '../../lib/json/json.ts'
-import type { Client } from '../client.ts'
-import type { CommandSpec, Invocation } from '../command.ts'
-import { changeEach, postEach } from '../container/change-state.ts'
+import { flagAt, type Json, numberAt, textsAt } from '../../lib/json/json.ts'
+import { type Client, encodeFilters } from '../client.ts'
+import type { CommandSpec, FlagSpec, Invocation } from '../command.ts'
+import { confirm, FORCE_FLAG } from '../confirm.ts'
+import { changeEach, findContainerPath, postEach } from '../container/change-state.ts'
+import { detailCommands } from '../container/details.ts'
 import { CONTAINER_FLAGS, REFUSED } from '../container/flags.ts'
 import { startInForeground } from '../container/foreground.ts'
 import { listContainers } from '../container/list.ts'
 import { printContainerLogs } from '../container/logs.ts'
 import { createContainer, runContainer } from '../container/run.ts'
-import { filterFlag } from '../filters.ts'
+import { filterFlag, pruneFilterFlag, readFilters } from '../filters.ts'
+import { commitCommand } from '../image/create.ts'
 import { INSPECT_FORMAT_FLAG, inspect } from '../inspect.ts'
 import { findContainer } from '../task/relay-stdio.ts'
+import { showContainerUsage } from '../task/usage.ts'
 import { FORMAT_FLAG, QUIET_IDS_FLAG } from '../text/list.ts'
+import { compareNatural } from '../text/table.ts'
 import { parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import {
@@ -25,7 +32,9 @@ import {
   DETACH_KEYS_FLAG,
   execCommand,
   killCommand,
+  statsCommand,
   stopCommand,
+  topCommand,
 } from './task.ts'
 
 const NO_CHECKPOINTS = 'there are no checkpoints'
@@ -177,8 +186,57 @@ const rmCommand: CommandSpec = {
   },
 }
 
+const pauseCommand: CommandSpec = {
+  name: 'pause',
+  summary: 'Suspend all processes in containers',
+  args: '<container...>',
+  flags: [],
+  examples: ['tsswarm pause web'],
+  run: (invocation) => postEach(invocation, 'pause'),
+}
+
+const unpauseCommand: CommandSpec = {
+  name: 'unpause',
+  summary: 'Resume paused containers',
+  args: '<container...>',
+  flags: [],
+  examples: ['tsswarm unpause web'],
+  run: (invocation) => postEach(invocation, 'unpause'),
+}
+
+const renameCommand: CommandSpec = {
+  name: 'rename',
+  summary: 'Rename a container',
+  args: '<container> <name>',
+  flags: [],
+  examples: ['tsswarm rename web web-old'],
+  run: async ({ args: [ref, name], flags, world, client }) => {
+    await client.post(`${await findContainerPath(client, ref)}/rename`, { query: { name } })
+    if (flags.has('json')) world.print(JSON.stringify({ Name: name }))
+  },
+}
+
+const pruneCommand: CommandSpec = {
+  name: 'prune',
+  summary: 'Remove stopped standalone containers from a node',
+  args: '',
+  flags: [pruneFilterFlag('containers', 'label or until'), FORCE_FLAG],
+  examples: ['tsswarm container prune --filter until=24h'],
+  run: async ({ flags, world, client }) => {
+    const filters = encodeFilters(readFilters(flags))
+    const warning = `This will remove all stopped containers on ${client.node ?? 'this node'}.`
+    await confirm(world, flags, { command: 'container prune', warning })
+    const reply = await client.post('/containers/prune', { query: { filters } })
+    if (flags.has('json')) return world.print(JSON.stringify(reply))
+    const removed = textsAt(reply, 'ContainersDeleted')
+    if (removed.length > 0) world.print(`Deleted Containers:\n${removed.join('\n')}\n`)
+    world.print(`Total reclaimed space: ${formatDiskSize(numberAt(reply, 'SpaceReclaimed'))}`)
+  },
+}
+
 /** The object types that `inspect` searches, in order. */
 const TYPES = ['container', 'image', 'network', 'volume', 'service', 'task', 'node']
+const SIZE_FLAG: FlagSpec = { flags: '-s, --size', help: "Include the size of a container's files" }
 
 const inspectCommand: CommandSpec = {
   name: 'inspect',
@@ -186,19 +244,25 @@ const inspectCommand: CommandSpec = {
   args: '<name...>',
   flags: [
     INSPECT_FORMAT_FLAG,
-    { flags: '-s, --size', help: "Include the size of a container's files" },
+    SIZE_FLAG,
     { flags: '--type <TYPE>', help: `Only look for this type: ${TYPES.join(', ')}` },
   ],
   examples: ["tsswarm inspect -f '{{.State.Status}}' web", 'tsswarm inspect --type image shop:7'],
-  run: ({ args, flags, world, client }) => {
-    const type = flags.text('type')
-    const types = type === undefined ? TYPES : [parseChoice(type, 'type', TYPES)]
-    const size = flags.has('size') ? '1' : undefined
-    return inspect(world, flags, {
-      refs: args,
-      find: (ref) => findObject(client, ref, { types, size }),
-    })
+  run: (invocation) => {
+    const type = invocation.flags.text('type')
+    return inspectTypes(invocation, type === undefined ? TYPES : [parseChoice(type, 'type', TYPES)])
   },
+}
+
+function inspectTypes(
+  { args, flags, world, client }: Invocation,
+  types: readonly string[],
+): Promise<void> {
+  const size = flags.has('size') ? '1' : undefined
+  return inspect(world, flags, {
+    refs: args,
+    find: (ref) => findObject(client, ref, { types, size }),
+  })
 }
 
 async function findObject(
@@ -235,9 +299,28 @@ function isRefusal(error: unknown): boolean {
   return error instanceof SwarmError && codes.includes(error.code)
 }
 
-export const containerCommands: readonly CommandSpec[] = [
-  ...[runCommand, createCommand, psCommand, logsCommand, startCommand, restartCommand],
-  ...[rmCommand, inspectCommand],
+/** The commands that are the same at the top level and under `tsswarm container`. */
+const COMMON: readonly CommandSpec[] = [
+  ...[runCommand, createCommand, logsCommand, startCommand, restartCommand, commitCommand],
+  ...[pauseCommand, unpauseCommand, renameCommand],
+  ...detailCommands,
+  {
+    ...statsCommand,
+    args: '[container...]',
+    flags: [
+      { flags: '-a, --all', help: 'Include containers that are not running' },
+      ...statsCommand.flags,
+    ],
+    refused: {},
+    examples: ['tsswarm stats', 'tsswarm stats --node h2 --no-stream db'],
+    run: showContainerUsage,
+  },
+  {
+    ...topCommand,
+    summary: 'List the processes in a container',
+    args: '<container> [ps-args...]',
+    examples: ['tsswarm top web', 'tsswarm top web -eo pid,rss,args'],
+  },
   {
     ...execCommand,
     summary: 'Run a command in a container',
@@ -268,3 +351,25 @@ export const containerCommands: readonly CommandSpec[] = [
     examples: ['tsswarm kill web', 'tsswarm kill -s HUP proxy'],
   },
 ]
+
+export const containerShortcuts: readonly CommandSpec[] = [
+  ...COMMON,
+  psCommand,
+  rmCommand,
+  inspectCommand,
+]
+
+export const containerCommands: readonly CommandSpec[] = [
+  ...COMMON,
+  pruneCommand,
+  { ...psCommand, name: 'ls', aliases: ['list', 'ps'] },
+  { ...rmCommand, aliases: ['remove'] },
+  {
+    ...inspectCommand,
+    summary: 'Show details of containers',
+    args: '<container...>',
+    flags: [INSPECT_FORMAT_FLAG, SIZE_FLAG],
+    examples: ["tsswarm container inspect -f '{{.State.Status}}' web"],
+    run: (invocation: Invocation) => inspectTypes(invocation, ['container']),
+  },
+].toSorted((a, b) => compareNatural(a.name, b.name))

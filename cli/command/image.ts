@@ -3,14 +3,16 @@
  * `rm` apply to all nodes of the swarm, or to a single one with `tsswarm --node NAME`. The other
  * commands apply to the connected node.
  */
-import { createReadStream, statSync } from 'node:fs'
-import { rename, rm, writeFile } from 'node:fs/promises'
+
 import { formatDiskSize } from '../../lib/amount.ts'
 import { listAt, numberAt, setAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import { type CommandSpec, forEachArgument, type Invocation, type World } from '../command.ts'
 import { confirm, FORCE_FLAG } from '../confirm.ts'
 import { filterFlag, pruneFilterFlag, readFilters } from '../filters.ts'
+import { ARCHIVE_UPLOAD, downloadArchive, OUTPUT_FLAG, openArchive } from '../image/archive.ts'
+import { importCommand } from '../image/create.ts'
+import { historyCommand } from '../image/history.ts'
 import { formatRemoved, removeEverywhere } from '../image/remove.ts'
 import {
   addCopyNodes,
@@ -203,12 +205,8 @@ const loadCommand: CommandSpec = {
     const path = flags.text('input')
     if (path === undefined && world.isStdinTty)
       throw usageError('specify the archive with --input, or redirect it to standard input')
-    const source = path === undefined ? world.stdin : createReadStream(path)
-    const text = await client.upload(
-      '/images/load',
-      { method: 'POST', headers: { 'Content-Type': 'application/x-tar' } },
-      source,
-    )
+    const source = path === undefined ? world.stdin : openArchive(path)
+    const text = await client.upload('/images/load', ARCHIVE_UPLOAD, source)
     if (flags.has('json')) world.print(text.trim())
     else if (!flags.has('quiet'))
       for (const line of readJsonLines(text)) world.print(textAt(line, 'stream').trimEnd())
@@ -219,39 +217,13 @@ const saveCommand: CommandSpec = {
   name: 'save',
   summary: 'Save images from this node to an archive',
   args: '<image...>',
-  flags: [
-    {
-      flags: '-o, --output <FILE>',
-      help: 'Write the archive to a file instead of standard output',
-    },
-  ],
+  flags: [OUTPUT_FLAG],
   refused: { platform: 'a node only has images for its own platform' },
   examples: [
     'tsswarm image save -o shop.tar shop:7',
     'tsswarm image save shop:7 | tsswarm image load --node h2',
   ],
-  run: async ({ args, flags, world, client }) => {
-    const path = flags.text('output')
-    if (path === undefined && world.columns !== undefined)
-      throw usageError('specify the archive with --output, or redirect standard output')
-    const query = new URLSearchParams(args.map((name): [string, string] => ['names', name]))
-    const archive = client.stream(`/images/get?${query}`, {})
-    if (path === undefined) for await (const data of archive) await world.writeBytes('stdout', data)
-    else await writeAtomically(path, archive)
-  },
-}
-
-/** Writes a file atomically: if the data stream fails, an existing file stays unchanged. */
-async function writeAtomically(path: string, data: AsyncIterable<Uint8Array>): Promise<void> {
-  // Write directly to a device or pipe. The rename below would replace it with a file.
-  if (statSync(path, { throwIfNoEntry: false })?.isFile() === false) return writeFile(path, data)
-  const partial = `${path}.partial`
-  try {
-    await writeFile(partial, data)
-    await rename(partial, path)
-  } finally {
-    await rm(partial, { force: true })
-  }
+  run: (invocation) => downloadArchive(invocation, '/images/get', { names: invocation.args }),
 }
 
 const inspectCommand: CommandSpec = {
@@ -325,12 +297,12 @@ async function findNodeWithImage(client: Client, name: string, world: World): Pr
 function newTransfer({ flags, world }: Invocation, client: Client): Transfer {
   const isJson = flags.has('json')
   const print = isJson || !flags.has('quiet') ? world.print : undefined
-  return { client, env: world.env, print, isJson }
+  return { client, env: world.env, print, warn: world.warn, isJson }
 }
 
 export const imageCommands: readonly CommandSpec[] = [
-  ...[inspectCommand, loadCommand, lsCommand, pruneCommand, pullCommand, pushCommand],
-  ...[rmCommand, saveCommand, tagCommand],
+  ...[historyCommand, importCommand, inspectCommand, loadCommand, lsCommand, pruneCommand],
+  ...[pullCommand, pushCommand, rmCommand, saveCommand, tagCommand],
 ]
 
 /** Docker's short forms of image commands, such as `images` for `image ls`. */
@@ -338,4 +310,5 @@ export const imageShortcuts: readonly CommandSpec[] = [
   { ...lsCommand, name: 'images', aliases: [] },
   { ...rmCommand, name: 'rmi', aliases: [] },
   ...[pullCommand, pushCommand, tagCommand],
+  ...[historyCommand, importCommand, loadCommand, saveCommand],
 ]

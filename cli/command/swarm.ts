@@ -16,10 +16,10 @@ import {
   textAt,
   textsAt,
 } from '../../lib/json/json.ts'
-import { decodeLeniently } from '../../lib/text-file.ts'
 import { type Client, retryOnConflict } from '../client.ts'
 import { type CommandSpec, type FlagSpec, type Flags, nameOfFlag, type World } from '../command.ts'
 import { confirmIfInteractive, YES_FLAG } from '../confirm.ts'
+import { Prompt } from '../prompt.ts'
 import { applyLogDriver } from '../service/log-driver.ts'
 import { parseChoice, parseCount, parseDuration, parseInteger } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -30,8 +30,6 @@ import { reconnectCommand } from './swarm-reconnect.ts'
 
 /** The first address of the ingress network's default subnet. */
 const INGRESS_ADDRESS = '10.0.0.0'
-const LINE_END = /[\r\n]/
-const CTRL_C = '\x03'
 
 const AVAILABILITY_FLAG: FlagSpec = {
   flags: '--availability <STATE>',
@@ -197,6 +195,9 @@ export const joinCommand: CommandSpec = {
     await client.post('/swarm/join', {
       body: { ...addressBody(flags), RemoteAddrs: [remote], JoinToken: token },
     })
+    // A new manager's warnings come from its own copy of the state. This read waits until that copy
+    // is up to date. A worker refuses it.
+    await client.get('/swarm').catch(() => undefined)
     const info = await client.get('/info')
     printNodeWarnings(world, info)
     const role = flagAt(info, 'Swarm', 'ControlAvailable') ? 'manager' : 'worker'
@@ -326,7 +327,7 @@ const unlockCommand: CommandSpec = {
   flags: [],
   examples: ['tsswarm swarm unlock', 'tsswarm swarm unlock < key'],
   run: async ({ flags, world, client }) => {
-    const key = await readSecret(world, 'Enter unlock key: ')
+    const key = (await new Prompt(world).askSecret('Enter unlock key: ')).trim()
     await client.post('/swarm/unlock', { body: { UnlockKey: key } })
     if (flags.has('json')) world.print('{}')
   },
@@ -345,39 +346,6 @@ async function printUnlockHint(client: Client, world: World): Promise<void> {
       `    ${key}\n\n` +
       'Keep it in a password manager: without it the manager cannot be started again.\n',
   )
-}
-
-/**
- * Reads a secret value as one line from stdin. On a terminal, the typed characters are not echoed.
- */
-async function readSecret(
-  { stdin, isStdinTty, terminal, write, print }: World,
-  prompt: string,
-): Promise<string> {
-  if (isStdinTty) write(prompt)
-  const restore = terminal?.makeRaw()
-  const chunks: Buffer[] = []
-  let text = ''
-  try {
-    for await (const chunk of stdin) {
-      chunks.push(Buffer.from(chunk))
-      text = decodeLeniently(Buffer.concat(chunks))
-      if (text.includes(CTRL_C)) throw new SwarmError('cancelled', 'no key was given')
-      if (LINE_END.test(text)) break
-    }
-  } finally {
-    restore?.()
-    if (isStdinTty) print('')
-  }
-  // Applies the backspaces that the user typed, because a terminal in raw mode does not process
-  // them.
-  const line = [...(text.split(LINE_END)[0] ?? '')]
-  const kept: string[] = []
-  for (const letter of line) {
-    if (letter === '\x7f' || letter === '\b') kept.pop()
-    else kept.push(letter)
-  }
-  return kept.join('').trim()
 }
 
 export const swarmCommands: readonly CommandSpec[] = [

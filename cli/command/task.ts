@@ -11,8 +11,8 @@ import { readEnv } from '../service/label.ts'
 import { attach } from '../task/attach.ts'
 import { copy } from '../task/copy.ts'
 import { findContainer, newResizer, relayStdio } from '../task/relay-stdio.ts'
-import { listProcesses, showUsage } from '../task/usage.ts'
-import { NO_TRUNC_FLAG } from '../text/list.ts'
+import { listProcesses, showTaskUsage } from '../task/usage.ts'
+import { FORMAT_FLAG, NO_TRUNC_FLAG } from '../text/list.ts'
 import { exitWith, usageError } from '../usage-error.ts'
 
 export const DETACH_KEYS_FLAG: FlagSpec = {
@@ -59,6 +59,7 @@ async function exec({ args, flags, world, client }: Invocation): Promise<void> {
         files: flags.list('env-file'),
         entries: flags.list('env'),
         environment: world.env,
+        warn: world.warn,
       }),
       User: flags.text('user') ?? '',
       WorkingDir: flags.text('workdir') ?? '',
@@ -165,20 +166,21 @@ export const copyCommand: CommandSpec = {
   run: copy,
 }
 
-const statsCommand: CommandSpec = {
+export const statsCommand: CommandSpec = {
   name: 'stats',
   summary: 'Show the resource usage of containers',
   args: '<task...>',
-  flags: [{ flags: '--no-stream', help: 'Print the statistics once and exit' }, NO_TRUNC_FLAG],
-  refused: {
-    all: 'specify the tasks to show',
-    format: 'use --json for machine-readable output',
-  },
+  flags: [
+    { flags: '--no-stream', help: 'Print the statistics once and exit' },
+    FORMAT_FLAG,
+    NO_TRUNC_FLAG,
+  ],
+  refused: { all: 'specify the tasks to show' },
   examples: ['tsswarm task stats web.1 web.2', 'tsswarm task stats --no-stream db.1'],
-  run: showUsage,
+  run: showTaskUsage,
 }
 
-const topCommand: CommandSpec = {
+export const topCommand: CommandSpec = {
   name: 'top',
   summary: 'List the processes in a task',
   args: '<task> [ps-args...]',

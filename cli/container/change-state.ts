@@ -6,13 +6,18 @@ import { findContainer } from '../task/relay-stdio.ts'
 
 const NOT_MODIFIED = 304
 
+/** Returns the API path of a container or task that the user has named. */
+export async function findContainerPath(client: Client, ref = ''): Promise<string> {
+  return `/containers/${encodeURIComponent(await findContainer(client, ref))}`
+}
+
 /** Calls `change` with the API path of each container named on the command line. */
 export function changeEach(
   { args, flags, world, client }: Invocation,
   change: (path: string) => Promise<unknown>,
 ): Promise<void> {
   return forEachArgument(args, async (ref) => {
-    await change(`/containers/${encodeURIComponent(await findContainer(client, ref))}`)
+    await change(await findContainerPath(client, ref))
     world.print(flags.has('json') ? JSON.stringify({ Name: ref }) : ref)
   })
 }

@@ -6,7 +6,7 @@
 import { text } from 'node:stream/consumers'
 import { DetachKeys } from '../../lib/docker/detach-keys.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { numberAt, parseJson, textAt } from '../../lib/json/json.ts'
+import { type Json, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { forwardSignals, newResizer, relayStdio } from '../task/relay-stdio.ts'
@@ -86,13 +86,15 @@ function beginWait(
       signal,
       onBegin: () => resolve({ exitCode }),
     })
-    const exitCode = text(chunks).then((body) => {
-      const answer = parseJson(body)
-      const failure =
-        answer === undefined ? 'the daemon has stopped' : textAt(answer, 'Error', 'Message')
-      if (failure !== '') throw new SwarmError('unavailable', `no exit code: ${failure}`)
-      return numberAt(answer, 'StatusCode')
-    })
+    const exitCode = text(chunks).then((body) => getExitCode(parseJson(body)))
     exitCode.catch(reject)
   })
+}
+
+/** Returns the exit code in the answer to a `wait` request. Throws if the answer has none. */
+export function getExitCode(answer: Json): number {
+  const failure =
+    answer === undefined ? 'the daemon has stopped' : textAt(answer, 'Error', 'Message')
+  if (failure !== '') throw new SwarmError('unavailable', `no exit code: ${failure}`)
+  return numberAt(answer, 'StatusCode')
 }

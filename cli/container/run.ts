@@ -60,7 +60,10 @@ async function create(invocation: Invocation, isDetached: boolean): Promise<Json
   // Pull progress goes to stderr, because stdout is reserved for the container's output.
   const print = flags.has('quiet') ? undefined : world.warn
   const pull = (): Promise<void> =>
-    transfer({ client, env: world.env, print }, '/images/create', { query: pullQuery(name), name })
+    transfer({ client, env: world.env, print, warn: world.warn }, '/images/create', {
+      query: pullQuery(name),
+      name,
+    })
   if (policy === 'always') await pull()
   try {
     return await send()

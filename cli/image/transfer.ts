@@ -11,6 +11,8 @@ export type Transfer = {
   readonly env: World['env']
   /** Prints a progress line. If undefined, no progress is shown. */
   readonly print: ((line: string) => void) | undefined
+  /** If set, credentials that cannot be read cause a warning, and the transfer is anonymous. */
+  readonly warn?: World['warn']
   readonly isJson?: boolean
 }
 
@@ -32,13 +34,22 @@ export function pullQuery(name: string): Query {
  * reports.
  */
 export async function transfer(
-  { client, env, print, isJson }: Transfer,
+  { client, env, print, warn, isJson }: Transfer,
   path: string,
   { query, name }: { readonly query: Query; readonly name: string },
 ): Promise<void> {
-  const auth = findRegistryAuth(name, env)
+  const auth = findRegistryAuth(name, env, warn)
   const headers = { 'X-Registry-Auth': auth === '' ? 'e30=' : auth }
-  for await (const { data } of readLines(client.stream(path, { method: 'POST', query, headers }))) {
+  await printStatuses(client.stream(path, { method: 'POST', query, headers }), print, isJson)
+}
+
+/** Prints each new status in the daemon's reply. Throws if the reply reports an error. */
+export async function printStatuses(
+  reply: AsyncIterable<Buffer>,
+  print: Transfer['print'],
+  isJson: boolean | undefined,
+): Promise<void> {
+  for await (const { data } of readLines(reply)) {
     for (const line of readJsonLines(data.toString())) {
       const error = textAt(line, 'error')
       if (error !== '') throw new SwarmError('unknown', error)

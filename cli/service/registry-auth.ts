@@ -1,53 +1,36 @@
-/**
- * Finds the registry credentials stored by `docker login`, including those in credential helpers.
- * They are sent to the daemon in the X-Registry-Auth header, but only if `--with-registry-auth` is
- * given.
- */
-import { spawnSync } from 'node:child_process'
-import { DOCKER_HUB, DOCKER_HUB_KEY, parseReference } from '../../lib/docker/image-reference.ts'
-import { at, type Json, type JsonObject, parseJson, textAt } from '../../lib/json/json.ts'
-import { readDockerConfig } from '../docker-config.ts'
-import { usageError } from '../usage-error.ts'
+/** Encodes the user's stored registry credentials (`../image/credentials.ts`) for the daemon. */
+import { parseReference } from '../../lib/docker/image-reference.ts'
+import { messageOf } from '../../lib/errors.ts'
+import type { JsonObject } from '../../lib/json/json.ts'
+import type { World } from '../command.ts'
+import { findLogin, listServers, toServer } from '../image/credentials.ts'
 
 /**
  * Returns the value of the X-Registry-Auth header: the credentials for the image's registry, or an
- * empty string if there are none.
+ * empty string if there are none. Throws if they cannot be read. A caller that may not need them
+ * passes `warn` to get a warning instead.
  */
-export function findRegistryAuth(
-  image: string,
-  env: Readonly<Record<string, string | undefined>>,
-): string {
-  const { registry } = parseReference(image)
-  const server = registry === DOCKER_HUB ? DOCKER_HUB_KEY : registry
-  const found = findCredentials(readDockerConfig(env), server)
-  if (found === undefined) return ''
-  const json = JSON.stringify({ ...found, serveraddress: server })
-  return Buffer.from(json).toString('base64url')
-}
-
-function findCredentials(config: Json, server: string): JsonObject | undefined {
-  const helper = textAt(config, 'credHelpers', server) || textAt(config, 'credsStore')
-  if (helper !== '') return askHelper(helper, server)
-  const entry = at(config, 'auths', server) ?? at(config, 'auths', `https://${server}`)
-  if (entry === undefined) return undefined
-  const identitytoken = textAt(entry, 'identitytoken')
-  const [username = '', ...rest] = Buffer.from(textAt(entry, 'auth'), 'base64')
-    .toString()
-    .split(':')
-  return { username, password: rest.join(':'), ...(identitytoken === '' ? {} : { identitytoken }) }
+export function findRegistryAuth(image: string, env: World['env'], warn?: World['warn']): string {
+  const found = findAuth(toServer(parseReference(image).registry), env, warn)
+  return found === undefined ? '' : Buffer.from(JSON.stringify(found)).toString('base64url')
 }
 
 /**
- * Runs a credential helper, a program that stores credentials for Docker, and returns its answer.
- * The helper reads the registry's name from stdin and writes JSON to stdout.
+ * Returns the value of the X-Registry-Config header: the credentials of all registries, because a
+ * build may need any of them.
  */
-function askHelper(helper: string, server: string): JsonObject | undefined {
-  const program = `docker-credential-${helper}`
-  const { status, stdout, error } = spawnSync(program, ['get'], { input: server, encoding: 'utf8' })
-  if (error !== undefined) throw usageError(`${program} cannot be run: ${error.message}`)
-  if (status !== 0) return undefined
-  const reply = parseJson(stdout)
-  const username = textAt(reply, 'Username')
-  const secret = textAt(reply, 'Secret')
-  return username === '<token>' ? { identitytoken: secret } : { username, password: secret }
+export function newRegistryConfig({ env, warn }: World): string {
+  const known = listServers(env).map((server) => [server, findAuth(server, env, warn)])
+  return Buffer.from(JSON.stringify(Object.fromEntries(known))).toString('base64')
+}
+
+function findAuth(server: string, env: World['env'], warn?: World['warn']): JsonObject | undefined {
+  try {
+    const login = findLogin(server, env)
+    return login && { ...login, serveraddress: server }
+  } catch (error) {
+    if (warn === undefined) throw error
+    warn(`WARNING: ${messageOf(error)}`)
+    return undefined
+  }
 }

@@ -43,15 +43,15 @@ export type Listing = {
   /** The heading of each field that can be shown in a table. */
   readonly headings: TemplateObject
   readonly columns: readonly ListColumn[]
-  /** The template for each line of the output with `--quiet`. */
-  readonly quiet: string
+  /** The template for each line of the output with `--quiet`, if the command has that flag. */
+  readonly quiet?: string
   /**
    * The fields for `--format raw`, keyed by their printed names. With `--quiet`, only the first
    * field is printed.
    */
   readonly raw: Readonly<Record<string, string>>
   /** The key in Docker's config.json that sets the default format for this list. */
-  readonly configKey: string
+  readonly configKey?: string
   /** The listed objects in the API's JSON format, as printed by `--json`. */
   readonly objects: readonly Json[]
 }
@@ -61,9 +61,10 @@ export function printListing(world: World, flags: Flags, listing: Listing): void
     world.print(JSON.stringify(listing.objects, undefined, 2))
     return
   }
-  const format = formatOf(world, flags, listing)
-  if (flags.has('quiet') && (format === undefined || format === '' || format === 'table')) {
-    printRows(world, listing, listing.quiet)
+  const quiet = listing.quiet !== undefined && flags.has('quiet') ? listing.quiet : undefined
+  const format = formatOf(world, flags, quiet === undefined ? listing.configKey : undefined)
+  if (quiet !== undefined && (format === undefined || format === '' || format === 'table')) {
+    printRows(world, listing, quiet)
     return
   }
   if (format === 'json') {
@@ -71,7 +72,7 @@ export function printListing(world: World, flags: Flags, listing: Listing): void
     return
   }
   if (format === 'raw') {
-    printRaw(world, flags, listing)
+    printRaw(world, listing, quiet !== undefined)
     return
   }
   if (format === undefined || format === '') {
@@ -89,17 +90,17 @@ export function printListing(world: World, flags: Flags, listing: Listing): void
   else printTemplateTable(world, listing, expandEscapes(table))
 }
 
-function formatOf(world: World, flags: Flags, { configKey }: Listing): string | undefined {
+function formatOf(world: World, flags: Flags, configKey: string | undefined): string | undefined {
   const given = flags.text('format')
-  return given || flags.has('quiet') ? given : findFormat(world, configKey)
+  return given || configKey === undefined ? given : findFormat(world, configKey)
 }
 
-function printRaw(world: World, flags: Flags, { rows, raw }: Listing): void {
+function printRaw(world: World, { rows, raw }: Listing, isQuiet: boolean): void {
   const lines = Object.entries(raw)
-  const shown = flags.has('quiet') ? lines.slice(0, 1) : lines
+  const shown = isQuiet ? lines.slice(0, 1) : lines
   for (const row of rows) {
     for (const [name, field] of shown) world.print(`${name}: ${row[field]}`)
-    if (!flags.has('quiet')) world.print('')
+    if (!isQuiet) world.print('')
   }
 }
 
