@@ -5,7 +5,7 @@
 import { refusal } from '../lib/errors.ts'
 
 export const API_VERSION_MIN = 124
-export const API_VERSION_MAX = 150
+export const API_VERSION_MAX = 155
 
 /**
  * Converts a version such as `1.41` to 141. Throws SwarmError `invalid-argument` if the version is

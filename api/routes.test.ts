@@ -738,7 +738,7 @@ describe('the node', () => {
       expect(await client.ask(`${method} /_ping`)).toMatchObject({
         status: 200,
         headers: {
-          'api-version': '1.50',
+          'api-version': '1.55',
           swarm: 'active/manager',
           ostype: 'linux',
           'docker-experimental': 'false',
@@ -748,7 +748,7 @@ describe('the node', () => {
       })
     expect((await client.ask('GET /_ping')).text).toBe('OK')
     expect(checked('GET /version', await client.ask('GET /version')).body).toMatchObject({
-      ApiVersion: '1.50',
+      ApiVersion: '1.55',
       MinAPIVersion: '1.24',
       Arch: 'amd64',
     })

@@ -1,11 +1,13 @@
 /**
  * Tests the image, disk usage and registry features that depend on the client's API version. Each
- * version from 1.24 to 1.50 must have the same features as in Docker.
+ * version from 1.24 to 1.55 must have the same features as in Docker.
  */
+
 import { expect, test } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'
 import { newCallBackend } from '../test/api-calls.ts'
 import { ApiClient, member, type Reply } from '../test/api-client.ts'
+import { WALL_MS } from '../test/backend.ts'
 import { API_VERSION_MAX, API_VERSION_MIN, formatApiVersion } from './api-version.ts'
 
 const VERSIONS = Array.from(
@@ -73,3 +75,44 @@ test.each(VERSIONS)(
     expect(await create('loaded:1')).toEqual(['loaded:1', false])
   },
 )
+
+test.each([
+  ['*/*', 'application/json', '{'],
+  ['application/jsonl, application/json-seq', 'application/jsonl', '{'],
+  ['application/jsonl;q=0.5, application/x-ndjson', 'application/x-ndjson', '{'],
+  ['application/json-seq', 'application/json-seq', '\x1e'],
+  ['application/json-seq; q=0', 'application/json', '{'],
+])('a client that accepts %s gets events as %s', async (accept, type, first) => {
+  const client = new ApiClient()
+  for (const Name of ['one', 'two']) await client.ask('POST /volumes/create', { Name })
+
+  const until = Math.ceil(WALL_MS / 1_000)
+  const { headers, text } = await client.askUnchecked(
+    `GET /events?since=1&until=${until}`,
+    undefined,
+    { accept },
+  )
+
+  expect(headers['content-type']).toBe(type)
+  expect(text.split('\n').map((line) => line[0])).toEqual([first, first, undefined])
+})
+
+test.each([
+  ['1.51', 5],
+  ['1.52', undefined],
+])('an update in version %s that omits the swappiness leaves %s', async (version, left) => {
+  const client = new ApiClient()
+  const spec = (Resources: object) => ({
+    Name: 'db',
+    TaskTemplate: { ContainerSpec: { Image: 'db:1' }, Resources },
+  })
+  const read = async (path: string) => member((await client.ask('GET /services/db')).body, path)
+  await client.ask('POST /services/create', spec({ MemorySwappiness: 5 }))
+
+  await client.ask(
+    `POST /v${version}/services/db/update?version=${await read('Version.Index')}`,
+    spec({}),
+  )
+
+  expect(await read('Spec.TaskTemplate.Resources.MemorySwappiness')).toBe(left)
+})

@@ -16,7 +16,7 @@ import { ApiClient } from '../test/api-client.ts'
 
 const VERSIONS = [
   ...['1.24', '1.25', '1.28', '1.29', '1.30', '1.31', '1.32', '1.37', '1.39', '1.40', '1.41'],
-  ...['1.42', '1.44', '1.46', '1.48', '1.50'],
+  ...['1.42', '1.44', '1.46', '1.48', '1.50', '1.55'],
 ]
 /**
  * The supported operations of Docker's API, except for attaching to a container and unlocking the

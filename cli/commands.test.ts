@@ -255,7 +255,7 @@ describe('swarm', () => {
     expect(out).toMatch(/ Default Address Pool: +10\.0\.0\.0\/8\n[\s\S]* {2}Election Tick: +10\n/)
     expect(out).toContain(' Manager Addresses:\n  10.0.0.1:2377\n')
     expect((await swarm.run('info', '-f', '{{.Swarm.LocalNodeState}}')).out).toBe('active\n')
-    expect((await swarm.run('version', '-f', '{{.Server.ApiVersion}}')).out).toBe('1.50\n')
+    expect((await swarm.run('version', '-f', '{{.Server.ApiVersion}}')).out).toBe('1.55\n')
     expect((await swarm.run('version')).out).toMatch(/^Client: tsswarm\n[\s\S]*\nServer:\n/)
   })
 

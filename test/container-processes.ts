@@ -2,11 +2,13 @@
  * Simulates the processes that a runtime starts inside containers, as for `docker exec`. It
  * provides a few fake commands that read, write, wait and exit, and it records the requests.
  */
+
 import { open } from 'node:fs/promises'
 import { posix } from 'node:path'
 import type { ContainerStream } from '../api/backend.ts'
+import { resolveUser } from '../engine/containerd/spec/user.ts'
 import { O_PATH, type OpenedFile, openInRoot } from '../engine/files/open-in-root.ts'
-import { pack, packContents } from '../engine/files/pack.ts'
+import { chooseForm, pack, packContents } from '../engine/files/pack.ts'
 import { unpack } from '../engine/files/unpack.ts'
 import type {
   Attach,
@@ -175,6 +177,10 @@ class TestInspection implements ContainerInspection {
     this.#containers.stops.push({ ...stop, taskId })
   }
 
+  async checkUser(_taskId: string, user: string): Promise<void> {
+    resolveUser(user, { passwd: 'web:x:33:33::/:/bin/sh', group: '' })
+  }
+
   findFile(_taskId: string, path: string): Promise<FileStat> {
     return this.#find(path, async (_found, stat) => stat)
   }
@@ -182,7 +188,7 @@ class TestInspection implements ContainerInspection {
   readFiles(_taskId: string, path: string, take: FileReceiver): Promise<void> {
     return this.#find(path, async (found, stat) => {
       await take.found(stat)
-      for await (const data of pack(found.handle, { ...found, name: stat.name }))
+      for await (const data of pack(found.handle, { ...found, ...chooseForm(path, take) }))
         await take.data(data)
     })
   }

@@ -38,6 +38,12 @@ const BESIDE: readonly RegExp[] = [
   // Docker's official API definition no longer lists.
   /^GET \/images\/\{name\}\/json\.Container(?:Config)?$/,
   /\.UpdateStatus\.State=rollback_(?:started|paused|completed)$/,
+  // API version 1.52 added these fields. The definition is that of version 1.50.
+  /^GET \/system\/df\.(?:Image|Container|Volume|BuildCache)Usage$/,
+  /^GET \/containers\/json.*\.Health$/,
+  /^GET \/containers\/\{id\}\/stats\.os_type$/,
+  /^GET \/networks\/\{id\}\.Status$/,
+  /\.Resources\.(?:SwapBytes|MemorySwappiness)$/,
   // JSON fields that tsswarm adds to its replies. Docker does not have them.
   /\.EventID$/,
   // Docker has always sent `status`, `id` and `from` with container events, although its API
@@ -81,7 +87,8 @@ const STATUSES_BESIDE: Readonly<Record<string, readonly number[]>> = {
   'POST /containers/{id}/attach': [409],
   'POST /containers/{id}/pause': [409],
   'POST /containers/{id}/resize': [409],
-  'POST /containers/{id}/start': [409],
+  'POST /containers/{id}/start': [403, 409],
+  'POST /containers/{id}/restart': [403],
   'POST /containers/{id}/wait': [409],
   'POST /exec/{id}/resize': [409],
   'POST /networks/create': [409],

@@ -2,6 +2,7 @@
 
 import { getNodeImage, type NodeImage } from '../../engine/runtime/node-image.ts'
 import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
+import { matchesNetworkId } from '../../lib/docker/predefined-networks.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { PORT_MAX, PORT_RANGE } from '../../lib/port.ts'
 import { formatTaskName } from '../../manager/model/naming.ts'
@@ -65,7 +66,7 @@ export function filterContainers(
       passes(filters, 'volume', (value) => hasVolume(task, value)) &&
       passes(filters, 'network', (value) =>
         listShownNetworks(task, factsOf(task)).some(
-          ({ id, name }) => name === value || id.startsWith(value),
+          ({ id, name }) => name === value || matchesNetworkId(id, value),
         ),
       ) &&
       passes(filters, 'publish', (value) =>

@@ -40,11 +40,27 @@ test('reports the sizes of images, containers and volumes', async () => {
 })
 
 test('reports only the requested types', async () => {
-  const { body } = await client.ask('GET /system/df?type=volume&type=image')
+  const { body } = await client.ask('GET /v1.51/system/df?type=volume&type=image')
 
   expect(Object.keys(Object(body)).sort()).toEqual(['Images', 'LayersSize', 'Volumes'])
   const refused = await client.ask('GET /system/df?type=network')
   expect([refused.status, member(refused.body, 'message')]).toEqual([
     ...[400, 'unknown object type: network'],
   ])
+})
+
+test('reports totals from version 1.52 on, and their items on request', async () => {
+  const brief = await client.ask('GET /v1.52/system/df')
+  const verbose = await client.ask('GET /v1.52/system/df?verbose=1&type=volume')
+
+  const VolumeUsage = { TotalCount: 1, ActiveCount: 0, TotalSize: 4_096, Reclaimable: 4_096 }
+  expect(brief.body).toMatchObject({
+    ImageUsage: { TotalCount: 2, ActiveCount: 1, TotalSize: 1_500, Reclaimable: 0 },
+    ContainerUsage: { TotalCount: 1, TotalSize: 64 },
+    VolumeUsage,
+    BuildCacheUsage: { TotalCount: 0 },
+  })
+  expect(verbose.body).toEqual({
+    VolumeUsage: { ...VolumeUsage, Items: member(brief.body, 'Volumes') },
+  })
 })

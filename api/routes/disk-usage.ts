@@ -5,10 +5,11 @@
 
 import { listCache } from '../../engine/builds/build-cache.ts'
 import { isBuildStep } from '../../engine/images/image-removal.ts'
-import { type ImageLayer, type NodeImage, sizeOf } from '../../engine/runtime/node-image.ts'
+import { type NodeImage, sizeOf } from '../../engine/runtime/node-image.ts'
 import { refusal } from '../../lib/errors.ts'
 import { readFacts } from '../containers/container-facts.ts'
 import { ignoreNotFound } from '../errors.ts'
+import { isSet } from '../query.ts'
 import type { ApiRequest } from '../request.ts'
 import { type Answer, type Api, json, type Route } from '../route.ts'
 import { cacheToJson, sizeOfCache } from '../shape/build-cache.ts'
@@ -25,6 +26,18 @@ const TYPES = ['image', 'container', 'volume', 'build-cache']
  * - The reply omits the total build cache size, which clients compute themselves.
  */
 const API_VERSION_TYPES = 142
+/** From this version on, clients read totals, and get the items in them with `verbose`. */
+const API_VERSION_TOTALS = 152
+
+/** The disk usage of one type of object. */
+type Usage = {
+  readonly Items: readonly JsonObject[]
+  readonly ActiveCount: number
+  readonly TotalSize: number
+  readonly Reclaimable: number
+}
+
+type Measured = { readonly item: JsonObject; readonly bytes: number; readonly isActive: boolean }
 
 export const diskUsageRoutes: readonly Route[] = [
   { method: 'GET', path: '/system/df', answer: showDiskUsage, isPatient: true },
@@ -38,35 +51,80 @@ async function showDiskUsage(api: Api, ask: ApiRequest): Promise<Answer> {
   const isWanted = (type: string): boolean => given.length === 0 || given.includes(type)
   const needsImages = ['image', 'container', 'build-cache'].some(isWanted)
   const images = needsImages ? await api.backend.images.list() : []
+  const image = isWanted('image') ? showImages(images, ask.version) : undefined
+  const container = isWanted('container') ? await showContainers(api, images) : undefined
+  const volume = isWanted('volume') ? await showVolumes(api) : undefined
+  const cache = isWanted('build-cache') ? showCache(images) : undefined
+  const lists = {
+    LayersSize: image?.TotalSize,
+    Images: image?.Items,
+    Containers: container?.Items,
+    Volumes: volume?.Items,
+    BuildCache: cache?.Items,
+    BuilderSize: knowsTypes ? undefined : cache?.TotalSize,
+  }
+  if (ask.version < API_VERSION_TOTALS) return json(lists)
+  const isVerbose = isSet(ask.query, 'verbose')
+  const show = (usage: Usage | undefined): JsonObject | undefined =>
+    usage && {
+      ...usage,
+      TotalCount: usage.Items.length,
+      Items: isVerbose ? usage.Items : undefined,
+    }
   return json({
-    ...(isWanted('image') ? showImages(images, ask.version) : {}),
-    ...(isWanted('container') ? { Containers: await showContainers(api, images) } : {}),
-    ...(isWanted('volume') ? { Volumes: await showVolumes(api) } : {}),
-    ...(isWanted('build-cache') ? { BuildCache: listCache(images).map(cacheToJson) } : {}),
-    ...(knowsTypes ? {} : { BuilderSize: sizeOfCache(listCache(images)) }),
+    ...(isVerbose ? {} : lists),
+    ImageUsage: show(image),
+    ContainerUsage: show(container),
+    VolumeUsage: show(volume),
+    BuildCacheUsage: show(cache),
   })
 }
 
-function showImages(images: readonly NodeImage[], version: number): JsonObject {
-  const layers = new Map(
-    images.flatMap((image) =>
-      image.layers.map((layer): [string, ImageLayer] => [layer.chainId, layer]),
-    ),
-  )
-  const shared = listShared(images)
+function addUp(all: readonly Measured[]): Usage {
+  const unused = all.filter(({ isActive }) => !isActive)
   return {
-    LayersSize: sizeOf({ layers: [...layers.values()] }),
-    Images: images
-      .filter((image) => !isBuildStep(images, image))
-      .map((image) =>
-        imageSummaryToJson(image, {
-          version,
-          sharedBytes: sizeOf({
-            layers: image.layers.filter(({ chainId }) => shared.has(chainId)),
-          }),
-          containerCount: image.users.length,
+    Items: all.map(({ item }) => item),
+    ActiveCount: all.length - unused.length,
+    TotalSize: all.reduce((sum, { bytes }) => sum + bytes, 0),
+    Reclaimable: unused.reduce((sum, { bytes }) => sum + bytes, 0),
+  }
+}
+
+function showCache(images: readonly NodeImage[]): Usage {
+  return addUp(
+    listCache(images).map((step) => ({
+      item: cacheToJson(step),
+      bytes: sizeOfCache([step]),
+      isActive: step.image.users.length > 0,
+    })),
+  )
+}
+
+/** Returns the size of the images. A layer that they share counts once. */
+function sizeOfLayers(images: readonly NodeImage[]): number {
+  const layers = new Map(
+    images.flatMap((image) => image.layers).map((each) => [each.chainId, each]),
+  )
+  return sizeOf({ layers: [...layers.values()] })
+}
+
+function showImages(images: readonly NodeImage[], version: number): Usage {
+  const shared = listShared(images)
+  const listed = images.filter((image) => !isBuildStep(images, image))
+  const isUsed = ({ users }: NodeImage): boolean => users.length > 0
+  return {
+    ActiveCount: listed.filter(isUsed).length,
+    TotalSize: sizeOfLayers(images),
+    Reclaimable: sizeOfLayers(images) - sizeOfLayers(images.filter(isUsed)),
+    Items: listed.map((image) =>
+      imageSummaryToJson(image, {
+        version,
+        sharedBytes: sizeOf({
+          layers: image.layers.filter(({ chainId }) => shared.has(chainId)),
         }),
-      ),
+        containerCount: image.users.length,
+      }),
+    ),
   }
 }
 
@@ -74,28 +132,32 @@ function showImages(images: readonly NodeImage[], version: number): JsonObject {
  * Returns the disk usage of the containers. They are measured sequentially, because each
  * measurement reads many files.
  */
-async function showContainers(
-  api: Api,
-  images: readonly NodeImage[],
-): Promise<readonly JsonObject[]> {
+async function showContainers(api: Api, images: readonly NodeImage[]): Promise<Usage> {
   const { factsOf } = await readFacts(api)
-  const shown: JsonObject[] = []
-  for (const task of newestFirst(listOwn(api)))
-    shown.push({
+  const shown: Measured[] = []
+  for (const task of newestFirst(listOwn(api))) {
+    const item = {
       ...summaryToJson(task, { ...factsOf(task), nowMs: api.wallMs() }),
       ...(await measure(api, task, images)),
-    })
-  return shown
+    }
+    const isActive = item['State'] !== 'created' && item['State'] !== 'exited'
+    shown.push({ item, bytes: Number(item['SizeRw']), isActive })
+  }
+  return addUp(shown)
 }
 
-async function showVolumes({ backend }: Api): Promise<readonly JsonObject[]> {
-  const shown: JsonObject[] = []
+async function showVolumes({ backend }: Api): Promise<Usage> {
+  const shown: Measured[] = []
   for (const volume of await backend.volumes.list()) {
     const size = await backend.volumes.measure(volume.name).catch(ignoreNotFound)
     // Skip the volume, because it was removed after it was listed.
     if (size === undefined) continue
     const UsageData = { Size: size, RefCount: volume.taskIds.length }
-    shown.push({ ...volumeToJson(volume), UsageData })
+    shown.push({
+      item: { ...volumeToJson(volume), UsageData },
+      bytes: size,
+      isActive: UsageData.RefCount > 0,
+    })
   }
-  return shown
+  return addUp(shown)
 }

@@ -9,12 +9,14 @@
  * Docker clients do not recognize tsswarm's task and data events, so these are sent only if a filter
  * selects their type. Filters for object types that a swarm lacks are accepted but match nothing.
  */
+
 import { SwarmError } from '../../lib/errors.ts'
 import { type ApiCaller, isScoped, may } from '../../manager/model/access/access.ts'
 import type { Attributes } from '../events/event.ts'
 import { NO_LABELS } from '../events/event.ts'
 import { compareEventIds, type EventId, type LoggedEvent } from '../events/event-log.ts'
 import { formatLocalEvent, isLocalWanted } from '../events/local-events.ts'
+import { chooseStreamType, encodeRecords } from '../events/stream-format.ts'
 import { type Filters, getFilters, passes, passesLabels } from '../query.ts'
 import type { ApiRequest } from '../request.ts'
 import type { Answer, Api, Route } from '../route.ts'
@@ -51,6 +53,7 @@ type ClientEvent = {
 
 type EventQuery = {
   readonly caller: ApiCaller
+  readonly contentType: string
   /**
    * The sequence number of the next node-local event to send, such as a standalone container event.
    */
@@ -89,15 +92,17 @@ async function listEvents(api: Api, ask: ApiRequest): Promise<Answer> {
   if (after !== undefined) await api.backend.read('stale')
   const { begin, end, last } = api.events
   const next = after !== undefined ? api.events.find(after) : sinceMs !== undefined ? begin : end
+  const contentType = chooseStreamType(String(ask.headers['accept'] ?? ''))
   return {
     kind: 'stream',
-    contentType: 'application/json',
+    contentType,
     // Send the latest event ID in a header, so that the client can resume even if it disconnects
     // before receiving any event.
     headers: since === '' ? { 'Event-ID': formatEventId(last) } : {},
     open: (signal) =>
       streamEvents(api, {
         caller: ask.caller,
+        contentType,
         filters,
         after,
         next,
@@ -112,7 +117,7 @@ async function listEvents(api: Api, ask: ApiRequest): Promise<Answer> {
 
 async function* streamEvents(api: Api, wanted: EventQuery): AsyncGenerator<Uint8Array> {
   const { events: log, backend } = api
-  const { sinceMs, untilMs, signal } = wanted
+  const { sinceMs, untilMs, signal, contentType } = wanted
   const wasManager = backend.local().isManager
   let { after, next, nextLocal } = wanted
   let wake = (): void => undefined
@@ -130,7 +135,7 @@ async function* streamEvents(api: Api, wanted: EventQuery): AsyncGenerator<Uint8
       const read = log.read(next, CHUNK_EVENTS_MAX)
       next = read.next
       if (read.gap !== undefined) {
-        yield Buffer.from(formatEvent(newGap(api, read.gap, after)))
+        yield encodeRecords([formatEvent(newGap(api, read.gap, after))], contentType)
         after = read.gap
       }
       const lines = read.events.flatMap((event, at) => {
@@ -143,7 +148,7 @@ async function* streamEvents(api: Api, wanted: EventQuery): AsyncGenerator<Uint8
           .filter((told) => matches(wanted.filters, told))
           .map(formatEvent)
       })
-      if (lines.length > 0) yield Buffer.from(lines.join(''))
+      if (lines.length > 0) yield encodeRecords(lines, contentType)
       const local = api.localEvents.read(nextLocal)
       nextLocal = api.localEvents.end
       const shown = local.filter(
@@ -154,7 +159,7 @@ async function* streamEvents(api: Api, wanted: EventQuery): AsyncGenerator<Uint8
           may(wanted.caller, `${event.type}:read`) &&
           isLocalWanted(wanted.filters, event),
       )
-      if (shown.length > 0) yield Buffer.from(shown.map(formatLocalEvent).join(''))
+      if (shown.length > 0) yield encodeRecords(shown.map(formatLocalEvent), contentType)
       if (read.events.length > 0 || local.length > 0) continue
       // End the stream if this node is no longer a manager, because it gets no more swarm events.
       if (isOver || (wasManager && !backend.local().isManager)) return

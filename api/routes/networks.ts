@@ -5,6 +5,7 @@
  */
 
 import { type ConfigNetwork, parseMacvlanOptions } from '../../engine/network/config-network.ts'
+import { isPredefinedNetwork, matchesNetworkId } from '../../lib/docker/predefined-networks.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { macOf } from '../../lib/mac.ts'
 import { checkNetworkName, formatTaskName } from '../../manager/model/naming.ts'
@@ -41,6 +42,7 @@ import { configNetworkToJson, networkToJson, wantedNetwork } from '../shape/netw
 import { ZERO_TIME } from '../shape/objects.ts'
 import type { JsonObject } from '../shape/shape.ts'
 import { showMac } from '../shape/standalone/standalone.ts'
+import { findAddressUsage } from '../swarm/address-usage.ts'
 import { newConfigNetwork } from '../swarm/config-networks.ts'
 import { untilTasksLeave } from '../swarm/network-removal-wait.ts'
 import { untilRoutesKnown } from '../swarm/node-routes.ts'
@@ -48,6 +50,7 @@ import { newUntilTest } from '../time.ts'
 
 const FILTERS = ['id', 'name', 'driver', 'label', 'scope', 'type', 'dangling']
 const PRUNE_FILTERS = ['label', 'label!', 'until']
+const API_VERSION_STATUS = 152
 
 /** The driver for user-created local networks, which standalone containers use. */
 const BRIDGE_DRIVER = 'bridge'
@@ -111,8 +114,10 @@ async function inspectNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
   if (scope !== '' && scope !== scopeOf(network))
     throw new SwarmError('not-found', `network ${ask.params['id']} not found`)
   const isVerbose = isSet(ask.query, 'verbose')
+  const Status =
+    ask.version >= API_VERSION_STATUS ? findAddressUsage(api, view, network) : undefined
   if (scopeOf(network) === 'local')
-    return json({ ...toJson(api, network), ...(isVerbose ? NO_DETAILS : {}) })
+    return json({ ...toJson(api, network), Status, ...(isVerbose ? NO_DETAILS : {}) })
   if (view === undefined) {
     const tasks = api.backend.listContainers().filter((task) => isOn(task, network))
     const Containers = containersOf(api, network, tasks)
@@ -122,6 +127,7 @@ async function inspectNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
   const shown = {
     ...toJson(api, network),
     ...membersOf(api, view, network),
+    Status,
     ...(warnings.length === 0 ? {} : { Warnings: warnings }),
   }
   if (!isVerbose) return json(shown)
@@ -143,7 +149,9 @@ async function createNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
     )
   const name = spec.annotations?.name ?? ''
   const isTaken = (view: View | undefined): boolean =>
-    listKnown(api, view).some((network) => !isPredefined(network.id) && nameOf(network) === name)
+    listKnown(api, view).some(
+      (network) => !isPredefinedNetwork(network.id) && nameOf(network) === name,
+    )
   // This node's agent holds a swarm network for a moment after its removal, so the store decides.
   if ((isConfigOnly || isTaken(undefined)) && isTaken(await findStaleView(api)))
     throw new SwarmError('already-exists', `network with name ${name} already exists`)
@@ -200,7 +208,7 @@ async function removeNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
   const view = await findView(api, ask)
   const network = findNetwork(api, view, ask.params['id'] ?? '')
   const { id } = network
-  if (isPredefined(id))
+  if (isPredefinedNetwork(id))
     throw new SwarmError(
       'permission-denied',
       `${id} is a pre-defined network and cannot be removed`,
@@ -281,7 +289,7 @@ function findNetwork(api: Api, view: View | undefined, reference: string): Netwo
     {
       kind: 'network',
       get: (id) => networks.find((network) => network.id === id),
-      list: () => networks,
+      list: () => networks.filter(({ id }) => !isPredefinedNetwork(id)),
       hasName: ({ spec }, name) => spec?.annotations?.name === name,
     },
     reference,
@@ -290,14 +298,14 @@ function findNetwork(api: Api, view: View | undefined, reference: string): Netwo
 
 function isWanted(api: Api, filters: Filters, network: Network, view: View | undefined): boolean {
   const { annotations, driver } = network.spec ?? emptyNetworkSpec
-  const type = isPredefined(network.id) ? 'builtin' : 'custom'
+  const type = isPredefinedNetwork(network.id) ? 'builtin' : 'custom'
   const isDangling =
     isConfigOnly(network) ||
-    (!isPredefined(network.id) &&
+    (!isPredefinedNetwork(network.id) &&
       (view !== undefined || isNodeLocal(network)) &&
       !isInUse(api, view, network))
   return (
-    passes(filters, 'id', (value) => network.id.startsWith(value)) &&
+    passes(filters, 'id', (value) => matchesNetworkId(network.id, value)) &&
     passesPattern(filters, 'name', annotations?.name ?? '') &&
     passes(filters, 'driver', (value) => driver === value) &&
     passes(filters, 'scope', (value) => scopeOf(network) === value) &&
@@ -346,16 +354,12 @@ function isUsed(view: View, network: Network): boolean {
   return false
 }
 
-function isPredefined(id: string): boolean {
-  return PREDEFINED.some((network) => network.id === id)
-}
-
 /**
  * Returns whether this is a config-only network, which only contains settings for other networks.
  * Such networks have the driver `null`.
  */
 function isConfigOnly({ id, spec }: Network): boolean {
-  return spec?.driver === CONFIG_DRIVER && !isPredefined(id)
+  return spec?.driver === CONFIG_DRIVER && !isPredefinedNetwork(id)
 }
 
 function nameOf({ spec }: Network): string {
@@ -363,7 +367,7 @@ function nameOf({ spec }: Network): string {
 }
 
 function scopeOf(network: Network): 'local' | 'swarm' {
-  return isPredefined(network.id) || isConfigOnly(network) || isNodeLocal(network)
+  return isPredefinedNetwork(network.id) || isConfigOnly(network) || isNodeLocal(network)
     ? 'local'
     : 'swarm'
 }
@@ -380,7 +384,7 @@ function toJson(api: Api, network: Network): JsonObject {
       Containers,
       Options: Object.fromEntries(network.spec?.options ?? []),
     }
-  if (!isPredefined(network.id)) return networkToJson(network)
+  if (!isPredefinedNetwork(network.id)) return networkToJson(network)
   const own = { Scope: 'local', Created: ZERO_TIME, Containers, Options: {} }
   const { subnet, gateway } = backend.standalone.bridge
   const Config =

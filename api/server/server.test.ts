@@ -11,15 +11,15 @@ import { BODY_BYTES_MAX } from '../body.ts'
 import { newApi } from './server.ts'
 
 describe('versions', () => {
-  test('are taken from the path, from 1.24 to 1.50', async () => {
+  test('are taken from the path, from 1.24 to 1.55', async () => {
     const client = new ApiClient()
 
-    for (const path of ['/services', '/v1.24/services', '/v1.50/services', '/v1.41/services'])
+    for (const path of ['/services', '/v1.24/services', '/v1.55/services', '/v1.41/services'])
       expect((await client.ask(`GET ${path}`)).status).toBe(200)
     for (const [version, message] of [
       ['1.23', 'client version 1.23 is too old. Minimum supported API version is 1.24'],
       ['0.9', 'client version 0.9 is too old'],
-      ['1.51', 'client version 1.51 is too new. Maximum supported API version is 1.50'],
+      ['1.56', 'client version 1.56 is too new. Maximum supported API version is 1.55'],
       ['2.0', 'client version 2.0 is too new'],
     ])
       expect(await client.ask(`GET /v${version}/services`)).toMatchObject({
@@ -102,7 +102,7 @@ describe('bad input', () => {
     expect(reply).toMatchObject({
       status,
       body: { message: expect.stringContaining(message) },
-      headers: { 'api-version': '1.50', 'content-type': 'application/json' },
+      headers: { 'api-version': '1.55', 'content-type': 'application/json' },
     })
     expect(reply.text).not.toMatch(/\bat .*\.[jt]s/)
   })

@@ -33,9 +33,9 @@ export const healthcheck: Shape<Healthcheck> = object(emptyHealthcheck, {
     ...integer,
     read: (json, path) => {
       const retries = integer.read(json, path)
-      if (retries < 0) throw refusal('Retries in HealthConfig cannot be negative')
+      if (retries < 0) throw refusal(path, 'Retries', 'cannot be negative')
       if (retries > HEALTH_RETRIES_MAX)
-        throw refusal(`Retries in HealthConfig: ${retries} is too large`)
+        throw refusal(path, 'Retries', `cannot be more than ${HEALTH_RETRIES_MAX}`)
       return retries
     },
   }),
@@ -51,7 +51,7 @@ function atLeastMillisecond(name: string): Shape<number> {
     read: (json, path) => {
       const nanoseconds = integer.read(json, path)
       if (nanoseconds !== 0 && nanoseconds < NANOSECONDS_MIN)
-        throw refusal(`${name} in HealthConfig cannot be less than 1ms`)
+        throw refusal(path, name, 'cannot be less than 1ms')
       return durationMs.read(json, path)
     },
   }
@@ -93,6 +93,10 @@ export function healthToJson({ state, failingStreak, results }: Health): JsonObj
   }
 }
 
-function refusal(message: string): SwarmError {
-  return new SwarmError('invalid-argument', `ContainerSpec: ${message}`)
+/** Docker words the same fault differently for a service and for a standalone container. */
+function refusal(path: string, name: string, fault: string): SwarmError {
+  const field = path.includes('ContainerSpec')
+    ? `ContainerSpec: ${name} in HealthConfig`
+    : `${name} in Healthcheck`
+  return new SwarmError('invalid-argument', `${field} ${fault}`)
 }

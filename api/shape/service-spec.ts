@@ -1,6 +1,6 @@
 /**
  * Converts service specs to and from Docker's JSON, covering every Engine API field up to version
- * 1.50. Requests that set an unsupported field are rejected. docs/docker-api.md lists those fields.
+ * 1.55. Requests that set an unsupported field are rejected. docs/docker-api.md lists those fields.
  * Omitted settings get Docker Swarm's defaults. `manager/requests/validate.ts` validates the
  * values.
  */
@@ -334,8 +334,8 @@ const ofRequirements = fieldsOf<ResourceRequirements>()
 const requirements: Shape<ResourceRequirements> = object(emptyResourceRequirements, {
   Limits: limitsField,
   Reservations: ofRequirements.some('reservations', maybe(reservations)),
-  SwapBytes: since(OWN, ofRequirements.some('swapBytes', maybe(integer))),
-  MemorySwappiness: since(OWN, ofRequirements.some('memorySwappiness', swappiness)),
+  SwapBytes: since(152, ofRequirements.some('swapBytes', maybe(integer))),
+  MemorySwappiness: since(152, ofRequirements.some('memorySwappiness', swappiness)),
   CpusetCpus: since(OWN, ofRequirements.some('cpusetCpus', text)),
 })
 

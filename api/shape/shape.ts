@@ -313,7 +313,8 @@ export function choice<const V extends string>(
       if (options.unsupported?.includes(word))
         throw new SwarmError('unimplemented', `${path} "${word}" is not supported yet`)
       const name = path.slice(path.lastIndexOf('.') + 1)
-      throw refusal(`${path}: invalid ${name}: "${word}", use one of ${words.join(', ')}`)
+      const valid = words.map((each) => each || '""').join(', ')
+      throw refusal(`${path}: invalid ${name}: "${word}", use one of ${valid}`)
     },
     write: (value) => value,
     isEmpty: (value) => value === options.fallback,

@@ -20,6 +20,7 @@ export function usageToJson(
   return {
     id: task.id,
     name: `/${formatTaskName(task)}`,
+    os_type: 'linux',
     read: formatTime(usage.atMs),
     preread: before === undefined ? ZERO_TIME : formatTime(before.atMs),
     num_procs: 0,

@@ -1,6 +1,7 @@
 /** Tests the streams, terminals and exit codes of `tsswarm task`. */
 import {
   lchownSync,
+  linkSync,
   lstatSync,
   mkdirSync,
   mkdtempSync,
@@ -240,6 +241,21 @@ describe('task cp', () => {
     for (const path of paths) expect(readFileSync(join(there, path), 'utf8')).toBe('red')
     for (const path of ['back/css/a', 'b'])
       expect(readFileSync(join(here, path), 'utf8')).toBe('red')
+  })
+
+  test.each([
+    ['/site', 'back'],
+    ['/site/.', 'back'],
+    ['/', 'back/site'],
+  ])('keeps hard links on the way in, and on the way out of %s', async (from, folder) => {
+    mkdirSync(join(here, 'site'))
+    writeFileSync(join(here, 'site/a'), 'red')
+    linkSync(join(here, 'site/a'), join(here, 'site/b'))
+
+    await copy(join(here, 'site'), 'web.1:/')
+    await copy(`web.1:${from}`, join(here, 'back'))
+
+    expect(statSync(join(here, folder, 'b'))).toMatchObject({ nlink: 2, size: 3 })
   })
 
   test('gives the files to root in the container, or keeps their owner with -a', async () => {

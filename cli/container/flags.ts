@@ -67,7 +67,7 @@ export const CONTAINER_FLAGS: readonly FlagSpec[] = [
   },
   {
     flags: '--mount <MOUNT>',
-    help: 'Add a mount: type=bind|volume|tmpfs,source=…,target=…[,readonly]',
+    help: 'Add a mount: type=bind|volume|tmpfs|image,source=…,target=…[,readonly]',
     isList: true,
   },
   { flags: '--tmpfs <TARGET[:OPTIONS]>', help: 'Mount an in-memory directory', isList: true },

@@ -21,7 +21,7 @@ import { parseFields } from './csv.ts'
 import { parseLabels } from './label.ts'
 import type { ListEdit } from './list-edit.ts'
 
-const TYPES = ['bind', 'volume', 'tmpfs']
+const TYPES = ['bind', 'volume', 'tmpfs', 'image']
 const KEYS: Readonly<Record<string, string>> = {
   type: 'type',
   source: 'source',
@@ -44,8 +44,9 @@ const KEYS: Readonly<Record<string, string>> = {
   'volume-external': 'volume-external',
   'tmpfs-size': 'tmpfs-size',
   'tmpfs-mode': 'tmpfs-mode',
+  'image-subpath': 'image-subpath',
 }
-const REFUSED = ['consistency', 'image-subpath']
+const REFUSED = ['consistency']
 /** The `--mount` keys that can be given without a value. */
 const SWITCHES = [
   ...['readonly', 'bind-nonrecursive', 'bind-create-src'],
@@ -139,6 +140,7 @@ function typeOptions(values: ReadonlyMap<string, string>, text: string, flag: st
   return compact({
     BindOptions: unlessEmpty(bindOptions(values, flag)),
     VolumeOptions: unlessEmpty(volumeOptions(values, text, flag)),
+    ImageOptions: unlessEmpty({ Subpath: values.get('image-subpath') }),
     TmpfsOptions: unlessEmpty({
       SizeBytes: size === undefined ? undefined : parseBytes(size, `${flag} tmpfs-size`),
       Mode: mode === undefined ? undefined : parseMode(mode),

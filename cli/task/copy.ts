@@ -5,11 +5,14 @@
  * the local user. Archives from a container are untrusted: their links are not followed, and
  * devices are not created.
  */
+
 import { constants, existsSync } from 'node:fs'
 import {
   chmod,
+  copyFile,
   type FileHandle,
   lchown,
+  link,
   lstat,
   mkdir,
   open,
@@ -21,6 +24,7 @@ import {
 } from 'node:fs/promises'
 import { basename, dirname, join, posix, resolve } from 'node:path'
 import { isCode, SwarmError } from '../../lib/errors.ts'
+import { HardLinks } from '../../lib/io/hard-links.ts'
 import { readTar, type TarEntry, type TarWriter, writeTar } from '../../lib/io/tar.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
@@ -41,7 +45,7 @@ export async function copy({ args, flags, world, client }: Invocation): Promise<
   if (from.task !== undefined) {
     const container = encodeURIComponent(await findContainer(client, from.task))
     const received = client.stream(`/containers/${container}/archive`, {
-      query: { path: from.path },
+      query: { path: from.path, links: '1' },
     })
     if (to.path === '-') for await (const data of received) await world.writeBytes('stdout', data)
     else {
@@ -64,7 +68,7 @@ export async function copy({ args, flags, world, client }: Invocation): Promise<
   await client.upload(
     target,
     { query: { path: into.folder } },
-    packLocal(from.path, { name, isOwnerKept }),
+    packLocal(from.path, { name, isOwnerKept, links: new HardLinks() }),
   )
 }
 
@@ -117,14 +121,18 @@ async function statLocal(path: string): ReturnType<typeof stat> {
   }
 }
 
-type PackOptions = { readonly name: string; readonly isOwnerKept: boolean }
+type PackOptions = {
+  readonly name: string
+  readonly isOwnerKept: boolean
+  readonly links: HardLinks
+}
 
 function packLocal(path: string, packing: PackOptions): AsyncGenerator<Uint8Array> {
   return writeTar((writer) => packEntry(path, packing, writer))
 }
 
 async function packEntry(path: string, packing: PackOptions, writer: TarWriter): Promise<void> {
-  const { name, isOwnerKept } = packing
+  const { name, isOwnerKept, links } = packing
   const found = await lstat(path)
   const { uid, gid } = isOwnerKept ? found : ROOT
   const common = {
@@ -136,13 +144,15 @@ async function packEntry(path: string, packing: PackOptions, writer: TarWriter):
     sizeBytes: 0,
     target: '',
   }
-  if (found.isSymbolicLink())
+  const earlier = found.nlink > 1 ? links.add(name, await lstat(path, { bigint: true })) : undefined
+  if (earlier !== undefined) await writer.add({ ...common, kind: 'same', target: earlier })
+  else if (found.isSymbolicLink())
     await writer.add({ ...common, kind: 'link', target: await readlink(path) })
   else if (found.isDirectory()) {
     if (name !== '') await writer.add({ ...common, kind: 'folder' })
     for (const child of await readdir(path)) {
       const inner = name === '' ? child : `${name}/${child}`
-      await packEntry(join(path, child), { name: inner, isOwnerKept }, writer)
+      await packEntry(join(path, child), { ...packing, name: inner }, writer)
     }
   } else if (found.isFile())
     await writer.add(
@@ -180,12 +190,17 @@ async function unpackLocal(
     (found) => found.isDirectory(),
     () => false,
   )
+  // The first entry is the item itself. It has no name if it is `/` or `.`.
+  let isNamed: boolean | undefined
   const place = (name: string): readonly string[] => {
-    const [top = '', ...rest] = name.split('/').filter((part) => part !== '' && part !== '.')
-    if (rest.includes('..') || top === '..')
+    const names = name.split('/').filter((part) => part !== '' && part !== '.')
+    if (names.includes('..'))
       throw new SwarmError('data-loss', `the archive has a path outside the destination: ${name}`)
-    return isFolder && !isMerged && top !== '' ? [top, ...rest] : rest
+    isNamed ??= names.length > 0
+    return isNamed && (isMerged || !isFolder) ? names.slice(1) : names
   }
+  // A hard link may lead only to a file that this archive has brought.
+  const files = new Set<string>()
   const base = resolve(path)
   if (!isFolder) await statLocal(dirname(base))
   for await (const { entry, data } of readTar(chunks)) {
@@ -195,8 +210,20 @@ async function unpackLocal(
     // Existing folders keep their current owner.
     const isGiven = isOwnerKept && !(entry.kind === 'folder' && existsSync(made))
     const file = await createLocalEntry(base, names, entry)
+    files.delete(made)
+    if (entry.kind === 'same') {
+      const earlier = join(base, ...place(entry.target))
+      if (!files.has(earlier))
+        throw new SwarmError(
+          'data-loss',
+          `the archive has a hard link to a file that it does not contain: ${entry.target}`,
+        )
+      // Some file systems have no hard links.
+      await link(earlier, made).catch(() => copyFile(earlier, made, constants.COPYFILE_EXCL))
+    }
     if (isGiven) await setOwner(made, entry)
     if (file === undefined) continue
+    files.add(made)
     try {
       for await (const piece of data) await file.appendFile(piece)
     } finally {

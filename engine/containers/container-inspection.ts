@@ -4,10 +4,11 @@
  * container, the root file system, volumes and bind mounts can be read, but tmpfs mounts cannot.
  * The code in `engine/files` resolves paths safely.
  */
+
 import { constants, existsSync, readFileSync, readlinkSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
 import { availableParallelism, totalmem } from 'node:os'
-import { join, posix } from 'node:path'
+import { join } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
 import type {
   ContainerUsage,
@@ -29,7 +30,7 @@ import {
   type OpenedFile,
   openInRoot,
 } from '../files/open-in-root.ts'
-import { pack } from '../files/pack.ts'
+import { chooseForm, nameInArchive, pack } from '../files/pack.ts'
 import { usingPlainArchive } from '../files/plain-archive.ts'
 import { type UnpackRules, unpack } from '../files/unpack.ts'
 import type { Host } from '../runtime/host.ts'
@@ -52,6 +53,7 @@ import { parseProcessTable, parsePsArgs } from './host/process-table.ts'
 import { parseCounters, parseUsage } from './host/usage.ts'
 import { isAlive, type Lifecycle, notRunning } from './lifecycle.ts'
 import type { Processes } from './processes.ts'
+import { findLiveUser } from './running-container-user.ts'
 
 export type InspectionOptions = {
   readonly client: ContainerdClient
@@ -122,16 +124,21 @@ export class ContainerdInspection implements ContainerInspection {
     await this.#options.stopper.stop(taskId, stop)
   }
 
+  async checkUser(taskId: string, user: string): Promise<void> {
+    await using root = await this.#openRunning(taskId)
+    if (root === undefined) throw notRunning(taskId)
+    await findLiveUser(fdPathOf(root), user)
+  }
+
   async findFile(taskId: string, path: string): Promise<FileStat> {
     return this.#withFile(taskId, path, async (found) => newFileStat(found, path))
   }
 
   async readFiles(taskId: string, path: string, take: FileReceiver): Promise<void> {
     await this.#withFile(taskId, path, async (found, findMounted) => {
-      const stat = await newFileStat(found, path)
-      await take.found(stat)
-      for await (const data of pack(found.handle, { ...found, name: stat.name, findMounted }))
-        await take.data(data)
+      await take.found(await newFileStat(found, path))
+      const packing = { ...found, ...chooseForm(path, take), findMounted }
+      for await (const data of pack(found.handle, packing)) await take.data(data)
     })
   }
 
@@ -311,7 +318,7 @@ async function withOpenFile<T>(root: string, path: string, using: OpenFileOption
 async function newFileStat({ handle, target }: OpenedFile, path: string): Promise<FileStat> {
   const { size, mode, mtimeMs } = await handle.stat()
   const modifiedMs = Math.max(0, Math.floor(mtimeMs))
-  return { name: posix.basename(posix.normalize(path)), sizeBytes: size, mode, modifiedMs, target }
+  return { name: nameInArchive(path), sizeBytes: size, mode, modifiedMs, target }
 }
 
 /**

@@ -342,6 +342,7 @@ export class ContainerdRuntime implements Runtime {
       client,
       host,
       lifecycle,
+      imageMountHost: { client, snapshotter, rootfs, subpaths },
       memory,
       taskDirectory,
       specHost: machine.specHost,

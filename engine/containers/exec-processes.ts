@@ -114,6 +114,8 @@ export function newExecRequest(
   return {
     ...emptyExecProcessRequest,
     ...names,
+    // containerd refuses a terminal whose output has no destination.
+    stdout: process.terminal ? '/dev/null' : '',
     ...streams,
     terminal: process.terminal,
     spec: { ...emptyAny, typeUrl: PROCESS_TYPE, value: encodeProcess(process) },

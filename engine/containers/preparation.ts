@@ -24,6 +24,7 @@ import { type ContainerdClient, ignoreExisting, inNamespace } from '../container
 import { findRecord } from '../containerd/container-records.ts'
 import { formatImageCheck, IMAGE_CHECK_EXTENSION } from '../containerd/image-check.ts'
 import { LABELS_EXTENSION, newLabels, selectStorable } from '../containerd/labels.ts'
+import { newMountLabels } from '../containerd/mounted-images.ts'
 import type { Rootfs } from '../containerd/rootfs.ts'
 import { findUpperDir } from '../containerd/rootfs.ts'
 import type { LimitedRoots } from '../containerd/size-limited-roots.ts'
@@ -115,7 +116,15 @@ export class Preparation {
     images.claim(task.id, container.image)
     try {
       const image = await images.ensure(request, signal)
-      const parts = await this.#assemble(task, { spec, container, image, network, standalone })
+      const mounted = await Promise.all(
+        (standalone?.imageMounts ?? []).map(async ({ imageName, imageId }) => {
+          const { chainId } = await images.ensure({ ...request, image: imageName }, signal)
+          return { imageId, chainId }
+        }),
+      )
+      const rootLabels = newMountLabels(this.#options.host.facts.snapshotter, mounted)
+      const wanted = { spec, container, image, network, standalone, rootLabels }
+      const parts = await this.#assemble(task, wanted)
       throwIfAborted(signal)
       const record = await this.#record(task, parts)
       // The record of a standalone container can change before it starts, so it is not kept.
@@ -166,13 +175,18 @@ export class Preparation {
       readonly container: ContainerSpec
       readonly image: Image
       readonly network: NetworkOptions
+      readonly rootLabels: ReadonlyMap<string, string>
       readonly standalone: StandaloneOptions | undefined
     },
   ): Promise<Parts> {
     const { spec, container, image } = wanted
     const { host, rootfs, volumes, cgroups, specHost, taskDirectory } = this.#options
     const { hostname } = wanted.network
-    const mounts = planMounts(container.mounts, image.config.volumes)
+    const mounts = planMounts(
+      container.mounts,
+      image.config.volumes,
+      wanted.standalone?.imageMounts,
+    )
     // Reject an invalid stop signal before creating the container. A container with such a signal
     // could not be stopped.
     const stopSignal = container.stopSignal || image.config.stopSignal
@@ -186,7 +200,7 @@ export class Preparation {
       this.#options.log.warn({ task: task.id, warning }, 'a resource setting has no effect')
     requireCpus(common.cpusetCpus, cgroups)
     const ociMounts = await volumes.prepare(task.id, mounts, image.chainId)
-    const root = await this.#prepareRoot(task.id, image)
+    const root = await this.#prepareRoot(task.id, image, wanted.rootLabels)
     if (container.rootSizeBytes > 0)
       await this.#options.roots.prepare(task.id, container.rootSizeBytes)
     await createDockerenv(await this.#options.roots.apply(task.id, root))
@@ -216,11 +230,15 @@ export class Preparation {
   /**
    * Creates the container's root folder from the image, replacing any left by an earlier attempt.
    */
-  async #prepareRoot(taskId: string, image: Image): Promise<readonly Mount[]> {
+  async #prepareRoot(
+    taskId: string,
+    image: Image,
+    rootLabels: ReadonlyMap<string, string>,
+  ): Promise<readonly Mount[]> {
     const { client, host } = this.#options
     // This label protects the new root snapshot from containerd's garbage collector until the
     // container's record refers to it.
-    const labels = new Map([['containerd.io/gc.root', new Date().toISOString()]])
+    const labels = new Map([['containerd.io/gc.root', new Date().toISOString()], ...rootLabels])
     const snapshot = { snapshotter: host.facts.snapshotter, key: taskId }
     const prepare = (): Promise<{ readonly mounts: readonly Mount[] }> =>
       client.snapshots.prepare({ ...snapshot, parent: image.chainId, labels }, inNamespace())

@@ -4,6 +4,7 @@
  * keeps its files, volumes and logs, but recreates its network interfaces. Otherwise both kinds are
  * handled alike.
  */
+
 import { existsSync } from 'node:fs'
 import { copyFile, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
@@ -44,6 +45,7 @@ import type {
   StandaloneRuntime,
   StandaloneStarted,
 } from '../runtime/runtime.ts'
+import { type ImageMountHost, withImageMounts } from '../volumes/image-mounts.ts'
 import { inputOf } from './attachment.ts'
 import { readBlockLimits } from './host/block-limits.ts'
 import type { Lifecycle } from './lifecycle.ts'
@@ -58,6 +60,7 @@ export type ContainerdStandaloneOptions = {
     Lifecycle,
     'findProcess' | 'settle' | 'watchOomKills' | 'watchStandalone'
   >
+  readonly imageMountHost: ImageMountHost
   readonly memory: SharedMemory
   readonly preparation: Pick<Preparation, 'prepare' | 'reconnect' | 'renew'>
   readonly processes: Pick<Processes, 'start'>
@@ -153,7 +156,10 @@ export class ContainerdStandalone implements StandaloneRuntime {
     if (options.ipcContainer !== '') await this.#join(task.id, options.ipcContainer, 'ipc')
     if (options.ipcContainer !== '' || options.ipcShareable) await this.#shareMemory(task, options)
     if (options.resources?.blockLimits !== undefined) await this.#limitBlockDevices(task, options)
-    const started = await this.#options.processes.start(task, undefined, options.lastHostPorts)
+    const { imageMountHost, processes } = this.#options
+    const started = await withImageMounts(imageMountHost, task.id, options.imageMounts, () =>
+      processes.start(task, undefined, options.lastHostPorts),
+    )
     // If the network was set up again, the container might have a new address. Reload the
     // container's record to get that address.
     const { labels } = isStale ? await this.#getRecord(task.id) : record

@@ -3,11 +3,15 @@
  * archive includes only files, folders and links. Device nodes are left out, because unpacking one
  * would create a device on the receiver's machine.
  */
+
 import { constants } from 'node:fs'
 import { type FileHandle, open, opendir, readlink, statfs } from 'node:fs/promises'
 import { posix } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
+import { HardLinks } from '../../lib/io/hard-links.ts'
 import { type TarWriter, writeTar } from '../../lib/io/tar.ts'
+import { trimEndOf } from '../../lib/trim-end.ts'
+import type { FileReceiver } from '../runtime/runtime.ts'
 import { entryOf, type FindMounted, fdPathOf, O_PATH } from './open-in-root.ts'
 
 /**
@@ -30,6 +34,25 @@ export type PackOptions = {
   /** The file's path in the container, with symbolic links resolved. */
   readonly path: string
   readonly findMounted?: FindMounted | undefined
+  /** Without this, each hard link is written as a full copy. */
+  readonly links?: HardLinks
+}
+
+/**
+ * Returns Docker's name for the first entry in the archive of an absolute path. Its clients take `.`
+ * to mean the contents of a folder.
+ */
+export function nameInArchive(path: string): string {
+  return posix.basename(path) === '.' ? '.' : posix.basename(posix.normalize(path)) || '/'
+}
+
+/** Returns the options that give the archive of `path` the form that its receiver expects. */
+export function chooseForm(
+  path: string,
+  { isDockerForm }: FileReceiver,
+): Pick<PackOptions, 'name' | 'links'> {
+  if (isDockerForm) return { name: nameInArchive(path), links: new HardLinks() }
+  return { name: posix.basename(posix.normalize(path)) }
 }
 
 /**
@@ -42,7 +65,7 @@ export function pack(handle: FileHandle, packing: PackOptions): AsyncGenerator<U
 
 /** Returns a tar archive with the contents of the open folder, without the folder itself. */
 export function packContents(folder: FileHandle): AsyncGenerator<Uint8Array> {
-  const entry = { name: '', target: '', path: '/', depth: 0 }
+  const entry = { name: '', target: '', path: '/', depth: 0, links: new HardLinks() }
   return writeTar((writer) => packFolder(folder, entry, writer))
 }
 
@@ -52,19 +75,23 @@ async function packEntry(handle: FileHandle, entry: PackedEntry, writer: TarWrit
   const { name, target, depth } = entry
   if (depth > DEPTH_MAX)
     throw new SwarmError('resource-exhausted', `more than ${DEPTH_MAX} folders deep: ${name}`)
-  const stat = await handle.stat()
+  // The inode numbers of overlayfs can need all 64 bits.
+  const stat = await handle.stat({ bigint: true })
   const common = {
-    name,
-    mode: stat.mode & 0o7777,
-    uid: stat.uid,
-    gid: stat.gid,
+    name: trimEndOf(name, '/'),
+    mode: Number(stat.mode) & 0o7777,
+    uid: Number(stat.uid),
+    gid: Number(stat.gid),
     sizeBytes: 0,
     target: '',
-    modifiedMs: Math.max(0, Math.floor(stat.mtimeMs)),
+    modifiedMs: Math.max(0, Number(stat.mtimeMs)),
   }
-  if (stat.isSymbolicLink()) await writer.add({ ...common, kind: 'link', target })
+  const sizeBytes = Number(stat.size)
+  const earlier = entry.links?.add(name, stat)
+  if (earlier !== undefined) await writer.add({ ...common, kind: 'same', target: earlier })
+  else if (stat.isSymbolicLink()) await writer.add({ ...common, kind: 'link', target })
   else if (stat.isFile())
-    await writer.add({ ...common, kind: 'file', sizeBytes: stat.size }, readData(handle, stat.size))
+    await writer.add({ ...common, kind: 'file', sizeBytes }, readData(handle, sizeBytes))
   else if (stat.isDirectory()) {
     await writer.add({ ...common, kind: 'folder' })
     if (!KERNEL_TYPES.has((await statfs(fdPathOf(handle))).type))
@@ -94,7 +121,7 @@ async function packFolder(
       const isLink = (await child.stat()).isSymbolicLink()
       const target = isLink ? await readlink(path).catch(() => undefined) : ''
       if (target === undefined) continue
-      const full = entry.name === '' ? name : `${entry.name}/${name}`
+      const full = entry.name === '' ? name : `${trimEndOf(entry.name, '/')}/${name}`
       const depth = entry.depth + 1
       await packEntry(child, { ...entry, name: full, target, path: inner, depth }, writer)
     } finally {

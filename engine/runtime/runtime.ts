@@ -499,6 +499,8 @@ export interface ContainerInspection {
    * symbolic link, the link itself is described, unless the path ends with a slash.
    */
   findFile(taskId: string, path: string): Promise<FileStat>
+  /** Throws SwarmError `invalid-argument` if the running container lacks the user or its group. */
+  checkUser(taskId: string, user: string): Promise<void>
   /**
    * Reads a file or folder from the container. The callback `take.found` receives the metadata of
    * the file or folder. The callback `take.data` then receives the contents as a tar stream. This
@@ -534,6 +536,8 @@ export interface ContainerInspection {
 export type FileWriting = Omit<WriteFiles, 'taskId'>
 
 export type FileReceiver = {
+  /** Whether the receiver can unpack hard links, and expects Docker's names for the entries. */
+  readonly isDockerForm?: boolean
   readonly found: (stat: FileStat) => Promise<void>
   readonly data: (data: Uint8Array) => Promise<void>
 }

@@ -6,13 +6,13 @@
 import type { Network } from '../../proto/gen/objects.ts'
 import type { NetworkSpec } from '../../proto/gen/specs.ts'
 import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
+import type { WantedConnection } from './model/interfaces.ts'
 import type {
   StandaloneEvent,
   StandaloneExit,
   StandaloneStop,
   StandaloneUpdate,
   StandaloneWait,
-  WantedEndpoint,
   WantedStandalone,
 } from './model/requests.ts'
 
@@ -65,7 +65,8 @@ export interface StandaloneContainers {
   createNetwork(spec: NetworkSpec): Network
   /** Removes a network of this node. Throws an error if a container still uses it. */
   removeNetwork(id: string): Promise<void>
-  connect(id: string, endpoint: WantedEndpoint): Promise<void>
+  /** Connects a container. If it does not run, this replaces its settings for the network. */
+  connect(id: string, connection: WantedConnection): Promise<void>
   disconnect(id: string, networkId: string): Promise<void>
   /**
    * Subscribes to the Docker-compatible events of standalone containers. Returns a function that

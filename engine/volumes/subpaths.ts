@@ -32,9 +32,9 @@ export class Subpaths {
 
   /**
    * Returns the mount point for a volume subpath. `at` is the position in the task's list of
-   * subpath mounts.
+   * subpath mounts, or the name of an image mount.
    */
-  mountPointOf(taskId: string, at: number): string {
+  mountPointOf(taskId: string, at: number | string): string {
     return join(this.#directory, taskId, String(at))
   }
 
@@ -44,7 +44,7 @@ export class Subpaths {
    */
   async open(
     taskId: string,
-    part: { readonly at: number; readonly volume: string; readonly subpath: string },
+    part: { readonly at: number | string; readonly volume: string; readonly subpath: string },
   ): Promise<string> {
     const place = this.mountPointOf(taskId, part.at)
     await using found = await openWithin(part.volume, part.subpath)

@@ -3,6 +3,7 @@
  * copies the image's files into new volumes. `volume-store.ts` manages the volumes
  * themselves.
  */
+
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isCode, SwarmError } from '../../lib/errors.ts'
@@ -18,6 +19,7 @@ import {
 import type { OciMount } from '../containerd/spec/oci.ts'
 import type { Host } from '../runtime/host.ts'
 import { COPY_TIMEOUT_MS, copyInto } from './copy-into.ts'
+import { nameImageMount } from './image-mounts.ts'
 import { readMountOf } from './mount-table.ts'
 import type { Subpaths } from './subpaths.ts'
 import type { VolumeStore } from './volume-store.ts'
@@ -122,6 +124,8 @@ export class ContainerVolumes {
         return mount.source
       case 'volume':
         return this.#prepareVolume(mount, id)
+      case 'image':
+        return this.#options.subpaths.mountPointOf(id.taskId, nameImageMount(mount.at))
       case 'tmpfs':
         return ''
       default:

@@ -34,7 +34,7 @@ export function checkMountDetails(mount: Mount): void {
  * Returns whether a relative path stays within its base directory after resolving `..`. The check
  * is purely lexical and does not access the file system.
  */
-function isLocal(path: string): boolean {
+export function isLocal(path: string): boolean {
   if (path.startsWith('/') || path.includes('\0')) return false
   let depth = 0
   for (const name of path.split('/')) {

@@ -161,11 +161,15 @@ export class ContainerStreams {
         return stream.send(DONE)
       }
       case 'readFiles': {
-        const { taskId, path, onlyLook } = wanted.readFiles
+        const { taskId, path, onlyLook, dockerForm } = wanted.readFiles
         const found = (file: FileStat): Promise<void> =>
           stream.send({ body: { kind: 'file', file } })
         if (onlyLook) return found(await inspection.findFile(taskId, path))
-        await inspection.readFiles(taskId, path, { found, data: sendData })
+        await inspection.readFiles(taskId, path, {
+          found,
+          data: sendData,
+          isDockerForm: dockerForm,
+        })
         return stream.send(DONE)
       }
       case 'exportContainer': {
@@ -185,6 +189,9 @@ export class ContainerStreams {
         await inspection.writeFiles(taskId, writing, inputOf(messages))
         return stream.send(DONE)
       }
+      case 'checkUser':
+        await inspection.checkUser(wanted.checkUser.taskId, wanted.checkUser.user)
+        return stream.send(DONE)
       case 'readUsage':
         return measure(inspection, wanted.readUsage.taskId, stream)
       case 'readProcesses': {

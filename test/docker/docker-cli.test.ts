@@ -59,7 +59,7 @@ describe.runIf(isInstalled)('docker', () => {
   }
 
   test('info and version', async () => {
-    expect(await docker('version', '--format', '{{.Server.APIVersion}}')).toBe('1.50')
+    expect(await docker('version', '--format', '{{.Server.APIVersion}}')).toBe('1.55')
     const format = '{{.Swarm.LocalNodeState}} {{.Swarm.Managers}}/{{.Swarm.Nodes}}'
     expect(await docker('info', '--format', format)).toBe('active 1/2')
     expect(await docker('info')).toContain('Heartbeat Period: 2 seconds')

@@ -56,6 +56,40 @@ test('a tmpfs belongs to the given user and group', async () => {
   )
 })
 
+test('a detached command has a terminal, and an unknown user is refused at once', async () => {
+  await docker(`run -d --name shell ${IMAGE} sleep 1000`)
+
+  // The output is larger than any buffer, so the command ends only if something reads it.
+  await docker('exec -dit shell sh -c', 'seq 50000; tty > /seen')
+
+  await expect
+    .poll(() => docker('exec shell cat /seen'), { timeout: WAIT_MS })
+    .toMatch(/^\/dev\/pts/)
+  await expect(docker('exec -u nosuch shell id')).rejects.toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('unable to find user nosuch'),
+  })
+  await docker('rm -f shell')
+})
+
+test('a mounted image is read-only, has working programs, and outlives its name', async () => {
+  await docker(`run --name maker ${IMAGE} sh -c`, 'echo red > /colour')
+  await docker('commit maker tools')
+  const mounts =
+    '--mount type=image,src=tools,dst=/t --mount type=image,src=tools,dst=/x/c,image-subpath=colour'
+  const words = `run --name user --tmpfs /x ${mounts} ${IMAGE} sh -c`.split(' ')
+  await mustTsswarm(host, ...words, '/t/bin/busybox cat /x/c; touch /t/a 2>&1; true')
+  const seen = 'red\ntouch: /t/a: Read-only file system'
+
+  expect(await docker('start -a user')).toBe(seen)
+  await docker('rmi -f tools')
+  expect(await docker('start -a user')).toBe(seen)
+  expect(readFileSync('/proc/mounts', 'utf8')).not.toContain(
+    `subpaths/${await docker('inspect -f {{.Id}} user')}`,
+  )
+  await docker('rm maker user')
+})
+
 test('a container shares the processes and the memory of another', async () => {
   const id = await docker(`run -d --name db --ipc shareable --shm-size 1m ${IMAGE} sleep 1000`)
   const look = 'readlink /proc/self/ns/ipc; cat /proc/1/comm; ls /dev/shm'

@@ -2,11 +2,19 @@
  * Tests copying files to and from a container, and querying its resource usage and processes. The
  * container runs on a different node from the one that receives the requests.
  */
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  linkSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { readTar, writeTar } from '../../../lib/io/tar.ts'
+import { readTar, type TarEntry, writeTar } from '../../../lib/io/tar.ts'
 import { ApiClient, member, type Reply } from '../../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../../test/backend.ts'
 import { task } from '../../../test/build.ts'
@@ -54,6 +62,12 @@ async function archive(name: string, data: string): Promise<Buffer> {
   return Buffer.concat(pieces)
 }
 
+async function listEntries(bytes: Uint8Array): Promise<readonly TarEntry[]> {
+  const entries: TarEntry[] = []
+  for await (const { entry } of readTar([bytes])) entries.push(entry)
+  return entries
+}
+
 describe('files', () => {
   test('are exported and compared with the image', async () => {
     const { bytes, status } = await client.ask('GET /containers/ended/export')
@@ -66,6 +80,32 @@ describe('files', () => {
       { Path: '/data/a', Kind: 1 },
       { Path: '/old', Kind: 2 },
     ])
+  })
+
+  test.each([
+    ['export', 'data/'],
+    ['archive?path=/data/', 'data/'],
+    ['archive?path=/data/.', './'],
+    ['archive?path=/', '/data/'],
+    ['archive?path=./', './data/'],
+  ])('keep their hard links in %s, below %s', async (path, prefix) => {
+    linkSync(join(root, 'data/a'), join(root, 'data/b'))
+    const { bytes } = await client.ask(`GET /containers/there/${path}`)
+    const entries = await listEntries(bytes)
+    const [file, link] = entries.filter(({ name }) => /\/[ab]$/.test(name))
+
+    expect([file?.name, link?.name].toSorted()).toEqual([`${prefix}a`, `${prefix}b`])
+    expect([file, link]).toMatchObject([{ sizeBytes: 5 }, { kind: 'same', target: file?.name }])
+  })
+
+  test('have the form that an older tsswarm command can unpack', async () => {
+    linkSync(join(root, 'data/a'), join(root, 'data/b'))
+    const { bytes } = await client.ask('GET /containers/there/archive?path=/data/.', undefined, {
+      'user-agent': 'tsswarm',
+    })
+    const entries = (await listEntries(bytes)).map(({ kind, name }) => `${kind} ${name}`)
+
+    expect(entries.toSorted()).toEqual(['file data/a', 'file data/b', 'folder data'])
   })
 
   test('are sent as an archive with the metadata for Docker’s clients', async () => {
@@ -180,4 +220,15 @@ test('top lists the processes that ps shows', async () => {
   expect(reply.body).toEqual({ Titles: ['PID', 'CMD'], Processes: [['7', 'httpd -o pid']] })
   const operation = 'GET /containers/{id}/top'
   expect(EngineDefinition.find()?.checkReply(operation, reply) ?? []).toEqual([])
+})
+
+test.each([
+  ['web', 201],
+  ['1234:56', 201],
+  ['nosuch', 400],
+  ['web:nosuch', 400],
+])('the container’s node decides about a new command for the user %s', async (User, status) => {
+  expect((await client.ask('POST /containers/there/exec', { Cmd: ['id'], User })).status).toBe(
+    status,
+  )
 })

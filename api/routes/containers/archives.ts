@@ -17,10 +17,11 @@ import { isBytes } from '../../body.ts'
 import { nextMessage } from '../../containers/container-messages.ts'
 import { emitContainerEvent } from '../../containers/emit-event.ts'
 import { findStandalone } from '../../containers/standalone-task.ts'
-import { isSet } from '../../query.ts'
+import { getKnownVersion, isSet } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, done, json, type Route } from '../../route.ts'
 import { formatTime } from '../../shape/objects.ts'
+import { OWN } from '../../shape/shape.ts'
 import { findContainer, getRunning } from './containers.ts'
 
 const PATH = '/containers/:id/archive'
@@ -175,9 +176,11 @@ async function openFiles(
   const task = await findContainer(api, ask.params['id'] ?? '')
   const stream = await api.backend.openContainer(task.nodeId)
   try {
+    // Older versions of the `tsswarm` command would silently leave out hard links.
+    const dockerForm = getKnownVersion(ask) !== OWN || isSet(ask.query, 'links')
     const order: ToContainer['body'] = {
       kind: 'readFiles',
-      readFiles: { taskId: task.id, path, onlyLook },
+      readFiles: { taskId: task.id, path, onlyLook, dockerForm },
     }
     await stream.send({ body: order })
     const messages = stream[Symbol.asyncIterator]()

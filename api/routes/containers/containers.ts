@@ -35,6 +35,7 @@ import { standaloneSummaryToJson, standaloneToJson } from '../../shape/standalon
 
 /** How long another node can take to report a container's disk usage, in milliseconds. */
 const MEASURE_MS = 20_000
+const API_VERSION_HEALTH = 152
 
 export const containerRoutes: readonly Route[] = [
   { method: 'GET', path: '/containers/json', answer: listContainers },
@@ -111,9 +112,15 @@ async function listContainers(api: Api, ask: ApiRequest): Promise<Answer> {
   for (const task of limit > 0 ? tasks.slice(0, limit) : tasks)
     shown.push({
       ...summaryToJson(task, { ...facts.factsOf(task), nowMs: api.wallMs() }),
+      ...(ask.version >= API_VERSION_HEALTH ? { Health: summarizeHealth(api, task) } : {}),
       ...(isSet(ask.query, 'size') ? await measure(api, task, facts.images) : {}),
     })
   return json(shown)
+}
+
+function summarizeHealth({ backend }: Api, { id, status }: Task): JsonObject {
+  const health = backend.findHealth(id) ?? status?.health
+  return { Status: health?.state ?? 'none', FailingStreak: health?.failingStreak ?? 0 }
 }
 
 export function summaryToJson(

@@ -9,15 +9,18 @@
 import { addAbortListener } from 'node:events'
 import { PassThrough } from 'node:stream'
 import { checkDetachKeys, DetachKeys } from '../../../lib/docker/detach-keys.ts'
-import { refusal, SwarmError } from '../../../lib/errors.ts'
+import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
 import { checkGrants } from '../../../manager/model/access/grants.ts'
 import type { ContainerExec } from '../../../proto/gen/container-streams.ts'
+import type { Task } from '../../../proto/gen/objects.ts'
 import { parseSignal } from '../../../rules/signal.ts'
 import type { ContainerStream } from '../../backend.ts'
 import { AttachedClient, follow } from '../../containers/attached-client.ts'
+import { requestOnce } from '../../containers/container-messages.ts'
 import { emitContainerEvent } from '../../containers/emit-event.ts'
 import type { ExecInstance } from '../../containers/exec-table.ts'
 import { streamType } from '../../containers/frame.ts'
+import { findStandalone } from '../../containers/standalone-task.ts'
 import { toHttpError } from '../../errors.ts'
 import { getSize } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
@@ -91,9 +94,24 @@ async function createExec(api: Api, ask: ApiRequest): Promise<Answer> {
   checkDetachKeys(config.detachKeys)
   if (config.isPrivileged) checkGrants(ask.caller, ['privileged'], 'run a privileged command')
   const task = await getRunning(api, ask.params['id'] ?? '')
+  if (findStandalone(api, task)?.status?.state === 'paused')
+    throw new SwarmError(
+      'already-exists',
+      `Container ${task.id} is paused, unpause the container before exec`,
+    )
+  if (config.user !== '') await checkUser(api, task, config.user)
   const { id } = api.execs.create({ taskId: task.id, nodeId: task.nodeId, config })
   emitContainerEvent(api, task.id, `exec_create: ${config.args.join(' ')}`, { execID: id })
   return json({ Id: id }, 201)
+}
+
+async function checkUser(api: Api, { id: taskId, nodeId }: Task, user: string): Promise<void> {
+  try {
+    await requestOnce(api, nodeId, { kind: 'checkUser', checkUser: { taskId, user } })
+  } catch (error) {
+    // The node may be too old for this question, or out of reach. The start then reports the fault.
+    if (!(error instanceof SwarmError) || isCode(error, 'invalid-argument')) throw error
+  }
 }
 
 /**

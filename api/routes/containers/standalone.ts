@@ -6,9 +6,14 @@
 
 import type { NodeImage } from '../../../engine/runtime/node-image.ts'
 import { formatReference, parseReference } from '../../../lib/docker/image-reference.ts'
+import {
+  formatPlatform,
+  type ImagePlatform,
+  parsePlatform,
+  runsOn,
+} from '../../../lib/docker/platform.ts'
 import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
-import type { Network } from '../../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyResourceRequirements } from '../../../proto/gen/specs.ts'
 import {
   emptyStandaloneOptions,
@@ -17,6 +22,11 @@ import {
 } from '../../../proto/gen/standalone.ts'
 import { isStandaloneId } from '../../../rules/standalone-id.ts'
 import { listKnownNetworks } from '../../containers/container-facts.ts'
+import {
+  getNetwork,
+  getOrAwaitNetwork,
+  joinAwaitedNetworks,
+} from '../../containers/standalone-networks.ts'
 import { findStandalone } from '../../containers/standalone-task.ts'
 import { getFilters, isSet, passesPruneLabels } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
@@ -28,10 +38,10 @@ import {
   endpointRequest,
   NO_ENDPOINT,
   updateRequest,
+  withOldDefaults,
 } from '../../shape/standalone/standalone-request.ts'
 import { listLabelWarnings } from '../../shape/standalone/standalone-security.ts'
 import {
-  type NetworkReference,
   newEndpoint,
   newOptions,
   newRequirements,
@@ -86,31 +96,39 @@ export const standaloneRoutes: readonly Route[] = [
 ]
 
 async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
-  const request = containerRequest.read(ask.body ?? {}, '')
+  const body = withOldDefaults(ask.body ?? {}, ask.version)
+  const request = containerRequest.read(body, '')
   const { backend } = api
   const { image: reference } = request.container
   if (reference === '') throw refusal('no image specified')
   const { image, details } = await backend.images.get(reference)
   const networks = await listKnownNetworks(api)
-  refusePlatform(ask.query.get('platform') ?? '', details.platform, reference)
-  const wanted = newWantedStandalone(ask.body ?? {}, request, {
+  const platform = ask.query.get('platform')
+  if (platform)
+    refusePlatform(parsePlatform(platform, backend.local().platform), details.platform, reference)
+  const mayMountImages =
+    request.volumesFrom.length > 0 || request.mounts.some(({ type }) => type === 'image')
+  const wanted = newWantedStandalone(body, request, {
     name: (ask.query.get('name') ?? '').replace(/^\//, ''),
     image,
     details,
     imageName: nameOf(image, reference),
+    mountable: mayMountImages ? await backend.images.list() : [],
     gateway: backend.standalone.bridge.gateway,
     hostname: backend.local().hostname,
     findContainer: (name) => {
-      const {
-        id,
-        task,
-        options = emptyStandaloneOptions,
-      } = withoutPull(() => findByName(api, name))
+      const { id, task, options = emptyStandaloneOptions } = withoutPull(() => getByName(api, name))
       const { hostname, mounts, ipcHost } = task?.spec?.container ?? emptyContainerSpec
       const isIpcShareable = ipcHost || options.ipcShareable || options.ipcContainer !== ''
-      return { id, hostname: hostname || id.slice(0, SHORT_ID_LENGTH), mounts, isIpcShareable }
+      const images = options.imageMounts.map((mount) => ({ ...mount, type: 'image' as const }))
+      return {
+        id,
+        hostname: hostname || id.slice(0, SHORT_ID_LENGTH),
+        mounts: [...mounts, ...images],
+        isIpcShareable,
+      }
     },
-    findNetwork: (name) => withoutPull(() => findNetwork(api, networks, name)),
+    findNetwork: (name) => withoutPull(() => getOrAwaitNetwork(api, networks, name)),
   })
   const { id } = await backend.standalone.create(wanted)
   const warnings = [
@@ -124,13 +142,15 @@ async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
 async function startContainer(api: Api, { params, query }: ApiRequest): Promise<Answer> {
   if ((query.get('checkpoint') ?? '') !== '')
     throw new SwarmError('unimplemented', 'checkpoint is not supported yet')
-  const { id } = await getStandalone(api, params)
-  return done((await api.backend.standalone.start(id)) ? 204 : 304)
+  const container = await getStandalone(api, params)
+  await joinAwaitedNetworks(api, container)
+  return done((await api.backend.standalone.start(container.id)) ? 204 : 304)
 }
 
 async function restartContainer(api: Api, { params, query }: ApiRequest): Promise<Answer> {
-  const { id } = await getStandalone(api, params)
-  await api.backend.standalone.restart(id, getStop(query))
+  const container = await getStandalone(api, params)
+  await joinAwaitedNetworks(api, container)
+  await api.backend.standalone.restart(container.id, getStop(query))
   return done(204)
 }
 
@@ -152,9 +172,9 @@ async function renameContainer(api: Api, { params, query }: ApiRequest): Promise
   return done(204)
 }
 
-async function updateContainer(api: Api, { params, body }: ApiRequest): Promise<Answer> {
+async function updateContainer(api: Api, { params, body, version }: ApiRequest): Promise<Answer> {
   const container = await getStandalone(api, params)
-  const { hostConfig, request } = updateHostConfig(container.hostConfig, body ?? {})
+  const { hostConfig, request } = updateHostConfig(container.hostConfig, body ?? {}, version)
   const { restart, restartsMax, resources } = newOptions({
     ...request,
     options: { ...request.options, autoRemove: container.options?.autoRemove ?? false },
@@ -240,15 +260,16 @@ async function pruneContainers(api: Api, ask: ApiRequest): Promise<Answer> {
 async function connectContainer(api: Api, { params, body }: ApiRequest): Promise<Answer> {
   // Look up the container before validating the rest of the request, so that "no such container"
   // takes precedence over other errors, as in Docker.
-  const { id } = await getStandalone(api, { id: String(findMember(body, 'Container') ?? '') })
+  const container = await getStandalone(api, { id: String(findMember(body, 'Container') ?? '') })
   const { endpoint } = connection.read(body ?? {}, '')
-  const network = findNetwork(api, await listKnownNetworks(api), params['id'] ?? '')
+  const network = getNetwork(api, await listKnownNetworks(api), params['id'] ?? '')
   if (network.id === 'bridge' && endpoint.links.length > 0)
     throw refusal(
       'EndpointConfig.Links: name the links of the default network when the container is created',
     )
+  await joinAwaitedNetworks(api, container)
   await api.backend.standalone
-    .connect(id, newEndpoint(network, endpoint))
+    .connect(container.id, newEndpoint(network, endpoint))
     .catch((cause: unknown) => {
       if (!isCode(cause, 'already-exists')) throw cause
       // Docker answers conflicts in this operation, such as an address in use, with 403 and not
@@ -264,47 +285,14 @@ async function disconnectContainer(api: Api, { params, body }: ApiRequest): Prom
   const networks = (await listKnownNetworks(api)).filter(
     ({ id, spec }) => isStandaloneId(id) || spec?.attachable === true,
   )
-  const { id: networkId } = findNetwork(api, networks, params['id'] ?? '')
+  const name = params['id'] ?? ''
   const { container } = connection.read(body ?? {}, '')
+  // The container may name a network that does not exist.
+  const isListed = findByName(api, container)?.endpoints.some((each) => each.networkId === name)
+  const networkId = isListed ? name : getNetwork(api, networks, name).id
   const { id } = await getStandalone(api, { id: container })
   await api.backend.standalone.disconnect(id, networkId)
   return done()
-}
-
-/**
- * Finds the network that a standalone container wants to join. It must be the default network, a
- * user-created local network, or an attachable swarm network.
- *
- * A worker does not know all swarm networks. It therefore assumes that an unknown name is a swarm
- * network, and leaves the lookup to the managers.
- */
-function findNetwork(
-  { backend }: Api,
-  networks: readonly Network[],
-  reference: string,
-): NetworkReference {
-  if (reference === 'bridge') return { id: reference, ofSwarm: false }
-  const found =
-    networks.find(({ id, spec }) => id === reference || spec?.annotations?.name === reference) ??
-    networks.find(({ id }) => reference !== '' && id.startsWith(reference))
-  const { isManager, state } = backend.local()
-  if (found === undefined) {
-    if (!isManager && state === 'active') return { id: reference, ofSwarm: true }
-    throw new SwarmError('not-found', `network ${reference} not found`)
-  }
-  const { id, spec } = found
-  if (isStandaloneId(id)) return { id, ofSwarm: false }
-  if (spec?.driver === 'macvlan')
-    throw new SwarmError(
-      'unimplemented',
-      `network ${reference} is a macvlan network of the swarm: for standalone containers, create one without --scope swarm`,
-    )
-  if (spec?.attachable !== true)
-    throw new SwarmError(
-      'permission-denied',
-      `Could not attach to network ${reference}: network ${reference} not manually attachable`,
-    )
-  return { id, ofSwarm: true }
 }
 
 async function getStandalone(api: Api, params: ApiRequest['params']): Promise<StandaloneContainer> {
@@ -317,12 +305,17 @@ async function getStandalone(api: Api, params: ApiRequest['params']): Promise<St
   )
 }
 
-function findByName({ backend }: Api, reference: string): StandaloneContainer {
+function findByName({ backend }: Api, reference: string): StandaloneContainer | undefined {
   const name = reference.replace(/^\//, '')
   const all = backend.standalone.list()
-  const found =
+  return (
     all.find((container) => container.id === name || container.name === name) ??
     all.find(({ id }) => name !== '' && id.startsWith(name))
+  )
+}
+
+function getByName(api: Api, reference: string): StandaloneContainer {
+  const found = findByName(api, reference)
   if (found !== undefined) return found
   throw new SwarmError('not-found', `No such container: ${reference}`)
 }
@@ -352,15 +345,10 @@ function nameOf({ id, names }: NodeImage, reference: string): string {
   }
 }
 
-function refusePlatform(
-  wanted: string,
-  { os, architecture, variant }: { os: string; architecture: string; variant: string },
-  reference: string,
-): void {
-  const names = [`${os}/${architecture}`, `${os}/${architecture}/${variant}`, os, architecture]
-  if (wanted === '' || names.includes(wanted)) return
+function refusePlatform(wanted: ImagePlatform, own: ImagePlatform, reference: string): void {
+  if (runsOn(own, wanted)) return
   throw new SwarmError(
     'not-found',
-    `image with reference ${reference} was found but its platform (${os}/${architecture}) does not match the specified platform (${wanted})`,
+    `image with reference ${reference} was found but its platform (${formatPlatform(own)}) does not match the specified platform (${formatPlatform(wanted)})`,
   )
 }

@@ -115,7 +115,10 @@ function parseTmpfsOption(target: string, option: string): Partial<Mount> {
  * in Docker, an explicit mount overrides an inherited one with the same target path. Two explicit
  * mounts with the same target are an error.
  */
-export function joinMounts(own: readonly Mount[], inherited: readonly Mount[]): readonly Mount[] {
+export function joinMounts<T extends Pick<Mount, 'target'>>(
+  own: readonly T[],
+  inherited: readonly T[],
+): readonly T[] {
   const targets = new Set<string>()
   for (const { target } of own) {
     const key = trimEndOf(target, '/')

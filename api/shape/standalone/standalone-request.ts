@@ -1,11 +1,11 @@
 /**
  * Reads the request that creates a standalone container (`POST /containers/create`), with every
- * field that the Engine API defines up to version 1.50. Fields that tsswarm does not support are
+ * field that the Engine API defines up to version 1.55. Fields that tsswarm does not support are
  * refused with an error that names them. `standalone-spec.ts` then adds the settings of the image.
  */
 
 import type { WantedEndpoint } from '../../../engine/standalone/model/requests.ts'
-import { refusal } from '../../../lib/errors.ts'
+import { messageOf, refusal } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/json/json.ts'
 import {
   type ContainerSpec,
@@ -15,7 +15,6 @@ import {
   emptyDnsConfig,
   emptyResourceRequirements,
   type LogDriver,
-  type Mount,
   type ResourceRequirements,
 } from '../../../proto/gen/specs.ts'
 import {
@@ -33,7 +32,7 @@ import {
 import { emptyResources, type Resources } from '../../../proto/gen/types.ts'
 import { deviceRequests } from '../device-requests.ts'
 import { healthcheck } from '../healthcheck.ts'
-import { device, mount, size, swappiness, ulimit } from '../service-spec.ts'
+import { device, size, swappiness, ulimit } from '../service-spec.ts'
 import {
   choice,
   count,
@@ -42,6 +41,7 @@ import {
   type Field,
   type Fields,
   fieldsOf,
+  findMember,
   flag,
   group,
   ignored,
@@ -55,6 +55,7 @@ import {
   unlessBlank,
   unsupported,
 } from '../shape.ts'
+import { type RequestedMount, requestedMount } from './standalone-image-mounts.ts'
 import { linkLocalAddresses, macAddress } from './standalone-interface.ts'
 import { type Binding, bindings } from './standalone-ports.ts'
 import { withSecurityOption } from './standalone-security.ts'
@@ -99,7 +100,7 @@ export type ContainerRequest = {
   readonly isPublishingAll: boolean
   readonly bound: ReadonlyMap<string, readonly Binding[]>
   readonly binds: readonly string[]
-  readonly mounts: readonly Mount[]
+  readonly mounts: readonly RequestedMount[]
   readonly volumes: readonly string[]
   readonly volumesFrom: readonly string[]
   readonly tmpfs: ReadonlyMap<string, string>
@@ -359,7 +360,12 @@ function namespaceMode(
   return {
     read: (value, json, path) => {
       const [, name] = /^container:(.*)$/.exec(text.read(json, path)) ?? []
-      if (name === undefined) return others.read(value, json, path)
+      try {
+        if (name === undefined) return others.read(value, json, path)
+      } catch (error) {
+        // The message ends with a list of the other values.
+        throw refusal(`${messageOf(error)}, container:NAME`)
+      }
       if (name === '')
         throw refusal(`${path}: "container:" is missing a container name, use container:NAME`)
       return { ...value, options: { ...value.options, [key]: name } }
@@ -393,7 +399,7 @@ const hostFields: Fields<ContainerRequest> = {
   AutoRemove: into('options', ofOptions.some('autoRemove', flag)),
   VolumeDriver: unsupported('local'),
   VolumesFrom: of.some('volumesFrom', list(text)),
-  Mounts: of.some('mounts', list(mount)),
+  Mounts: of.some('mounts', list(requestedMount)),
   ConsoleSize: of.some('consoleSize', list(count32)),
   Annotations: into('options', ofOptions.some('annotations', labels)),
   CapAdd: into('container', ofContainer.some('capabilityAdd', list(text))),
@@ -474,3 +480,19 @@ export const updateRequest: Shape<ContainerRequest> = object(NO_REQUEST, {
   ...resourceFields,
   DeviceCgroupRules: unsupported(),
 })
+
+const API_VERSION_PRIVATE_IPC = 140
+
+/** Returns the body of a request for a new container, with the defaults of an older API version. */
+export function withOldDefaults(body: unknown, version: number): unknown {
+  const given = findMember(body, 'HostConfig') ?? {}
+  if (version >= API_VERSION_PRIVATE_IPC || !isObject(body) || !isObject(given)) return body
+  if (findMember(given, 'IpcMode')) return body
+  return withMember(body, 'HostConfig', withMember(given, 'IpcMode', 'shareable'))
+}
+
+/** Replaces a member, whatever the case of its name. */
+function withMember(json: object, name: string, value: unknown): object {
+  const others = Object.entries(json).filter(([key]) => key.toLowerCase() !== name.toLowerCase())
+  return Object.fromEntries([...others, [name, value]])
+}

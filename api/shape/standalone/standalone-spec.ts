@@ -14,7 +14,6 @@ import { checkTask } from '../../../manager/requests/validate.ts'
 import { checkPort } from '../../../manager/requests/validate-port.ts'
 import {
   emptyTaskSpec,
-  type Mount,
   type ResourceRequirements,
   type TaskSpec,
 } from '../../../proto/gen/specs.ts'
@@ -28,6 +27,7 @@ import { healthcheck } from '../healthcheck.ts'
 import { SHM_BYTES } from '../host-config.ts'
 import { setOf } from '../image.ts'
 import { findMember, isBlank, type JsonObject } from '../shape.ts'
+import { type RequestedMount, resolveImageMount } from './standalone-image-mounts.ts'
 import {
   findTmpfsOwner,
   joinMounts,
@@ -43,6 +43,8 @@ export type StandaloneSources = {
   readonly image: NodeImage
   readonly details: ImageDetails
   readonly imageName: string
+  /** The images that the container can mount. */
+  readonly mountable?: readonly NodeImage[]
   /**
    * The IP address that containers use to reach this node. It replaces `host-gateway` in the list
    * of extra hosts.
@@ -56,13 +58,10 @@ export type StandaloneSources = {
   readonly findContainer: (reference: string) => {
     readonly id: string
     readonly hostname: string
-    readonly mounts: readonly Mount[]
+    readonly mounts: readonly RequestedMount[]
     readonly isIpcShareable?: boolean
   }
-  /**
-   * Finds a network that the request mentions. Throws SwarmError `not-found` if there is no such
-   * network.
-   */
+  /** Finds a network that the request mentions. One that may come later has its name as its ID. */
   readonly findNetwork: (reference: string) => NetworkReference
 }
 
@@ -191,6 +190,8 @@ export function newWantedStandalone(
     ? { ...given, networkMode: 'none', endpoints: new Map() }
     : given
   const { details, image, name, imageName } = sources
+  if (request.options.annotations.has(''))
+    throw refusal('HostConfig.Annotations: an annotation needs a name, as in KEY=VALUE')
   const command = newCommand(request, details)
   const network = newNetwork(request, sources)
   const connections = newConnections(request, sources)
@@ -198,6 +199,7 @@ export function newWantedStandalone(
   const isOnHost = network.network === 'host'
   const exposed = [...new Set([...request.exposed, ...details.ports].map(withProtocol))]
   const labels = new Map([...image.labels, ...request.container.labels])
+  const mounts = newMounts(request, sources)
   const spec: TaskSpec = {
     ...emptyTaskSpec,
     container: {
@@ -207,7 +209,7 @@ export function newWantedStandalone(
       command: [...command.entrypoint, ...command.words],
       hostname: request.container.hostname || findSharedHostname(request, network, sources),
       stopSignal: request.container.stopSignal || details.stopSignal,
-      mounts: newMounts(request, sources),
+      mounts: mounts.filter((mount) => mount.type !== 'image'),
       devices: [...request.container.devices, ...request.requestedDevices],
       dns: isBlank(request.dns) ? undefined : request.dns,
       hosts: request.extraHosts.map((line) => newHostLine(line, sources.gateway)),
@@ -270,6 +272,9 @@ export function newWantedStandalone(
           settings === undefined ? [] : [[networkId, settings]],
         ),
       ),
+      imageMounts: mounts
+        .filter((mount) => mount.type === 'image')
+        .map((mount) => resolveImageMount(mount, sources.mountable ?? [])),
       lastHostPorts: wantedPorts.map(({ last }) => last),
       tmpfsOwners: [...request.tmpfs].flatMap(
         ([target, text]) => findTmpfsOwner(target, text) ?? [],
@@ -503,7 +508,7 @@ function isSharedMode(networkMode: string): boolean {
 function newMounts(
   request: ContainerRequest,
   { details, findContainer }: StandaloneSources,
-): readonly Mount[] {
+): readonly RequestedMount[] {
   const own = [
     ...request.binds.map(parseBind),
     ...request.mounts,
@@ -512,7 +517,9 @@ function newMounts(
   const inherited = request.volumesFrom.map(parseVolumesFrom).flatMap(({ container, isReadOnly }) =>
     findContainer(container)
       .mounts.filter(({ type }) => type !== 'tmpfs')
-      .map((mount) => ({ ...mount, readOnly: mount.readOnly || isReadOnly })),
+      .map((mount) =>
+        isReadOnly && mount.type !== 'image' ? { ...mount, readOnly: true } : mount,
+      ),
   )
   const volumes = [...request.volumes, ...details.volumes].map(parseBind)
   return joinMounts(own, [...inherited, ...volumes])
@@ -550,13 +557,20 @@ function withProtocol(port: string): string {
 function pick(json: unknown, defaults: JsonObject, options: readonly string[]): JsonObject {
   const always = Object.entries(defaults).map(([name, value]) => {
     const given = findMember(json, name)
-    return [name, isBlank(given) ? value : given] as const
+    return [name, isUnset(name, given) ? value : given] as const
   })
   const others = options.flatMap((name) => {
     const given = findMember(json, name)
-    return isBlank(given) ? [] : [[name, given] as const]
+    return isUnset(name, given) ? [] : [[name, given] as const]
   })
   return Object.fromEntries([...always, ...others])
+}
+
+/** Some settings mean something although they look empty, such as `Tmpfs: {"/run": ""}`. */
+function isUnset(name: string, value: unknown): boolean {
+  if (['Tmpfs', 'Annotations', 'Sysctls', 'PortBindings'].includes(name) && isObject(value))
+    return Object.keys(value).length === 0
+  return isBlank(value) && !(value === 0 && ['StopTimeout', 'MemorySwappiness'].includes(name))
 }
 
 /**

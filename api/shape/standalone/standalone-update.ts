@@ -4,9 +4,19 @@
  */
 import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
-import { isBlank } from '../shape.ts'
+import { findMember, isBlank } from '../shape.ts'
 import { type ContainerRequest, containerRequest, updateRequest } from './standalone-request.ts'
 import { mergeHostConfig } from './standalone-spec.ts'
+
+/** From this version on, an empty list removes the limits for single disks. */
+const API_VERSION_CLEARS_LIMITS = 155
+const DISK_LIMITS = [
+  'BlkioWeightDevice',
+  'BlkioDeviceReadBps',
+  'BlkioDeviceWriteBps',
+  'BlkioDeviceReadIOps',
+  'BlkioDeviceWriteIOps',
+]
 
 /** The settings that are fixed when a container is created, by their names in the API. */
 const FIXED: Readonly<Record<string, (request: ContainerRequest) => unknown>> = {
@@ -25,13 +35,18 @@ const FIXED: Readonly<Record<string, (request: ContainerRequest) => unknown>> = 
 export function updateHostConfig(
   before: string,
   json: unknown,
+  version: number,
 ): { readonly hostConfig: string; readonly request: ContainerRequest } {
   const wanted = updateRequest.read(json, '')
   const current = parseHostConfig(before)
   for (const [name, get] of Object.entries(FIXED))
     if (!isBlank(get(wanted)) && !isEqual(get(wanted), get(current)))
       throw refusal(`${name} cannot be changed after a container is created: create a new one`)
-  const hostConfig = mergeHostConfig(before, json)
+  const cleared = DISK_LIMITS.filter(
+    (name) => version >= API_VERSION_CLEARS_LIMITS && isEqual(findMember(json, name), []),
+  )
+  const kept = { ...JSON.parse(before), ...Object.fromEntries(cleared.map((name) => [name, []])) }
+  const hostConfig = mergeHostConfig(JSON.stringify(kept), json)
   return { hostConfig, request: parseHostConfig(hostConfig) }
 }
 

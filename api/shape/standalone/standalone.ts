@@ -33,7 +33,7 @@ export function standaloneSummaryToJson(
   { nowMs, ...facts }: ContainerFacts & { readonly nowMs: number },
 ): JsonObject {
   const { id, name, createdMs, imageId, task, status = emptyStandaloneStatus } = container
-  const { mounts, labels } = task?.spec?.container ?? emptyContainerSpec
+  const { labels } = task?.spec?.container ?? emptyContainerSpec
   const config = parse(container.config)
   const hostConfig = parse(container.hostConfig)
   const linked = (facts.links ?? []).filter(({ targetId }) => targetId === id)
@@ -48,9 +48,9 @@ export function standaloneSummaryToJson(
     Labels: Object.fromEntries(labels),
     State: status.state,
     Status: describe(status, nowMs),
-    HostConfig: { NetworkMode: hostConfig['NetworkMode'] },
+    HostConfig: { NetworkMode: hostConfig['NetworkMode'], Annotations: hostConfig['Annotations'] },
     NetworkSettings: { Networks: networksToJson(container, facts) },
-    Mounts: mounts.map((mount) => mountToJson(mount, facts)),
+    Mounts: mountsToJson(container, facts),
   }
 }
 
@@ -58,8 +58,7 @@ export function standaloneToJson(
   container: StandaloneContainer,
   facts: ContainerFacts,
 ): JsonObject {
-  const { id, name, createdMs, imageId, task, status = emptyStandaloneStatus } = container
-  const { mounts } = task?.spec?.container ?? emptyContainerSpec
+  const { id, name, createdMs, imageId, status = emptyStandaloneStatus } = container
   const config = parse(container.config)
   const [path = '', ...args] = listCommand(config)
   const networks = networksToJson(container, facts)
@@ -85,7 +84,7 @@ export function standaloneToJson(
     ExecIDs: null,
     HostConfig: { ...parse(container.hostConfig), ...(links.length > 0 && { Links: links }) },
     GraphDriver: { Name: 'overlayfs', Data: null },
-    Mounts: mounts.map((mount) => mountToJson(mount, facts)),
+    Mounts: mountsToJson(container, facts),
     Config: { ...config, Hostname: config['Hostname'] || id.slice(0, SHORT_ID_LENGTH) },
     NetworkSettings: {
       Bridge: '',
@@ -101,6 +100,27 @@ export function standaloneToJson(
       Networks: networks,
     },
   }
+}
+
+/** As in Docker, the mounts of `--tmpfs` appear only in `HostConfig`. */
+function mountsToJson(
+  { task, options, hostConfig }: StandaloneContainer,
+  facts: ContainerFacts,
+): readonly JsonObject[] {
+  const { Tmpfs: hidden } = parse(hostConfig)
+  const others = (task?.spec?.container?.mounts ?? [])
+    .filter(({ target }) => !(isObject(hidden) && Object.hasOwn(hidden, target)))
+    .map((mount) => mountToJson(mount, facts))
+  const images = (options?.imageMounts ?? []).map(({ source, target }) => ({
+    Type: 'image',
+    Name: source,
+    Source: '',
+    Destination: target,
+    Mode: '',
+    RW: false,
+    Propagation: 'rprivate',
+  }))
+  return [...others, ...images]
 }
 
 function stateToJson(status: StandaloneStatus): JsonObject {

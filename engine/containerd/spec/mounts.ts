@@ -7,7 +7,7 @@
 import { posix } from 'node:path'
 import { refusal, type SwarmError } from '../../../lib/errors.ts'
 import { emptyMount, type Mount, type MountPropagation } from '../../../proto/gen/specs.ts'
-import type { TmpfsOwner } from '../../../proto/gen/standalone.ts'
+import type { ImageMount, TmpfsOwner } from '../../../proto/gen/standalone.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { OciMount } from './oci.ts'
 
@@ -58,6 +58,12 @@ export type PlannedMount =
       readonly mode: number
       readonly isExec: boolean
     }
+  | {
+      readonly kind: 'image'
+      readonly target: string
+      /** The position among the container's image mounts. */
+      readonly at: number
+    }
 
 export type MountHost = {
   /** Whether this host supports recursive read-only mounts, which need Linux 5.12 and runc 1.1. */
@@ -81,8 +87,11 @@ const CLEARING_OPTIONS: readonly string[] = [
 export function planMounts(
   mounts: readonly Mount[],
   imageVolumes: readonly string[],
+  imageMounts: readonly ImageMount[] = [],
 ): readonly PlannedMount[] {
-  const planned = new Map<string, PlannedMount>()
+  const planned = new Map<string, PlannedMount>(
+    imageMounts.map(({ target }, at) => [target, { kind: 'image', target, at }]),
+  )
   for (const mount of mounts) {
     const plan = planMount(mount)
     if (planned.has(plan.target)) throw refusal(`duplicate mount point: ${plan.target}`)
@@ -120,6 +129,9 @@ export function newOciMount(mount: PlannedMount, source: string, host: MountHost
       const access = accessOf(mount.readOnly, 'possible', host)
       return { destination, type: 'bind', source, options: ['rbind', ...access, 'rprivate'] }
     }
+    case 'image':
+      // The host mounts images with `noexec`. runc replaces the source's flags with the given ones.
+      return { destination, type: 'bind', source, options: ['bind', 'ro', 'nodev', 'rprivate'] }
     case 'tmpfs':
       return {
         destination,
@@ -240,7 +252,8 @@ function depthOf(mount: Mount): ReadOnlyDepth {
   return mount.readOnlyNonRecursive ? 'top' : 'possible'
 }
 
-function cleanTarget(target: string): string {
+/** Returns a mount's target in its shortest form. Throws if it is relative or `/`. */
+export function cleanTarget(target: string): string {
   if (!posix.isAbsolute(target)) {
     throw refusal(`invalid mount target "${target}": it must be an absolute path`)
   }

@@ -2,6 +2,7 @@
 
 import { emptyTask } from '../../../proto/gen/objects.ts'
 import { emptyStandaloneOptions, type StandaloneContainer } from '../../../proto/gen/standalone.ts'
+import { isStandaloneId } from '../../../rules/standalone-id.ts'
 import { DEFAULT_NETWORK } from '../../runtime/container-interface.ts'
 import { newAddressConflict, withBridgeAddresses } from '../model/bridge-rules.ts'
 import { checkSettings, newAddresses, refuseUsedMac } from '../model/interfaces.ts'
@@ -44,18 +45,28 @@ export function withEndpoints(
     // No address is allocated locally for a swarm network. The managers assign one each time the
     // container starts.
     if (ofSwarm) return { networkId, addresses: [] }
+    // A name stands for a network that does not exist yet. Only the start needs it.
+    if (!isStandaloneId(networkId) && table.findNetwork(networkId) === undefined)
+      return { networkId, addresses: [] }
     const network = table.getNetwork(networkId)
     checkSettings(network, options.interfaces.get(networkId))
     return { networkId, addresses: newAddresses(network, others, wanted) }
   })
   const onBridge = options.onBridge || own.length < endpoints.length
-  const joined = new Set(own.map(({ networkId }) => networkId))
   return {
     ...container,
     options: { ...options, onBridge },
-    task: { ...task, networks: [...task.networks, ...networks] },
-    endpoints: [...container.endpoints.filter(({ networkId }) => !joined.has(networkId)), ...own],
+    task: { ...task, networks: merge(task.networks, networks) },
+    endpoints: merge(container.endpoints, own),
   }
+}
+
+/** A replaced item keeps its place, because the order decides the names of the interfaces. */
+function merge<T extends { readonly networkId: string }>(
+  known: readonly T[],
+  added: readonly T[],
+): readonly T[] {
+  return [...new Map([...known, ...added].map((each) => [each.networkId, each])).values()]
 }
 
 /** Lists both the old and the new record of a container that changes, since the change may fail. */

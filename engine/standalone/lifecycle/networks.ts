@@ -33,18 +33,21 @@ export function connect(table: Table, entry: Entry, connection: WantedConnection
 function addEndpoint(
   table: Table,
   entry: Entry,
-  { settings, ...endpoint }: WantedConnection,
+  { settings, awaitedAs, ...endpoint }: WantedConnection,
 ): Plan {
   refuseRemoved(entry)
-  const { container } = entry
+  // Another request may have found the awaited network first.
+  if (awaitedAs !== undefined && !isOn(entry.container, awaitedAs)) return []
   const { networkId } = endpoint
+  const container =
+    awaitedAs === undefined ? entry.container : withNetworkId(entry.container, awaitedAs, networkId)
   const { network, onBridge } = getOptions(entry)
   if (network !== 'bridge')
     throw new SwarmError(
       'invalid-argument',
       'container sharing network namespace with another container or host cannot be connected to any other network',
     )
-  if (networkId === DEFAULT_NETWORK ? onBridge : isOn(container, networkId))
+  if (isActive(entry) && (networkId === DEFAULT_NETWORK ? onBridge : isOn(container, networkId)))
     throw new SwarmError(
       'permission-denied',
       `endpoint with name ${container.name} already exists in network ${nameOf(table, networkId)}`,
@@ -53,6 +56,21 @@ function addEndpoint(
   const placed = withEndpoints(table, withSettings(container, networkId, settings), [endpoint])
   const wanted = hasProcess(entry) ? withAllAddresses(table, placed) : placed
   return [...reconnect(table, entry, wanted), emitChange(table, entry, 'connect', networkId)]
+}
+
+function withNetworkId(
+  container: StandaloneContainer,
+  name: string,
+  networkId: string,
+): StandaloneContainer {
+  const { task = emptyTask, endpoints } = container
+  const rename = <T extends { readonly networkId: string }>(each: T): T =>
+    each.networkId === name ? { ...each, networkId } : each
+  return {
+    ...withSettings(container, name, undefined),
+    task: { ...task, networks: task.networks.map(rename) },
+    endpoints: endpoints.map(rename),
+  }
 }
 
 export function disconnect(table: Table, entry: Entry, networkId: string): Plan {
@@ -112,8 +130,7 @@ export function reclaimAddresses(
 }
 
 function reclaim(table: Table, entry: Entry, { networkId }: WantedEndpoint): Plan {
-  const isInUse = hasProcess(entry) || getStatus(entry).state === 'restarting'
-  if (entry.presence === 'removed' || isInUse) return []
+  if (entry.presence === 'removed' || isActive(entry)) return []
   return reconnect(table, entry, withBridgeAddresses(entry.container, { networkId, addresses: [] }))
 }
 
@@ -163,6 +180,10 @@ function refuseLiveMacvlan(table: Table, entry: Entry, networkId: string): void 
 
 function nameOf(table: Table, networkId: string): string {
   return table.findNetwork(networkId)?.spec?.annotations?.name ?? networkId
+}
+
+function isActive(entry: Entry): boolean {
+  return hasProcess(entry) || getStatus(entry).state === 'restarting'
 }
 
 function isOn({ task }: StandaloneContainer, id: string): boolean {

@@ -20,7 +20,11 @@ import { isAlive, statusOf } from './container-state.ts'
 import type { WantedEndpoint } from './requests.ts'
 
 /** A request to connect a container to a network, with the settings for the new interface. */
-export type WantedConnection = WantedEndpoint & { readonly settings?: InterfaceSettings }
+export type WantedConnection = WantedEndpoint & {
+  readonly settings?: InterfaceSettings | undefined
+  /** The name under which the container has waited for this network. */
+  readonly awaitedAs?: string
+}
 
 /**
  * Returns a copy of the container, with `settings` applied to its interface on the given network.
