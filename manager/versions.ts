@@ -60,7 +60,13 @@ export function findDowngrade(view: View, version: number = CLUSTER_VERSION): st
 export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmError | undefined {
   if (body?.kind === 'stackDeploy' && body.stackDeploy.services.some(({ volumes }) => volumes[0]))
     return refuseNewFeature(view, { name: 'x-tsswarm on a volume', since: VOLUMES_SINCE })
-  if (isAboutStacks(body)) return refuseNewFeature(view, { name: 'tsswarm stack', since: 3 })
+  if (isAboutStacks(body))
+    return (
+      refuseNewFeature(view, { name: 'tsswarm stack', since: 3 }) ??
+      (body?.kind === 'stackDeploy' ? body.stackDeploy.services : [])
+        .map((spec) => findUnsupported(view, { kind: 'ServiceSpec', spec }))
+        .find((error) => error !== undefined)
+    )
   // An older leader would not enforce the quota.
   if (body?.kind === 'tokenCreate' && body.tokenCreate.token?.quota !== undefined)
     return refuseNewFeature(view, { name: 'a quota', since: 4 })

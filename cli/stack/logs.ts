@@ -5,6 +5,7 @@
 
 import { STREAMS } from '../../lib/docker/frames.ts'
 import { NODE_ID_LABEL, STACK_LABEL, TASK_ID_LABEL } from '../../lib/docker/labels.ts'
+import { formatServiceName } from '../../lib/docker/names.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json, listAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
@@ -86,7 +87,7 @@ async function findServices(
   if (names.length === 0) return all
   const chosen = names.map((name) => {
     const found = all.find((service) =>
-      [name, `${stack}_${name}`].includes(textAt(service, 'Spec', 'Name')),
+      [name, formatServiceName(stack, name)].includes(textAt(service, 'Spec', 'Name')),
     )
     if (found === undefined)
       throw new SwarmError('not-found', `no such service in stack ${stack}: ${name}`)

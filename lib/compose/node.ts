@@ -33,6 +33,8 @@ export type ValueNode = Common & {
   readonly text: string
   /** Whether the number was written in floating-point notation, such as `1.0`. */
   readonly isFraction?: boolean
+  /** How a number or a boolean was written, if that differs from `text`. */
+  readonly written?: string
   /**
    * Set for a path that was written relative to a folder of the client: `./a` and `$PWD/a` for the
    * project, or `~/a` for the home folder.

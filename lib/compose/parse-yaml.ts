@@ -76,6 +76,7 @@ export function parseYaml(text: string, file: string, budget: Budget): readonly 
   const tokens = countTokens(text)
   if (!budget.hasNodes(tokens / TOKENS_PER_VALUE))
     throw refuseAt({ file, line: 1 }, `too large: it has ${tokens} words and signs`)
+  checkSpaces(text, file)
   const lines = new LineCounter()
   try {
     const documents = parseDocuments(text, lines)
@@ -98,6 +99,40 @@ export function parseYaml(text: string, file: string, budget: Budget): readonly 
       throw refuseAt({ file, line: 1 }, 'its values are nested too deeply', error)
     throw error
   }
+}
+
+/** Text that was copied from a web page often has these spaces. To YAML, they are letters. */
+const SPECIAL_SPACE = /[\u00a0\u2000-\u200b\u202f\u3000]/
+const AS_INDENTATION = new RegExp(`^ *-?${SPECIAL_SPACE.source}`, 'm')
+const AFTER_KEY = new RegExp(`^ *[\\w.-]+:${SPECIAL_SPACE.source}`, 'm')
+
+/** Refuses special spaces that stand for indentation, or for the space after `-` or a key. */
+function checkSpaces(text: string, file: string): void {
+  if (!SPECIAL_SPACE.test(text)) return
+  let line = 1
+  let previous = ''
+  let isBlock = false
+  let isValue = false
+  for (const token of new Lexer().lex(text)) {
+    if (previous === CST.SCALAR) {
+      const found = AS_INDENTATION.exec(token) ?? (isValue ? undefined : AFTER_KEY.exec(token))
+      if (found && !isBlock) {
+        const code = found[0].slice(-1).charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')
+        throw refuseAt(
+          { file, line: line + countLineBreaks(token.slice(0, found.index)) },
+          `the no-break or special space U+${code} is not a space in YAML: replace it with an ordinary one`,
+        )
+      }
+      isBlock = false
+    } else if (CST.tokenType(token) === 'block-scalar-header') isBlock = true
+    isValue = token === ':' || (isValue && !token.includes('\n'))
+    line += countLineBreaks(token)
+    previous = token
+  }
+}
+
+function countLineBreaks(text: string): number {
+  return text.split('\n').length - 1
 }
 
 function countTokens(text: string): number {
@@ -225,7 +260,8 @@ function readScalar(source: YamlScalar, place: SourceLocation): ValueNode {
   const kind = /^tag:yaml\.org,2002:(\w+)$/.exec(source.tag ?? '')?.[1]
   if (kind === 'str' || (kind === undefined && source.type !== 'PLAIN'))
     return { kind: 'value', value: text, text, place }
-  return { kind: 'value', ...parseScalar(text), place }
+  const node: ValueNode = { kind: 'value', ...parseScalar(text), place }
+  return node.value === undefined || node.text === text ? node : { ...node, written: text }
 }
 
 function addChild(parent: Extent, child: Extent, place: SourceLocation): Extent {

@@ -2,6 +2,7 @@
  * Reads a Compose project's files through a caller-provided function. Each file is parsed only
  * once.
  */
+
 import { SwarmError } from '../errors.ts'
 import { decodeText } from '../text-file.ts'
 import { type Budget, FILE_BYTES_MAX } from './budget.ts'
@@ -9,6 +10,7 @@ import { showPath } from './host-path.ts'
 import type { Node } from './node.ts'
 import { parseYaml } from './parse-yaml.ts'
 import type { Environment } from './resolve-environment.ts'
+import { listRewritten } from './scalar.ts'
 import type { Substitution } from './template.ts'
 
 /** Returns the content of a file, or undefined if the file does not exist. */
@@ -58,6 +60,11 @@ export function readDocuments(path: string, loading: LoadContext): readonly Node
   if (known !== undefined) return known
   const name = showPath(path, loading.shownFrom)
   const documents = parseYaml(readText(path, loading), name, loading.budget)
+  for (const document of documents)
+    for (const notice of listRewritten(document)) {
+      loading.budget.spendText(notice.length)
+      loading.notices.add(notice)
+    }
   loading.parsed.set(path, documents)
   return documents
 }

@@ -2,6 +2,7 @@
  * Infers the type of an unquoted YAML value. Compose files follow YAML 1.2 with some YAML 1.1
  * syntax: `0440` is an octal number and `1_000` is a thousand, but `yes` and `on` are strings.
  */
+import { entriesOf, formatPath, type Node, type Path } from './node.ts'
 
 export type Scalar = {
   readonly value: string | number | boolean | undefined
@@ -77,4 +78,31 @@ function formatFloat(value: number): string {
   if (size >= -4 && size < 6) return String(value)
   const sign = size < 0 ? '-' : '+'
   return `${digits}e${sign}${String(Math.abs(size)).padStart(2, '0')}`
+}
+
+/** The keys of the mappings whose values are passed on as text. */
+const TEXT_MAPS = [
+  'environment',
+  'labels',
+  'args',
+  'annotations',
+  'options',
+  'driver_opts',
+  'sysctls',
+]
+
+/**
+ * Yields a notice for each unquoted value that reaches a program in another form than the file
+ * shows, such as `01234`. Docker Compose changes them in the same way, but silently.
+ */
+export function* listRewritten(node: Node, path: Path = []): Iterable<string> {
+  // Nothing reads an extension, unless an alias repeats it in another place.
+  if (path[0]?.startsWith('x-')) return
+  if (node.kind === 'list')
+    for (const [index, item] of node.items.entries())
+      yield* listRewritten(item, [...path, `[${index}]`])
+  for (const [key, child] of entriesOf(node)) yield* listRewritten(child, [...path, key])
+  if (node.kind !== 'value' || node.written === undefined) return
+  if (path.length > 3 && TEXT_MAPS.includes(path.at(-2) ?? ''))
+    yield `${node.place.file}:${node.place.line}: ${formatPath(path)}: YAML reads ${node.written} as ${node.text}: write it in quotes to keep it as it is`
 }

@@ -4,3 +4,12 @@
 // very slow for some names.
 export const SERVICE_NAME: RegExp = /^[a-zA-Z0-9](?:[-_]*[a-zA-Z0-9])*$/
 export const PROJECT_NAME: RegExp = /^[a-z0-9][a-z0-9_-]*$/
+
+/**
+ * Returns the name of the service that has this key in a stack's Compose file. Unlike a key, a name
+ * has no dots, and ends with a letter or digit.
+ */
+export function formatServiceName(stack: string, key: string): string {
+  const end = key.split('').findLastIndex((character) => !'._-'.includes(character)) + 1
+  return `${stack}_${key.slice(0, end).replaceAll('.', '-')}`
+}

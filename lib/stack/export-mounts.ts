@@ -24,8 +24,8 @@ const RECURSIVE: readonly (readonly [string, string])[] = [
 ]
 
 /**
- * Returns a Compose service's `volumes` and `tmpfs` values. A tmpfs mount with the `exec` option
- * goes under `tmpfs`, because only that short syntax can express the option.
+ * Returns a Compose service's `volumes` and `tmpfs` values. A tmpfs mount with `exec` or an owner
+ * goes under `tmpfs`, because only that short syntax can express them.
  */
 export function exportMounts(
   mounts: readonly Json[],
@@ -89,7 +89,8 @@ function exportTmpfs(mount: Json): string {
   const size = numberAt(mount, 'TmpfsOptions', 'SizeBytes')
   const mode = numberAt(mount, 'TmpfsOptions', 'Mode')
   const options = [
-    'exec',
+    ...listAt(mount, 'TmpfsOptions', 'Options').map((words) => listAt(words).join('=')),
+    at(mount, 'ReadOnly') === true ? 'ro' : '',
     size === 0 ? '' : `size=${size}`,
     mode === 0 ? '' : `mode=${mode.toString(8)}`,
   ]

@@ -42,7 +42,7 @@ export function listAwaited(model: Json): ReadonlySet<string> {
 
 /**
  * Returns the service's mode in the API's format. The number of replicas comes from `scale` or
- * `deploy.replicas`.
+ * `deploy.replicas`. Without them, it is left open, so that a deployed service keeps its own.
  */
 export function modeOf(context: ServiceContext): JsonObject {
   const { service } = context
@@ -51,7 +51,8 @@ export function modeOf(context: ServiceContext): JsonObject {
   const key = at(service, 'scale') === undefined ? ['deploy', 'replicas'] : ['scale']
   const replicas = at(service, ...key)
   const count = replicas === undefined ? 1 : Number(replicas)
-  if (mode === 'replicated') return { Replicated: { Replicas: count } }
+  if (mode === 'replicated')
+    return { Replicated: replicas === undefined ? {} : { Replicas: count } }
   if (mode === 'replicated-job')
     return { ReplicatedJob: { MaxConcurrent: count, TotalCompletions: count } }
   if (mode !== 'global' && mode !== 'global-job')

@@ -1,5 +1,6 @@
 /** Converts the networks and the published ports of a Compose service to the API's format. */
 
+import { formatServiceName } from '../docker/names.ts'
 import { INTERFACE_NAME_OPTION } from '../docker/network-options.ts'
 import { NETWORKS } from '../docker/spec-paths.ts'
 import {
@@ -12,6 +13,7 @@ import {
   textAt,
   textsAt,
 } from '../json/json.ts'
+import { stripStack } from './export-names.ts'
 import {
   nameOfObject,
   note,
@@ -58,9 +60,13 @@ function toAttachment(key: string, details: Json, context: ServiceContext): Json
     ...objectAt(details, 'driver_opts'),
     ...(interfaceName === '' ? {} : { [INTERFACE_NAME_OPTION]: interfaceName }),
   }
+  const { name, stack, service } = context
+  // An exported file has this key. It differs from the original one if that has dots.
+  const exported = stripStack(formatServiceName(stack, name), stack)
+  const names = [name, exported, textAt(service, 'container_name') || name]
   return compact({
     Target: target,
-    Aliases: [...new Set([context.name, ...textsAt(details, 'aliases')])],
+    Aliases: [...new Set([...names, ...textsAt(details, 'aliases')])],
     Addresses: unlessEmpty(addresses.filter((address) => address !== '')),
     DriverOpts: unlessEmpty(options),
   })

@@ -2,6 +2,7 @@
  * Converts a Compose service's `x-tsswarm` section, which holds settings that Docker does not have.
  */
 
+import { formatServiceName } from '../docker/names.ts'
 import { PLACEMENT } from '../docker/spec-paths.ts'
 import { at, compact, type Json, textsAt } from '../json/json.ts'
 import { nanoseconds, type Rule, type ServiceContext, unlessEmpty } from './mapping.ts'
@@ -33,5 +34,8 @@ export const mapExtensionKeys: Rule = (value, context) => {
  */
 function toAffinity(name: string, isAnti: boolean, { project, stack }: ServiceContext): Json {
   const isOwn = at(project.model, 'services', name) !== undefined
-  return compact({ Service: isOwn ? `${stack}_${name}` : name, Anti: isAnti || undefined })
+  return compact({
+    Service: isOwn ? formatServiceName(stack, name) : name,
+    Anti: isAnti || undefined,
+  })
 }

@@ -5,6 +5,7 @@
  * A new version of the service starts only after all of its hooks have completed. If a hook fails,
  * the old version therefore keeps running.
  */
+import { formatServiceName } from '../docker/names.ts'
 import { at, compact, type Json, type JsonObject, listAt, objectAt, setAt } from '../json/json.ts'
 import { mapService } from './map-service.ts'
 import { withVolumes } from './map-volumes.ts'
@@ -81,6 +82,6 @@ function toService(service: Json, hook: Json): JsonObject {
  */
 function withDependency(spec: Json, stack: string, job: string | undefined): Json {
   if (job === undefined) return spec
-  const dependency = { Service: `${stack}_${job}`, Condition: 'completed' }
+  const dependency = { Service: formatServiceName(stack, job), Condition: 'completed' }
   return setAt(spec, ['Dependencies'], [...listAt(spec, 'Dependencies'), dependency])
 }

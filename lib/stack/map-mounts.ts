@@ -117,31 +117,41 @@ function namedVolume(volume: Json, path: readonly string[], context: ServiceCont
   }
 }
 
-/** Every tmpfs has these mount options by default, so they need no field in the spec. */
-const TMPFS_DEFAULTS = ['rw', 'nosuid', 'nodev', 'noexec']
+/** These options of a tmpfs need no value. Those that the spec does not mention are defaults. */
+const TMPFS_FLAGS = ['ro', 'rw', 'exec', 'noexec', 'nosuid', 'nodev', 'relatime', 'defaults', '']
 
-/** Converts a tmpfs mount in the format of `docker run --tmpfs`: `PATH[:OPTIONS]`. */
 export const mapTmpfs: Rule = (value, context) => [
   [
     MOUNTS,
-    textsAt(value).map((text, index) => {
-      const [target = '', options = ''] = text.split(':')
-      const settings: Record<string, Json> = {}
-      for (const option of options === '' ? [] : options.split(',')) {
-        const [name = '', amount = ''] = option.split('=')
-        const size = name === 'size' ? findSize(amount) : undefined
-        if (size !== undefined) settings['SizeBytes'] = size
-        else if (name === 'mode' && /^[0-7]{1,5}$/.test(amount))
-          settings['Mode'] = Number.parseInt(amount, 8)
-        else if (option === 'exec') settings['Options'] = [['exec']]
-        else if (!TMPFS_DEFAULTS.includes(option))
-          throw refuse(
-            context,
-            ['tmpfs', String(index)],
-            `the option "${option}" is not supported: use size=64m, mode=1777 and exec`,
-          )
-      }
-      return compact({ Type: 'tmpfs', Target: target, TmpfsOptions: unlessEmpty(settings) })
-    }),
+    textsAt(value).flatMap((text, index) => (text === '' ? [] : [toTmpfs(text, index, context)])),
   ],
 ]
+
+/** Converts a tmpfs mount in the format of `docker run --tmpfs`: `PATH[:OPTIONS]`. */
+function toTmpfs(text: string, index: number, context: ServiceContext): JsonObject {
+  const [target = '', rest = ''] = text.split(':')
+  const options = rest.split(',')
+  const isOn = (on: string, off: string): boolean =>
+    options.lastIndexOf(on) > options.lastIndexOf(off)
+  const settings: Record<string, Json> = {}
+  const words = isOn('exec', 'noexec') ? [['exec']] : []
+  for (const option of options) {
+    const [name = '', amount = ''] = option.split('=')
+    const size = name === 'size' ? findSize(amount) : undefined
+    if (size !== undefined) settings['SizeBytes'] = size
+    else if (/^mode=[0-7]{1,5}$/.test(option)) settings['Mode'] = Number.parseInt(amount, 8)
+    else if (/^[ug]id=\d+$/.test(option)) words.push([name, amount])
+    else if (!TMPFS_FLAGS.includes(option))
+      throw refuse(
+        context,
+        ['tmpfs', String(index)],
+        `the option "${option}" is not supported: use size=64m, mode=1777, uid=1000, gid=1000, ro and exec`,
+      )
+  }
+  return compact({
+    Type: 'tmpfs',
+    Target: target,
+    ReadOnly: isOn('ro', 'rw') || undefined,
+    TmpfsOptions: unlessEmpty(compact({ ...settings, Options: unlessEmpty(words) })),
+  })
+}

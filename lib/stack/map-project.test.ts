@@ -47,6 +47,38 @@ test('every key of the specification has a rule', () => {
 describe('keys of a service', () => {
   test.each<readonly [string, string, Json]>([
     ['command: echo "a b"', `${CONTAINER}.Args`, ['echo', 'a b']],
+    ['entrypoint: []\n    command: a b', `${CONTAINER}.Command`, ['a', 'b']],
+    ['entrypoint: ""\n    command: a b', `${CONTAINER}.Args`, undefined],
+    ['entrypoint: [""]\n    command: a b', `${CONTAINER}.Command`, ['a', 'b']],
+    ['dns_search: ""\n    dns: ""\n    dns_opt: [""]', `${CONTAINER}.DNSConfig`, undefined],
+    ['group_add: ["", audio, 7]', `${CONTAINER}.Groups`, ['audio', '7']],
+    ['memswap_limit: 0', 'TaskTemplate.Resources', undefined],
+    ['memswap_limit: "0"\n    mem_limit: 1g', 'TaskTemplate.Resources.SwapBytes', undefined],
+    [
+      'platform: arm64',
+      'TaskTemplate.Placement.Platforms',
+      [{ OS: 'linux', Architecture: 'arm64' }],
+    ],
+    ['memswap_limit: -1', 'TaskTemplate.Resources', undefined],
+    ['memswap_limit: 0\n    mem_limit: 1g', 'TaskTemplate.Resources.SwapBytes', undefined],
+    ['container_name: a.b', 'TaskTemplate.Networks.0.Aliases', ['web', 'a.b']],
+    ['tmpfs: ""', `${CONTAINER}.Mounts`, undefined],
+    [
+      'tmpfs: /run:ro,exec,noexec',
+      `${CONTAINER}.Mounts`,
+      [{ Type: 'tmpfs', Target: '/run', ReadOnly: true }],
+    ],
+    [
+      'tmpfs: /data:mode=755,uid=1009,gid=7',
+      `${CONTAINER}.Mounts.0.TmpfsOptions`,
+      {
+        Mode: 0o755,
+        Options: [
+          ['uid', '1009'],
+          ['gid', '7'],
+        ],
+      },
+    ],
     ['entrypoint: [a]', `${CONTAINER}.Command`, ['a']],
     ['environment: { B: 2, A: , TOKEN: }', `${CONTAINER}.Env`, ['A', 'B=2', 'TOKEN=abc']],
     ['tmpfs: /run', `${CONTAINER}.Mounts`, [{ Type: 'tmpfs', Target: '/run' }]],
@@ -178,6 +210,7 @@ describe('keys of a service', () => {
     ['ports: ["8000-8010:80"]', 'the range 8000-8010'],
     ['pre_start: [{ command: a, per_replica: true }]', 'a hook runs once for the whole service'],
     ['post_start: [{ command: a }]', 'hooks are not run yet'],
+    ['dns_search: ["a b"]', '"a b" is not one word'],
     ['entrypoint: []', 'an empty entrypoint'],
     ['restart: maybe', '"maybe" is not a restart policy'],
     ['links: ["worker:www"]', 'the alias "www"'],
@@ -229,7 +262,7 @@ test('a service waits for others, and becomes a job if others wait for its compl
   ])
   expect(at(migrate, 'Mode', 'ReplicatedJob')).toEqual({ MaxConcurrent: 1, TotalCompletions: 1 })
   expect(at(migrate, 'TaskTemplate', 'RestartPolicy')).toEqual({ Condition: 'none' })
-  expect(at(cache, 'Mode')).toEqual({ Replicated: { Replicas: 1 } })
+  expect(at(cache, 'Mode')).toEqual({ Replicated: {} })
 })
 
 test('pre_start hooks become jobs for which the service waits', () => {
@@ -325,3 +358,12 @@ test('networks, secrets and configs belong to the stack unless they are external
 function item(json: Json, name: string): Json {
   return Array.isArray(json) ? json[Number(name)] : undefined
 }
+
+test('a service with dots in its key gets a valid name, and keeps the key as its host name', () => {
+  const text = 'services:\n  a.db: { image: x }\n  web_: { image: x, depends_on: [a.db] }\n'
+
+  expect(map(text).objects.Services).toMatchObject([
+    { Name: 'shop_a-db', TaskTemplate: { Networks: [{ Aliases: ['a.db', 'a-db'] }] } },
+    { Name: 'shop_web', Dependencies: [{ Service: 'shop_a-db' }] },
+  ])
+})

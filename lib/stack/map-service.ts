@@ -8,8 +8,10 @@
 
 import { chooseCapabilities } from '../docker/capability-lists.ts'
 import { STACK_IMAGE_LABEL, STACK_LABEL } from '../docker/labels.ts'
-import { SERVICE_NAME } from '../docker/names.ts'
+import { formatServiceName, SERVICE_NAME } from '../docker/names.ts'
+import { parsePlatform } from '../docker/platform.ts'
 import { CONTAINER, RESOURCES, RESTART } from '../docker/spec-paths.ts'
+import { messageOf } from '../errors.ts'
 import {
   at,
   compact,
@@ -46,6 +48,17 @@ const NAME_LENGTH_MAX = 63
 const to =
   (...path: readonly string[]): Rule =>
   (value) => [[path, value]]
+
+/** Returns a rule for a list of words. It skips empty ones, which unset variables leave behind. */
+const toWords =
+  (key: string, ...path: readonly string[]): Rule =>
+  (value, context) => {
+    const words = listAt(value).map((word) => String(word).trim())
+    const index = words.findIndex((word) => /\s/.test(word))
+    if (index >= 0)
+      throw refuse(context, [key, String(index)], `"${words[index]}" is not one word: write a list`)
+    return [[path, unlessEmpty(words.filter((word) => word !== ''))]]
+  }
 
 const toNanoseconds =
   (...path: readonly string[]): Rule =>
@@ -105,9 +118,10 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   cgroup_parent: notSupported('cgroup_parent', 'nodes choose the cgroup'),
   command: mapCommand,
   configs: mapReferences('configs'),
+  // `map-endpoint.ts` adds the alias.
   container_name: ignoreWithNote(
     'container_name',
-    'has no effect: containers are named after their service and slot',
+    'is only a name on the networks: containers are named after their service and slot',
   ),
   cpu_count: notSupported('cpu_count', WINDOWS),
   cpu_percent: notSupported('cpu_percent', WINDOWS),
@@ -124,9 +138,9 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   develop: ignoreWithNote('develop', 'is for docker compose watch'),
   device_cgroup_rules: notSupported('device_cgroup_rules', 'name the devices in devices'),
   devices: (value) => [[[...CONTAINER, 'Devices'], listAt(value).map(toDevice)]],
-  dns: to(...CONTAINER, 'DNSConfig', 'Nameservers'),
-  dns_opt: to(...CONTAINER, 'DNSConfig', 'Options'),
-  dns_search: to(...CONTAINER, 'DNSConfig', 'Search'),
+  dns: toWords('dns', ...CONTAINER, 'DNSConfig', 'Nameservers'),
+  dns_opt: toWords('dns_opt', ...CONTAINER, 'DNSConfig', 'Options'),
+  dns_search: toWords('dns_search', ...CONTAINER, 'DNSConfig', 'Search'),
   domainname: notSupported('domainname', 'write the full name in hostname'),
   entrypoint: mapEntrypoint,
   env_file: ignoreSilently,
@@ -136,7 +150,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   external_links: notSupported('external_links', 'put both services on an external network'),
   extra_hosts: mapHosts,
   gpus: mapGpus,
-  group_add: to(...CONTAINER, 'Groups'),
+  group_add: toWords('group_add', ...CONTAINER, 'Groups'),
   healthcheck: mapHealthcheck,
   hostname: to(...CONTAINER, 'Hostname'),
   image: to(...CONTAINER, 'Image'),
@@ -218,12 +232,18 @@ const MERGED_LISTS = ['Mounts', 'Devices']
 
 export function mapService(context: ServiceContext): Json {
   const { name, service, stack } = context
-  const fullName = `${stack}_${name}`
+  const fullName = formatServiceName(stack, name)
   if (!SERVICE_NAME.test(fullName) || fullName.length > NAME_LENGTH_MAX)
     throw refuse(
       context,
       [],
       `"${fullName}" cannot be the name of a service: use up to ${NAME_LENGTH_MAX} letters, digits, - and _`,
+    )
+  if (fullName !== `${stack}_${name}`)
+    note(
+      context,
+      'the service',
+      `is named ${fullName}, and other services still reach it as ${name}`,
     )
   const settings: Setting[] = []
   for (const [key, value] of Object.entries(objectAt(service))) {
@@ -267,13 +287,25 @@ function mapCapabilities(_value: Json, { service }: ServiceContext): readonly Se
   ]
 }
 
+/** A spec cannot clear the image's entrypoint, so the command replaces it, with the same effect. */
 function mapEntrypoint(value: Json, context: ServiceContext): readonly Setting[] {
-  if (listAt(value).length === 0)
-    throw refuse(context, ['entrypoint'], 'an empty entrypoint is not supported: write the command')
-  return [[[...CONTAINER, 'Command'], value]]
+  const words = clearsEntrypoint(context) ? listAt(context.service, 'command') : listAt(value)
+  if (words.length === 0)
+    throw refuse(
+      context,
+      ['entrypoint'],
+      'an empty entrypoint leaves nothing to run: add a command',
+    )
+  return [[[...CONTAINER, 'Command'], words]]
+}
+
+function clearsEntrypoint({ service }: ServiceContext): boolean {
+  const words = at(service, 'entrypoint')
+  return Array.isArray(words) && words.join(' ') === ''
 }
 
 function mapCommand(value: Json, context: ServiceContext): readonly Setting[] {
+  if (clearsEntrypoint(context)) return []
   if (listAt(value).length === 0 && listAt(context.service, 'entrypoint').length === 0)
     throw refuse(context, ['command'], 'an empty command is not supported: set an entrypoint')
   return [[[...CONTAINER, 'Args'], unlessEmpty(listAt(value))]]
@@ -321,7 +353,7 @@ function mapDependencies(value: Json, context: ServiceContext): readonly Setting
     .filter(([name]) => at(project.model, 'services', name) !== undefined)
     .map(([name, dependency]) =>
       compact({
-        Service: `${stack}_${name}`,
+        Service: formatServiceName(stack, name),
         Condition: DEPENDENCY_CONDITIONS[textAt(dependency, 'condition')] ?? 'started',
         Restart: at(dependency, 'restart') === true || undefined,
         Optional: at(dependency, 'required') === false || undefined,
@@ -411,6 +443,8 @@ function mapSwap(value: Json, context: ServiceContext): readonly Setting[] {
       at(context.service, 'deploy', 'resources', 'limits', 'memory') ??
       0,
   )
+  // 0 means unset. Without a memory limit, swap is unlimited anyway.
+  if (total === 0 || (total < 0 && memory === 0)) return []
   if (memory === 0) throw refuse(context, ['memswap_limit'], 'it needs mem_limit')
   if (total > 0 && total < memory)
     throw refuse(context, ['memswap_limit'], 'it includes the memory, so it cannot be less')
@@ -418,8 +452,8 @@ function mapSwap(value: Json, context: ServiceContext): readonly Setting[] {
 }
 
 function mapPlatform(value: Json, context: ServiceContext): readonly Setting[] {
-  const [os = '', architecture = '', variant] = String(value).split('/')
-  if (variant !== undefined)
+  const { os, architecture, variant } = readPlatform(String(value), context)
+  if (variant)
     note(
       context,
       'platform',
@@ -427,6 +461,14 @@ function mapPlatform(value: Json, context: ServiceContext): readonly Setting[] {
     )
   const platform = compact({ OS: os, Architecture: architecture || undefined })
   return [[['TaskTemplate', 'Placement', 'Platforms'], [platform]]]
+}
+
+function readPlatform(text: string, context: ServiceContext): ReturnType<typeof parsePlatform> {
+  try {
+    return parsePlatform(text, { os: 'linux', architecture: '' })
+  } catch (error) {
+    throw refuse(context, ['platform'], messageOf(error))
+  }
 }
 
 function mapPullPolicy(value: Json, context: ServiceContext): readonly Setting[] {

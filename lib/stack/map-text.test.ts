@@ -79,3 +79,39 @@ test.each([
 ])('a Compose text with %s', (_, text, result) => {
   expect(refusalOf(() => mapText('s', text, new Budget(800_000)))).toContain(result)
 })
+
+test('a number that YAML rewrites gets a notice where it is used as text', () => {
+  const text = `services:
+  web:
+    image: x
+    cpus: 0.50
+    environment: { ZIP: 01234, QUOTED: "01", PORT: 80 }
+    labels: { version: 1.10 }`
+
+  expect(mapText('shop', text).notices).toEqual([
+    expect.stringMatching(/:5: services.web.environment.ZIP: YAML reads 01234 as 668: /),
+    expect.stringMatching(/:6: services.web.labels.version: YAML reads 1.10 as 1.1: /),
+  ])
+})
+
+test.each([
+  ['services:\n~~web:\n~~~~image: x', 2],
+  ['services:\n  web:\n    image:~x', 3],
+  ['services:\n  web:\n    image: x\n    command:\n      -~a', 5],
+  ['services:\n  web:\n    image: x\n    environment:\n      A: b\n      ~B: c', 6],
+])('a no-break space in the structure of %j is refused with its line', (text, line) => {
+  expect(() => mapText('shop', text.replaceAll('~', '\u00a0'))).toThrow(
+    `:${line}: the no-break or special space U+00A0`,
+  )
+})
+
+test('no-break spaces in values and comments are kept', () => {
+  const text =
+    'services:\n  web: #~a\n    image: x\n    labels:\n      a: b:~c\n      d: |\n        ~e\n      f: "g\n        ~h"'
+
+  const { objects } = mapText('shop', text.replaceAll('~', '\u00a0'))
+
+  expect(JSON.stringify(objects).replaceAll('\u00a0', '~')).toContain(
+    '"a":"b:~c","d":"~e\\n","f":"g ~h"',
+  )
+})

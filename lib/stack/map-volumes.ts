@@ -2,7 +2,9 @@
  * Converts what a Compose file says about its named volumes, `external` and `x-tsswarm`, to
  * declarations of the services that mount them. `export-volumes.ts` does the opposite.
  */
+
 import { entriesOf, findNode } from '../compose/node.ts'
+import { formatServiceName } from '../docker/names.ts'
 import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
 import {
   applyAll,
@@ -99,7 +101,7 @@ function mapBackup(key: string, backup: Json, context: StackContext): JsonObject
         Monthly: keep['monthly'],
       }),
     Command: unlessEmpty(listAt(backup, 'command')),
-    Service: service === '' ? undefined : `${stack}_${service}`,
+    Service: service === '' ? undefined : formatServiceName(stack, service),
     Stop: at(backup, 'stop'),
   })
 }

@@ -6,6 +6,7 @@
 import { findNanoseconds } from '../compose/amounts.ts'
 import type { Project } from '../compose/project.ts'
 import type { FileReader } from '../compose/read-file.ts'
+import { formatServiceName } from '../docker/names.ts'
 import type { SwarmError } from '../errors.ts'
 import { at, type Json, type JsonObject, numberAt, objectAt, setAt } from '../json/json.ts'
 
@@ -101,10 +102,11 @@ export function nameOfObject(
 
 /** Returns the key of the Compose service that a service of the stack, or a hook's job, comes from. */
 export function findServiceKey(project: Project, stack: string, name: string): string | undefined {
-  const key = name.slice(stack.length + 1)
-  return [key, key.replace(/-pre-start-\d{1,9}$/, '')].find(
-    (each) => at(project.model, 'services', each) !== undefined,
-  )
+  const keys = Object.keys(objectAt(project.model, 'services'))
+  const [hook = ''] = /-pre-start-\d{1,9}$/.exec(name) ?? []
+  const find = (suffix: string): string | undefined =>
+    keys.find((key) => formatServiceName(stack, key + suffix) === name)
+  return find('') ?? find(hook)
 }
 
 /** Converts a Compose duration, such as `1m30s`, to nanoseconds. */

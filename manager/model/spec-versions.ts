@@ -34,6 +34,8 @@ export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
   'ServiceSpec.networksBesideTask': since(3, 'Networks'),
   'ServiceSpec.task.container.selinux': since(3, 'ContainerSpec.Privileges.SELinuxContext'),
   'ServiceSpec.task.placement.rebalance': since(3, 'Placement.Rebalance'),
+  'ServiceSpec.task.container.mounts.tmpfsUid': since(4, 'the uid of a tmpfs'),
+  'ServiceSpec.task.container.mounts.tmpfsGid': since(4, 'the gid of a tmpfs'),
   'ServiceSpec.volumes': since(VOLUMES_SINCE, 'Volumes'),
   'ClusterSpec.waitsForVolumes': since(VOLUMES_SINCE, 'WaitsForVolumes'),
 }

@@ -195,7 +195,9 @@ function checkMountOptions(mount: Mount): void {
       mount.volumeNoCopy ||
       mount.volumeSubpath !== '' ||
       mount.volumeLabels.size + mount.volumeOptions.size > 0,
-    tmpfs: mount.tmpfsSizeBytes > 0 || mount.tmpfsMode > 0 || mount.tmpfsExec,
+    tmpfs:
+      mount.tmpfsSizeBytes + mount.tmpfsMode + mount.tmpfsUid + mount.tmpfsGid > 0 ||
+      mount.tmpfsExec,
   }
   const names = { bind: 'BindOptions', volume: 'VolumeOptions', tmpfs: 'TmpfsOptions' } as const
   for (const type of ['bind', 'volume', 'tmpfs'] as const)

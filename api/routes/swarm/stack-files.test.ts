@@ -32,7 +32,10 @@ test('an edit changes only what was edited, and secrets keep their data', async 
   const first = await ask(client, `POST ${PATH}/file/deploy`, { File: FILE, Expect: 0 })
   expect(first).toMatchObject({
     status: 200,
-    body: { Revision: 1, Notices: [expect.stringContaining('web: container_name has no effect')] },
+    body: {
+      Revision: 1,
+      Notices: [expect.stringContaining('web: container_name is only a name on')],
+    },
   })
 
   publish(client, 'nginx:2', '02')

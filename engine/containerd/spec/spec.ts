@@ -256,7 +256,12 @@ function listMounts(input: SpecInput): readonly OciMount[] {
     bindMount(input.files.hostname, '/etc/hostname', access),
     bindMount(input.files.hosts, '/etc/hosts', access),
   ]
-  const owners = input.standalone?.tmpfsOwners ?? []
+  const owners = [
+    ...(input.standalone?.tmpfsOwners ?? []),
+    ...input.container.mounts
+      .filter(({ tmpfsUid, tmpfsGid }) => tmpfsUid + tmpfsGid > 0)
+      .map(({ target, tmpfsUid: uid, tmpfsGid: gid }) => ({ target, uid, gid })),
+  ]
   const theirs = [
     ...input.mounts.map((mount) => withTmpfsOwner(mount, owners)),
     ...input.deviceEdits.mounts.map(withSourceFlags),

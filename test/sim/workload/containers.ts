@@ -47,7 +47,15 @@ const VOLUMES: readonly Mount[] = [
 ]
 
 const OTHERS: readonly Mount[] = [
-  { ...emptyMount, type: 'tmpfs', target: '/tmp', tmpfsSizeBytes: MEBIBYTE, tmpfsExec: true },
+  {
+    ...emptyMount,
+    type: 'tmpfs',
+    target: '/tmp',
+    tmpfsSizeBytes: MEBIBYTE,
+    tmpfsExec: true,
+    tmpfsUid: 7,
+    tmpfsGid: 8,
+  },
   { ...emptyMount, type: 'bind', source: '/srv', target: '/srv', bindCreateSource: true },
 ]
 
