@@ -2,12 +2,14 @@
  * Lists all request handlers and all reconcilers. The reconcilers run in the listed order. New
  * handlers and reconcilers must be added here.
  */
+
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
 import { newAllocator } from './allocator/allocator.ts'
 import { handleCertificateIssue } from './ca/ca.ts'
 import type { Loop } from './control-loops.ts'
 import { handleNodeLeave, handleNodeRegister, handleStatusReport } from './dispatcher/handlers.ts'
+import { occasionOf, withRevision } from './model/history/service-history.ts'
 import { checkObjectSizes } from './model/object-size.ts'
 import { newDrainReconciler } from './orchestrator/drain.ts'
 import { newEnforcer } from './orchestrator/enforcer.ts'
@@ -19,6 +21,7 @@ import { newReplacedReconciler } from './orchestrator/replaced-versions.ts'
 import { newReplicatedReconciler } from './orchestrator/replicated.ts'
 import { newRestartReconciler } from './orchestrator/restart.ts'
 import { newStartOrderReconciler } from './orchestrator/start-order.ts'
+import { newTrialReconciler } from './orchestrator/trials.ts'
 import { newUpdateReconciler } from './orchestrator/update.ts'
 import {
   handleNetworkCreate,
@@ -63,9 +66,20 @@ import { newVolumeReconciler } from './volumes/volumes.ts'
  * Returns the changes and the reply for a request. Throws a SwarmError if the request is refused.
  */
 export function handleWrite(view: View, request: WriteRequest, context: HandlerContext): Handled {
-  const handled = dispatch(view, request, context)
-  checkObjectSizes(view, handled.changes)
-  return handled
+  const authored = { ...context, author: findAuthor(view, request) }
+  const { changes, reply } = dispatch(view, request, authored)
+  checkObjectSizes(view, changes)
+  const recorded = changes.map((change) =>
+    change.table === 'services' && change.kind !== 'remove'
+      ? { ...change, object: withRevision(occasionOf(view, authored), change.object) }
+      : change,
+  )
+  return { changes: recorded, reply }
+}
+
+function findAuthor(view: View, { body }: WriteRequest): string | undefined {
+  const id = body?.kind === 'restricted' ? body.restricted.identity?.tokenId : undefined
+  return id === undefined ? undefined : view.tokens.get(id)?.name
 }
 
 function dispatch(view: View, request: WriteRequest, context: HandlerContext): Handled {
@@ -179,6 +193,7 @@ export function newLoops(): readonly Loop[] {
       knowsOwn: true,
       completes: true,
     },
+    { name: 'trials', reconcile: newTrialReconciler() },
     { name: 'reaper', reconcile: newReaper() },
     { name: 'replaced', reconcile: newReplacedReconciler() },
   ]

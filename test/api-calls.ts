@@ -365,6 +365,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     body: { Spec: { Name: 'new', TaskTemplate: IMAGE } },
     also: { 400: { body: {} }, 404: { body: { ID: 'none', Spec: { TaskTemplate: IMAGE } } } },
   },
+  'GET /tsswarm/v1/services/{id}/history': { id: 'web', also: { 404: { id: 'none' } } },
+  'GET /tsswarm/v1/stacks/{name}/history': { id: 'shop', also: { 404: { id: 'none' } } },
   'GET /tsswarm/v1/stacks': {},
   'GET /tsswarm/v1/stacks/{name}': { id: 'shop', also: { 404: { id: 'none' } } },
   'POST /tsswarm/v1/stacks/{name}': {

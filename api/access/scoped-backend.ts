@@ -20,6 +20,23 @@ import { mayRead, scopeDelivery, scopeView } from '../../manager/requests/scoped
 import { emptyCaller } from '../../proto/gen/control.ts'
 import type { Backend } from '../backend.ts'
 
+type Body = Parameters<Backend['write']>[0]
+
+/** The kinds of requests that can add an entry to the history of a service or stack. */
+const AUTHORED = /^(?:service|stack|secret|config)/
+
+/** Returns the backend for an administrator with a token, whom histories name as the author. */
+export function signBackend(backend: Backend, caller: ApiCaller): Backend {
+  return override(backend, {
+    write: (body) => backend.write(AUTHORED.test(body.kind) ? withIdentity(caller, body) : body),
+  })
+}
+
+function withIdentity({ tokenId, narrowedTo }: ApiCaller, body: Body): Body {
+  const request = { caller: emptyCaller, body }
+  return { kind: 'restricted', restricted: { identity: { tokenId, narrowedTo }, request } }
+}
+
 /**
  * `countStream` is called for each new connection to a node, and throws if the caller has too many.
  * It returns the function to call when the connection ends.
@@ -29,14 +46,9 @@ export function scopeBackend(
   caller: ApiCaller,
   countStream: () => () => void,
 ): Backend {
-  const identity = { tokenId: caller.tokenId, narrowedTo: caller.narrowedTo }
   return override(backend, {
     read: async (consistency) => scopeView(await backend.read(consistency), caller),
-    write: (body) =>
-      backend.write({
-        kind: 'restricted',
-        restricted: { identity, request: { caller: emptyCaller, body } },
-      }),
+    write: (body) => backend.write(withIdentity(caller, body)),
     watch: (onDeliveries) =>
       backend.watch((deliveries, view) =>
         onDeliveries(

@@ -1,6 +1,7 @@
 /**
  * Lists all routes of the HTTP API. The server accepts each path with and without an API version.
  */
+
 import type { Route, TakeoverRoute } from '../route.ts'
 import { auditRoute } from './access/audit.ts'
 import { browserLoginRoutes, browserLoginTakeovers } from './access/browser-login.ts'
@@ -27,6 +28,7 @@ import { networkRoutes } from './networks.ts'
 import { newOpenApiRoute } from './openapi.ts'
 import { overviewRoutes } from './overview.ts'
 import { clusterUsageRoutes } from './swarm/cluster-usage.ts'
+import { historyRoutes } from './swarm/histories.ts'
 import { nodeRoutes } from './swarm/nodes.ts'
 import { reservationRoutes } from './swarm/reservations.ts'
 import { secretRoutes } from './swarm/secrets.ts'
@@ -79,6 +81,7 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...stackRoutes,
   ...servicePlanRoutes,
   ...servicePauseRoutes,
+  ...historyRoutes,
   ...dashboardRoutes,
   ...overviewRoutes,
 ]

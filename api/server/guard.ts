@@ -16,7 +16,7 @@ import {
 } from '../../manager/model/access/access.ts'
 import { checkGrants, listNeededGrants } from '../../manager/model/access/grants.ts'
 import { findPermission, type Guarded } from '../access/permissions.ts'
-import { scopeBackend } from '../access/scoped-backend.ts'
+import { scopeBackend, signBackend } from '../access/scoped-backend.ts'
 import { ExecTable } from '../containers/exec-table.ts'
 import { findStandalone } from '../containers/standalone-task.ts'
 import type { HttpError } from '../errors.ts'
@@ -110,7 +110,7 @@ export class Guard {
     const hold = (bytes: number): void => {
       if (!isOver()) held.push(take('bytes', bytes))
     }
-    return { api: caller.isAdmin ? this.#api : this.#scope(caller, take), caller, take, hold }
+    return { api: this.#scope(caller, take), caller, take, hold }
   }
 
   /** Writes the summaries of the requests that the audit log has left out so far. */
@@ -166,6 +166,8 @@ export class Guard {
   }
 
   #scope(caller: ApiCaller, take: Take): Api {
+    if (caller.isAdmin && caller.tokenId === '') return this.#api
+    if (caller.isAdmin) return { ...this.#api, backend: signBackend(this.#api.backend, caller) }
     const backend = scopeBackend(this.#api.backend, caller, () => take('containerStreams', 1))
     const key = `${caller.tokenId}/${caller.narrowedTo}`
     const execs = this.#execs.get(key) ?? new ExecTable(this.#api.wallMs)

@@ -28,6 +28,7 @@ import {
 } from '../shape/shape.ts'
 import { configSpec, secretSpec } from '../shape/specs.ts'
 import { describeData, describeStoredData, lookUpImages, NOTES_PROPERTIES } from './data-notes.ts'
+import { listOmittedScales } from './omitted-scale.ts'
 import { newPlanContext } from './plan-context.ts'
 import { describePlan, forecastPlan } from './stack-plan.ts'
 
@@ -186,11 +187,15 @@ function withNetworkNames(view: View, spec: ServiceSpec): ServiceSpec {
 /** Validates a deployment's JSON and converts it to a request for the leader. */
 export function readDeployment(name: string, body: unknown): StackDeploy {
   const { services, networks, ...rest } = deployment.read(body, '')
+  const omitted = listOmittedScales(body)
   return {
     ...rest,
     name,
     networks: networks.map(({ isConfigOnly: _isConfigOnly, scope: _scope, ...spec }) => spec),
     services: services.map(withCredentials),
+    keepsScale: services
+      .filter((_, at) => omitted[at])
+      .map(({ spec }) => spec?.annotations?.name ?? ''),
   }
 }
 

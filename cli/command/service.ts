@@ -2,6 +2,7 @@
  * `tsswarm service …`. This file contains each command's API calls and output. The code that builds
  * specs, shows progress and prints logs is in separate files, which are loaded on demand.
  */
+
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters, retryOnConflict } from '../client.ts'
@@ -18,6 +19,7 @@ import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { LOG_FLAGS } from '../log-flags.ts'
 import { withClosedNote } from '../service/closed-ports.ts'
 import { CREATE_FLAGS, REFUSED, UPDATE_FLAGS, WAIT_FLAGS } from '../service/flags.ts'
+import { newHistoryCommand } from '../service/history.ts'
 import { printNotes } from '../stack/print-notes.ts'
 import {
   fetchNames,
@@ -377,6 +379,7 @@ const logsCommand: CommandSpec = {
 
 export const serviceCommands: readonly CommandSpec[] = [
   createCommand,
+  newHistoryCommand('service', 'web'),
   inspectCommand,
   logsCommand,
   lsCommand,

@@ -9,6 +9,7 @@ import { encodeFilters } from '../client.ts'
 import { type CommandSpec, type FlagSpec, type Flags, forEachArgument } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { LOG_FLAGS } from '../log-flags.ts'
+import { newHistoryCommand } from '../service/history.ts'
 import { PROJECT_FLAGS, readProject } from '../stack/project-flags.ts'
 import { fetchNames, printTasks, TASK_LIST_FLAGS, warnOfWaits } from '../task-table.ts'
 import {
@@ -115,7 +116,7 @@ const rollbackCommand: CommandSpec = {
   flags: [
     {
       flags: '--revision <REVISION>',
-      help: 'Revision to roll back to (default: the previous one)',
+      help: 'Revision to roll back to (default: the last one that worked)',
     },
     ...WAIT_FLAGS,
   ],
@@ -242,6 +243,7 @@ export const stackCommands: readonly CommandSpec[] = [
   configCommand,
   deployCommand,
   exportCommand,
+  newHistoryCommand('stack', 'shop'),
   logsCommand,
   lsCommand,
   planCommand,

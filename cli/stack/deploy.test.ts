@@ -245,6 +245,6 @@ describe('stack', () => {
     const { out } = await deploy('--plan')
 
     expect(out).toMatch(/^! since revision 1, shop_web changed outside of tsswarm stack/)
-    expect(out).toContain('Replicas: 2 -> 1')
+    expect(out).toContain('stack shop: no changes')
   })
 })

@@ -54,6 +54,11 @@ export function checkObjectSizes(view: View, changes: readonly Change[]): void {
   }
 }
 
+/** Returns whether the service fits with its history. A history is no reason to refuse a change. */
+export function hasRoomForHistory(service: Service): boolean {
+  return measureService(service) <= OBJECT_BYTES_MAX.services
+}
+
 function findStored<K extends TableName>(
   view: { readonly [P in TableName]: TableView<Tables[P]> },
   { table, object }: Put<K>,
@@ -63,12 +68,20 @@ function findStored<K extends TableName>(
 }
 
 function measure(change: Put): number {
-  return change.table === 'services' ? measureService(change.object) : sizeOf([change])
+  return change.table === 'services'
+    ? measureService({ ...change.object, history: [] })
+    : sizeOf([change])
 }
 
 /** Returns the size of a service with all addresses and ports that it can get, without its status. */
 function measureService(service: Service): number {
-  const object = { ...service, virtualIps: [], ports: [], updateStatus: undefined }
+  const object = {
+    ...service,
+    virtualIps: [],
+    ports: [],
+    updateStatus: undefined,
+    trial: undefined,
+  }
   const allocated = Math.max(measureAllocated(service.spec), measureAllocated(service.previousSpec))
   return sizeOf([{ kind: 'create', table: 'services', object }]) + allocated
 }

@@ -63,7 +63,11 @@ export function endRevisions(view: View, name: string): readonly Change[] {
     .sort((left, right) => (left.meta?.updatedMs ?? 0) - (right.meta?.updatedMs ?? 0))
   const surplus = ended.slice(0, Math.max(0, ended.length + 1 - TOMBSTONES_MAX))
   return [
-    { kind: 'update', table: 'stacks', object: { ...newest, services: [] } },
+    {
+      kind: 'update',
+      table: 'stacks',
+      object: { ...newest, services: [], specVersions: [], history: [] },
+    },
     ...[...older, ...surplus].map(({ id }) => ({ kind: 'remove', table: 'stacks', id }) as const),
   ]
 }

@@ -6,7 +6,7 @@
  */
 import { isEqual } from '../../lib/equal.ts'
 import type { Service, Task, UpdateStatus } from '../../proto/gen/objects.ts'
-import { emptyServiceSpec, type ServiceDependency } from '../../proto/gen/specs.ts'
+import type { ServiceDependency } from '../../proto/gen/specs.ts'
 import { isTerminal } from '../../proto/task-state.ts'
 import { describeAwaited } from '../../rules/dependency-goal.ts'
 import type { View } from '../store/view.ts'
@@ -92,29 +92,6 @@ export function replacesTasks(before: Service, after: Service): boolean {
 }
 
 /**
- * Returns the rollback target of a changed service, that is, the spec that a rollback restores.
- * Normally the replaced spec becomes the target. In two cases, the service keeps its old target:
- * - The replaced spec never ran, because it was waiting for dependencies.
- * - An update is unfinished, and the change (such as scaling) replaces no tasks. A rollback must
- *   still be able to undo that update.
- */
-export function previousSpecOf(
-  before: Service,
-  after: Service,
-): Pick<Service, 'previousSpec' | 'previousSpecVersion'> {
-  const { spec, specVersion, previousSpec, previousSpecVersion, startedSpecVersion } = before
-  const isUntried = isWaiting(before) && startedSpecVersion > 0
-  const isContinued = isUnfinished(before) && !replacesTasks(before, after)
-  if (previousSpec === undefined || !(isUntried || isContinued))
-    return { previousSpec: spec ?? emptyServiceSpec, previousSpecVersion: specVersion }
-  // If the service is scaled during an unfinished update, copy the new replica count into the
-  // previous spec. A rollback then keeps that count.
-  const mode = after.spec?.mode
-  const isScaled = isContinued && !isEqual(spec?.mode, mode)
-  return { previousSpec: isScaled ? { ...previousSpec, mode } : previousSpec, previousSpecVersion }
-}
-
-/**
  * Returns the update status of a service that changes from `before` to `after`. If a rolling update
  * is running and the change replaces no tasks (as with scaling), the status is carried over. The
  * update can then keep watching its new tasks for failures.
@@ -126,12 +103,6 @@ export function statusOf(before: Service, after: Service): UpdateStatus | undefi
   if (status?.state !== 'updating' || isWaiting(before) || replacesTasks(before, after))
     return undefined
   return { ...status, targetSpecVersion: after.specVersion, failedTaskIds: [] }
-}
-
-/** Returns whether an update from `previousSpec` to the current spec is running or paused. */
-function isUnfinished(service: Service): boolean {
-  const status = findCurrentStatus(service)
-  return (status?.state === 'updating' || status?.state === 'paused') && !status.followsRollback
 }
 
 /** Returns the dependencies that the service is waiting for. */

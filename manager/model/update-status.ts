@@ -8,6 +8,9 @@
 import { emptyUpdateStatus, type Service, type UpdateStatus } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
 
+/** Ends the message of an update that a user has paused. */
+export const ON_REQUEST = 'on request'
+
 /**
  * Returns the status of the update to the service's current spec. Returns undefined if there has
  * been no such update.

@@ -10,6 +10,7 @@
  * A rollback is an update to the previous spec, using that spec's rollback config. A failed
  * rollback is not rolled back again. A paused update changes no tasks.
  */
+
 import { isEqual } from '../../lib/equal.ts'
 import {
   emptyUpdateStatus,
@@ -21,6 +22,7 @@ import {
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
 import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import { supportsVersion } from '../model/cluster-version.ts'
+import { withRevision } from '../model/history/service-history.ts'
 import { isJob } from '../model/mode.ts'
 import { findTakenPort } from '../model/networks.ts'
 import { isTaskDirty, newDirtyTest } from '../model/outdated-task.ts'
@@ -45,6 +47,7 @@ import type { SlotWork } from './slot-work.ts'
 import { endTasks, isFilled, listSlots } from './slots.ts'
 import { listAffected } from './start-order.ts'
 import { earlier } from './timers.ts'
+import { assessCaution } from './update-caution.ts'
 import { chooseSlots, getSettledMs, listUnused } from './update-choice.ts'
 import { assessWait, isWaitOver } from './update-dependencies.ts'
 import {
@@ -229,6 +232,7 @@ function assessSlots(round: Round, service: Service, config: UpdateConfig): read
  * - the update's parallelism
  * - the service's limit on unavailable replicas
  * - `maxFailureRatio`, which limits the share of unavailable replicas once a task has failed
+ * - the protection of the last good tasks after a failed update
  */
 function reconcileOutdated(round: Round, update: Update, handovers: Handovers): KeyOutcome {
   const { service, config, works } = update
@@ -238,7 +242,13 @@ function reconcileOutdated(round: Round, update: Update, handovers: Handovers): 
   const room = assessFailureBudget(round.now, { ...update, status })
   if (room.culprit !== undefined)
     return abortForTask(round, update, { status, taskId: room.culprit.id })
-  const chosen = chooseSlots(works, { config, now: round.now, budget, room })
+  const caution = assessCaution(round.now, { ...update, status })
+  if (caution.culprit !== undefined) {
+    const taskId = caution.culprit.id
+    return abortForTask(round, update, { status: { ...status, failedTaskIds: [taskId] }, taskId })
+  }
+  const open = works.filter((work) => !caution.spared.has(work))
+  const chosen = chooseSlots(open, { config, now: round.now, budget, room })
   const isStuck = chosen.length === 0 && budget <= 0 && config.failureAction !== 'continue'
   const culprit = isStuck ? findRepeatedFailure(works, service) : undefined
   if (culprit !== undefined) return abortForTask(round, update, { status, taskId: culprit.id })
@@ -265,7 +275,7 @@ function reconcileOutdated(round: Round, update: Update, handovers: Handovers): 
     ],
     nextMs: steps.includes(undefined)
       ? round.now
-      : getNextMs(works, round.now, earlier(room.nextMs, stall?.atMs)),
+      : getNextMs(works, round.now, [room.nextMs, stall?.atMs, caution.untilMs].reduce(earlier)),
   }
 }
 
@@ -393,7 +403,8 @@ function abortUpdate(
   const rolledBack = rollBack(service, { now, wallMs, message: `${ROLLED_BACK} ${cause}` })
   if (rolledBack === undefined)
     return pause('paused', `update paused ${cause}: there is no previous spec to roll back to`)
-  return { changes: [{ kind: 'update', table: 'services', object: rolledBack }] }
+  const object = withRevision({ view: round.view, now, wallMs, author: '' }, rolledBack, 'failed')
+  return { changes: [{ kind: 'update', table: 'services', object }] }
 }
 
 function findReason({ view }: Round, taskId: string): string {

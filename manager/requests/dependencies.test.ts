@@ -38,6 +38,6 @@ test('an update restarts a chain of dependents, and reads no other service', () 
   draft.apply([{ kind: 'update', table: 'services', object }])
   readCount = 0
 
-  expect(restartDependents(view, draft)).toHaveLength(1000)
+  expect(restartDependents(view, draft, 0)).toHaveLength(1000)
   expect(readCount).toBe(0)
 })

@@ -3,12 +3,15 @@
  * changes. Both happen in the same log entry as the user's change. `model/start-order.ts` describes
  * how services wait for each other.
  */
+
 import { SwarmError } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
+import type { Moment } from '../model/history/result.ts'
+import { previousSpecOf } from '../model/history/service-history.ts'
 import { isJob } from '../model/mode.ts'
 import { checkServiceName } from '../model/naming.ts'
-import { previousSpecOf, replacesTasks, startOf } from '../model/start-order.ts'
+import { replacesTasks, startOf } from '../model/start-order.ts'
 import type { Change, Put } from '../store/change.ts'
 import type { Draft } from '../store/draft.ts'
 import { nameKey } from '../store/schema.ts'
@@ -76,7 +79,11 @@ function newCycleError(cycle: readonly ServiceSpec[]): ConflictError {
  * A service is skipped if its own tasks are being replaced anyway. Jobs are skipped too, because a
  * job reruns only when the job itself changes.
  */
-export function restartDependents(before: View, draft: Draft): readonly Put<'services'>[] {
+export function restartDependents(
+  before: View,
+  draft: Draft,
+  now: number,
+): readonly Put<'services'>[] {
   const replaced = new Set<string>()
   for (const { old, service } of listUpdated(before, draft))
     if (replacesTasks(old, service)) replaced.add(keyOf(service))
@@ -95,7 +102,7 @@ export function restartDependents(before: View, draft: Draft): readonly Put<'ser
       const old = before.services.get(user.id)
       if (old === undefined || replaced.has(keyOf(user))) continue
       replaced.add(keyOf(user))
-      restarted.push(restart(old, user))
+      restarted.push(restart({ view: before, now }, old, user))
     }
   }
   return restarted.map((object) => ({ kind: 'update', table: 'services', object }))
@@ -105,7 +112,7 @@ export function restartDependents(before: View, draft: Draft): readonly Put<'ser
  * Increases `forceUpdate` in the service's spec, so that all of its tasks are replaced. `old` is
  * the same service before the current API request, and is used to choose the rollback target.
  */
-function restart(old: Service, service: Service): Service {
+function restart(at: Moment, old: Service, service: Service): Service {
   const { spec } = service
   if (spec?.task === undefined) return service
   const task = { ...spec.task, forceUpdate: spec.task.forceUpdate + 1 }
@@ -115,7 +122,7 @@ function restart(old: Service, service: Service): Service {
     specVersion: old.specVersion + 1,
     updateStatus: undefined,
   }
-  return { ...next, ...previousSpecOf(old, next), ...startOf(old, next) }
+  return { ...next, ...previousSpecOf(at, old, next), ...startOf(old, next) }
 }
 
 /**

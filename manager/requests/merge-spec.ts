@@ -72,3 +72,9 @@ export function withRegistryAuth(spec: ServiceSpec, registryAuth: string): Servi
   if (task?.container === undefined || task.container.registryAuth !== '') return spec
   return { ...spec, task: { ...task, container: { ...task.container, registryAuth } } }
 }
+
+/** Returns `spec` with the number of replicas that `present` has, if both have one. */
+export function withScaleOf(present: ServiceSpec | undefined, spec: ServiceSpec): ServiceSpec {
+  const mode = present?.mode
+  return mode?.kind === 'replicated' && spec.mode?.kind === mode.kind ? { ...spec, mode } : spec
+}

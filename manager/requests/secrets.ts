@@ -147,9 +147,9 @@ function replace(
   context: HandlerContext,
 ): Handled {
   const [change, newest] = newVersion(kind, { object, spec, versions: [object] }, context)
-  const users = referToVersions(view, [{ kind, object: newest }])
+  const users = referToVersions(view, [{ kind, object: newest }], context.now)
   return {
-    changes: withDependents(view, [change, ...users]),
+    changes: withDependents(view, [change, ...users], context.now),
     reply: { id: newest.id },
   }
 }

@@ -5,7 +5,13 @@
 import { SwarmError } from '../../lib/errors.ts'
 import type { ServicePause } from '../../proto/gen/control.ts'
 import type { UpdateStatus } from '../../proto/gen/objects.ts'
-import { findCurrentStatus, isPaused, isRollback, isUnderWay } from '../model/update-status.ts'
+import {
+  findCurrentStatus,
+  isPaused,
+  isRollback,
+  isUnderWay,
+  ON_REQUEST,
+} from '../model/update-status.ts'
 import type { Handle } from '../store/handler.ts'
 
 export const handleServicePause: Handle<ServicePause> = (view, request) => {
@@ -28,8 +34,8 @@ export const handleServicePause: Handle<ServicePause> = (view, request) => {
 
 function pause(status: UpdateStatus): UpdateStatus {
   return isRollback(status)
-    ? { ...status, state: 'rollback-paused', message: 'rollback paused on request' }
-    : { ...status, state: 'paused', message: 'update paused on request' }
+    ? { ...status, state: 'rollback-paused', message: `rollback paused ${ON_REQUEST}` }
+    : { ...status, state: 'paused', message: `update paused ${ON_REQUEST}` }
 }
 
 /**

@@ -27,6 +27,8 @@ import {
 } from '../../proto/gen/specs.ts'
 import type { FileKind } from '../../rules/file-target.ts'
 import { keepEquivalent } from '../model/equivalent-specs.ts'
+import { judgeService, type Moment } from '../model/history/result.ts'
+import { previousSpecOf } from '../model/history/service-history.ts'
 import { listVersions } from '../model/references.ts'
 import {
   endRevisions,
@@ -35,7 +37,7 @@ import {
   listStackServices,
   withoutBuild,
 } from '../model/stacks.ts'
-import { previousSpecOf, startOf, statusOf } from '../model/start-order.ts'
+import { startOf, statusOf } from '../model/start-order.ts'
 import { rollBack } from '../model/update-status.ts'
 import { type Change, type Put, requireVersion } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
@@ -97,7 +99,7 @@ export const createService: Handle<ServiceCreate> = (view, request, { random, wa
 
 /**
  * Stores a new spec for the service, and keeps the old one for rollback. If the user requests a
- * rollback instead, swaps the current and the previous spec.
+ * rollback instead, restores the previous spec.
  */
 export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, context) => {
   const service = getService(view, request.id)
@@ -105,18 +107,22 @@ export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, contex
   if (request.rollback) return rollBackManually(view, service, context)
   const { spec = emptyServiceSpec, registryAuthFrom } = request
   const changes = changeSpec(view, { service, spec, registryAuthFrom }, context)
-  return { changes: withDependents(view, changes), reply: { id: service.id } }
+  return { changes: withDependents(view, changes, context.now), reply: { id: service.id } }
 }
 
 /**
  * Returns `changes` plus the restarts that they trigger: a service can be set to restart when a
  * service that it depends on is updated. Throws if the dependencies form a cycle.
  */
-export function withDependents(view: View, changes: readonly Change[]): readonly Change[] {
+export function withDependents(
+  view: View,
+  changes: readonly Change[],
+  now: number,
+): readonly Change[] {
   const draft = new Draft(view)
   draft.apply(changes)
   checkNoCycle(draft.view, listChanged(changes))
-  draft.apply(restartDependents(view, draft))
+  draft.apply(restartDependents(view, draft, now))
   draft.apply(forgetRemoved(view, draft))
   return draft.changes
 }
@@ -160,7 +166,7 @@ export function changeSpec(
   const jobStatus = isSameJob
     ? service.jobStatus
     : nextJobStatus(asked, service.jobStatus, context.wallMs)
-  const updated = { ...withSpec(service, spec), jobStatus }
+  const updated = { ...withSpec({ view, now: context.now }, service, spec), jobStatus }
   const object = { ...updated, ...startOf(service, updated) }
   return [{ kind: 'update', table: 'services', object }]
 }
@@ -208,6 +214,7 @@ export type NewestVersion = {
 export function referToVersions(
   view: View,
   newest: readonly NewestVersion[],
+  now: number,
 ): readonly Put<'services'>[] {
   const idsByOld = new Map<string, string>()
   for (const { kind, object } of newest)
@@ -225,7 +232,10 @@ export function referToVersions(
     const { secrets, configs } = container
     if (![...secrets, ...configs].some(({ id }) => idsByOld.has(id))) return []
     const renewed = { ...container, secrets: renew(secrets), configs: renew(configs) }
-    const object = withSpec(service, { ...spec, task: { ...spec.task, container: renewed } })
+    const object = withSpec({ view, now }, service, {
+      ...spec,
+      task: { ...spec.task, container: renewed },
+    })
     return [{ kind: 'update', table: 'services', object }]
   })
 }
@@ -234,11 +244,11 @@ export function referToVersions(
  * Returns a copy of the service with its spec replaced by `spec`. The old spec normally becomes the
  * rollback target. See `previousSpecOf` for the exceptions.
  */
-function withSpec(service: Service, spec: ServiceSpec): Service {
+function withSpec(at: Moment, service: Service, spec: ServiceSpec): Service {
   const updated: Service = { ...service, spec, specVersion: service.specVersion + 1 }
   return {
     ...updated,
-    ...previousSpecOf(service, updated),
+    ...previousSpecOf(at, service, updated),
     ...startOf(service, updated),
     updateStatus: statusOf(service, updated),
   }
@@ -246,7 +256,7 @@ function withSpec(service: Service, spec: ServiceSpec): Service {
 
 /**
  * Rolls the service back to its previous spec at the user's request. The current spec becomes the
- * previous one, so a second rollback undoes the first.
+ * previous one, so a second rollback undoes the first. A failed spec is dropped instead.
  */
 function rollBackManually(
   view: View,
@@ -261,16 +271,17 @@ function rollBackManually(
     )
   if (rolledBack.spec !== undefined) checkAgainst(view, rolledBack.spec, service.id)
   const jobStatus = nextJobStatus(rolledBack.spec, service.jobStatus, wallMs)
+  const hasFailed = judgeService({ view, now }, service) === 'failed'
   const object: Service = {
     ...rolledBack,
-    previousSpec: service.spec,
-    previousSpecVersion: service.specVersion,
+    previousSpec: hasFailed ? service.previousSpec : service.spec,
+    previousSpecVersion: hasFailed ? service.previousSpecVersion : service.specVersion,
     jobStatus,
     // Jobs have no update status, because they do not get rolling updates. The whole job reruns
     // instead.
     updateStatus: jobStatus === undefined ? rolledBack.updateStatus : undefined,
   }
-  const changes = withDependents(view, [{ kind: 'update', table: 'services', object }])
+  const changes = withDependents(view, [{ kind: 'update', table: 'services', object }], now)
   return { changes, reply: { id: service.id } }
 }
 

@@ -7,13 +7,25 @@ import { parseReference } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { Random } from '../../lib/random.ts'
-import { emptyStack, encodeStack, type Service, type Stack } from '../../proto/gen/objects.ts'
+import { stripStack } from '../../lib/stack/export-names.ts'
+import {
+  emptyRevision,
+  emptyStack,
+  encodeStack,
+  type Service,
+  type Stack,
+} from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
+import { HISTORY_SINCE, supportsVersion } from '../model/cluster-version.ts'
+import { describeChanges, limitChanges } from '../model/history/changes.ts'
+import type { Occasion } from '../model/history/service-history.ts'
+import { findLastGood, listStackHistory } from '../model/history/stack-history.ts'
 import { isJob } from '../model/mode.ts'
 import {
   endRevisions,
   getLastNumber,
   isSameSpec,
+  listChangedSince,
   listRevisions,
   listStackServices,
   listTombstones,
@@ -21,23 +33,51 @@ import {
 } from '../model/stacks.ts'
 import { isWaiting } from '../model/start-order.ts'
 import type { Draft } from '../store/draft.ts'
+import type { HandlerContext } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { withRegistryAuth } from './merge-spec.ts'
 
-/** The number of revisions that are stored for each stack. Older ones are removed. */
+/** The number of revisions that are stored for each stack. The last good one stays in addition. */
 export const REVISIONS_MAX = 10
 /** The maximum size of a revision. It must fit into one log entry. */
 const REVISION_BYTES_MAX = 900_000
+
+/**
+ * Stores the changes that were made outside of deployments as a revision, with the time and author
+ * of the last one. Returns the state afterwards.
+ */
+export function saveOtherChanges(
+  draft: Draft,
+  name: string,
+  { now, wallMs, random }: HandlerContext,
+): View {
+  const { view } = draft
+  const isFirst = listRevisions(view, name).length === 0
+  const changed = new Set(listChangedSince(view, name))
+  const [last] = listStackServices(view, name)
+    .filter(({ spec }) => isFirst || changed.has(spec?.annotations?.name ?? ''))
+    .flatMap(({ history }) => history.slice(0, 1))
+    .sort((left, right) => right.createdMs - left.createdMs)
+  const at = { view, now, wallMs: last?.createdMs ?? wallMs, author: last?.author ?? '' }
+  addRevision(draft, { name }, at, random)
+  return draft.view
+}
 
 /**
  * Stores the current specs of the stack's services as a new revision, unless they match the last
  * revision. If the stack has no services left, it no longer exists, so all its revisions are
  * removed.
  */
-export function addRevision(draft: Draft, name: string, random: Random): void {
+export function addRevision(
+  draft: Draft,
+  { name, reason }: { readonly name: string; readonly reason?: string },
+  at: Occasion,
+  random: Random,
+): void {
   const { view } = draft
-  const services = listStackServices(view, name).flatMap(({ spec }) => spec ?? [])
+  const present = listStackServices(view, name)
+  const services = present.flatMap(({ spec }) => spec ?? [])
   const revisions = listRevisions(view, name)
   const [current] = revisions
   if (services.length === 0) {
@@ -55,11 +95,40 @@ export function addRevision(draft: Draft, name: string, random: Random): void {
       'resource-exhausted',
       `the services of stack ${name} are too large together: the limit is ${REVISION_BYTES_MAX} bytes`,
     )
-  const old = [...revisions.slice(REVISIONS_MAX - 1), ...listTombstones(view, name)]
+  const earlier = listStackHistory(at, name)
+  const good = findLastGood(earlier)
+  const kept = earlier.filter((each, index) => index < REVISIONS_MAX - 1 || each === good)
+  const changes = limitChanges([...(reason ? [reason] : []), ...describeServices(current, stack)])
+  const entry = {
+    ...emptyRevision,
+    number: revision,
+    createdMs: at.wallMs,
+    author: at.author,
+    changes,
+  }
+  const specVersions = present.map(({ specVersion }) => specVersion)
+  const object = supportsVersion(view, HISTORY_SINCE)
+    ? { ...stack, specVersions, history: [entry, ...kept] }
+    : stack
+  const old = [
+    ...revisions.filter((each) => !kept.some(({ number }) => number === each.revision)),
+    ...listTombstones(view, name),
+  ]
   draft.apply([
-    { kind: 'create', table: 'stacks', object: stack },
+    { kind: 'create', table: 'stacks', object },
     ...old.map(({ id }) => ({ kind: 'remove', table: 'stacks', id }) as const),
   ])
+}
+
+/** Returns one text for each service that differs between the revisions. */
+function describeServices(before: Stack | undefined, after: Stack): readonly string[] {
+  const byName = (stack: Stack | undefined): ReadonlyMap<string, ServiceSpec> =>
+    new Map(stack?.services.map((spec) => [spec.annotations?.name ?? '', spec]))
+  const [was, is] = [byName(before), byName(after)]
+  return [...new Set([...is.keys(), ...was.keys()])].flatMap((name) => {
+    const changes = describeChanges(was.get(name), is.get(name))
+    return changes.length === 0 ? [] : [`${stripStack(name, after.name)}: ${changes.join(', ')}`]
+  })
 }
 
 /**

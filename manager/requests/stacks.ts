@@ -23,23 +23,30 @@ import {
   type SecretSpec,
   type ServiceSpec,
 } from '../../proto/gen/specs.ts'
-import { isActive } from '../../proto/task-state.ts'
 import type { FileKind } from '../../rules/file-target.ts'
+import { hasJobFailed } from '../model/history/result.ts'
+import { occasionOf } from '../model/history/service-history.ts'
+import { findRollbackTarget } from '../model/history/stack-history.ts'
 import { listAttachments } from '../model/networks.ts'
 import { listVersions, REFERENCE_TABLES, REFERENCE_TABLES as TABLES } from '../model/references.ts'
 import { endRevisions, findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
-import { getState, isOfOldIteration } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
-import { nameKey, slotKey } from '../store/schema.ts'
+import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { checkNoCycle, forgetRemoved, listChanged, restartDependents } from './dependencies.ts'
 import { ConflictError } from './hidden-services.ts'
+import { withScaleOf } from './merge-spec.ts'
 import { handleNetworkCreate } from './networks.ts'
 import { putVersion } from './secrets.ts'
 import { changeSpec, createService, referToVersions } from './services.ts'
-import { addRevision, finishRollback, listFormerSpecs } from './stack-revisions.ts'
+import {
+  addRevision,
+  finishRollback,
+  listFormerSpecs,
+  saveOtherChanges,
+} from './stack-revisions.ts'
 import { checkUnused } from './validate-references.ts'
 import { checkExternalVolumes, checkUnusedByBackups } from './validate-volumes.ts'
 
@@ -54,7 +61,7 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
   const draft = new Draft(view)
   // Other clients may have changed the stack since its last deployment. Save the current state as a
   // separate revision first, so that rolling back this deployment restores those changes too.
-  addRevision(draft, name, context.random)
+  const saved = saveOtherChanges(draft, name, context)
   const formerRevision = listRevisions(draft.view, name)[0]?.revision ?? 0
   const outcomes = request.networks.map((spec) => deployNetwork(draft, spec, context))
   const files = (['secret', 'config'] as const).flatMap((kind) =>
@@ -64,12 +71,21 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
   // Pruned services are removed before new services are created, so that the new ones can publish
   // the same ports.
   const removed = request.prune ? prune(draft, request) : []
-  const services = request.services.map((spec) => withReferences(draft, spec))
+  const services = keepScales(view, request).map((spec) => withReferences(draft, spec))
   outcomes.push(...deployServices(draft, { name, services }, context), ...removed)
-  outcomes.push(...updateOtherUsers(draft, files))
-  const objectChanges = applyDependencies(view, draft, outcomes)
-  addRevision(draft, name, context.random)
+  outcomes.push(...updateOtherUsers(draft, files, context.now))
+  const objectChanges = applyDependencies(view, draft, outcomes, context.now)
+  addRevision(draft, { name }, occasionOf(saved, context), context.random)
   return { changes: draft.changes, reply: { id: name, objectChanges, formerRevision } }
+}
+
+/** Returns the specs to deploy. A service without a count of its own keeps the one that it has. */
+function keepScales(view: View, { services, keepsScale }: StackDeploy): readonly ServiceSpec[] {
+  const names = new Set(keepsScale)
+  return services.map((spec) => {
+    const [known] = view.services.by('name', nameKey(nameOf(spec)))
+    return names.has(nameOf(spec)) ? withScaleOf(known?.spec, spec) : spec
+  })
 }
 
 /**
@@ -83,9 +99,10 @@ function applyDependencies(
   view: View,
   draft: Draft,
   outcomes: readonly ObjectChange[],
+  now: number,
 ): readonly ObjectChange[] {
   checkNoCycle(draft.view, listChanged(draft.changes))
-  const restarts = restartDependents(view, draft)
+  const restarts = restartDependents(view, draft, now)
   draft.apply(restarts)
   draft.apply(forgetRemoved(view, draft))
   const restarted = new Map(
@@ -152,13 +169,16 @@ export type PlannedChanges = {
 export const handleStackRollback: Handle<StackRollback> = (view, request, context) => {
   const { name } = request
   const revisions = listRevisions(view, name)
-  const [current, previous] = revisions
+  const [current] = revisions
   if (current === undefined) throw missing(name)
   checkExpected(name, current, request.expectedRevision)
-  const wanted =
-    request.revision === 0
-      ? previous
-      : revisions.find(({ revision }) => revision === request.revision)
+  const number = request.revision || findRollbackTarget({ view, now: context.now }, name)
+  const wanted = revisions.find(({ revision }) => revision === number)
+  if (number === undefined && revisions.length > 1)
+    throw new SwarmError(
+      'failed-precondition',
+      `all earlier revisions of stack ${name} have failed: see "tsswarm stack history ${name}", and choose one with --revision`,
+    )
   if (wanted === undefined) {
     const known = revisions.map(({ revision }) => revision).join(', ')
     throw new SwarmError(
@@ -169,7 +189,7 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
   const draft = new Draft(view)
   // Other clients might have changed the stack since its last deployment. Save the current state as
   // a revision before rolling back, so that those changes can be restored later.
-  addRevision(draft, name, context.random)
+  const saved = saveOtherChanges(draft, name, context)
   const stack = { name, services: listFormerSpecs(view, wanted), hasCredentials: true }
   if (stack.services.length === 0)
     throw new SwarmError(
@@ -178,9 +198,10 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
     )
   const removed = prune(draft, stack)
   const outcomes = [...deployServices(draft, stack, context), ...removed]
-  const objectChanges = applyDependencies(view, draft, outcomes)
+  const objectChanges = applyDependencies(view, draft, outcomes, context.now)
   finishRollback(view, draft, name)
-  addRevision(draft, name, context.random)
+  const reason = `rollback to ${wanted.revision}`
+  addRevision(draft, { name, reason }, occasionOf(saved, context), context.random)
   return { changes: draft.changes, reply: { id: name, objectChanges } }
 }
 
@@ -309,10 +330,15 @@ function deployFile(
  * If a secret or config is unchanged, services that use an older version of it keep that version. A
  * user might have rolled those services back on purpose.
  */
-function updateOtherUsers(draft: Draft, files: readonly DeployedFile[]): readonly ObjectChange[] {
+function updateOtherUsers(
+  draft: Draft,
+  files: readonly DeployedFile[],
+  now: number,
+): readonly ObjectChange[] {
   const changes = referToVersions(
     draft.view,
     files.filter(({ isReplaced }) => isReplaced),
+    now,
   )
   draft.apply(changes)
   return changes
@@ -414,7 +440,7 @@ function deployService(
     if (findStackName(known) !== stack)
       throw new SwarmError('already-exists', 'a service with this name belongs to somebody else')
     const kept = keepForceUpdate(known, keepDigest(known, spec))
-    const keepsJob = !hasFailed(view, known)
+    const keepsJob = !hasJobFailed(view, known)
     const change = { service: known, spec: kept, keepsJob, hasCredentials }
     const changes = changeSpec(others, change, context)
     const action = changes.length === 0 ? 'none' : 'update'
@@ -423,21 +449,6 @@ function deployService(
     if (!(error instanceof SwarmError)) throw error
     throw new SwarmError(error.code, `service ${name}: ${error.message}`, { cause: error })
   }
-}
-
-/**
- * Returns whether a job has failed. A job has failed if, for one of its replicas, no task has
- * succeeded and no task is still active.
- */
-function hasFailed(view: View, service: Service): boolean {
-  const slots = new Map<string, boolean>()
-  for (const task of view.tasks.by('service', service.id)) {
-    if (isOfOldIteration(task, service)) continue
-    const key = slotKey(task) ?? task.id
-    const isFine = getState(task) === 'complete' || isActive(task.desiredState, getState(task))
-    slots.set(key, isFine || slots.get(key) === true)
-  }
-  return [...slots.values()].includes(false)
 }
 
 /**

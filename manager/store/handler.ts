@@ -19,6 +19,8 @@ export type HandlerContext = {
   readonly wallMs: number
   readonly random: Random
   readonly caller: Caller
+  /** The name of the token that sent the request, if any. */
+  readonly author?: string | undefined
   /** The members of the Raft group, and whether this manager can reach each of them. */
   readonly managers: readonly ManagerReach[]
 }

@@ -271,7 +271,6 @@ export class Workload {
         },
         seen: { id: service.id, version },
         rollsBack: spec.update?.failureAction === 'rollback',
-        isDuringUpdate: isUpdating(service) || service.updateStatus?.state === 'paused',
       },
       () => {
         if (isUpdating(service)) this.#world.reached(edit === scale ? 'O3' : 'O1')

@@ -1,4 +1,5 @@
-/** The detail screen for a stack: its services and its Compose file. */
+/** The detail screen for a stack: its services, its Compose file and its history. */
+
 import { ask, send } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
@@ -11,6 +12,7 @@ import { Tabs } from '../widgets/details.js'
 import { ActionDialog, DialogButton } from '../widgets/dialog.js'
 import { useLoaded } from '../widgets/loading.js'
 import { notify } from '../widgets/notices.js'
+import { HistoryTab } from './history.js'
 import { serviceTable } from './services.js'
 import { StackEditor } from './stack-editor.js'
 
@@ -24,12 +26,16 @@ export function StackScreen({ state, name, tab }) {
   const { services, status, running, desired, updatedMs } = stack
   const labels = services[0]?.Labels ?? { [STACK_LABEL]: name }
   const summary = html`${plural(services.length, 'service')}, ${running} of ${desired} tasks running, updated <${Ago} ms=${updatedMs} />`
+  const list =
+    tab === 'history'
+      ? html`<${HistoryTab} kind="stacks" ...${{ name, updatedMs }} />`
+      : serviceTable(state, services)
   return html`
     <${Heading} title=${name} above=${html`<a href="#/stacks">Stacks</a>`} ...${{ status, summary }}>
       ${may('stack:delete', labels) && html`<${DialogButton} label="Remove" look="risky" dialog=${RemoveDialog} stack=${name} count=${services.length} />`}
     <//>
-    <${Tabs} path=${['stacks', name]} current=${tab} tabs=${[['', 'Services'], ['file', 'File']]} />
-    ${tab === 'file' ? html`<${FileTab} name=${name} isEditable=${may('stack:update', labels)} />` : serviceTable(state, services)}`
+    <${Tabs} path=${['stacks', name]} current=${tab} tabs=${[['', 'Services'], ['file', 'File'], ['history', 'History']]} />
+    ${tab === 'file' ? html`<${FileTab} name=${name} isEditable=${may('stack:update', labels)} />` : list}`
 }
 
 /** @param {{ name: string, isEditable: boolean }} props */

@@ -12,8 +12,8 @@ import { isLabelKey } from '../../../manager/model/constraint.ts'
 import { findNamedService } from '../../../manager/model/named-service.ts'
 import { listAttachments } from '../../../manager/model/networks.ts'
 import { findSiteOverlaps, formatSiteOverlaps } from '../../../manager/model/site-overlaps.ts'
-import { withoutCredentials } from '../../../manager/model/stacks.ts'
-import { mergeSpecs } from '../../../manager/requests/merge-spec.ts'
+import { findStackName, withoutCredentials } from '../../../manager/model/stacks.ts'
+import { mergeSpecs, withScaleOf } from '../../../manager/requests/merge-spec.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { WriteReply } from '../../../proto/gen/control.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
@@ -35,6 +35,7 @@ import { serviceSpec } from '../../shape/service-spec.ts'
 import { type JsonObject, OWN } from '../../shape/shape.ts'
 import { listLabelWarnings } from '../../shape/standalone/standalone-security.ts'
 import { describeStoredData, lookUpImages, type Subjects } from '../../stacks/data-notes.ts'
+import { omitsScale } from '../../stacks/omitted-scale.ts'
 import { newClosedPortsWriter } from '../../swarm/closed-ports.ts'
 import { JsonCache } from '../../swarm/json-cache.ts'
 import { serviceStatusToJson } from '../../swarm/service-status.ts'
@@ -161,7 +162,9 @@ async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
   }
   const read = api.specs.find(service, version)
   const known = read === undefined ? ask : { ...ask, body: withUnknown(ask, read) }
-  const { spec: asked, warnings } = await pinImage(api, ask, await readSpec(api, known))
+  const { spec: given, warnings } = await pinImage(api, ask, await readSpec(api, known))
+  const keepsScale = findStackName(service) !== undefined && omitsScale(ask.body)
+  const asked = keepsScale ? withScaleOf(read ?? service.spec, given) : given
   // Scaling and other changes that replace no task lose no data of the image's volumes.
   const isSameTask = isEqual(
     withoutCredentials(asked).task,

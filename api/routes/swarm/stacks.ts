@@ -119,7 +119,10 @@ export const stackRoutes: readonly Route[] = [
       summary: 'Deploys an earlier revision again',
       params: { name: 'of the stack' },
       query: {
-        revision: { description: 'the previous one if absent', schema: { type: 'integer' } },
+        revision: {
+          description: 'the last one that worked if absent',
+          schema: { type: 'integer' },
+        },
         expected: EXPECTED,
       },
       success: { ...success, description: 'what was changed' },

@@ -83,11 +83,6 @@ export class History {
    * one.
    */
   readonly movedOn: Set<string> = new Set()
-  /**
-   * The ids (labels) of service writes sent during an unfinished rolling update. Such a write does
-   * not always change the service's rollback target.
-   */
-  readonly mayKeepPrevious: Set<string> = new Set()
   #events = 0
   #labelCount = 0
 

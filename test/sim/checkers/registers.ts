@@ -5,6 +5,8 @@
  * - An update or removal requires that the register holds what the client last saw.
  * - A list reads all registers of one object type.
  * - A service with automatic rollbacks can return to its previous label without a request.
+ * - A service keeps its previous label if the replaced spec did not work. Clients cannot know that,
+ *   so `updates.ts` checks the choice.
  */
 import { type Call, creationOf, type History, type Register } from './history.ts'
 import { judge, type Operation } from './linearizable.ts'
@@ -36,9 +38,7 @@ function operationsOf(register: Register, history: History): readonly Operation<
     answeredAt: call.answeredAt,
     isReadOnly: call.answer.kind !== 'done' && call.answer.kind !== 'unknown',
     next: (state) =>
-      changedByCluster(state, history).flatMap((before) =>
-        nextOf(register, call, { state: before, history }),
-      ),
+      changedByCluster(state, history).flatMap((before) => nextOf(register, call, before)),
   }))
 }
 
@@ -56,11 +56,7 @@ function changedByCluster(state: State, { rollsBack, movedOn }: History): readon
   return [...states]
 }
 
-function nextOf(
-  register: Register,
-  { request, answer }: Call,
-  { state, history }: { readonly state: State; readonly history: History },
-): readonly State[] {
+function nextOf(register: Register, { request, answer }: Call, state: State): readonly State[] {
   const [label = '', previous = ''] = state.split(' ')
   const isDone = answer.kind === 'done' || answer.kind === 'unknown'
   switch (request.kind) {
@@ -68,14 +64,16 @@ function nextOf(
       if (isDone) return label === '' ? [`${request.label} `] : []
       return answer.kind === 'exists' && label === '' ? [] : [state]
     case 'update': {
-      const formers = history.mayKeepPrevious.has(request.to) ? [label, previous] : [label]
+      const formers = register.kind === 'service' && previous !== '' ? [label, previous] : [label]
       if (isDone)
         return label === request.from ? formers.map((each) => `${request.to} ${each}`) : []
       return isRefusalPossible(register, { request, answer }, label) ? [state] : []
     }
     case 'rollback':
       if (!isDone) return [state]
-      return label === request.from && previous !== '' ? [`${previous} ${label}`] : []
+      return label === request.from && previous !== ''
+        ? [`${previous} ${label}`, `${previous} ${previous}`]
+        : []
     case 'remove':
       // A removal must hit the object that the client meant, not a later object with the same name.
       // Each object gets a unique label at creation, so compare that label. Nodes have no such

@@ -281,3 +281,21 @@ describe('the checker of updates', () => {
     expect(problems).toEqual([])
   })
 })
+
+test.each<[UpdateStatus['state'], number, boolean]>([
+  ['paused', 1, false],
+  ['paused', 2, true],
+  ['completed', 1, true],
+  ['completed', 2, false],
+])(
+  'after an update that is %s, the rollback target %i breaks a rule: %s',
+  (state, target, isWrong) => {
+    const updateStatus = { failedTaskIds: state === 'paused' ? ['new1'] : [] }
+    const problems = play(new UpdateChecker(), [
+      { services: [web(state, {}, { updateStatus })] },
+      { services: [web('updating', {}, { specVersion: 3, previousSpecVersion: target })] },
+    ])
+
+    expect(problems).toEqual(isWrong ? [expect.stringMatching(/^U5/)] : [])
+  },
+)

@@ -6,6 +6,7 @@
  * - U3: an update waits for `--update-delay` after each replica that it replaces.
  * - U4: the update's status makes only allowed transitions. A rollback restores exactly the
  *   previous spec. A failed rollback is paused, never rolled back.
+ * - U5: a spec that worked becomes the target of a rollback, and one that failed does not.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -49,6 +50,7 @@ export class UpdateChecker implements StepChecker {
       const [before, after] = [step.before.services.get(id), step.after.services.get(id)]
       if (before === undefined || after === undefined) continue
       yield* checkStatus(before, after)
+      yield* checkTarget(step, before, after)
       yield* checkEnd(step, before, after)
       yield* checkTooMany(step, before, after)
     }
@@ -85,6 +87,29 @@ function* checkStatus(before: Service, after: Service): Iterable<string> {
   if (!isAsked) yield `U4: the update of service ${id} was rolled back without a request`
   if (!isEqual(after.spec, before.previousSpec) || after.previousSpec !== undefined)
     yield `U4: service ${id} was rolled back, but not to the previous spec`
+}
+
+/** Checks the rollback target after a change whose replaced spec has a clear result (rule U5). */
+function* checkTarget(step: Step, before: Service, after: Service): Iterable<string> {
+  if (after.specVersion !== before.specVersion + 1) return
+  if (before.previousSpec === undefined || after.previousSpec === undefined) return
+  // The log entry may hold reports of tasks from just before the change.
+  const tasks = [step.before, step.after].flatMap((view) => [...view.tasks.by('service', after.id)])
+  const has = (states: readonly string[], among: readonly Task[]): boolean =>
+    among.some((task) => states.includes(stateOf(task)))
+  const own = tasks.filter((task) => isEqual(task.spec?.container, before.spec?.task?.container))
+  const hasFailures = (before.updateStatus?.failedTaskIds.length ?? 0) > 0
+  const stored = before.trial?.result ?? 'unknown'
+  if (after.previousSpecVersion === before.specVersion) {
+    if (hasFailures && stored !== 'succeeded' && !has(['running', 'complete'], own))
+      yield `U5: the failed spec of service ${after.id} became the target of a rollback`
+  } else if (stateAt(before) === 'completed' && !hasFailures && stored !== 'failed') {
+    if (
+      tasks.every((task) => !isWanted(task) || task.specVersion >= before.specVersion) &&
+      !has(['failed', 'rejected'], tasks)
+    )
+      yield `U5: the spec of service ${after.id} worked, but a rollback would skip it`
+  }
 }
 
 /**

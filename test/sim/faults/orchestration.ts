@@ -176,7 +176,6 @@ function beginUpdate(context: FaultContext): Service | undefined {
     body: { kind: 'serviceUpdate', serviceUpdate: { ...emptyServiceUpdate, ...seen, spec } },
     seen,
     rollsBack: spec.update?.failureAction === 'rollback',
-    isDuringUpdate: ['updating', 'paused'].includes(service.updateStatus?.state ?? ''),
   })
   return service
 }

@@ -41,8 +41,6 @@ export type Write = {
   readonly seen: { readonly id: string; readonly version: number } | undefined
   /** Whether the cluster may roll back this update automatically after too many failures. */
   readonly rollsBack?: boolean
-  /** Whether this write changes a service whose update is running or paused. */
-  readonly isDuringUpdate?: boolean
   /** Called if the request was refused or its outcome is unknown. */
   readonly onRefused?: (error: SwarmError) => void
 }
@@ -82,7 +80,6 @@ export class Client {
     )
     const { history } = this.#world
     if (write.rollsBack === true && 'to' in request) history.rollsBack.add(request.to)
-    if (write.isDuringUpdate === true && 'to' in request) history.mayKeepPrevious.add(request.to)
     const spec = findServiceSpec(write.body)
     if (spec !== undefined) this.#world.checkers.asks(spec)
     const call = history.begin(kind, name, request)

@@ -1,0 +1,147 @@
+/**
+ * Judges whether a service's current version works (docs/task-model.md). The result comes from the
+ * update status and the tasks, so a deployment that goes well needs no further write.
+ *
+ * Failures count against a version only during its trial, which ends ten minutes after its tasks
+ * were replaced. Later ones probably have another cause, such as a database that is down, and must
+ * not send a rollback further into the past. `orchestrator/trials.ts` stores the result of a trial
+ * that had failures.
+ */
+import { MINUTE_MS } from '../../../lib/clock.ts'
+import type { RevisionResult, Service, Task } from '../../../proto/gen/objects.ts'
+import { isActive, isWanted } from '../../../proto/task-state.ts'
+import { DEFAULT_UPDATE } from '../../../rules/default-update.ts'
+import type { Round } from '../../store/round.ts'
+import { slotKey } from '../../store/schema.ts'
+import type { View } from '../../store/view.ts'
+import { wasFenced } from '../disconnect.ts'
+import { isJob } from '../mode.ts'
+import { isSameProgram, newDirtyTest } from '../outdated-task.ts'
+import { isWaiting } from '../start-order.ts'
+import { getState, isOfOldIteration, wasEnforced } from '../task.ts'
+import {
+  findCurrentStatus,
+  findUpdateConfig,
+  isPaused,
+  isUnderWay,
+  ON_REQUEST,
+} from '../update-status.ts'
+
+const TRIAL_MS = 10 * MINUTE_MS
+
+/** The state of the cluster, and the cluster time. */
+export type Moment = Pick<Round, 'view' | 'now'>
+
+type Evidence = {
+  /** Whether the update or the first tasks of this version have failed. */
+  readonly hasFailures: boolean
+  /** The cluster time from which enough tasks have run for long enough. It may be Infinity. */
+  readonly steadyMs: number
+  /** Whether a task of this version has run, or none has to. */
+  readonly hasStarted: boolean
+}
+
+/** Returns the result that the service's current version has at this moment. */
+export function judgeService({ view, now }: Moment, service: Service): RevisionResult {
+  if (isWaiting(service)) return hasFailedUpdate(service) ? 'failed' : 'unfinished'
+  if (isJob(service)) return judgeJob(view, service)
+  if (service.trial?.result === 'succeeded') return 'succeeded'
+  const { hasFailures, steadyMs, hasStarted } = gatherEvidence(view, service)
+  if (now >= steadyMs) return 'succeeded'
+  if (hasFailures) return 'failed'
+  const status = findCurrentStatus(service)
+  const isOver = status === undefined ? hasStarted : !isUnderWay(status) && !isPaused(status)
+  return isOver ? 'succeeded' : 'unfinished'
+}
+
+/** Returns what speaks for and against the current version of a service that is not a job. */
+export function gatherEvidence(view: View, service: Service): Evidence {
+  const isDirty = newDirtyTest(service, (id) => view.nodes.get(id))
+  const tasks = [...view.tasks.by('service', service.id)]
+  const current = tasks.filter((task) => !isDirty(task))
+  const wanted = tasks.filter((task) => isWanted(task.desiredState))
+  const { monitorMs } = findUpdateConfig(service) ?? DEFAULT_UPDATE
+  const lifetimesMs = current
+    .filter((task) => isTrialFailure(task, service))
+    .map((task) => task.endedClusterMs - (task.runningClusterMs || task.endedClusterMs))
+  const isCrashing = lifetimesMs.length > 1 || lifetimesMs.some((ms) => ms <= monitorMs)
+  // A task that always crashes after a minute looks healthy for most of that minute.
+  const proofMs = lifetimesMs.reduce((most, ms) => Math.max(most, 2 * ms), monitorMs)
+  const startsMs = wanted
+    .filter((task) => !isDirty(task) && getState(task) === 'running')
+    .map((task) => task.runningClusterMs)
+    .sort((left, right) => left - right)
+  const status = findCurrentStatus(service)
+  const needsAll = isUnderWay(status) || (isPaused(status) && wanted.some(isDirty))
+  const startMs = startsMs[needsAll ? wanted.length - 1 : Math.floor(wanted.length / 2)]
+  const isDone = wanted.length === 0 && current.some((task) => getState(task) === 'complete')
+  return {
+    hasFailures: isCrashing || hasFailedUpdate(service) || service.trial?.result === 'failed',
+    steadyMs: isDone ? 0 : (startMs ?? Infinity) + Math.min(proofMs, TRIAL_MS),
+    hasStarted: wanted.length === 0 || current.some((task) => task.runningClusterMs > 0),
+  }
+}
+
+/** Returns the cluster time after which failures no longer count against the current version. */
+export function getTrialEndMs(service: Service): number {
+  const convergedMs = findCurrentStatus(service)?.convergedClusterMs ?? 0
+  return Math.max(service.trial?.startedClusterMs ?? 0, convergedMs) + TRIAL_MS
+}
+
+/** Returns whether the task's failure counts against the service's current version. */
+export function isTrialFailure(task: Task, service: Service): boolean {
+  const { trial } = service
+  if (trial === undefined || !isOwnFailure(task) || task.endedClusterMs < trial.startedClusterMs)
+    return false
+  // The first failed tasks of a version that never recovered are deleted, so later ones stand in.
+  return trial.result === 'failed' || task.endedClusterMs <= getTrialEndMs(service)
+}
+
+/** Returns whether the task has failed, and not because of its node or a request to stop. */
+export function isOwnFailure(task: Task): boolean {
+  const state = getState(task)
+  if (state !== 'failed' && state !== 'rejected') return false
+  const wasStopped = !isWanted(task.desiredState) && task.desiredClusterMs < task.endedClusterMs
+  return !wasStopped && !wasEnforced(task) && !wasFenced(task) && task.status?.unseen !== true
+}
+
+function hasFailedUpdate(service: Service): boolean {
+  const status = findCurrentStatus(service)
+  if (status === undefined) return false
+  return (
+    status.failedTaskIds.length > 0 || (isPaused(status) && !status.message.endsWith(ON_REQUEST))
+  )
+}
+
+function judgeJob(view: View, service: Service): RevisionResult {
+  // A stack's rollback restores a job's spec without running it. The last run then says nothing.
+  const tasks = listLastRun(view, service).filter((task) => isSameProgram(task, service))
+  if (hasFailedSlot(tasks)) return 'failed'
+  return tasks.some((task) => isActive(task.desiredState, getState(task)))
+    ? 'unfinished'
+    : 'succeeded'
+}
+
+/**
+ * Returns whether a job has failed. A job has failed if, for one of its replicas, no task has
+ * succeeded and no task is still active.
+ */
+export function hasJobFailed(view: View, service: Service): boolean {
+  return hasFailedSlot(listLastRun(view, service))
+}
+
+function listLastRun(view: View, service: Service): readonly Task[] {
+  return [...view.tasks.by('service', service.id)].filter(
+    (task) => !isOfOldIteration(task, service),
+  )
+}
+
+function hasFailedSlot(tasks: readonly Task[]): boolean {
+  const slots = new Map<string, boolean>()
+  for (const task of tasks) {
+    const key = slotKey(task) ?? task.id
+    const isFine = getState(task) === 'complete' || isActive(task.desiredState, getState(task))
+    slots.set(key, isFine || slots.get(key) === true)
+  }
+  return [...slots.values()].includes(false)
+}

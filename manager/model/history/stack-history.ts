@@ -1,0 +1,62 @@
+/**
+ * Judges the revisions of a stack by the results of their services, and chooses the one that a
+ * rollback restores. `requests/stack-revisions.ts` stores them.
+ */
+import {
+  emptyRevision,
+  type Revision,
+  type RevisionResult,
+  type Stack,
+} from '../../../proto/gen/objects.ts'
+import { nameKey } from '../../store/schema.ts'
+import { listChangedSince, listRevisions, listStackServices } from '../stacks.ts'
+import { replacesTasks } from '../start-order.ts'
+import { judgeService, type Moment } from './result.ts'
+
+/** Returns an entry for each stored revision of the stack, newest first. */
+export function listStackHistory(at: Moment, name: string): readonly Revision[] {
+  const revisions = listRevisions(at.view, name)
+  const [current] = revisions
+  return revisions.map((stack) => {
+    const entry = current?.history.find(({ number }) => number === stack.revision) ?? {
+      ...emptyRevision,
+      number: stack.revision,
+      createdMs: stack.meta?.createdMs ?? 0,
+    }
+    return stack === current ? { ...entry, result: judgeRevision(at, stack) } : entry
+  })
+}
+
+/** Returns the number of the revision that a rollback restores, or undefined if there is none. */
+export function findRollbackTarget(at: Moment, name: string): number | undefined {
+  // If a change outside of a deployment broke the stack, the newest revision repairs it.
+  const changed = new Set(listChangedSince(at.view, name))
+  const isBrokenSince = listStackServices(at.view, name).some(
+    (service) =>
+      changed.has(service.spec?.annotations?.name ?? '') &&
+      judgeService(at, service) !== 'succeeded',
+  )
+  return findLastGood(listStackHistory(at, name).slice(isBrokenSince ? 0 : 1))?.number
+}
+
+/**
+ * Returns the newest revision that worked, or else the newest one that has not failed. Revisions
+ * that older managers stored have no result, and count as working.
+ */
+export function findLastGood(history: readonly Revision[]): Revision | undefined {
+  const candidates = history.filter(({ result }) => result !== 'failed')
+  return candidates.find(({ result }) => result !== 'unfinished') ?? candidates[0]
+}
+
+function judgeRevision(at: Moment, { services, specVersions }: Stack): RevisionResult {
+  const results = services.map((spec, index) => {
+    const [service] = at.view.services.by('name', nameKey(spec.annotations?.name ?? ''))
+    if (service === undefined) return 'unknown'
+    if (!replacesTasks({ ...service, spec }, service)) return judgeService(at, service)
+    return service.history.find(({ number }) => number === specVersions[index])?.result ?? 'unknown'
+  })
+  return (
+    (['failed', 'unfinished', 'unknown'] as const).find((each) => results.includes(each)) ??
+    'succeeded'
+  )
+}
