@@ -58,6 +58,9 @@ export function previousSpecOf(
 
 function keepsTarget(at: Moment, before: Service, after: Service): boolean {
   if (isWaiting(before)) return before.startedSpecVersion > 0
+  // A target with the same tasks is no better, and would undo more than the last change.
+  if (!isJob(before) && !replacesTasks({ ...before, spec: before.previousSpec }, before))
+    return false
   const result = judgeService(at, before)
   const status = findCurrentStatus(before)
   // A rollback need not finish to prove its spec, and a job may run for any length of time.

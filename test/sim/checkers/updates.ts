@@ -93,6 +93,7 @@ function* checkStatus(before: Service, after: Service): Iterable<string> {
 function* checkTarget(step: Step, before: Service, after: Service): Iterable<string> {
   if (after.specVersion !== before.specVersion + 1) return
   if (before.previousSpec === undefined || after.previousSpec === undefined) return
+  if (isEqual(before.previousSpec.task, before.spec?.task)) return
   // The log entry may hold reports of tasks from just before the change.
   const tasks = [step.before, step.after].flatMap((view) => [...view.tasks.by('service', after.id)])
   const has = (states: readonly string[], among: readonly Task[]): boolean =>
