@@ -14,7 +14,7 @@ const VERSIONS = Array.from(
   { length: API_VERSION_MAX - API_VERSION_MIN + 1 },
   (_, at) => API_VERSION_MIN + at,
 )
-const isRefused = ({ status }: Reply): boolean => status === 501
+const isRefused = ({ status }: Reply): boolean => status === 400 || status === 501
 const sizesOnce = (reply: Reply): boolean => !has('Images.0.VirtualSize')(reply)
 const sizesShared = ({ body }: Reply): boolean => member(body, '0.SharedSize') !== -1
 const has =

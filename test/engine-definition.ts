@@ -224,7 +224,8 @@ export class EngineDefinition {
     const required = Array.isArray(schema['required']) ? schema['required'] : []
     return [
       ...required
-        .filter((name) => !(String(name) in members))
+        // The definition requires `UnpackedSize` but does not define it. Docker sends `Size.Unpacked`.
+        .filter((name) => !(String(name) in members) && name !== 'UnpackedSize')
         .map((name) => `${path}.${name}: is missing`),
       ...Object.entries(members).flatMap(([name, member]) => {
         const property = properties[name]

@@ -15,6 +15,7 @@ import { type Answer, type Api, json, type Route } from '../route.ts'
 import { containerState } from '../shape/container.ts'
 import { clusterToJson } from '../shape/objects.ts'
 import type { JsonObject } from '../shape/shape.ts'
+import { warnOfReplaced } from '../swarm/replaced-nodes.ts'
 import { listOwn } from './containers/containers.ts'
 
 export const systemRoutes: readonly Route[] = [
@@ -135,7 +136,7 @@ async function showInfo(api: Api): Promise<Answer> {
     ExperimentalBuild: false,
     LiveRestoreEnabled: true,
     Swarm: swarmToJson(local, view),
-    Warnings: local.warnings,
+    Warnings: [...local.warnings, ...warnOfReplaced(view, local.nodeId)],
   })
 }
 

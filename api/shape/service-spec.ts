@@ -129,20 +129,28 @@ function annotationField<T extends Annotated, K extends 'name' | 'labels'>(
 }
 
 /**
- * The options of a tmpfs mount. As in Docker, only `exec` and `noexec` are accepted, and the last
- * one wins. In JSON, each option is a single-element list.
+ * The options of a tmpfs mount, such as `[["exec"], ["uid", "1000"]]`. The last one of a kind wins.
+ * Docker accepts only `exec` and `noexec`.
  */
-const tmpfsOptions: Shape<boolean> = {
-  read: (json, path) => {
-    const words = list(list(text)).read(json, path)
-    const other = words.find(
-      ([word, ...rest]) => !/^(?:no)?exec$/.test(word ?? '') || rest.length > 0,
-    )
-    if (other === undefined) return words.at(-1)?.[0] === 'exec'
-    throw refusal(`${path}: invalid option: ${other.join('=')}`)
+const tmpfsOptions: Field<Mount> = {
+  read: (given, json, path) =>
+    list(list(text))
+      .read(json, path)
+      .reduce((read, words) => {
+        const option = words.join('=')
+        if (/^(?:no)?exec$/.test(option)) return { ...read, tmpfsExec: option === 'exec' }
+        if (!/^[ug]id=\d+$/.test(option)) throw refusal(`${path}: invalid option: ${option}`)
+        const id = count32.read(Number(option.slice('uid='.length)), path)
+        return option.startsWith('uid') ? { ...read, tmpfsUid: id } : { ...read, tmpfsGid: id }
+      }, given),
+  write: ({ tmpfsExec, tmpfsUid, tmpfsGid }) => {
+    const options = [
+      ...(tmpfsExec ? [['exec']] : []),
+      ...(tmpfsUid > 0 ? [['uid', String(tmpfsUid)]] : []),
+      ...(tmpfsGid > 0 ? [['gid', String(tmpfsGid)]] : []),
+    ]
+    return options.length === 0 ? undefined : options
   },
-  write: () => [['exec']],
-  isEmpty: (isExec) => !isExec,
 }
 
 const ofMount = fieldsOf<Mount>()
@@ -178,7 +186,7 @@ export const mount: Shape<Mount> = object(
     TmpfsOptions: group({
       SizeBytes: ofMount.some('tmpfsSizeBytes', count),
       Mode: ofMount.some('tmpfsMode', count32),
-      Options: since(146, ofMount.some('tmpfsExec', tmpfsOptions)),
+      Options: since(146, tmpfsOptions),
     }),
     ImageOptions: unsupported(),
     ClusterOptions: unsupported(),

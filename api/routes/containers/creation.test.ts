@@ -1,5 +1,5 @@
 /** Tests what a new standalone container takes from networks, images and the client's version. */
-import { beforeEach, describe, expect, test } from 'vitest'
+import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { ApiClient, filters, member, type Reply } from '../../../test/api-client.ts'
 import { newNodeImage } from '../../../test/images.ts'
 
@@ -224,4 +224,15 @@ test('settings that only look empty are shown', async () => {
     HostConfig,
     0,
   ])
+})
+
+test('an image for another processor causes a warning', async () => {
+  const { images } = client.backend
+  const { image, details } = await images.get('hello:1')
+  const platform = { os: 'linux', architecture: 's390x', variant: '' }
+  vi.spyOn(images, 'get').mockResolvedValue({ image, details: { ...details, platform } })
+
+  expect((await create({})).body).toMatchObject({
+    Warnings: [expect.stringContaining('is for linux/s390x')],
+  })
 })

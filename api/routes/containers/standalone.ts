@@ -7,8 +7,10 @@
 import type { NodeImage } from '../../../engine/runtime/node-image.ts'
 import { formatReference, parseReference } from '../../../lib/docker/image-reference.ts'
 import {
+  baselineOf,
   formatPlatform,
   type ImagePlatform,
+  normalizePlatform,
   parsePlatform,
   runsOn,
 } from '../../../lib/docker/platform.ts'
@@ -134,6 +136,9 @@ async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
   const warnings = [
     ...backend.standalone.listWarnings(id),
     ...(request.kernelMemory > 0 ? [NO_KERNEL_MEMORY] : []),
+    ...(platform
+      ? []
+      : warnOfPlatform(details.platform, normalizePlatform(backend.local().platform))),
     ...listLabelWarnings(request.container),
   ]
   return json({ Id: id, Warnings: warnings }, 201)
@@ -351,4 +356,11 @@ function refusePlatform(wanted: ImagePlatform, own: ImagePlatform, reference: st
     'not-found',
     `image with reference ${reference} was found but its platform (${formatPlatform(own)}) does not match the specified platform (${formatPlatform(wanted)})`,
   )
+}
+
+function warnOfPlatform(image: ImagePlatform, host: ImagePlatform): readonly string[] {
+  if (runsOn(baselineOf(image), host)) return []
+  return [
+    `the image is for ${formatPlatform(image)}, but this node is ${formatPlatform(host)}: the container starts only if the node has an emulator`,
+  ]
 }

@@ -14,7 +14,7 @@ import { newWantedStandalone } from './standalone-spec.ts'
 
 /** Describes a step's container. Throws a SwarmError if the step's settings are invalid. */
 export function newStepContainer(
-  { image, document, command, env, hostConfig }: RunRequest,
+  { image, document, command, env, hostname, hostConfig }: RunRequest,
   standalone: StandaloneContainers,
 ): WantedStandalone {
   const bytes = new TextEncoder().encode(JSON.stringify(document))
@@ -24,6 +24,7 @@ export function newStepContainer(
     Cmd: command,
     Entrypoint: [''],
     Env: env,
+    Hostname: hostname ?? '',
     Healthcheck: { Test: ['NONE'] },
     HostConfig: hostConfig,
   }
