@@ -22,6 +22,7 @@ import { VolumeSection } from './volume-table.js'
 const TABS = new Map([
   ['logs', lazy(async () => (await import('./logs.js')).LogsTab)],
   ['terminal', lazy(async () => (await import('./terminal.js')).TerminalTab)],
+  ['history', lazy(async () => (await import('./history.js')).ServiceHistoryTab)],
   ['settings', lazy(async () => (await import('./service-settings.js')).SettingsTab)],
 ])
 
@@ -42,6 +43,7 @@ export function ServiceScreen({ state, name, tab }) {
     may('service:logs', service.Labels) && ['logs', 'Logs'],
     may('container:exec', service.Labels) && ['terminal', 'Terminal'],
     ['settings', 'Settings'],
+    ['history', 'History'],
   ]
   return html`
     <${Heading} title=${name} above=${above} status=${statusOfService(service)}
