@@ -94,6 +94,7 @@ function refuseImages(): never {
 const noImages: LocalImages = {
   list: async () => [],
   count: async () => 0,
+  listVariants: async () => [],
   get: async (reference) => {
     throw new SwarmError('not-found', `No such image: ${reference}`)
   },

@@ -3,6 +3,7 @@
  * `newNodeImage`. It matches image names with the same functions as the real store.
  */
 import { Readable } from 'node:stream'
+import { MEDIA_TYPES } from '../engine/images/format/manifest.ts'
 import { planRemoval } from '../engine/images/image-removal.ts'
 import {
   type CommitRequest,
@@ -10,6 +11,7 @@ import {
   getNodeImage,
   type ImageDetails,
   type ImageName,
+  type ImageVariant,
   type ImportRequest,
   listImagesToSave,
   type NodeImage,
@@ -86,6 +88,21 @@ export class TestImages implements LocalImages {
     reference: string,
   ): Promise<{ readonly image: NodeImage; readonly details: ImageDetails }> {
     return { image: getNodeImage(this.known, reference), details: this.details }
+  }
+
+  async listVariants({ id, names }: NodeImage): Promise<readonly ImageVariant[]> {
+    const { platform } = this.details
+    const digest = names[0]?.digest ?? ''
+    return [
+      {
+        mediaType: MEDIA_TYPES.ociManifest,
+        digest,
+        sizeBytes: 50,
+        id,
+        platform,
+        contentBytes: 400,
+      },
+    ]
   }
 
   async tag(reference: string, name: string): Promise<void> {

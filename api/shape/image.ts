@@ -6,11 +6,13 @@
 import {
   type ImageDetails,
   type ImageStep,
+  type ImageVariant,
   type NodeImage,
   sizeOf,
   UNNAMED,
 } from '../../engine/runtime/node-image.ts'
 import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
+import type { ImagePlatform } from '../../lib/docker/platform.ts'
 import { healthcheck } from './healthcheck.ts'
 import { formatTime } from './objects.ts'
 import type { JsonObject } from './shape.ts'
@@ -40,7 +42,7 @@ function listDigests({ names }: NodeImage): readonly string[] {
 
 /**
  * Returns an image's entry in the image list. As in Docker, the shared size and the container count
- * are -1 unless the client asked for them.
+ * are -1 if they were not computed.
  */
 export function imageSummaryToJson(
   image: NodeImage,
@@ -62,6 +64,31 @@ export function imageSummaryToJson(
     Labels: Object.fromEntries(image.labels),
     Containers: options.containerCount,
   }
+}
+
+/** Returns an entry of an image's `Manifests`. Containers use only the variant with the image's ID. */
+export function variantToJson(image: NodeImage, variant: ImageVariant): JsonObject {
+  const { mediaType, digest, sizeBytes: size, contentBytes } = variant
+  const isUsed = variant.id === image.id
+  const unpackedBytes = isUsed ? sizeOf(image) : 0
+  const platform = platformToJson(variant.platform)
+  return {
+    ID: digest,
+    Descriptor: { mediaType, digest, size, platform },
+    Available: true,
+    Size: { Content: contentBytes, Total: contentBytes + unpackedBytes },
+    Kind: 'image',
+    ImageData: {
+      Platform: platform,
+      Containers: isUsed ? image.users.map(({ taskId }) => taskId) : [],
+      Size: { Unpacked: unpackedBytes },
+    },
+  }
+}
+
+/** Returns a platform as an OCI object. */
+export function platformToJson({ os, architecture, variant }: ImagePlatform): JsonObject {
+  return { architecture, os, ...(variant === '' ? {} : { variant }) }
 }
 
 export function imageToJson(image: NodeImage, details: ImageDetails, version: number): JsonObject {

@@ -2,6 +2,7 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import { describeData } from '../../api/stacks/data-notes.ts'
 import { ADMIN, type Permission } from '../../manager/model/access/access.ts'
+import { emptyLoadedImage } from '../../proto/gen/objects.ts'
 import { node } from '../../test/build.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
@@ -143,6 +144,7 @@ describe('the VOLUME of an image', () => {
   test('is known from the node that has the image', async () => {
     swarm = await StackSwarm.start()
     const image = {
+      ...emptyLoadedImage,
       name: 'docker.io/library/x:latest',
       digest: 'sha256:1',
       mediaType: '',

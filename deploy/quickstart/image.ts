@@ -7,6 +7,7 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { gzipSync } from 'node:zlib'
+import { normalizeArchitecture } from '../../lib/docker/platform.ts'
 import { encodeTar } from '../../lib/io/tar.ts'
 import { type NewHeader, TAR_TYPES } from '../../lib/io/tar-header.ts'
 
@@ -32,6 +33,8 @@ export type ImageDescription = {
   /** The files in each layer, lowest layer first. Each layer is stored as a gzipped archive. */
   readonly layers: readonly (readonly ImageFile[])[]
   readonly config: Readonly<Record<string, unknown>>
+  /** The default is this machine's. */
+  readonly architecture?: string
 }
 
 export type BuiltImage = {
@@ -45,7 +48,6 @@ export type BuiltImage = {
 
 type Blob = { readonly digest: string; readonly bytes: Uint8Array }
 
-const ARCHITECTURES: Readonly<Record<string, string>> = { x64: 'amd64', arm64: 'arm64' }
 const BUSYBOX = '/bin/busybox'
 
 /** Describes a file in an image. The file is owned by root and has mode 0644 by default. */
@@ -104,7 +106,7 @@ export function buildImage(description: ImageDescription): BuiltImage {
   const packed = layers.map((layer) => toBlob(gzipSync(layer)))
   const config = toBlob(
     json({
-      architecture: ARCHITECTURES[process.arch] ?? process.arch,
+      architecture: description.architecture ?? normalizeArchitecture(process.arch),
       os: 'linux',
       created: '2026-01-01T00:00:00Z',
       config: description.config,

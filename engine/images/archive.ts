@@ -9,6 +9,7 @@ import { randomUUID } from 'node:crypto'
 import { type FileHandle, open, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
+import { formatPlatform, type ImagePlatform } from '../../lib/docker/platform.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { parseJson, textAt, textsAt } from '../../lib/json/json.ts'
 import { NO_LABELS } from '../containerd/labels.ts'
@@ -17,10 +18,13 @@ import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import {
   type Descriptor,
   digestOf,
-  findManifest,
+  type ImageDocument,
   type IndexEntry,
   isIndexType,
+  listImageEntries,
+  type Manifest,
   MEDIA_TYPES,
+  newIndex,
   newManifest,
   parseImageConfig,
   parseIndex,
@@ -28,7 +32,8 @@ import {
 } from './format/manifest.ts'
 import { indexTar, readAt, type TarIndex, type TarRange } from './format/tar.ts'
 import type { Images } from './images.ts'
-import { manifestReferences } from './images.ts'
+import { indexReferences, manifestReferences } from './images.ts'
+import { selectVariants } from './stored-variants.ts'
 
 export type ImportOptions = DecompressOptions & {
   readonly leaseId: string
@@ -37,6 +42,8 @@ export type ImportOptions = DecompressOptions & {
   readonly directory: string
   /** If set, the image is imported under this full name instead of the names in the archive. */
   readonly name?: string | undefined
+  /** The variants to import. By default, all are imported. */
+  readonly platforms?: readonly ImagePlatform[] | undefined
 }
 
 type Archive = {
@@ -47,6 +54,8 @@ type Archive = {
   readonly what: string
   readonly options: ImportOptions
 }
+
+type Variant = ImageDocument & { readonly manifest: Manifest; readonly platform: ImagePlatform }
 
 export const ARCHIVE_EXTENSION: RegExp = /\.(?:tar(?:\.(?:gz|zst|xz|bz2))?|tgz|txz|tbz2?)$/
 
@@ -84,7 +93,10 @@ async function importEntries(archive: Archive, baseName: string): Promise<readon
     const isNamed = found.some((entry) => hasName(entry))
     // `docker save` writes both `index.json` and `manifest.json`. Use `index.json` if it contains
     // image names, or if there is no `manifest.json`.
-    if (isNamed || !archive.entries.has('manifest.json')) return importLayout(archive, named)
+    // Only `index.json` can list several variants of an image.
+    const hasVariants = found.some(({ mediaType }) => isIndexType(mediaType))
+    if (isNamed || hasVariants || !archive.entries.has('manifest.json'))
+      return importLayout(archive, named)
   }
   const manifest = archive.entries.get('manifest.json')
   if (manifest !== undefined) {
@@ -97,40 +109,76 @@ async function importLayout(
   archive: Archive,
   named: readonly { readonly entry: IndexEntry; readonly name: string }[],
 ): Promise<readonly string[]> {
-  for (const { entry, name } of named) {
-    await importTree(archive, entry)
-    await archive.images.adopt(name, entry, archive.options)
+  const byName = Map.groupBy(named, ({ name }) => name)
+  for (const [name, same] of byName) {
+    const entries = same.map(({ entry }) => entry)
+    // Some tools list the variants of an image side by side, without an index of their own.
+    const platforms = new Set(entries.map(({ platform }) => platform && formatPlatform(platform)))
+    if (platforms.size > 1 && !platforms.has(undefined))
+      await importImage(archive, name, newIndex(entries))
+    else
+      for (const entry of entries) await importImage(archive, name, await readBlob(archive, entry))
   }
-  return named.map(({ name }) => name)
+  return [...byName.keys()]
 }
 
-/**
- * Imports a manifest and everything it references. For a multi-platform index, imports only the
- * manifest that matches this node.
- */
-async function importTree(archive: Archive, descriptor: Descriptor): Promise<void> {
-  const bytes = await readDocument(archive, getBlobRange(archive, descriptor.digest))
-  let labels: ReadonlyMap<string, string>
-  if (isIndexType(descriptor.mediaType)) {
-    const chosen = findManifest(parseIndex(bytes, archive.what), archive.images.platform)
-    if (chosen === undefined) {
-      throw new SwarmError('not-found', `${archive.what} has no image for this node's platform`)
-    }
-    await importTree(archive, chosen)
-    labels = new Map([['containerd.io/gc.ref.content.m.0', chosen.digest]])
-  } else {
-    const manifest = parseManifest(bytes, archive.what)
+/** Imports a manifest or an index, and the blobs of the wanted variants. */
+async function importImage(archive: Archive, name: string, top: ImageDocument): Promise<void> {
+  const { images, options } = archive
+  const { leaseId, signal, platforms = [] } = options
+  const isIndex = isIndexType(top.mediaType)
+  const all = isIndex ? await listVariants(archive, top) : [await readVariant(archive, top)]
+  if (all.length === 0)
+    throw new SwarmError(
+      'not-found',
+      `${archive.what} has no complete ${images.platform.os} image for ${name}`,
+    )
+  const variants = selectVariants(name, all, platforms)
+  for (const variant of variants) {
+    const { manifest, bytes } = variant
     for (const blob of [manifest.config, ...manifest.layers]) await importBlob(archive, blob)
-    labels = manifestReferences(manifest)
+    const labels = manifestReferences(manifest)
+    await images.content.writeBytes(variant, bytes, { leaseId, signal, labels })
   }
-  const { leaseId, signal } = archive.options
-  const sized = { ...descriptor, sizeBytes: bytes.length }
-  await archive.images.content.writeBytes(sized, bytes, { leaseId, signal, labels })
+  if (isIndex) {
+    const labels = indexReferences(variants)
+    await images.content.writeBytes(top, top.bytes, { leaseId, signal, labels })
+  }
+  await images.adopt(name, top, options)
+}
+
+/** Docker saves a whole index, but only the blobs of the variants that it has pulled. */
+async function listVariants(archive: Archive, index: ImageDocument): Promise<readonly Variant[]> {
+  const isPresent = ({ digest }: Descriptor): boolean => archive.entries.has(pathOf(digest))
+  const entries = listImageEntries(parseIndex(index.bytes, archive.what), archive.images.platform)
+  const variants: Variant[] = []
+  for (const entry of entries.filter(isPresent)) {
+    const document = await readBlob(archive, entry)
+    const { config, layers } = parseManifest(document.bytes, archive.what)
+    if (![config, ...layers].every(isPresent)) continue
+    const variant = await readVariant(archive, document)
+    variants.push({ ...variant, platform: entry.platform ?? variant.platform })
+  }
+  return variants
+}
+
+async function readVariant(archive: Archive, document: ImageDocument): Promise<Variant> {
+  const manifest = parseManifest(document.bytes, archive.what)
+  const { bytes } = await readBlob(archive, manifest.config)
+  return { ...document, manifest, platform: parseImageConfig(bytes, archive.what).platform }
+}
+
+async function readBlob(
+  archive: Archive,
+  { mediaType, digest }: Descriptor,
+): Promise<ImageDocument> {
+  const bytes = await readDocument(archive, entry(archive, pathOf(digest)))
+  return { mediaType, digest, sizeBytes: bytes.length, bytes }
 }
 
 async function importBlob(archive: Archive, descriptor: Descriptor): Promise<void> {
   const { leaseId, signal } = archive.options
-  const place = getBlobRange(archive, descriptor.digest)
+  const place = entry(archive, pathOf(descriptor.digest))
   await archive.images.content.write({
     descriptor,
     leaseId,
@@ -173,7 +221,8 @@ async function importDocker(
 }
 
 async function writeConfig(archive: Archive, bytes: Uint8Array): Promise<Descriptor> {
-  parseImageConfig(bytes, archive.what)
+  const { platforms = [] } = archive.options
+  selectVariants(`in ${archive.what}`, [parseImageConfig(bytes, archive.what)], platforms)
   const { leaseId, signal } = archive.options
   const digest = digestOf(bytes)
   const descriptor = { mediaType: MEDIA_TYPES.ociConfig, digest, sizeBytes: bytes.length }
@@ -221,8 +270,8 @@ function nameOf(entry: IndexEntry, baseName: string): string {
   return formatReference(parseReference(isTag ? `${baseName}:${short}` : short))
 }
 
-function getBlobRange(archive: Archive, digest: string): TarRange {
-  return entry(archive, `blobs/${digest.replace(':', '/')}`)
+function pathOf(digest: string): string {
+  return `blobs/${digest.replace(':', '/')}`
 }
 
 function entry(archive: Archive, path: string): TarRange {

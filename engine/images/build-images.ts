@@ -7,6 +7,7 @@ import { randomUUID } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { baselineOf, type ImagePlatform } from '../../lib/docker/platform.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { type JsonObject, parseJsonObject, textsAt } from '../../lib/json/json.ts'
 import type { Mount } from '../../proto/gen/containerd/types.ts'
@@ -17,7 +18,7 @@ import { decodeSpec } from '../containerd/spec/oci.ts'
 import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import type { Host } from '../runtime/host.ts'
 import type { BuildImage, BuildStep, ImageBuild, ImageBuilding } from '../runtime/image-building.ts'
-import { type ImagePlatform, UNNAMED } from '../runtime/node-image.ts'
+import { UNNAMED } from '../runtime/node-image.ts'
 import { compareWithParent } from './commit.ts'
 import {
   type Descriptor,
@@ -80,7 +81,7 @@ export class BuildImages implements ImageBuilding {
   }
 
   get platform(): ImagePlatform {
-    return this.#options.images.platform
+    return baselineOf(this.#options.images.platform)
   }
 
   open(signal: AbortSignal): ImageBuild {
@@ -123,10 +124,9 @@ class Build implements ImageBuild {
     return (await this.#read(image)).document
   }
 
-  async tag(image: BuildImage, name: string): Promise<void> {
-    const { images } = this.#options
-    const known = await images.findStored(name)
-    if (known?.manifest.config.digest !== image.id) await images.tag(image.name, name)
+  /** Sets the tag even if it is unchanged, because the node that set a tag last wins in a swarm. */
+  tag(image: BuildImage, name: string): Promise<void> {
+    return this.#options.images.tag(image.name, name)
   }
 
   async add(step: BuildStep): Promise<BuildImage> {
@@ -177,7 +177,7 @@ class Build implements ImageBuild {
     const parent = step.parent && (await this.#read(step.parent))
     const layer = await this.#newLayer(step, parent, work)
     const created = new Date().toISOString()
-    const { os, architecture, variant } = images.platform
+    const { os, architecture, variant } = baselineOf(images.platform)
     const { history } = parent?.document ?? {}
     const diffIds = listDiffIds(parent)
     const document = {

@@ -13,13 +13,7 @@ import { toReadOnly } from '../containerd/rootfs.ts'
 import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import type { CommitRequest } from '../runtime/node-image.ts'
 import { applyChanges } from './format/config-changes.ts'
-import {
-  type Descriptor,
-  listChainIds,
-  MEDIA_TYPES,
-  parseImageConfig,
-  parseManifest,
-} from './format/manifest.ts'
+import { type Descriptor, listChainIds, MEDIA_TYPES, parseImageConfig } from './format/manifest.ts'
 import type { Images } from './images.ts'
 import { type ImageContext, type NewLayer, storeImage } from './new-image.ts'
 import { UNCOMPRESSED_LABEL } from './pull/unpack.ts'
@@ -88,9 +82,9 @@ async function findBase({ client, images }: Store, name: string, chainId: string
   const { images: records } = await client.images.list({ filters: [] }, inNamespace())
   const ordered = records.toSorted((a, b) => Number(b.name === name) - Number(a.name === name))
   for (const { name: each, target } of ordered) {
-    const found = target && (await images.findManifestBytes(each, target).catch(() => undefined))
+    const found = target && (await images.findManifest(each, target).catch(() => undefined))
     if (found === undefined) continue
-    const { config, layers } = parseManifest(found.bytes, `the manifest of ${each}`)
+    const { config, layers } = found
     const bytes = await images.content.find(config.digest, DOCUMENT_BYTES_MAX)
     if (bytes === undefined) continue
     const { diffIds } = parseImageConfig(bytes, `the config of ${each}`)

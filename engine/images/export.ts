@@ -5,14 +5,13 @@
  */
 import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
 import { type TarEntry, type TarWriter, writeTar } from '../../lib/io/tar.ts'
-import { type Descriptor, digestOf, type Manifest, MEDIA_TYPES } from './format/manifest.ts'
+import { type Descriptor, type ImageDocument, MEDIA_TYPES, newIndex } from './format/manifest.ts'
 import type { Content } from './pull/content.ts'
+import type { StoredManifest } from './stored-variants.ts'
 
 export type ExportedImage = {
-  readonly manifest: Manifest
-  /** The content of the image's manifest, exactly as it is stored. */
-  readonly bytes: Uint8Array
-  readonly mediaType: string
+  /** Older Docker versions load only the first variant. */
+  readonly variants: readonly StoredManifest[]
   /** The image's full names with tags. Empty for an image without names. */
   readonly names: readonly string[]
 }
@@ -24,26 +23,37 @@ export function exportImages(
 ): AsyncGenerator<Uint8Array, void> {
   return writeTar(async (tar) => {
     const written = new Set<string>()
-    for (const { manifest, bytes } of images) {
-      for (const blob of [manifest.config, ...manifest.layers]) {
+    for (const image of images) {
+      for (const blob of image.variants.flatMap(({ manifest }) => [
+        manifest.config,
+        ...manifest.layers,
+      ])) {
         if (written.has(blob.digest)) continue
         written.add(blob.digest)
         await tar.add(newEntry(pathOf(blob), blob.sizeBytes), content.read(blob.digest, signal))
       }
-      const digest = digestOf(bytes)
-      if (!written.has(digest)) await addFile(tar, pathOf({ digest }), bytes)
-      written.add(digest)
+      for (const document of [...image.variants, targetOf(image)]) {
+        if (!written.has(document.digest)) await addFile(tar, pathOf(document), document.bytes)
+        written.add(document.digest)
+      }
     }
-    await addJson(tar, 'index.json', newIndex(images))
-    await addJson(tar, 'manifest.json', images.map(newLegacyImage))
+    await addJson(tar, 'index.json', newLayoutIndex(images))
+    await addJson(tar, 'manifest.json', images.flatMap(listLegacyImages))
     await addJson(tar, 'oci-layout', { imageLayoutVersion: '1.0.0' })
   })
 }
 
-function newIndex(images: readonly ExportedImage[]): unknown {
-  const manifests = images.flatMap(({ bytes, mediaType, names }) => {
-    const descriptor = { mediaType, digest: digestOf(bytes), size: bytes.length }
-    const named = names.map((name) => ({
+/** Returns what the image's names point to: its only manifest, or an index of its manifests. */
+function targetOf({ variants }: ExportedImage): ImageDocument {
+  const [first] = variants
+  return first !== undefined && variants.length === 1 ? first : newIndex(variants)
+}
+
+function newLayoutIndex(images: readonly ExportedImage[]): unknown {
+  const manifests = images.flatMap((image) => {
+    const { mediaType, digest, sizeBytes: size } = targetOf(image)
+    const descriptor = { mediaType, digest, size }
+    const named = image.names.map((name) => ({
       ...descriptor,
       annotations: {
         'io.containerd.image.name': name,
@@ -55,12 +65,12 @@ function newIndex(images: readonly ExportedImage[]): unknown {
   return { schemaVersion: 2, mediaType: MEDIA_TYPES.ociIndex, manifests }
 }
 
-function newLegacyImage({ manifest, names }: ExportedImage): unknown {
-  return {
+function listLegacyImages({ variants, names }: ExportedImage): readonly unknown[] {
+  return variants.slice(0, 1).map(({ manifest }) => ({
     Config: pathOf(manifest.config),
     RepoTags: names.map((name) => formatFamiliar(parseReference(name))),
     Layers: manifest.layers.map(pathOf),
-  }
+  }))
 }
 
 function pathOf({ digest }: Pick<Descriptor, 'digest'>): string {

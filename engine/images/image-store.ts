@@ -12,6 +12,7 @@ import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parseReference } from '../../lib/docker/image-reference.ts'
+import type { ImagePlatform } from '../../lib/docker/platform.ts'
 import { parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
@@ -40,13 +41,13 @@ import {
   type SearchRequest,
 } from '../runtime/node-image.ts'
 import type { ImageRemoval, LocalImages } from '../runtime/node-stores.ts'
-import { importArchive } from './archive.ts'
+import { type ImportOptions, importArchive } from './archive.ts'
 import { PARENT_LABEL } from './build-images.ts'
 import { commitContainer } from './commit.ts'
 import { DeclaredVolumes } from './declared-volumes.ts'
 import { type ExportedImage, exportImages } from './export.ts'
 import { parseImageDetails } from './format/details.ts'
-import { listChainIds, parseManifest } from './format/manifest.ts'
+import { listChainIds } from './format/manifest.ts'
 import { listUnneededSteps, planRemoval } from './image-removal.ts'
 import type { Images } from './images.ts'
 import { type ImageContext, importRoot } from './new-image.ts'
@@ -56,6 +57,7 @@ import { PROGRESS_MS, pushImage } from './push-image.ts'
 import { downloadFile } from './registry/download.ts'
 import type { Registry } from './registry/registry.ts'
 import { searchImages } from './registry/search.ts'
+import { type StoredVariant, selectVariants } from './stored-variants.ts'
 
 /**
  * How many images are inspected concurrently. The limit bounds memory use, because an image's
@@ -145,16 +147,34 @@ export class ContainerdImageStore implements LocalImages {
     return new Set((await this.#listRecords()).map(({ target }) => target.digest)).size
   }
 
-  async get(reference: string): Promise<{
+  async get(
+    reference: string,
+    platform?: ImagePlatform,
+  ): Promise<{
     readonly image: NodeImage
     readonly details: ImageDetails
   }> {
     const image = getNodeImage(await this.list(), reference)
-    const bytes = await this.#images.content.find(image.id, DOCUMENT_BYTES_MAX)
+    const [{ id } = image] = platform
+      ? selectVariants(reference, await this.listVariants(image), [platform])
+      : []
+    const bytes = await this.#images.content.find(id, DOCUMENT_BYTES_MAX)
     // The image may have been removed since it was listed above. Report that with the usual error
     // for an unknown image.
     if (bytes === undefined) throw new SwarmError('not-found', `No such image: ${reference}`)
-    return { image, details: parseImageDetails(bytes, `the config of ${reference}`) }
+    const details = parseImageDetails(bytes, `the config of ${reference}`)
+    if (id === image.id) return { image, details }
+    const { createdMs, labels, diffIds } = details
+    const layers = await this.#measure(listChainIds(diffIds), new Map())
+    return { image: { ...image, createdMs, labels, layers }, details }
+  }
+
+  async listVariants({ names }: NodeImage): Promise<readonly StoredVariant[]> {
+    const variants = new Map<string, StoredVariant>()
+    for (const name of new Map(names.map((each) => [each.digest, each.name])).values())
+      for (const variant of await this.#images.listVariants(name))
+        if (!variants.has(variant.id)) variants.set(variant.id, variant)
+    return [...variants.values()]
   }
 
   async tag(reference: string, name: string): Promise<void> {
@@ -186,19 +206,18 @@ export class ContainerdImageStore implements LocalImages {
   async save(
     references: readonly string[],
     signal: AbortSignal,
+    platforms: readonly ImagePlatform[] = [],
   ): Promise<AsyncIterable<Uint8Array>> {
     const images = await this.list()
-    const records = await this.#listRecords()
     const wanted = references.flatMap((reference) => listImagesToSave(images, reference))
     const exported = await Promise.all(
       wanted.map(async ({ image, names }): Promise<ExportedImage> => {
-        const [name = ''] = image.names.map((each) => each.name)
-        const target = records.find((record) => record.name === name)?.target
-        const found = target && (await this.#images.findManifestBytes(name, target))
+        const [name = image.id] = names
+        const variants = await this.listVariants(image)
         // The image was removed after it was listed, so the client gets the same error as for an
         // unknown image.
-        if (found === undefined) throw new SwarmError('not-found', `No such image: ${name}`)
-        return { ...found, names, manifest: parseManifest(found.bytes, `the manifest of ${name}`) }
+        if (variants.length === 0) throw new SwarmError('not-found', `No such image: ${name}`)
+        return { names, variants: selectVariants(name, variants, platforms) }
       }),
     )
     return exportImages(this.#images.content, exported, signal)
@@ -206,12 +225,12 @@ export class ContainerdImageStore implements LocalImages {
 
   /**
    * Loads the images in an archive. The archive is first saved to a file, because its parts can
-   * come in any order. `record.name` replaces the image names in the archive.
+   * come in any order.
    */
   async load(
     archive: AsyncIterable<Uint8Array>,
     signal: AbortSignal,
-    record?: { readonly name: string; readonly labels: ReadonlyMap<string, string> },
+    options: Partial<Pick<ImportOptions, 'name' | 'labels' | 'platforms'>> = {},
   ): Promise<readonly string[]> {
     const { limits, directory, host } = this.#options
     const baseName = `loaded-${randomUUID().slice(0, 8)}`
@@ -222,14 +241,15 @@ export class ContainerdImageStore implements LocalImages {
         findDiskFullError('the archive', directory, limits)
       return await runWithLimitCheck(refuse, signal, async (watched) => {
         await pipeline(archive, createWriteStream(path, { mode: 0o600 }), { signal: watched })
-        const labels = record?.labels ?? new Map([[AIRGAP_LABEL, baseName]])
+        const labels = options.labels ?? new Map([[AIRGAP_LABEL, baseName]])
         return importArchive(this.#images, path, {
           leaseId,
           labels,
           directory,
           host,
           signal: watched,
-          name: record?.name,
+          name: options.name,
+          platforms: options.platforms,
         })
       })
     } finally {
@@ -397,7 +417,8 @@ export class ContainerdImageStore implements LocalImages {
     const [first] = records
     if (first === undefined) return undefined
     const manifest = await this.#images.findManifest(first.name, first.target)
-    const id = manifest?.config.digest ?? ''
+    if (manifest === undefined) return undefined
+    const id = manifest.config.digest
     const config = await this.#images.content.find(id, DOCUMENT_BYTES_MAX)
     if (config === undefined) return undefined
     const what = `the config of ${first.name}`

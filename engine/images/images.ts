@@ -10,7 +10,13 @@
 
 import { hash } from 'node:crypto'
 import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
-import { type Credentials, parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
+import {
+  baselineOf,
+  formatPlatform,
+  type ImagePlatform,
+  runsOn,
+} from '../../lib/docker/platform.ts'
+import { parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { SingleFlight } from '../../lib/io/single-flight.ts'
 import type { Log } from '../../lib/log.ts'
@@ -38,7 +44,6 @@ import { DOCUMENT_BYTES_MAX, readDocument } from '../files/document.ts'
 import type { ImagePeers, ListNeeded } from '../runtime/image-sharing.ts'
 import {
   type ImageConfig,
-  type ImagePlatform,
   type LayerProgress,
   type PullRequest,
   type ResolvedImage,
@@ -49,6 +54,7 @@ import {
   type Descriptor,
   digestOf,
   findManifest,
+  type ImageDocument,
   isIndexType,
   listChainIds,
   type Manifest,
@@ -56,7 +62,6 @@ import {
   parseImageConfig,
   parseIndex,
   parseManifest,
-  runsOn,
 } from './format/manifest.ts'
 import type { Pruner } from './pruner.ts'
 import { Content } from './pull/content.ts'
@@ -67,6 +72,7 @@ import { type RunningPull, RunningPulls } from './pull/running-pulls.ts'
 import { ImageSources, PeerReader, type SharedFetch } from './pull/sources.ts'
 import type { Unpacker, UnpackOptions } from './pull/unpack.ts'
 import type { Fetch, Registry } from './registry/registry.ts'
+import { listVariants, readManifests, type StoredVariant } from './stored-variants.ts'
 
 export type Image = {
   /**
@@ -147,6 +153,7 @@ type ImageRecord = {
   readonly isPushed: boolean
 }
 type Target = Pick<Descriptor, 'digest' | 'mediaType'>
+type ImageFetch = SharedFetch & Pick<PullRequest, 'platform'>
 type PullOptions = {
   readonly leaseId: string
   /** The image that the name referred to before the pull. Undefined if the name did not exist. */
@@ -211,14 +218,18 @@ export class Images {
     if (request.isStored) return this.#getStored(name, request.image)
     await this.#options.takeFromEngine?.(name, signal)
     const settled = await this.#findCached(fetch)
-    if (settled !== undefined) return settled
-    const key = newKey(name, credentials)
+    if (settled !== undefined) {
+      if (runsOn(settled.config.platform, this.platform)) return settled
+      // A digest may name an index, and another source may have the variant for this node.
+      if (reference.digest === undefined) this.#requirePlatform(name, settled.config)
+    }
     const telling = setInterval(() => {
       const layers = this.findProgress(request.image)
       if (layers !== undefined) request.onPull?.(sumProgress(layers))
     }, PROGRESS_MS)
     try {
-      const { image } = await this.#ensureOnce(key, fetch)
+      const { image } = await this.#ensureOnce(fetch)
+      this.#requirePlatform(name, image.config)
       // Update the image's last-used time again. After a long pull, the time recorded at the start
       // could be old enough for the image to be pruned.
       await pruner.markUsed(name, request.serviceId)
@@ -232,7 +243,15 @@ export class Images {
    * Pulls the image from its registry and unpacks it. Tasks that need the same image at the same
    * time share this pull. `findProgress` reports progress once the image's layers are known.
    */
-  async pull({ image, registryAuth }: PullRequest, signal: AbortSignal): Promise<PulledImage> {
+  async pull(
+    { image, registryAuth, platform }: PullRequest,
+    signal: AbortSignal,
+  ): Promise<PulledImage> {
+    if (platform !== undefined && !runsOn(platform, this.platform))
+      throw new SwarmError(
+        'unimplemented',
+        `platform: "${formatPlatform(platform)}" does not match the platform of this node, ${formatPlatform(this.platform)}: pull the image on a node that can run it`,
+      )
     const reference = parseReference(image)
     const credentials = parseRegistryAuth(registryAuth)
     const name = formatReference(reference)
@@ -240,8 +259,8 @@ export class Images {
     const before = await this.#findRecord(name)
     const isTaken = before === undefined && (await this.#options.takeFromEngine?.(name, signal))
     if (isTaken !== true) {
-      const fetch = { reference, credentials, signal }
-      const { failure } = await this.#ensureOnce(newKey(name, credentials), fetch)
+      const fetch = { reference, credentials, signal, platform }
+      const { failure } = await this.#ensureOnce(fetch)
       if (failure !== undefined) throw failure
     }
     const after = await this.#findRecord(name)
@@ -322,7 +341,8 @@ export class Images {
     this.#options.pruner.release(taskId)
   }
 
-  #ensureOnce(key: string, fetch: SharedFetch): Promise<Ensured> {
+  #ensureOnce(fetch: ImageFetch): Promise<Ensured> {
+    const key = newKey(fetch)
     return this.#ensures.join(key, fetch.signal, async (shared) => {
       const leaseId = await this.openLease(key)
       try {
@@ -510,7 +530,7 @@ export class Images {
     return image
   }
 
-  async #pullOrFind(fetch: SharedFetch, leaseId: string): Promise<Ensured> {
+  async #pullOrFind(fetch: ImageFetch, leaseId: string): Promise<Ensured> {
     const name = formatReference(fetch.reference)
     const record = await this.#findRecord(name)
     try {
@@ -533,14 +553,17 @@ export class Images {
 
   async #pull(
     name: string,
-    fetch: SharedFetch,
+    fetch: ImageFetch,
     { leaseId, known, pull }: PullOptions,
   ): Promise<Image> {
     const { signal } = fetch
     const top = await this.#sources.fetchManifest(fetch)
+    const target = { mediaType: top.mediaType, digest: top.digest, sizeBytes: top.bytes.length }
+    const entry = isIndexType(top.mediaType) ? this.#choose(name, top.bytes, fetch) : target
     const unchanged =
-      known?.target.digest === top.digest ? await this.#findUnpacked(name, known.target) : undefined
+      known?.target.digest === top.digest ? await this.#findUnpacked(name, entry) : undefined
     if (unchanged !== undefined) {
+      this.#requirePlatform(name, unchanged.config, fetch.platform)
       // The registry did not require credentials for this image, but the local copy is not labeled
       // as public. Add the label, so that other nodes can fetch the image without credentials too.
       if (fetch.credentials === undefined && known?.isPublic === false)
@@ -548,16 +571,15 @@ export class Images {
       return unchanged
     }
     pull.documents.push(top)
-    const target = { mediaType: top.mediaType, digest: top.digest, sizeBytes: top.bytes.length }
-    const chosen = isIndexType(top.mediaType)
-      ? await this.#fetchChosen(name, top.bytes, fetch)
-      : { ...target, bytes: top.bytes }
+    const chosen =
+      entry === target ? { ...target, bytes: top.bytes } : await this.#fetchEntry(entry, fetch)
     if (chosen.digest !== target.digest) pull.documents.push(chosen)
     const manifest = parseManifest(chosen.bytes, `the manifest of ${name}`)
     pull.expect(manifest)
     requireSize(name, manifest, this.#options.limits)
     await this.#downloads.fetchBlob(manifest.config, { fetch, leaseId })
     const config = await this.#readConfig(manifest.config, name)
+    this.#requirePlatform(name, config, fetch.platform)
     await this.#options.pruner.pruneIfDiskLow()
     const image = await runWithLimitCheck(
       () => findDiskFullError(name, this.#options.directory, this.#options.limits),
@@ -573,7 +595,7 @@ export class Images {
       labels: manifestReferences(manifest),
     })
     if (chosen.digest !== target.digest) {
-      const labels = new Map([['containerd.io/gc.ref.content.m.0', chosen.digest]])
+      const labels = indexReferences([chosen])
       await this.#content.writeBytes(target, top.bytes, { leaseId, signal, labels })
     }
     await this.addRecord(
@@ -585,23 +607,26 @@ export class Images {
     return image
   }
 
-  async #fetchChosen(
-    name: string,
-    index: Uint8Array,
-    fetch: SharedFetch,
-  ): Promise<Descriptor & { readonly bytes: Uint8Array }> {
-    const chosen = this.#choose(name, index)
-    const { bytes } = await this.#sources.fetchManifest(fetch, chosen.digest)
-    return { ...chosen, sizeBytes: bytes.length, bytes }
+  async #fetchEntry(entry: Descriptor, fetch: SharedFetch): Promise<ImageDocument> {
+    const { bytes } = await this.#sources.fetchManifest(fetch, entry.digest)
+    return { ...entry, sizeBytes: bytes.length, bytes }
   }
 
-  #choose(name: string, index: Uint8Array): Descriptor {
-    const { platform } = this.#options
+  #choose(name: string, index: Uint8Array, { platform = this.platform }: ImageFetch): Descriptor {
     const entry = findManifest(parseIndex(index, `the index of ${name}`), platform)
     if (entry !== undefined) return entry
-    const { os, architecture } = platform
-    const message = `no matching manifest for ${os}/${architecture} in the manifest list entries`
+    const message = `no matching manifest for ${formatPlatform(platform)} in the manifest list entries`
     throw new SwarmError('not-found', `${message} of ${name}`, { facts: { image: name } })
+  }
+
+  /** Throws unless the image is for the `wanted` architecture, or by default runs on this node. */
+  #requirePlatform(name: string, { platform }: ImageConfig, wanted?: ImagePlatform): void {
+    if (wanted ? runsOn(baselineOf(platform), wanted) : runsOn(platform, this.platform)) return
+    const other = wanted
+      ? `not for ${formatPlatform(wanted)}`
+      : `but this node is ${formatPlatform(this.platform)}`
+    const message = `image ${name} is for ${formatPlatform(platform)}, ${other}`
+    throw new SwarmError('failed-precondition', message, { facts: { image: name } })
   }
 
   /**
@@ -643,9 +668,8 @@ export class Images {
 
   async #unpack(name: string, pulled: Pulled, options: UnpackOptions): Promise<Image> {
     const { manifest, config } = pulled
-    if (!runsOn(config.platform, this.#options.platform)) {
-      const { architecture } = config.platform
-      const message = `image ${name} is for ${architecture}, but this node is ${this.#options.platform.architecture}`
+    if (![this.platform.os, ''].includes(config.platform.os)) {
+      const message = `image ${name} is for ${config.platform.os}, and that operating system is not supported`
       throw new SwarmError('failed-precondition', message, { facts: { image: name } })
     }
     if (config.diffIds.length !== manifest.layers.length) {
@@ -677,44 +701,24 @@ export class Images {
     return isUnpacked ? { name, config: pulled.config, chainId } : undefined
   }
 
-  /**
-   * Returns the image's manifest for this node's platform, or undefined if it is not in the store.
-   */
+  /** Returns the image's best manifest for this node, or undefined if none is in the store. */
   async findManifest(name: string, target: Target): Promise<Manifest | undefined> {
-    const found = await this.findManifestBytes(name, target)
-    return found && parseManifest(found.bytes, `the manifest of ${name}`)
+    for await (const { manifest } of readManifests(this, name, target)) return manifest
+    return undefined
   }
 
-  /** Returns the manifest contents of the named image, or undefined if there is no such image. */
-  async findNamed(
-    image: string,
-  ): Promise<{ readonly mediaType: string; readonly bytes: Uint8Array } | undefined> {
-    const name = formatReference(parseReference(image))
+  /** Returns the variants of the image with exactly this name, or none if there is no such image. */
+  async listVariants(name: string): Promise<readonly StoredVariant[]> {
     const record = await this.#findRecord(name)
-    return record && this.findManifestBytes(name, record.target)
+    return record === undefined ? [] : listVariants(this, name, record.target)
   }
 
-  /**
-   * Returns the digests of the image's blobs that this node needs. Blobs for other platforms are
-   * left out.
-   */
+  /** Returns the digests of the blobs of the image's stored variants. */
   async findParts(name: string, target: Target): Promise<ReadonlySet<string>> {
-    const found = await this.findManifestBytes(name, target)
-    if (found === undefined) return new Set()
-    const { config, layers } = parseManifest(found.bytes, `the manifest of ${name}`)
-    return new Set([digestOf(found.bytes), ...[config, ...layers].map(({ digest }) => digest)])
-  }
-
-  async findManifestBytes(
-    name: string,
-    target: Target,
-  ): Promise<{ readonly mediaType: string; readonly bytes: Uint8Array } | undefined> {
-    const top = await this.#content.find(target.digest, DOCUMENT_BYTES_MAX)
-    if (top === undefined) return undefined
-    if (!isIndexType(target.mediaType)) return { mediaType: target.mediaType, bytes: top }
-    const { mediaType, digest } = this.#choose(name, top)
-    const bytes = await this.#content.find(digest, DOCUMENT_BYTES_MAX)
-    return bytes && { mediaType, bytes }
+    const parts: Descriptor[] = []
+    for await (const each of readManifests(this, name, target))
+      parts.push(each, each.manifest.config, ...each.manifest.layers)
+    return new Set(parts.map(({ digest }) => digest))
   }
 
   /**
@@ -805,8 +809,8 @@ function labelsOfCopy(isPublic: boolean, isUnpublished: boolean): ReadonlyMap<st
  * Returns the deduplication key for concurrent pulls. The key includes the credentials, so that a
  * user without access cannot get an image through another user's pull.
  */
-function newKey(name: string, credentials: Credentials | undefined): string {
-  return hash('sha256', JSON.stringify([name, credentials]))
+function newKey({ reference, credentials, platform }: ImageFetch): string {
+  return hash('sha256', JSON.stringify([formatReference(reference), credentials, platform]))
 }
 
 function sumProgress(layers: readonly LayerProgress[]): PullProgress {
@@ -839,6 +843,16 @@ export function manifestReferences(manifest: Manifest): ReadonlyMap<string, stri
       layer.digest,
     ]),
   ])
+}
+
+/**
+ * Returns labels that protect an index's manifests from containerd's garbage collector. Each key
+ * contains the digest, so that storing another variant later replaces no label.
+ */
+export function indexReferences(manifests: readonly Descriptor[]): ReadonlyMap<string, string> {
+  return new Map(
+    manifests.map(({ digest }) => [`containerd.io/gc.ref.content.m.${digest}`, digest]),
+  )
 }
 
 /**

@@ -10,6 +10,7 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { constants, createGzip } from 'node:zlib'
+import { baselineOf } from '../../lib/docker/platform.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
 import { AIRGAP_LABEL, BUILT_LABEL, NO_LABELS } from '../containerd/labels.ts'
@@ -38,13 +39,13 @@ export type ImageContext = { readonly leaseId: string; readonly signal: AbortSig
 export async function importRoot(
   images: Images,
   archive: AsyncIterable<Uint8Array>,
-  { name, comment, changes }: ImportRequest,
+  { name, comment, changes, platform }: ImportRequest,
   work: ImageContext & DecompressOptions & { readonly directory: string },
 ): Promise<string> {
   const config = applyChanges({}, changes)
   const layer = await writeArchive(images, archive, work)
   const created = new Date().toISOString()
-  const { os, architecture, variant } = images.platform
+  const { os, architecture, variant } = platform ?? baselineOf(images.platform)
   const document = {
     created,
     architecture,

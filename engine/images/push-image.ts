@@ -9,7 +9,11 @@ import { randomUUID } from 'node:crypto'
 import { Readable } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
 import { createGzip } from 'node:zlib'
-import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
+import {
+  formatFamiliar,
+  formatReference,
+  parseReference,
+} from '../../lib/docker/image-reference.ts'
 import { parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
@@ -17,16 +21,16 @@ import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import type { LayerUpload, PullRequest, PushEvent } from '../runtime/node-image.ts'
 import {
   type Descriptor,
-  digestOf,
   type Manifest,
   MEDIA_TYPES,
+  mixesTypes,
   newManifest,
   parseImageConfig,
-  parseManifest,
 } from './format/manifest.ts'
 import type { Images } from './images.ts'
 import { type PushedImage, Pusher } from './push.ts'
 import type { Registry } from './registry/registry.ts'
+import { selectVariants } from './stored-variants.ts'
 
 type PushContext = { readonly leaseId: string; readonly signal: AbortSignal }
 
@@ -49,7 +53,7 @@ export async function* pushImage(
     readonly images: Images
     readonly registry: Registry
   },
-  { image, registryAuth }: PullRequest,
+  { image, registryAuth, platform }: PullRequest,
   signal: AbortSignal,
 ): AsyncGenerator<PushEvent, void> {
   const reference = parseReference(image)
@@ -58,7 +62,7 @@ export async function* pushImage(
   const leaseId = await images.openLease(`push-${randomUUID()}`)
   const states = new Map<string, LayerUpload>()
   const push = async (): Promise<PushedImage> => {
-    const pushed = await readImage(images, image, { leaseId, signal: both })
+    const pushed = await readImage(images, { image, platform }, { leaseId, signal: both })
     const mounts = await listMounts(client, images, image)
     const credentials = parseRegistryAuth(registryAuth)
     await new Pusher(registry, images.content).push(
@@ -88,16 +92,21 @@ export async function* pushImage(
   }
 }
 
-async function readImage(images: Images, image: string, work: PushContext): Promise<PushedImage> {
+async function readImage(
+  images: Images,
+  { image, platform }: Omit<PullRequest, 'registryAuth'>,
+  work: PushContext,
+): Promise<PushedImage> {
   const name = formatFamiliar(parseReference(image))
-  const found = await images.findNamed(image)
+  const variants = await images.listVariants(formatReference(parseReference(image)))
+  const [found] = selectVariants(name, variants, platform ? [platform] : [])
   if (found === undefined) throw new SwarmError('not-found', `tag does not exist: ${name}`)
-  const manifest = parseManifest(found.bytes, `the manifest of ${name}`)
+  const { manifest } = found
   const bytes = await images.content.find(manifest.config.digest, DOCUMENT_BYTES_MAX)
   if (bytes === undefined) throw new SwarmError('data-loss', `the config of ${name} is missing`)
   const { diffIds } = parseImageConfig(bytes, `the config of ${name}`)
   const packed = await compress(images, manifest, work)
-  if (packed === manifest) return { ...found, manifest, digest: digestOf(found.bytes), diffIds }
+  if (packed === manifest && !mixesTypes(found.mediaType, manifest)) return { ...found, diffIds }
   return { ...newManifest(packed), manifest: packed, diffIds }
 }
 

@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { formatReference, isFullName, parseReference } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
-import type { LoadedImage } from '../../proto/gen/objects.ts'
+import { emptyLoadedImage, type LoadedImage } from '../../proto/gen/objects.ts'
 import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
 import { AIRGAP_LABEL, isPublicImage, isUnpublishedImage } from '../containerd/labels.ts'
 import type {
@@ -108,7 +108,11 @@ export class SharedImages implements ImageSharing {
       if (paths !== undefined) volumes.set(image.digest, paths)
     }
     this.#volumes = volumes
-    return loaded.map((image) => ({ ...image, volumes: volumes.get(image.digest) ?? [] }))
+    return loaded.map((image) => ({
+      ...emptyLoadedImage,
+      ...image,
+      volumes: volumes.get(image.digest) ?? [],
+    }))
   }
 
   watchLoaded(onChange: () => Promise<void>): void {

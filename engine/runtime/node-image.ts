@@ -10,6 +10,7 @@ import {
   formatReference,
   parseReference,
 } from '../../lib/docker/image-reference.ts'
+import type { ImagePlatform } from '../../lib/docker/platform.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
 import type { Healthcheck } from '../../proto/gen/specs.ts'
@@ -55,14 +56,18 @@ export type ImageLayer = { readonly chainId: string; readonly sizeBytes: number 
 
 export type ImageContainer = { readonly taskId: string; readonly isRunning: boolean }
 
-/**
- * The platform of an image, in OCI notation: an architecture such as amd64 or arm64, and a variant
- * that is v7, v8 or empty.
- */
-export type ImagePlatform = {
-  readonly os: string
-  readonly architecture: string
-  readonly variant: string
+export type { ImagePlatform }
+
+/** The part of an image that is for one platform. The first three fields describe its manifest. */
+export type ImageVariant = {
+  readonly mediaType: string
+  readonly digest: string
+  readonly sizeBytes: number
+  /** The hash of the variant's config. */
+  readonly id: string
+  readonly platform: ImagePlatform
+  /** The size of the manifest, the config and the packed layers. */
+  readonly contentBytes: number
 }
 
 export type ImageConfig = {
@@ -116,7 +121,12 @@ export type ImageStep = {
  * A request to pull an image, even if the node already has one with this name. `registryAuth` holds
  * the registry credentials, in the format of the X-Registry-Auth HTTP header.
  */
-export type PullRequest = { readonly image: string; readonly registryAuth: string }
+export type PullRequest = {
+  readonly image: string
+  readonly registryAuth: string
+  /** The variant to transfer. The default is the best one for this node. */
+  readonly platform?: ImagePlatform | undefined
+}
 
 /** The image that a name currently resolves to in its registry. */
 export type ResolvedImage = {
@@ -169,13 +179,15 @@ export type ImportRequest = {
   readonly comment: string
   /** Dockerfile instructions to apply to the new image's config, such as `CMD ["sh"]`. */
   readonly changes: readonly string[]
+  /** The platform that the files are for. The default is this node's. */
+  readonly platform?: ImagePlatform | undefined
 }
 
 /**
  * A request to create an image from a container. The image includes the files that the container
  * has written.
  */
-export type CommitRequest = Omit<ImportRequest, 'name'> & {
+export type CommitRequest = Omit<ImportRequest, 'name' | 'platform'> & {
   readonly name: string
   readonly author: string
   /**

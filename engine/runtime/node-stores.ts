@@ -3,11 +3,13 @@
  * the API uses them for node-local requests.
  */
 
+import type { ImagePlatform } from '../../lib/docker/platform.ts'
 import type { Volume, VolumeRequest } from '../../rules/volume-options.ts'
 import type {
   CommitRequest,
   FoundImage,
   ImageDetails,
+  ImageVariant,
   ImportRequest,
   NodeImage,
   PullEvent,
@@ -52,8 +54,13 @@ export interface LocalImages {
   list(): Promise<readonly NodeImage[]>
   /** Returns the number of images. This is faster than counting the result of `list`. */
   count(): Promise<number>
-  /** Finds an image by id, id prefix or name. */
-  get(reference: string): Promise<{ readonly image: NodeImage; readonly details: ImageDetails }>
+  /** Finds an image by id, id prefix or name. `platform` selects one of its variants. */
+  get(
+    reference: string,
+    platform?: ImagePlatform,
+  ): Promise<{ readonly image: NodeImage; readonly details: ImageDetails }>
+  /** Returns the variants of the image that this node has. Containers use the first. */
+  listVariants(image: NodeImage): Promise<readonly ImageVariant[]>
   /** Gives the image an additional name. If another image has this name, that image loses it. */
   tag(reference: string, name: string): Promise<void>
   /**
@@ -90,14 +97,22 @@ export interface LocalImages {
   listTags(request: PullRequest, signal: AbortSignal): Promise<readonly string[]>
   /**
    * Writes images to an archive, as `docker save` does. An image referenced by id is saved without
-   * a name. A name without a tag matches all tags.
+   * a name. A name without a tag matches all tags. Without `platforms`, all variants are saved.
    */
-  save(references: readonly string[], signal: AbortSignal): Promise<AsyncIterable<Uint8Array>>
+  save(
+    references: readonly string[],
+    signal: AbortSignal,
+    platforms?: readonly ImagePlatform[],
+  ): Promise<AsyncIterable<Uint8Array>>
   /**
    * Reads images from an archive and returns their names. The images stay on the node until a user
-   * removes them.
+   * removes them. Without `platforms`, all variants are loaded.
    */
-  load(archive: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<readonly string[]>
+  load(
+    archive: AsyncIterable<Uint8Array>,
+    signal: AbortSignal,
+    options?: { readonly platforms: readonly ImagePlatform[] },
+  ): Promise<readonly string[]>
   /**
    * Asks the registry which image a name currently refers to. Fails quickly if the registry does
    * not answer.

@@ -5,6 +5,7 @@ import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
 import {
   emptyAttachment,
+  emptyLoadedImage,
   emptyNodeDescription,
   emptyTaskStatus,
   type NodeDescription,
@@ -75,6 +76,7 @@ test('a registration marks the node ready and stores its description, once', () 
 })
 
 const LOADED = {
+  ...emptyLoadedImage,
   name: 'docker.io/library/shop:7',
   digest: `sha256:${'a'.repeat(64)}`,
   sizeBytes: 500,

@@ -5,7 +5,7 @@
  * - The lookup of a loaded image by its name.
  */
 import { expect, test } from 'vitest'
-import type { Node, Task } from '../../proto/gen/objects.ts'
+import { emptyLoadedImage, type Node, type Task } from '../../proto/gen/objects.ts'
 import type { TaskState } from '../../proto/gen/types.ts'
 import { node, storeWith, task } from '../../test/build.ts'
 import type { View } from '../store/view.ts'
@@ -14,6 +14,7 @@ import { findImageReader, findLoadedImage, listImagePeers } from './image-peers.
 const DIGEST = `sha256:${'ab'.repeat(32)}`
 const IMAGE = `shop:7@${DIGEST}`
 const LOADED = {
+  ...emptyLoadedImage,
   name: 'docker.io/library/shop:7',
   digest: DIGEST,
   sizeBytes: 500,

@@ -13,7 +13,17 @@ import { promisify } from 'node:util'
 import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
-import { buildImage, busyboxLayer, imageFile, pushImage } from '../../deploy/quickstart/image.ts'
+import {
+  buildImage,
+  busyboxLayer,
+  formatOciArchive,
+  formatTar,
+  imageFile,
+  pushImage,
+} from '../../deploy/quickstart/image.ts'
+import { MEDIA_TYPES, newIndex } from '../../engine/images/format/manifest.ts'
+import { normalizeArchitecture } from '../../lib/docker/platform.ts'
+import { listAt, parseJson, textAt } from '../../lib/json/json.ts'
 import { TestAuthority } from '../client-certificate.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { REGISTRY_USER } from './image-host.ts'
@@ -139,6 +149,67 @@ test('an image is saved and loaded unchanged, plain and compressed', async () =>
     expect(id).toBe(image.config.digest)
   }
   await docker('rmi', `${APP}:1`)
+})
+
+function newVariant(architecture: string, name: string) {
+  const built = buildImage({
+    name,
+    architecture,
+    layers: [[imageFile('for', architecture)]],
+    config: { Cmd: ['/for'] },
+  })
+  const { digest, bytes } = built.manifest
+  const platform = { os: 'linux', architecture, variant: '' }
+  return { ...built, mediaType: MEDIA_TYPES.ociManifest, digest, sizeBytes: bytes.length, platform }
+}
+
+test('an image for another platform is loaded, tagged and pushed, but not pulled', async () => {
+  const file = join(cluster.state.place.folder, 'foreign.tar')
+  const foreign = newVariant('s390x', 'foreign:1')
+  const name = `127.0.0.1:${PORT}/foreign:1`
+  writeFileSync(file, formatOciArchive([foreign]))
+
+  expect(await docker('load', '-i', file)).toBe('Loaded image: foreign:1')
+  await docker('tag', 'foreign:1', name)
+  expect(await docker('push', name)).toContain(foreign.digest)
+  await docker('rmi', 'foreign:1', name)
+
+  await expect(docker('pull', name)).rejects.toThrow('is for linux/s390x, but this node is linux/')
+  await expect(docker('pull', '--platform', 's390x', name)).rejects.toThrow(
+    'does not match the platform of this node',
+  )
+})
+
+test('an archive keeps all platforms of an image, or the chosen ones', async () => {
+  const own = normalizeArchitecture(process.arch)
+  const variants = ['s390x', own, 'riscv64'].map((each) => newVariant(each, 'many:1'))
+  // The index also lists a variant whose blobs are not in the archive.
+  const { bytes, sizeBytes: size, ...index } = newIndex([newVariant('ppc64le', ''), ...variants])
+  const annotations = { 'io.containerd.image.name': 'many:1' }
+  const blobs = new Map(variants.flatMap((each) => [...each.blobs])).set(index.digest, bytes)
+  const whole = formatTar([
+    imageFile('index.json', JSON.stringify({ manifests: [{ ...index, size, annotations }] })),
+    ...[...blobs].map(([digest, data]) => imageFile(`blobs/${digest.replace(':', '/')}`, data)),
+  ])
+  const ask = (path: string, input?: Uint8Array): Buffer => {
+    const upload = input ? ['-H', 'Content-Type: application/x-tar', '--data-binary', '@-'] : []
+    const args = ['-s', '--unix-socket', worker.socket, ...upload, `http://node/images/${path}`]
+    return execFileSync('curl', args, { input: input ?? '', timeout: WAIT_MS })
+  }
+  const reload = async (archive: Uint8Array, query = ''): Promise<readonly string[]> => {
+    await docker('rmi', '--force', 'many:1')
+    expect(String(ask(`load?${query}`, archive))).toContain('Loaded image: many:1')
+    const listed = listAt(parseJson(String(ask('many:1/json?manifests=1'))), 'Manifests')
+    return listed.map((each) => textAt(each, 'ImageData', 'Platform', 'architecture'))
+  }
+
+  expect(await reload(whole)).toEqual([own, 's390x', 'riscv64'])
+  expect(await reload(ask('many:1/get'))).toEqual([own, 's390x', 'riscv64'])
+  expect(String(ask('many:1/json?platform=riscv64'))).toContain('"Architecture":"riscv64"')
+  expect(String(ask('many:1/get?platform=ppc64le'))).toContain('does not provide the specified')
+  expect(await reload(ask('many:1/get?platform=riscv64'))).toEqual(['riscv64'])
+  expect(await reload(whole, 'platform=s390x')).toEqual(['s390x'])
+  await docker('rmi', 'many:1')
 })
 
 test('an image is pushed with its layers, and all tags of a repository are pulled', async () => {

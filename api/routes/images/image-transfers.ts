@@ -3,7 +3,7 @@
  * streamed as JSON lines, which Docker clients render as progress bars.
  */
 
-import type { PullEvent } from '../../../engine/runtime/node-image.ts'
+import type { PullEvent, PullRequest } from '../../../engine/runtime/node-image.ts'
 import {
   formatFamiliar,
   formatReference,
@@ -13,19 +13,14 @@ import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
 import { isBytes } from '../../body.ts'
 import { emitObjectEvent } from '../../containers/emit-event.ts'
 import { toHttpError } from '../../errors.ts'
+import { listPlatforms } from '../../images/platform-query.ts'
 import { PullReport } from '../../images/pull-report.ts'
 import { beginPush, PushReport } from '../../images/push-report.ts'
 import { findFlag, getFilters } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, type Route, streamed } from '../../route.ts'
 import type { JsonObject } from '../../shape/shape.ts'
-import { goArchitecture } from '../system.ts'
 
-/**
- * The first API version (1.32) that lets clients choose an image's platform. As in Docker, the
- * parameter is ignored for older clients.
- */
-const PLATFORM_VERSION = 132
 const SEARCH_LIMIT = 25
 const SEARCH_LIMIT_MAX = 100
 
@@ -46,23 +41,23 @@ export const imageTransferRoutes: readonly Route[] = [
  * error is sent as an output line.
  */
 async function pullImage(api: Api, ask: ApiRequest): Promise<Answer> {
-  const image = getPulled(api, ask)
-  const registryAuth = getAuth(ask)
-  if (!hasTarget(image)) return pullAll(api, image, registryAuth)
+  const image = getPulled(ask)
+  const [platform] = listPlatforms(api, ask, 'create')
+  const request = { image, registryAuth: getAuth(ask), platform }
+  if (!hasTarget(image)) return pullAll(api, request)
   const leaving = new AbortController()
-  const events = api.backend.images.pull({ image, registryAuth }, leaving.signal)
+  const events = api.backend.images.pull(request, leaving.signal)
   const pulling = events[Symbol.asyncIterator]()
   const first = await pulling.next().catch(refuseMissing)
   return streamed(leaving, () => reportPull(api, image, first, pulling))
 }
 
-async function pullAll(api: Api, repository: string, registryAuth: string): Promise<Answer> {
+async function pullAll(api: Api, request: PullRequest): Promise<Answer> {
+  const { image: repository } = request
   const { images } = api.backend
   const leaving = new AbortController()
   const { signal } = leaving
-  const tags = await images
-    .listTags({ image: repository, registryAuth }, signal)
-    .catch(refuseMissing)
+  const tags = await images.listTags(request, signal).catch(refuseMissing)
   if (tags.length === 0)
     throw new SwarmError('not-found', `repository ${repository} has no tags in its registry`)
   const work = async function* (): AsyncGenerator<readonly JsonObject[], void> {
@@ -70,7 +65,7 @@ async function pullAll(api: Api, repository: string, registryAuth: string): Prom
     for (const tag of tags) {
       const image = withTag(repository, tag)
       const report = new PullReport(image)
-      for await (const event of images.pull({ image, registryAuth }, signal)) {
+      for await (const event of images.pull({ ...request, image }, signal)) {
         if (event.kind === 'done') {
           isNew ||= event.isNew
           emitTransferEvent(api, 'pull', image)
@@ -94,6 +89,7 @@ export async function pushImage(api: Api, ask: ApiRequest, name: string): Promis
   const { images } = api.backend
   const tag = ask.query.get('tag') ?? ''
   const registryAuth = getAuth(ask)
+  const [platform] = listPlatforms(api, ask, 'push')
   const { registry, repository, digest } = parseReference(name)
   if (digest !== undefined) throw refusal('cannot push a digest reference')
   const leaving = new AbortController()
@@ -114,7 +110,7 @@ export async function pushImage(api: Api, ask: ApiRequest, name: string): Promis
     for (const each of wanted === '' ? tags.toSorted() : [wanted]) {
       const report = new PushReport(each)
       const image = withTag(name, each)
-      for await (const event of images.push({ image, registryAuth }, leaving.signal))
+      for await (const event of images.push({ image, registryAuth, platform }, leaving.signal))
         yield report.toLines(event)
       emitTransferEvent(api, 'push', image)
     }
@@ -128,12 +124,13 @@ export async function pushImage(api: Api, ask: ApiRequest, name: string): Promis
  */
 async function importImage(api: Api, ask: ApiRequest): Promise<Answer> {
   const { fromSrc = '', repo = '', tag = '', message = '' } = Object.fromEntries(ask.query)
-  refuseOtherPlatform(api, ask)
+  const [platform] = listPlatforms(api, ask, 'create')
   if (fromSrc === '') throw refusal('fromImage or fromSrc must be given')
   const request = {
     name: newImageName(repo, tag),
     comment: message === '' ? `Imported from ${fromSrc}` : message,
     changes: ask.query.getAll('changes').filter((change) => change !== ''),
+    platform,
   }
   const leaving = new AbortController()
   const { signal } = leaving
@@ -246,24 +243,12 @@ function refuseMissing(error: unknown): never {
  * Returns the name of the image that the client wants to pull. A name without a tag or digest means
  * all tags of the repository.
  */
-function getPulled(api: Api, ask: ApiRequest): string {
+function getPulled(ask: ApiRequest): string {
   const { fromImage = '', tag = '' } = Object.fromEntries(ask.query)
-  refuseOtherPlatform(api, ask)
   // To request all tags, old clients send the image name with a trailing colon.
   const name = fromImage.replace(/:$/, '')
   const reference = parseReference(name)
   return reference.digest !== undefined || tag === '' ? name : withTag(name, tag)
-}
-
-function refuseOtherPlatform({ backend }: Api, { query, version }: ApiRequest): void {
-  const platform = query.get('platform') ?? ''
-  const { architecture, os } = backend.local().platform
-  const own = `${os}/${goArchitecture(architecture)}`
-  if (version >= PLATFORM_VERSION && platform !== '' && platform !== own)
-    throw new SwarmError(
-      'unimplemented',
-      `platform: "${platform}" does not match the platform of this node, ${own}`,
-    )
 }
 
 function getAuth({ headers }: ApiRequest): string {

@@ -170,12 +170,40 @@ describe('images', () => {
     ['GET /images/json?filters={"size":["1"]}', 400, "invalid filter 'size'"],
     ['GET /images/json?filters={"before":["none"]}', 404, 'No such image: none:latest'],
     ['GET /images/json?filters={"until":["soon"]}', 400, 'failed to parse value as time'],
-    ['GET /images/web:1/history?platform={}', 501, 'platform: a node has images for its own'],
+    ['GET /images/web:1/history?platform={}', 400, 'with "os" and "architecture"'],
+    ['GET /images/web:1/json?platform=linux&manifests=1', 400, 'conflicting options'],
+    ['GET /v1.50/images/web:1/get?platform=amd64&platform=arm64', 400, 'since API version 1.52'],
   ])('%s is answered with %i', async (operation, status, message) => {
     const reply = await client.ask(operation)
 
     expect(reply.status).toBe(status)
     expect(member(reply.body, 'message')).toContain(message)
+  })
+
+  test('are pulled for a platform in any spelling', async () => {
+    for (const platform of ['linux/x86_64', 'linux/arm64/v8'])
+      await client.ask(`POST /images/create?fromImage=web:1&platform=${platform}`)
+
+    expect(client.backend.images.pulls.map(({ platform }) => platform)).toEqual([
+      { os: 'linux', architecture: 'amd64', variant: '' },
+      { os: 'linux', architecture: 'arm64', variant: '' },
+    ])
+  })
+
+  test('have their content size and their containers in the list of manifests', async () => {
+    const users = [{ taskId: 't1', isRunning: false }]
+    client.backend.images.known = [newNodeImage('a', ['docker.io/library/web:1'], { users })]
+    const Manifests = [
+      { ID: DIGEST_A, Size: { Content: 400, Total: 1_400 }, ImageData: { Containers: ['t1'] } },
+    ]
+
+    const listed = await checked('GET /v1.50/images/json?manifests=1', 'GET /images/json')
+
+    expect(listed.body).toMatchObject([{ Manifests, Containers: -1 }])
+    expect((await client.ask('GET /images/web:1/json?manifests=1')).body).toMatchObject({
+      Manifests,
+    })
+    expect((await client.ask('GET /images/json')).body).not.toHaveProperty('0.Manifests')
   })
 
   test('can be tagged, and untagged one name at a time', async () => {
@@ -201,7 +229,7 @@ describe('images', () => {
     [`POST /images/db/tag?repo=a@${DIGEST_A}`, 400, 'refusing to create a tag with a digest'],
     ['DELETE /images/none', 404, 'No such image: none:latest'],
     ['DELETE /images/a0a', 409, '(must be forced) - image is referenced in multiple repositories'],
-    ['DELETE /images/db?platforms={}', 501, 'platforms: a node has images for its own'],
+    ['DELETE /images/db?platforms={}', 501, 'single variants cannot be removed'],
     ['POST /images/prune?filters={"size":["1"]}', 400, "invalid filter 'size'"],
     ['POST /images/prune?filters={"until":["soon"]}', 400, 'failed to parse value as time'],
     ['POST /images/create?fromImage=web', 404, 'repository web has no tags'],
@@ -213,9 +241,9 @@ describe('images', () => {
     ['GET /images/search?term=web&limit=101', 400, 'is outside the range of [1, 100]'],
     ['GET /images/search?term=web&filters={"stars":["many"]}', 400, "'stars=many'"],
     [
-      'POST /images/create?fromImage=web:1&platform=linux/s390x',
-      501,
-      '"linux/s390x" does not match',
+      'POST /images/create?fromImage=web:1&platform=foobar',
+      400,
+      'unknown operating system or architecture',
     ],
   ])('%s is refused with %i', async (operation, status, message) => {
     const reply = await client.ask(operation)

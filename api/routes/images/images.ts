@@ -24,6 +24,7 @@ import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
 import { PatternBudget, STEP_WORK } from '../../../lib/pattern-budget.ts'
 import { isBytes } from '../../body.ts'
 import { emitObjectEvent } from '../../containers/emit-event.ts'
+import { listPlatforms } from '../../images/platform-query.ts'
 import { newNoRouteError } from '../../no-route.ts'
 import {
   findFlag,
@@ -35,20 +36,30 @@ import {
 } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, done, json, type Route, streamed } from '../../route.ts'
-import { historyToJson, imageSummaryToJson, imageToJson, listTags } from '../../shape/image.ts'
+import {
+  historyToJson,
+  imageSummaryToJson,
+  imageToJson,
+  listTags,
+  variantToJson,
+} from '../../shape/image.ts'
 import type { JsonObject } from '../../shape/shape.ts'
 import { newUntilTest } from '../../time.ts'
 import { lineOf, pushImage, withTag } from './image-transfers.ts'
 
 const FILTERS = ['reference', 'dangling', 'label', 'before', 'since', 'until']
 /**
- * The API version that introduced each query parameter (142 means 1.42). As in Docker, a parameter
+ * The API version that introduced each parameter or field (142 means 1.42). As in Docker, a parameter
  * is ignored for older clients.
  */
 const SINCE = {
   sharedSize: 142,
-  platformOfImage: 148,
+  manifestsOfList: 147,
+  manifestsOfImage: 148,
   platformsOfRemoval: 150,
+  containerCount: 151,
+  identity: 154,
+  attestations: 155,
 } as const
 /**
  * The last API version (1.40) in which `GET /images/json` takes an image name in the `filter`
@@ -97,20 +108,31 @@ async function listImages({ backend, wallMs }: Api, ask: ApiRequest): Promise<An
   )
   const wantsShared = ask.version >= SINCE.sharedSize && isSet(ask.query, 'shared-size')
   const shared = wantsShared ? listShared(all) : undefined
-  return json(
-    images
-      .toSorted((a, b) => b.createdMs - a.createdMs)
-      .map((image) =>
-        imageSummaryToJson(withNames(image, patterns), {
-          version: ask.version,
-          containerCount: -1,
-          sharedBytes:
-            shared === undefined
-              ? -1
-              : sizeOf({ layers: image.layers.filter(({ chainId }) => shared.has(chainId)) }),
-        }),
-      ),
-  )
+  const wantsManifests =
+    (ask.version >= SINCE.manifestsOfList && isSet(ask.query, 'manifests')) ||
+    (ask.version >= SINCE.identity && isSet(ask.query, 'identity'))
+  const summaries: JsonObject[] = []
+  for (const image of images.toSorted((a, b) => b.createdMs - a.createdMs)) {
+    const summary = imageSummaryToJson(withNames(image, patterns), {
+      version: ask.version,
+      containerCount: ask.version >= SINCE.containerCount ? image.users.length : -1,
+      sharedBytes:
+        shared === undefined
+          ? -1
+          : sizeOf({ layers: image.layers.filter(({ chainId }) => shared.has(chainId)) }),
+    })
+    summaries.push(wantsManifests ? await withManifests(backend, image, summary) : summary)
+  }
+  return json(summaries)
+}
+
+async function withManifests(
+  { images }: Api['backend'],
+  image: NodeImage,
+  fields: JsonObject,
+): Promise<JsonObject> {
+  const variants = await images.listVariants(image)
+  return { ...fields, Manifests: variants.map((variant) => variantToJson(image, variant)) }
 }
 
 /**
@@ -146,7 +168,10 @@ async function tagImage(api: Api, ask: ApiRequest, name: string): Promise<Answer
 async function removeImage(api: Api, ask: ApiRequest): Promise<Answer> {
   const { backend } = api
   if (ask.version >= SINCE.platformsOfRemoval && (ask.query.get('platforms') ?? '') !== '')
-    throw new SwarmError('unimplemented', 'platforms: a node has images for its own platform only')
+    throw new SwarmError(
+      'unimplemented',
+      'platforms: single variants cannot be removed, remove the whole image',
+    )
   const force = isSet(ask.query, 'force')
   const { image } = await backend.images.get(ask.params['*'] ?? '')
   const keepsSteps = isSet(ask.query, 'noprune')
@@ -231,17 +256,27 @@ async function readImage(api: Api, ask: ApiRequest): Promise<Answer> {
   const [, name = '', wanted = ''] = /^(.+)\/([^/]+)$/.exec(ask.params['*'] ?? '') ?? []
   switch (wanted) {
     case 'json': {
-      const { image, details } = await api.backend.images.get(name)
-      return json(imageToJson(image, details, ask.version))
+      const [platform] = listPlatforms(api, ask, 'inspect')
+      const wantsManifests = ask.version >= SINCE.manifestsOfImage && isSet(ask.query, 'manifests')
+      if (wantsManifests && platform !== undefined)
+        throw refusal('conflicting options: give either manifests or platform')
+      const { image, details } = await api.backend.images.get(name, platform)
+      const fields = imageToJson(image, details, ask.version)
+      return json(wantsManifests ? await withManifests(api.backend, image, fields) : fields)
     }
     case 'history': {
-      refusePlatform(ask)
-      const { image, details } = await api.backend.images.get(name)
+      const [platform] = listPlatforms(api, ask, 'history')
+      const { image, details } = await api.backend.images.get(name, platform)
       return json(historyToJson(image, details, await api.backend.images.list()))
     }
     case 'get':
       return saveImages(api, ask, [name])
     default:
+      if (wanted === 'attestations' && ask.version >= SINCE.attestations)
+        throw new SwarmError(
+          'unimplemented',
+          'a node stores no attestations: read them from the registry with docker buildx imagetools inspect',
+        )
       throw newNoRouteError(`/images/${ask.params['*']}`)
   }
 }
@@ -253,19 +288,19 @@ async function saveNamed(api: Api, ask: ApiRequest): Promise<Answer> {
 }
 
 async function saveImages(api: Api, ask: ApiRequest, names: readonly string[]): Promise<Answer> {
-  refusePlatform(ask)
+  const platforms = listPlatforms(api, ask, 'archive')
   const leaving = new AbortController()
-  const archive = await api.backend.images.save(names, leaving.signal)
+  const archive = await api.backend.images.save(names, leaving.signal, platforms)
   await emitNamedEvents(api, 'save', names)
   return streamed(leaving, () => archive, 'application/x-tar')
 }
 
 async function loadImages(api: Api, ask: ApiRequest): Promise<Answer> {
   const { backend } = api
-  refusePlatform(ask)
+  const platforms = listPlatforms(api, ask, 'archive')
   if (!isBytes(ask.body)) throw refusal('the body must be a tar archive')
   const names = await backend.images
-    .load(ask.body, new AbortController().signal)
+    .load(ask.body, new AbortController().signal, { platforms })
     .catch((error: unknown) => {
       const isDamaged = isCode(error, 'data-loss')
       throw isDamaged ? new SwarmError('invalid-argument', error.message, { cause: error }) : error
@@ -275,11 +310,6 @@ async function loadImages(api: Api, ask: ApiRequest): Promise<Answer> {
     lineOf({ stream: `Loaded image: ${formatFamiliar(parseReference(name))}\n` }),
   )
   return { kind: 'text', status: 200, contentType: 'application/json', text: lines.join('') }
-}
-
-function refusePlatform({ query, version }: ApiRequest): void {
-  if (version < SINCE.platformOfImage || (query.get('platform') ?? '') === '') return
-  throw new SwarmError('unimplemented', 'platform: a node has images for its own platform only')
 }
 
 /** Throws if matching the patterns against the names of all images could take too long. */

@@ -1,7 +1,7 @@
 /** Tests the registry routes, which resolve image digests and verify login credentials. */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../../lib/errors.ts'
-import type { Node } from '../../../proto/gen/objects.ts'
+import { emptyLoadedImage, type Node } from '../../../proto/gen/objects.ts'
 import { ApiClient, member } from '../../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../../test/backend.ts'
 import { node } from '../../../test/build.ts'
@@ -38,6 +38,7 @@ test('a name resolves to a digest and its platforms', async () => {
 
 test('a name that no registry has resolves to an image that was loaded into a node', async () => {
   const loaded = {
+    ...emptyLoadedImage,
     name: 'docker.io/library/shop:7',
     digest: `sha256:${'ab'.repeat(32)}`,
     sizeBytes: 500,
@@ -73,6 +74,7 @@ test('a name that no registry has resolves to an image that was loaded into a no
 test('an image that was loaded here is not replaced by that of another node', async () => {
   const mediaType = 'application/vnd.oci.image.manifest.v1+json'
   const loaded = {
+    ...emptyLoadedImage,
     name: 'docker.io/library/shop:7',
     digest: `sha256:${'ab'.repeat(32)}`,
     mediaType,
@@ -92,7 +94,9 @@ test('a loaded image is pinned only if other nodes can get it from this node', a
   const digest = `sha256:${'ab'.repeat(32)}`
   const image = { digest, mediaType: 'application/vnd.oci.image.manifest.v1+json', sizeBytes: 500 }
   const ask = (imagePort: number, ...others: readonly Node[]) => {
-    const loadedImages = [{ ...image, name: 'docker.io/library/shop:7', volumes: [] }]
+    const loadedImages = [
+      { ...emptyLoadedImage, ...image, name: 'docker.io/library/shop:7', volumes: [] },
+    ]
     const own = (SMALL_WORLD.nodes ?? []).map(({ id }) =>
       node({ id, description: { version: 3, imagePort, loadedImages } }),
     )

@@ -9,6 +9,7 @@
 
 import type { PullRequest, ResolvedImage } from '../../../engine/runtime/node-image.ts'
 import { DOCKER_HUB, formatFamiliar, parseReference } from '../../../lib/docker/image-reference.ts'
+import { normalizePlatform } from '../../../lib/docker/platform.ts'
 import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
 import { findLoadedImage } from '../../../manager/model/image-peers.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -16,9 +17,9 @@ import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { Backend } from '../../backend.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, type Route } from '../../route.ts'
+import { platformToJson } from '../../shape/image.ts'
 import { fieldsOf, object, type Shape, text } from '../../shape/shape.ts'
 import { untilState } from '../../swarm/await-state.ts'
-import { goArchitecture } from '../system.ts'
 
 type Login = {
   readonly username: string
@@ -130,11 +131,7 @@ async function resolveImage({ backend }: Api, ask: ApiRequest): Promise<Answer> 
   })
   return json({
     Descriptor: { mediaType, digest, size: sizeBytes },
-    Platforms: platforms.map(({ os, architecture, variant }) => ({
-      architecture,
-      os,
-      ...(variant === '' ? {} : { variant }),
-    })),
+    Platforms: platforms.map(platformToJson),
   })
 }
 
@@ -164,7 +161,7 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
         { cause: error },
       )
     const { os = '', architecture = '' } = found.node.description?.platform ?? {}
-    const platform = { os, architecture: goArchitecture(architecture), variant: '' }
+    const platform = normalizePlatform({ os, architecture })
     return { ...found.image, platforms: [platform] }
   }
 }

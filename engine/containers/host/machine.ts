@@ -5,11 +5,11 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { availableParallelism, machine, release, totalmem } from 'node:os'
 import { NANO_CPUS_PER_CPU } from '../../../lib/amount.ts'
+import { type ImagePlatform, parseHostPlatform } from '../../../lib/docker/platform.ts'
 import { emptyResources, type Platform, type Resources } from '../../../proto/gen/types.ts'
 import { listHeldCapabilities } from '../../containerd/spec/capabilities.ts'
 import { listRlimits, parseCeilings, type RlimitCeilings } from '../../containerd/spec/rlimits.ts'
 import type { SpecHost } from '../../containerd/spec/spec.ts'
-import type { ImagePlatform } from '../../runtime/node-image.ts'
 import type { Cgroups } from './cgroup.ts'
 
 export type Machine = {
@@ -18,18 +18,13 @@ export type Machine = {
    * x86_64.
    */
   readonly platform: Platform
-  /** The operating system and architecture as they appear in images, such as linux and amd64. */
+  /** The platform as images name it, with the processor's level, such as linux/amd64/v3. */
   readonly imagePlatform: ImagePlatform
   readonly resources: Resources
   readonly specHost: SpecHost
   readonly warnings: readonly string[]
 }
 
-const IMAGE_ARCHITECTURES: Readonly<Record<string, string>> = {
-  x64: 'amd64',
-  arm64: 'arm64',
-  arm: 'arm',
-}
 /**
  * The highest capability number in kernel 3.16 (CAP_AUDIT_READ). Used as a fallback if the host's
  * kernel does not report its own.
@@ -48,11 +43,7 @@ export function readMachine(cgroups: Cgroups, apparmorProfile: string | undefine
   })
   return {
     platform: { os: 'linux', architecture: machine() },
-    imagePlatform: {
-      os: 'linux',
-      architecture: IMAGE_ARCHITECTURES[process.arch] ?? process.arch,
-      variant: process.arch === 'arm64' ? 'v8' : '',
-    },
+    imagePlatform: parseHostPlatform(process.arch, readText('/proc/cpuinfo')),
     resources: {
       ...emptyResources,
       nanoCpus: Math.min(availableParallelism() * NANO_CPUS_PER_CPU, limits.nanoCpus),

@@ -7,12 +7,14 @@ import {
   findManifest,
   type IndexEntry,
   listChainIds,
+  MEDIA_TYPES,
   matchesDigest,
   mediaTypeOf,
+  mixesTypes,
+  newManifest,
   parseImageConfig,
   parseIndex,
   parseManifest,
-  runsOn,
 } from './manifest.ts'
 
 const digest = (letter: string): string => `sha256:${letter.repeat(64)}`
@@ -30,7 +32,10 @@ const arm64 = { os: 'linux', architecture: 'arm64', variant: 'v8' }
 test.each([
   [amd64, [entry('arm64'), entry('amd64')], 1],
   [amd64, [entry('amd64', '', 'windows'), entry('amd64')], 1],
-  [amd64, [entry('386'), entry('arm64')], undefined],
+  [amd64, [entry('386'), entry('arm64')], 0],
+  [amd64, [entry('amd64', 'v2'), entry('arm64')], undefined],
+  [{ ...amd64, variant: 'v3' }, [entry('amd64', 'v4'), entry('amd64', 'v2')], 1],
+  [arm64, [entry('arm', 'v7'), entry('arm64', 'v8.0')], 1],
   [arm64, [entry('arm', 'v7'), entry('arm64', 'v8')], 1],
   [arm64, [entry('arm', 'v6'), entry('arm', 'v7')], 1],
   [arm64, [entry('amd64'), entry('arm64')], 1],
@@ -43,11 +48,22 @@ test.each([
   expect(findManifest(entries, host)).toBe(wanted)
 })
 
-test('an image runs on hosts that support its platform, and on all if it has none', () => {
-  expect(runsOn(amd64, amd64)).toBe(true)
-  expect(runsOn({ ...arm64, variant: '' }, arm64)).toBe(true)
-  expect(runsOn(arm64, amd64)).toBe(false)
-  expect(runsOn({ os: '', architecture: '', variant: '' }, amd64)).toBe(true)
+test('a new manifest on a base from Docker has only OCI media types', () => {
+  const blob = (mediaType: string) => ({ mediaType, digest: digest('a'), sizeBytes: 1 })
+  const mixed = {
+    config: blob('application/vnd.docker.container.image.v1+json'),
+    layers: ['.gzip', '', '.zstd'].map((end) => blob(`${MEDIA_TYPES.dockerLayer}${end}`)),
+  }
+
+  const written = parseManifest(newManifest(mixed).bytes, 'it')
+
+  expect(written).toEqual({
+    config: blob(MEDIA_TYPES.ociConfig),
+    layers: ['+gzip', '', '+zstd'].map((end) => blob(`${MEDIA_TYPES.ociLayer}${end}`)),
+  })
+  expect(mixesTypes(MEDIA_TYPES.ociManifest, mixed)).toBe(true)
+  expect(mixesTypes(MEDIA_TYPES.ociManifest, written)).toBe(false)
+  expect(mixesTypes(MEDIA_TYPES.dockerManifest, mixed)).toBe(false)
 })
 
 test('listChainIds includes all lower layers in each ID', () => {

@@ -7,6 +7,7 @@
 import { hash } from 'node:crypto'
 import { DIGEST } from '../../../lib/docker/image-reference.ts'
 import { HEALTH_RETRIES_MAX } from '../../../lib/docker/limits.ts'
+import { type ImagePlatform, listRunnable } from '../../../lib/docker/platform.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import {
   integerAt,
@@ -19,7 +20,7 @@ import {
   textsAt,
 } from '../../../lib/json/json.ts'
 import type { Healthcheck } from '../../../proto/gen/specs.ts'
-import type { ImageConfig, ImagePlatform } from '../../runtime/node-image.ts'
+import type { ImageConfig } from '../../runtime/node-image.ts'
 
 export const MEDIA_TYPES = {
   ociIndex: 'application/vnd.oci.image.index.v1+json',
@@ -31,6 +32,15 @@ export const MEDIA_TYPES = {
   dockerList: 'application/vnd.docker.distribution.manifest.list.v2+json',
   dockerManifest: 'application/vnd.docker.distribution.manifest.v2+json',
 } as const
+
+/** Docker's media types for blobs, and OCI's names for the same formats. */
+const OCI_TYPES: ReadonlyMap<string, string> = new Map([
+  ['application/vnd.docker.container.image.v1+json', MEDIA_TYPES.ociConfig],
+  [MEDIA_TYPES.dockerLayer, MEDIA_TYPES.ociLayer],
+  [`${MEDIA_TYPES.dockerLayer}.gzip`, MEDIA_TYPES.ociLayerGzip],
+  [`${MEDIA_TYPES.dockerLayer}.zstd`, `${MEDIA_TYPES.ociLayer}+zstd`],
+  ['application/vnd.docker.image.rootfs.foreign.diff.tar.gzip', MEDIA_TYPES.ociLayerGzip],
+])
 
 /** The manifest media types that the client accepts from a registry, in order of preference. */
 export const MANIFEST_TYPES: readonly string[] = [
@@ -46,6 +56,9 @@ export type Descriptor = {
   readonly sizeBytes: number
 }
 
+/** A manifest or an index, with its content. */
+export type ImageDocument = Descriptor & { readonly bytes: Uint8Array }
+
 export type IndexEntry = Descriptor & {
   readonly platform: ImagePlatform | undefined
   readonly annotations: ReadonlyMap<string, string>
@@ -55,6 +68,8 @@ export type Manifest = { readonly config: Descriptor; readonly layers: readonly 
 
 /** The maximum number of layers that overlayfs supports. */
 const LAYERS_MAX = 500
+/** Bounds the memory and the calls that reading one image takes. */
+const VARIANTS_MAX = 32
 
 export function isIndexType(mediaType: string): boolean {
   return mediaType === MEDIA_TYPES.ociIndex || mediaType === MEDIA_TYPES.dockerList
@@ -77,7 +92,7 @@ export function parseIndex(bytes: Uint8Array, what: string): readonly IndexEntry
     return {
       ...parseDescriptor(entry, what),
       annotations: labelsAt(entry, 'annotations'),
-      platform: Object.keys(platform).length === 0 ? undefined : parsePlatform(platform),
+      platform: Object.keys(platform).length === 0 ? undefined : readPlatform(platform),
     }
   })
 }
@@ -94,24 +109,42 @@ export function parseManifest(bytes: Uint8Array, what: string): Manifest {
   }
 }
 
-/** Returns a new OCI manifest, along with its media type, digest and size. */
-export function newManifest({
-  config,
-  layers,
-}: Manifest): Descriptor & { readonly bytes: Uint8Array } {
-  const format = ({ mediaType, digest, sizeBytes: size }: Descriptor): unknown => ({
-    mediaType,
+/**
+ * Returns a new OCI manifest. Docker's media types become OCI's, because Podman and Buildah refuse
+ * a manifest that mixes them.
+ */
+export function newManifest({ config, layers }: Manifest): ImageDocument {
+  const format = ({ mediaType, digest, sizeBytes: size }: Descriptor): JsonObject => ({
+    mediaType: OCI_TYPES.get(mediaType) ?? mediaType,
     digest,
     size,
   })
-  const mediaType = MEDIA_TYPES.ociManifest
-  const document = {
-    schemaVersion: 2,
-    mediaType,
+  return newDocument(MEDIA_TYPES.ociManifest, {
     config: format(config),
     layers: layers.map(format),
-  }
-  const bytes = new TextEncoder().encode(JSON.stringify(document))
+  })
+}
+
+/** Whether an OCI manifest lists layers with Docker's media types. */
+export function mixesTypes(mediaType: string, { layers }: Manifest): boolean {
+  return (
+    mediaType === MEDIA_TYPES.ociManifest && layers.some((each) => OCI_TYPES.has(each.mediaType))
+  )
+}
+
+/** Returns a new OCI index of these manifests. */
+export function newIndex(entries: readonly Omit<IndexEntry, 'annotations'>[]): ImageDocument {
+  const manifests = entries.map(({ mediaType, digest, sizeBytes: size, platform }) => ({
+    mediaType,
+    digest,
+    size,
+    platform: platform && { ...platform, variant: platform.variant || undefined },
+  }))
+  return newDocument(MEDIA_TYPES.ociIndex, { manifests })
+}
+
+function newDocument(mediaType: string, fields: JsonObject): ImageDocument {
+  const bytes = new TextEncoder().encode(JSON.stringify({ schemaVersion: 2, mediaType, ...fields }))
   return { mediaType, digest: digestOf(bytes), sizeBytes: bytes.length, bytes }
 }
 
@@ -134,7 +167,7 @@ export function parseImageConfig(bytes: Uint8Array, what: string): ImageConfig {
     throw new SwarmError('data-loss', `${what} has a layer without a valid digest`)
   }
   return {
-    platform: parsePlatform(document),
+    platform: readPlatform(document),
     env: textsAt(config, 'Env'),
     entrypoint: textsAt(config, 'Entrypoint'),
     command: textsAt(config, 'Cmd'),
@@ -189,49 +222,28 @@ export function findManifest(
   entries: readonly IndexEntry[],
   host: ImagePlatform,
 ): IndexEntry | undefined {
-  for (const wanted of platformsRunBy(host)) {
-    const found = entries.find(({ platform }) => platform !== undefined && equals(platform, wanted))
-    if (found !== undefined) return found
-  }
+  const [best] = listRunnable(entries, host)
+  if (best !== undefined) return best
   // An image index with a single entry often declares no platform. Accept that entry here. The
   // platform is checked later, when the image's config is available.
   return entries.length === 1 && entries[0]?.platform === undefined ? entries[0] : undefined
 }
 
 /**
- * Whether a host with this platform can run the image. Images that do not declare a platform are
- * accepted.
+ * Returns the index's images for the host's operating system, with the best for the host first.
+ * That leaves out attestations, whose system is `unknown`.
  */
-export function runsOn(image: ImagePlatform, host: ImagePlatform): boolean {
-  if (image.architecture === '') return true
-  return platformsRunBy(host).some((each) => equals(each, image))
-}
-
-function platformsRunBy(host: ImagePlatform): readonly ImagePlatform[] {
-  const arm = ['v8', 'v7', 'v6', 'v5', ''].map((variant) => ({
-    ...host,
-    architecture: 'arm',
-    variant,
-  }))
-  if (host.architecture === 'arm64') {
-    return [{ ...host, variant: 'v8' }, { ...host, variant: '' }, ...arm]
-  }
-  if (host.architecture === 'arm') return arm.slice(1)
-  return [
-    { ...host, variant: '' },
-    { ...host, variant: 'v1' },
-  ]
-}
-
-function equals(left: ImagePlatform, right: ImagePlatform): boolean {
-  return (
-    left.os === right.os &&
-    left.architecture === right.architecture &&
-    left.variant === right.variant
+export function listImageEntries(
+  entries: readonly IndexEntry[],
+  host: ImagePlatform,
+): readonly IndexEntry[] {
+  const images = entries.filter(({ platform }) =>
+    platform === undefined ? entries.length === 1 : platform.os === host.os,
   )
+  return [...new Set([...listRunnable(entries, host), ...images])].slice(0, VARIANTS_MAX)
 }
 
-function parsePlatform(object: JsonObject): ImagePlatform {
+function readPlatform(object: JsonObject): ImagePlatform {
   return {
     os: textAt(object, 'os'),
     architecture: textAt(object, 'architecture'),

@@ -60,10 +60,14 @@ export class Content {
   async find(digest: string, bytesMax: number): Promise<Uint8Array | undefined> {
     const size = await this.#findSize(digest)
     if (size === undefined || size > bytesMax) return undefined
-    const pieces: Uint8Array[] = []
     const request = { digest, offset: 0, size: 0 }
-    for await (const { data } of this.#client.content.read(request, inNamespace())) {
-      pieces.push(data)
+    const pieces: Uint8Array[] = []
+    try {
+      for await (const { data } of this.#client.content.read(request, inNamespace()))
+        pieces.push(data)
+    } catch (error) {
+      // The blob's image can be removed between the two calls.
+      return ignoreNotFound(error)
     }
     return Buffer.concat(pieces)
   }
