@@ -23,10 +23,17 @@ export async function getFromNode(
   const connection = await connectApi(api, id)
   return new Promise((resolve, reject) => {
     httpRequest({ ...options, createConnection: () => connection }, resolve)
-      .on('error', reject)
+      .on('error', (cause) => reject(toConnectionError(id, cause)))
       .on('close', () => connection.destroy())
       .end()
   })
+}
+
+/** Explains why a request to another node got no reply. Node.js reports that as a plain error. */
+export function toConnectionError(node: string, cause: unknown): SwarmError {
+  if (cause instanceof SwarmError) return cause
+  const message = `the connection to node ${node} ended before it answered: try again, or check the node with tsswarm doctor`
+  return new SwarmError('unavailable', message, { cause })
 }
 
 function toDuplex(stream: ContainerStream): Duplex {

@@ -7,7 +7,7 @@ import { request as httpRequest, type IncomingMessage } from 'node:http'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
 import { connectApi } from '../../node/agent/api-connection.ts'
 import { newStreamPair } from '../../node/io/stream-pair.ts'
@@ -85,6 +85,20 @@ test('a request with the header is answered by that node', async () => {
   expect(JSON.parse(text)).toMatchObject([{ RepoTags: ['far:1'] }])
   expect(JSON.parse((await ask('', 'GET', '/images/json')).text)).toEqual([])
   expect(await ask('beta', 'GET', '/images/none/json')).toMatchObject({ status: 404 })
+})
+
+test('a connection that ends before the reply is reported as such, not as a bug', async () => {
+  vi.spyOn(near, 'openContainer').mockResolvedValueOnce({
+    signal: new AbortController().signal,
+    send: async () => undefined,
+    close: () => undefined,
+    async *[Symbol.asyncIterator]() {},
+  })
+
+  expect(await ask('beta', 'GET', '/images/json')).toEqual({
+    status: 503,
+    text: expect.stringContaining('the connection to node beta ended before it answered'),
+  })
 })
 
 test('the Expect header can require forwarding to a node', async () => {

@@ -9,7 +9,7 @@ import type { Duplex } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { type ApiCaller, checkAdmin } from '../../manager/model/access/access.ts'
 import { errorBody, toHttpError } from '../errors.ts'
-import { connectApi } from '../node-connection.ts'
+import { connectApi, toConnectionError } from '../node-connection.ts'
 import type { Api } from '../route.ts'
 import { findNode } from '../routes/swarm/nodes.ts'
 import { CALLER_HEADER, formatForwarded } from './forwarded-caller.ts'
@@ -72,7 +72,10 @@ export async function forwardRequest(
     response.once('close', () => connection.destroy())
     // The client may have left while the node was connecting.
     if (socket.destroyed) connection.destroy()
-    const answer = await send(request, listSent(api, request, admission.caller), connection)
+    const headers = listSent(api, request, admission.caller)
+    const answer = await send(request, headers, connection).catch((cause: unknown) => {
+      throw toConnectionError(node, cause)
+    })
     response.writeHead(answer.statusCode ?? 500, omitHeaders(answer.rawHeaders, HOP_HEADERS))
     response.flushHeaders()
     await pipeline(answer, response)
