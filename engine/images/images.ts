@@ -557,7 +557,11 @@ export class Images {
     { leaseId, known, pull }: PullOptions,
   ): Promise<Image> {
     const { signal } = fetch
-    const top = await this.#sources.fetchManifest(fetch)
+    const bytes = known && (await this.#content.find(known.target.digest, DOCUMENT_BYTES_MAX))
+    const top = await this.#sources.fetchManifest({
+      ...fetch,
+      known: known && bytes && { ...known.target, bytes },
+    })
     const target = { mediaType: top.mediaType, digest: top.digest, sizeBytes: top.bytes.length }
     const entry = isIndexType(top.mediaType) ? this.#choose(name, top.bytes, fetch) : target
     const unchanged =

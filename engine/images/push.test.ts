@@ -79,7 +79,10 @@ class TestRegistry implements Pick<Registry, 'write'> {
   async #receive({ body, headers }: RegistryWrite, upload: number): Promise<void> {
     const text = await textOf(body)
     expect(headers['content-length']).toBe(String(text.length))
-    expect(headers['content-range']).toMatch(new RegExp(`^${this.#dataOf(upload).length}-`))
+    const { length } = this.#dataOf(upload)
+    expect(headers['content-range']).toBe(
+      length === 0 ? undefined : `${length}-${length + text.length - 1}`,
+    )
     const { breakAfter } = this
     this.#uploads[upload] = this.#dataOf(upload) + text.slice(0, breakAfter)
     if (text.length <= breakAfter) return

@@ -1,16 +1,17 @@
 /**
  * Uploads an image to a registry (OCI distribution specification). A layer is skipped if the
  * registry already has it or can mount it from another repository. An interrupted upload resumes
- * where it left off. The manifest is sent last, so a tag never refers to an incomplete image.
+ * where it left off, or starts again if the registry cannot do that. The manifest is sent last, so
+ * a tag never refers to an incomplete image.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { SwarmError } from '../../lib/errors.ts'
-import { objectsAt, parseJsonObject, textAt } from '../../lib/json/json.ts'
+import { MINUTE_MS } from '../../lib/clock.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { LayerUpload } from '../runtime/node-image.ts'
 import type { Descriptor, Manifest } from './format/manifest.ts'
 import type { Content } from './pull/content.ts'
 import type { HttpResponse } from './registry/http.ts'
-import { readBody } from './registry/http.ts'
+import { newStatusError, readReason, TOO_MANY_REQUESTS } from './registry/refusal.ts'
 import { BACKOFF_MS, type Fetch, type Registry } from './registry/registry.ts'
 
 export type PushedImage = {
@@ -34,9 +35,26 @@ export type PushOptions = {
 
 type Upload = { readonly location: URL; readonly offset: number }
 
+/** The transfer of one blob, over all attempts. */
+type Transfer = {
+  readonly blob: Descriptor
+  readonly from: string | undefined
+  readonly tell: (change: Change) => void
+  /** The address of the upload that the last attempt left. */
+  location?: URL
+  /** Set once the registry has refused to go on with an upload. */
+  startsOver?: boolean
+  /** The most bytes that the registry has confirmed. */
+  confirmedBytes: number
+}
+
 const LAYERS_AT_ONCE = 3
 /** The maximum number of consecutive upload attempts that make no progress. */
 const ATTEMPTS_MAX = 5
+/** A proxy may pass the data on only when it has all of it. */
+const DATA_IDLE_MS = 5 * MINUTE_MS
+/** A registry on object storage copies the whole layer before it confirms an upload. */
+const FINISH_IDLE_MS = 30 * MINUTE_MS
 const BINARY = { 'content-type': 'application/octet-stream' }
 
 export class Pusher {
@@ -66,41 +84,62 @@ export class Pusher {
     await Promise.all(Array.from({ length: LAYERS_AT_ONCE }, work))
     await this.#upload(config, own, { tell: () => undefined, from: undefined })
     const { reference } = fetch
-    const response = await this.#registry.write(own, {
-      method: 'PUT',
-      to: `manifests/${reference.tag ?? image.digest}`,
-      body: image.bytes,
-      headers: { 'content-type': image.mediaType },
+    await retry(fetch.signal, async () => {
+      const response = await this.#registry.write(own, {
+        method: 'PUT',
+        to: `manifests/${reference.tag ?? image.digest}`,
+        body: image.bytes,
+        headers: { 'content-type': image.mediaType },
+        idleMs: DATA_IDLE_MS,
+      })
+      await expectStatus(response, [200, 201, 202, 204], 'the manifest')
     })
-    await expectStatus(response, [201], 'the manifest')
   }
 
-  async #upload(
-    blob: Descriptor,
-    fetch: Fetch,
-    { tell, from }: { readonly tell: (change: Change) => void; readonly from: string | undefined },
-  ): Promise<void> {
-    if (await this.#exists(blob, fetch)) return tell({ state: 'exists' })
-    const upload = await this.#begin(blob, fetch, from)
+  #upload(blob: Descriptor, fetch: Fetch, options: Pick<Transfer, 'tell' | 'from'>): Promise<void> {
+    const transfer: Transfer = { ...options, blob, confirmedBytes: 0 }
+    return retry(
+      fetch.signal,
+      () => this.#attempt(transfer, fetch),
+      () => transfer.confirmedBytes,
+    )
+  }
+
+  async #attempt(transfer: Transfer, fetch: Fetch): Promise<void> {
+    const { blob, from, tell, location, startsOver } = transfer
+    const pushed = { state: 'pushed', bytes: blob.sizeBytes } as const
+    // An earlier attempt may have succeeded, and lost only its answer.
+    if (await this.#exists(blob, fetch)) return tell(location ? pushed : { state: 'exists' })
+    const resumed = location && !startsOver ? await this.#findUpload(location, fetch) : undefined
+    const upload = resumed ?? (await this.#begin(blob, fetch, from))
     if (upload === undefined) return tell({ state: 'mounted', from: from ?? '' })
-    const location = await this.#send(blob, fetch, { upload, tell })
-    location.searchParams.set('digest', blob.digest)
-    const headers = { ...BINARY, 'content-length': '0' }
-    const response = await this.#registry.write(fetch, {
-      method: 'PUT',
-      to: location,
-      headers,
-      body: '',
-    })
-    await expectStatus(response, [201, 204], `layer ${blob.digest}`)
-    tell({ state: 'pushed', bytes: blob.sizeBytes })
+    transfer.location = upload.location
+    transfer.confirmedBytes = Math.max(
+      transfer.confirmedBytes,
+      Math.min(upload.offset, blob.sizeBytes),
+    )
+    try {
+      if (upload.offset < blob.sizeBytes)
+        transfer.location = await this.#send(transfer, upload, fetch)
+      await this.#finish(blob, transfer.location, fetch)
+    } catch (cause) {
+      if (!isCode(cause, 'failed-precondition')) throw cause
+      if (resumed === undefined && cause.facts['status'] !== 404) throw cause
+      transfer.startsOver = true
+      throw new SwarmError('unavailable', cause.message, { cause, retriable: true })
+    }
+    tell(pushed)
   }
 
   async #exists({ digest }: Descriptor, fetch: Fetch): Promise<boolean> {
     const request = { method: 'HEAD', to: `blobs/${digest}`, headers: {}, body: '' } as const
-    const response = await this.#registry.write(fetch, request)
-    response.body.destroy()
-    return response.status === 200
+    const response = await this.#registry.write(fetch, request).catch((error: unknown) => {
+      // The answer to HEAD has no body. The next request gets the registry's reason.
+      if (isCode(error, 'permission-denied')) return undefined
+      throw error
+    })
+    response?.body.destroy()
+    return response?.status === 200
   }
 
   /**
@@ -124,36 +163,33 @@ export class Pusher {
   }
 
   /** Sends a blob's data. Returns the URL for the final request, which completes the upload. */
-  async #send(
-    blob: Descriptor,
-    fetch: Fetch,
-    { upload, tell }: { readonly upload: Upload; readonly tell: (change: Change) => void },
-  ): Promise<URL> {
-    let { location, offset } = upload
-    for (let fruitless = 0; offset < blob.sizeBytes; ) {
-      const begun = offset
-      try {
-        const response = await this.#registry.write(fetch, {
-          method: 'PATCH',
-          to: location,
-          body: () => this.#read(blob, fetch, begun, tell),
-          headers: {
-            ...BINARY,
-            'content-length': String(blob.sizeBytes - begun),
-            'content-range': `${begun}-${blob.sizeBytes - 1}`,
-          },
-        })
-        await expectStatus(response, [201, 202, 204], `layer ${blob.digest}`)
-        return locationOf(response, location)
-      } catch (error) {
-        const isRetriable = error instanceof SwarmError && error.retriable
-        if (!isRetriable || fetch.signal.aborted || fruitless === ATTEMPTS_MAX) throw error
-        await delay(BACKOFF_MS * 2 ** fruitless, undefined, { signal: fetch.signal })
-        ;({ location, offset } = await this.#queryOffset({ location, offset }, fetch))
-        fruitless = offset > begun ? 0 : fruitless + 1
-      }
-    }
-    return location
+  async #send({ blob, tell }: Transfer, { location, offset }: Upload, fetch: Fetch): Promise<URL> {
+    const response = await this.#registry.write(fetch, {
+      method: 'PATCH',
+      to: location,
+      body: () => this.#read(blob, fetch, offset, tell),
+      headers: {
+        ...BINARY,
+        'content-length': String(blob.sizeBytes - offset),
+        // A range makes the data a chunk, and GHCR refuses chunks above 4 MiB.
+        ...(offset === 0 ? {} : { 'content-range': `${offset}-${blob.sizeBytes - 1}` }),
+      },
+      idleMs: DATA_IDLE_MS,
+    })
+    await expectStatus(response, [201, 202, 204], `layer ${blob.digest}`)
+    return locationOf(response, location)
+  }
+
+  async #finish({ digest }: Descriptor, location: URL, fetch: Fetch): Promise<void> {
+    const to = new URL(location)
+    to.searchParams.set('digest', digest)
+    const headers = { ...BINARY, 'content-length': '0' }
+    const request = { method: 'PUT', to, headers, body: '', idleMs: FINISH_IDLE_MS } as const
+    await expectStatus(
+      await this.#registry.write(fetch, request),
+      [200, 201, 204],
+      `layer ${digest}`,
+    )
   }
 
   async *#read(
@@ -170,23 +206,41 @@ export class Pusher {
     }
   }
 
-  /** Asks the registry how many bytes of an interrupted upload it has received. */
-  async #queryOffset(upload: Upload, fetch: Fetch): Promise<Upload> {
-    const request = { method: 'GET', to: upload.location, headers: {}, body: '' } as const
+  /** Returns an interrupted upload, or undefined unless the registry says that it has a part. */
+  async #findUpload(location: URL, fetch: Fetch): Promise<Upload | undefined> {
+    const request = { method: 'GET', to: location, headers: {}, body: '' } as const
     const response = await this.#registry.write(fetch, request).catch((error: unknown) => {
-      if (error instanceof SwarmError && error.retriable) return undefined
+      if (error instanceof SwarmError) return undefined
       throw error
     })
-    if (response === undefined) return upload
-    response.body.destroy()
-    const last = /^(?:bytes=)?\d+-(\d+)$/.exec(String(response.headers['range'] ?? ''))?.[1]
-    if (response.status !== 204)
-      throw new SwarmError(
-        'unavailable',
-        'the registry no longer has the upload session, try again',
-      )
-    const end = Number(last ?? 0)
-    return { location: locationOf(response, upload.location), offset: end === 0 ? 0 : end + 1 }
+    response?.body.destroy()
+    if (response?.status !== 204) return undefined
+    const last = Number(/^(?:bytes=)?0-(\d+)$/.exec(String(response.headers['range']))?.[1])
+    // The range `0-0` can mean one byte or none.
+    return last > 0 ? { location: locationOf(response, location), offset: last + 1 } : undefined
+  }
+}
+
+/** Repeats `attempt` after passing faults. The count starts again whenever `measure` has grown. */
+async function retry(
+  signal: AbortSignal,
+  attempt: () => Promise<void>,
+  measure = (): number => 0,
+): Promise<void> {
+  for (let fruitless = 0; ; ) {
+    const before = measure()
+    try {
+      return await attempt()
+    } catch (error) {
+      fruitless = measure() > before ? 0 : fruitless + 1
+      // The registry client has already waited for a rate limit to pass.
+      const mayPass =
+        error instanceof SwarmError &&
+        error.retriable &&
+        error.facts['status'] !== TOO_MANY_REQUESTS
+      if (!mayPass || signal.aborted || fruitless === ATTEMPTS_MAX) throw error
+      await delay(BACKOFF_MS * 2 ** fruitless, undefined, { signal })
+    }
   }
 }
 
@@ -217,19 +271,6 @@ async function expectStatus(
     return
   }
   const { url, status } = response
-  const text = await readBody(response).catch(() => new Uint8Array())
-  throw new SwarmError(
-    status === 404 || status === 416 ? 'unavailable' : 'failed-precondition',
-    `${url.host} refused ${what} with status ${status}${messageOf(text)}`,
-  )
-}
-
-function messageOf(body: Uint8Array): string {
-  try {
-    const [first] = objectsAt(parseJsonObject(body, 'the answer'), 'errors')
-    const message = first === undefined ? '' : textAt(first, 'message')
-    return message === '' ? '' : `: ${message.slice(0, 500)}`
-  } catch {
-    return ''
-  }
+  const reason = await readReason(response)
+  throw newStatusError(status, `${url.host} refused ${what} with status ${status}${reason}`)
 }

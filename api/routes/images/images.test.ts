@@ -53,7 +53,7 @@ describe('images', () => {
         Created: 1_600_000_300,
         Size: 1_500,
         SharedSize: 1_000,
-        Containers: -1,
+        Containers: 0,
         RepoTags: ['ghcr.io/x/web:new', 'web:1'],
         Labels: { of: 'web' },
         RepoDigests: [`ghcr.io/x/web@${DIGEST_A}`, `web@${DIGEST_A}`],
@@ -200,6 +200,7 @@ describe('images', () => {
     const listed = await checked('GET /v1.50/images/json?manifests=1', 'GET /images/json')
 
     expect(listed.body).toMatchObject([{ Manifests, Containers: -1 }])
+    expect((await client.ask('GET /v1.51/images/json')).body).toMatchObject([{ Containers: 1 }])
     expect((await client.ask('GET /images/web:1/json?manifests=1')).body).toMatchObject({
       Manifests,
     })

@@ -35,6 +35,8 @@ export type HttpRequest = {
   readonly agent: (url: URL) => Agent | undefined
   /** The connect timeout in milliseconds. If undefined, only the response timeout applies. */
   readonly dialMs: number | undefined
+  /** How long the connection may be silent, in milliseconds. The default is 30 s. */
+  readonly idleMs?: number | undefined
   readonly signal: AbortSignal
 }
 
@@ -113,7 +115,7 @@ function send(request: HttpRequest): Promise<HttpResponse> {
       ...request.hostHeaders(request.url),
     },
     signal: request.signal,
-    timeout: IDLE_TIMEOUT_MS,
+    timeout: request.idleMs ?? IDLE_TIMEOUT_MS,
     agent: request.agent(request.url),
   }
   const sent = (isSecure ? httpsRequest : httpRequest)(request.url, options, (body) => {
@@ -121,7 +123,7 @@ function send(request: HttpRequest): Promise<HttpResponse> {
   })
   if (request.dialMs !== undefined) setConnectTimeout(sent, request.dialMs)
   sent.on('timeout', () =>
-    sent.destroy(new Error(`no data received for ${IDLE_TIMEOUT_MS / 1_000} s`)),
+    sent.destroy(new Error(`no data received for ${options.timeout / 1_000} s`)),
   )
   sent.on('error', (cause) => {
     const { aborted, reason } = request.signal

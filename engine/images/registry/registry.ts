@@ -5,6 +5,7 @@
  * verify their digests, and `engine/images/push.ts` uploads images.
  */
 import { setTimeout as delay } from 'node:timers/promises'
+import { assert } from '../../../lib/assert.ts'
 import {
   formatReference,
   type ImageReference,
@@ -20,6 +21,14 @@ import { readHostConfig } from './host-config.ts'
 import { bodyChunks, fetchHttp, type HttpRequest, type HttpResponse, readBody } from './http.ts'
 import { findProxy } from './proxy.ts'
 import { findRedirectLogin, newRedirectDenial } from './redirect-login.ts'
+import {
+  isTransient,
+  newDenial,
+  newStatusError,
+  readReason,
+  readRefusal,
+  TOO_MANY_REQUESTS,
+} from './refusal.ts'
 import { plainAgent, TlsAgents } from './tls-agents.ts'
 
 export type Fetch = {
@@ -38,10 +47,12 @@ export type Fetch = {
    * cross-repository mount).
    */
   readonly push?: { readonly from: readonly string[] }
+  /** The manifest or index that the node has stored under the image's name. */
+  readonly known?: FetchedManifest | undefined
 }
 
 /** A request that is part of an upload. */
-export type RegistryWrite = Pick<HttpRequest, 'method' | 'headers' | 'body'> & {
+export type RegistryWrite = Pick<HttpRequest, 'method' | 'headers' | 'body' | 'idleMs'> & {
   /**
    * The target of the request: a path relative to the repository's URL, or an absolute URL that the
    * registry returned in an earlier response.
@@ -80,6 +91,7 @@ type RegistryRequest = {
   readonly headers: Readonly<Record<string, string>>
   readonly method?: HttpRequest['method']
   readonly body?: HttpRequest['body']
+  readonly idleMs?: HttpRequest['idleMs']
 }
 /** A request that was answered with a challenge. `asker` is the address that sent the challenge. */
 type Asked = { readonly endpoint: Endpoint; readonly asker: URL; readonly fetch: Fetch }
@@ -91,7 +103,6 @@ type Token = { readonly value: string; readonly untilMs: number }
  */
 const ATTEMPTS_MAX = 4
 export const BACKOFF_MS = 500
-const TOO_MANY_REQUESTS = 429
 /**
  * The maximum number of attempts for an upload request that the registry rate-limits. The limit is
  * higher than for downloads, so that a temporary rate limit does not make a user's push fail.
@@ -108,6 +119,9 @@ const TOKENS_MAX = 1_000
 const LOGINS_MAX = 4
 /** Docker Hub's search endpoint. */
 const DOCKER_INDEX = 'https://index.docker.io'
+const MANIFESTS_MAX = 200
+const MANIFEST_BYTES_MAX: number = 64 * 1024
+const DIGEST_HEADER = 'docker-content-digest'
 const TAGS_MAX = 10_000
 const NO_AUTHORIZATION = (): string => ''
 
@@ -124,6 +138,8 @@ export class Registry {
    * one is tried first.
    */
   readonly #lastEndpoints = new Map<string, string>()
+  /** The last manifest of each name. A manager resolves tags whose images it never stores. */
+  readonly #manifests = new Map<string, FetchedManifest>()
 
   constructor(options: RegistryOptions) {
     this.#options = options
@@ -131,29 +147,33 @@ export class Registry {
 
   /**
    * Returns the manifest of the image `fetch.reference`. `target` is an optional tag or digest that
-   * selects another manifest in the same repository.
+   * selects another manifest in the same repository. A known manifest is only checked with HEAD,
+   * because Docker Hub counts each GET as a pull.
    */
   async fetchManifest(
     fetch: Fetch,
     target: string = referenceTarget(fetch.reference),
   ): Promise<FetchedManifest> {
-    const name = formatReference(fetch.reference)
-    return this.#request(
-      fetch,
-      `manifests/${target}`,
-      { accept: MANIFEST_TYPES.join(', ') },
-      async (response) => {
-        const bytes = await readBody(response)
-        const isDigest = target.includes(':')
-        if (isDigest && !matchesDigest(bytes, target)) {
-          throw new SwarmError('data-loss', `the manifest of ${name} does not match its digest`)
-        }
-        const stated = response.headers['content-type']?.split(';', 1)[0]?.trim()
-        const isKnown = stated !== undefined && MANIFEST_TYPES.includes(stated)
-        const mediaType = isKnown ? stated : mediaTypeOf(bytes, `the manifest of ${name}`)
-        return { bytes, mediaType, digest: isDigest ? target : digestOf(bytes) }
-      },
-    )
+    const { reference } = fetch
+    const key = `${reference.registry}/${reference.repository} ${target}`
+    const known = [fetch.known, this.#manifests.get(key)]
+      .filter((each) => each !== undefined)
+      .filter(({ digest }) => !target.includes(':') || digest === target)
+    const question = { path: `manifests/${target}`, headers: { accept: MANIFEST_TYPES.join(', ') } }
+    return this.#tryEndpoints(fetch, question.path, async (endpoint) => {
+      if (known.length > 0) {
+        const head = await this.#send(endpoint, fetch, { ...question, method: 'HEAD' })
+        head.body.destroy()
+        const same = known.find(({ digest }) => digest === head.headers[DIGEST_HEADER])
+        if (head.status === 200 && same !== undefined) return same
+      }
+      const response = await this.#get(endpoint, fetch, question)
+      const manifest = await readManifest(response, formatReference(reference), target)
+      if (this.#manifests.size >= MANIFESTS_MAX) this.#manifests.clear()
+      if (DIGEST_HEADER in response.headers && manifest.bytes.length <= MANIFEST_BYTES_MAX)
+        this.#manifests.set(key, manifest)
+      return manifest
+    })
   }
 
   /**
@@ -215,13 +235,20 @@ export class Registry {
    */
   async write(fetch: Fetch, { to, ...request }: RegistryWrite): Promise<HttpResponse> {
     const { registry } = fetch.reference
-    return this.#tryOrigins(registry, fetch.signal, async (endpoint) => {
+    const send = async (endpoint: Endpoint): Promise<HttpResponse> => {
       const response = await this.#sendWithBackoff(endpoint, fetch, { ...request, path: to })
-      const { status } = response
-      if (status === 401 || status === 403 || status >= 500) throw await refusal(response, fetch)
       this.#lastEndpoints.set(registry, endpoint.base.href)
+      const { status } = response
+      if (status === 401 || status === 403 || status >= 500)
+        throw await readRefusal(response, fetch)
       return response
-    })
+    }
+    if (typeof to === 'string') return this.#tryOrigins(registry, fetch.signal, send)
+    // Every endpoint would send to the same URL, so a second one would add the data twice.
+    const origins = (await this.#findEndpoints(registry)).filter(({ isOrigin }) => isOrigin)
+    const endpoint = origins.find((each) => isOwnHost(each, to)) ?? origins[0]
+    assert(endpoint !== undefined, 'a registry has an endpoint of its own')
+    return send(endpoint)
   }
 
   /**
@@ -258,9 +285,10 @@ export class Registry {
     for (let attempt = 1; ; attempt++) {
       const response = await this.#send(endpoint, fetch, question)
       if (response.status !== TOO_MANY_REQUESTS) return response
-      if (attempt === UPLOAD_ATTEMPTS_MAX) throw await refusal(response, fetch)
+      if (attempt === UPLOAD_ATTEMPTS_MAX) throw await readRefusal(response, fetch)
       response.body.destroy()
-      await delay(retryDelayMs(response, attempt), undefined, { signal: fetch.signal })
+      const pauseMs = Math.min(retryDelayMs(response, attempt), RETRY_AFTER_MAX_MS)
+      await delay(pauseMs, undefined, { signal: fetch.signal })
     }
   }
 
@@ -316,13 +344,23 @@ export class Registry {
     headers: Readonly<Record<string, string>>,
     read: (response: HttpResponse) => Promise<T>,
   ): Promise<T> {
+    return this.#tryEndpoints(fetch, path, async (endpoint) =>
+      read(await this.#get(endpoint, fetch, { path, headers })),
+    )
+  }
+
+  async #tryEndpoints<T>(
+    fetch: Fetch,
+    path: string,
+    ask: (endpoint: Endpoint) => Promise<T>,
+  ): Promise<T> {
     const { registry } = fetch.reference
     const needs = /^(?:manifests\/[^:]+$|tags\/)/.test(path) ? 'canResolve' : 'canPull'
     const errors: unknown[] = []
     for (const endpoint of await this.#findEndpoints(registry)) {
       if (!endpoint[needs]) continue
       try {
-        const result = await this.#requestEndpoint(endpoint, fetch, { path, headers, read })
+        const result = await ask(endpoint)
         this.#lastEndpoints.set(registry, endpoint.base.href)
         return result
       } catch (error) {
@@ -354,23 +392,15 @@ export class Registry {
     return others.toSpliced(first, 0, last)
   }
 
-  async #requestEndpoint<T>(
-    endpoint: Endpoint,
-    fetch: Fetch,
-    question: {
-      readonly path: string
-      readonly headers: Readonly<Record<string, string>>
-      readonly read: (response: HttpResponse) => Promise<T>
-    },
-  ): Promise<T> {
+  async #get(endpoint: Endpoint, fetch: Fetch, question: RegistryRequest): Promise<HttpResponse> {
     for (let attempt = 1; ; attempt++) {
       const response = await this.#send(endpoint, fetch, question)
-      if (response.status === 200 || response.status === 206) return question.read(response)
-      const mayPass = response.status === TOO_MANY_REQUESTS || response.status >= 500
-      const isLast = !endpoint.isOrigin || attempt === ATTEMPTS_MAX
-      if (!mayPass || isLast) throw await refusal(response, fetch)
+      if (response.status === 200 || response.status === 206) return response
+      const pauseMs = retryDelayMs(response, attempt)
+      const isLast = !endpoint.isOrigin || attempt === ATTEMPTS_MAX || pauseMs > RETRY_AFTER_MAX_MS
+      if (!isTransient(response.status) || isLast) throw await readRefusal(response, fetch)
       response.body.destroy()
-      await delay(retryDelayMs(response, attempt), undefined, { signal: fetch.signal })
+      await delay(pauseMs, undefined, { signal: fetch.signal })
     }
   }
 
@@ -382,7 +412,7 @@ export class Registry {
     const { repository } = fetch.reference
     const keyOf = (to: URL): string =>
       [to.origin, repository, JSON.stringify([fetch.credentials, fetch.push])].join('\n')
-    const { path, method = 'GET', body = '', headers } = question
+    const { path, method = 'GET', body = '', headers, idleMs } = question
     const url = typeof path === 'string' ? new URL(`${repository}/${path}`, endpoint.base) : path
     // A mirror can serve several registries, so the `ns` parameter names the registry, as in
     // containerd.
@@ -394,6 +424,7 @@ export class Registry {
         method,
         headers,
         body,
+        idleMs,
         signal: fetch.signal,
         authorization: (to) => met.get(to.origin) ?? this.#knownAuthorization(keyOf(to)),
         limits: fetch.limits,
@@ -470,7 +501,7 @@ export class Registry {
     const { endpoint, asker, fetch } = from
     const { credentials, reference } = fetch
     if (challenge.scheme === 'basic') {
-      if (credentials === undefined) throw denied(fetch)
+      if (credentials === undefined) throw newDenial(fetch)
       return { value: basicAuthorization(credentials), untilMs: Infinity }
     }
     if (credentials !== undefined && credentials.registryToken !== '') {
@@ -478,17 +509,35 @@ export class Registry {
     }
     const response = await this.#fetch(endpoint, tokenRequest(challenge, asker, fetch))
     if (response.status !== 200) {
-      response.body.destroy()
-      if (response.status < 500 && response.status !== 429) throw denied(fetch)
-      const message = `cannot get a token for ${formatReference(reference)}: status ${response.status}`
-      throw new SwarmError('unavailable', message, { retriable: true })
+      const { status } = response
+      const reason = await readReason(response)
+      if (!isTransient(status)) throw newDenial(fetch, reason)
+      throw newStatusError(
+        status,
+        `cannot get a token for ${formatReference(reference)}: status ${status}${reason}`,
+      )
     }
     const answer = parseJsonObject(await readBody(response), 'the token server’s answer')
     const token = textAt(answer, 'token') || textAt(answer, 'access_token')
-    if (token === '') throw denied(fetch)
+    if (token === '') throw newDenial(fetch)
     const lifeS = integerAt(answer, 'expires_in') || TOKEN_LIFE_S
     return { value: `Bearer ${token}`, untilMs: performance.now() + lifeS * 900 }
   }
+}
+
+async function readManifest(
+  response: HttpResponse,
+  name: string,
+  target: string,
+): Promise<FetchedManifest> {
+  const bytes = await readBody(response)
+  const isDigest = target.includes(':')
+  if (isDigest && !matchesDigest(bytes, target))
+    throw new SwarmError('data-loss', `the manifest of ${name} does not match its digest`)
+  const stated = response.headers['content-type']?.split(';', 1)[0]?.trim()
+  const isKnown = stated !== undefined && MANIFEST_TYPES.includes(stated)
+  const mediaType = isKnown ? stated : mediaTypeOf(bytes, `the manifest of ${name}`)
+  return { bytes, mediaType, digest: isDigest ? target : digestOf(bytes) }
 }
 
 function tokenRequest(challenge: Challenge, asker: URL, fetch: Fetch): EndpointRequest {
@@ -527,61 +576,19 @@ function tokenRequest(challenge: Challenge, asker: URL, fetch: Fetch): EndpointR
   return { ...common, url, method: 'GET', body: '', authorization }
 }
 
-async function refusal(response: HttpResponse, fetch: Fetch): Promise<SwarmError> {
-  const { reference } = fetch
-  const name = formatReference(reference)
-  const { status } = response
-  response.body.destroy()
-  if (status === 401 || status === 403) return denied(fetch)
-  if (status === 404) {
-    return new SwarmError('not-found', `no such image: ${name}: manifest unknown`, {
-      facts: { image: name },
-    })
-  }
-  if (status === 416) {
-    return new SwarmError('data-loss', `a blob of ${name} is shorter than its manifest says`)
-  }
-  const message = `registry ${reference.registry} answered ${status} for ${name}`
-  return new SwarmError('unavailable', message, { retriable: true, facts: { image: name, status } })
-}
-
-/**
- * Returns the error for a request that the registry denied, using Docker's wording. Credentials
- * stored with a service may have expired, so the message explains how to renew them.
- */
-function denied({ reference, credentials, push }: Fetch): SwarmError {
-  const { registry, repository } = reference
-  const name = `${registry}/${repository}`
-  if (push !== undefined)
-    return new SwarmError(
-      'permission-denied',
-      `push access denied for ${name}: run 'docker login ${registry}' with a user who may write to it`,
-      { facts: { image: name } },
-    )
-  const cause =
-    credentials === undefined
-      ? "repository does not exist or may require 'docker login'"
-      : `the registry refused the credentials that were given: run 'docker login ${registry}', ` +
-        'then update a service with --with-registry-auth, which renews the credentials of all services'
-  return new SwarmError('permission-denied', `pull access denied for ${name}, ${cause}`, {
-    facts: { image: name },
-  })
-}
-
 function deniedAfterRedirect({ reference, push }: Fetch, asker: URL): SwarmError {
   return newRedirectDenial(reference, push === undefined ? 'pull' : 'push', asker)
 }
 
 function isUnreachable(error: unknown): boolean {
-  return isCode(error, 'unavailable')
+  return isCode(error, 'unavailable') && error.facts['status'] === undefined
 }
 
 function retryDelayMs(response: HttpResponse, attempt: number): number {
   // The Retry-After header is either a number of seconds or a date.
   const after = response.headers['retry-after'] ?? ''
   const asked = /^\d+$/.test(after) ? Number(after) * 1_000 : Date.parse(after) - Date.now()
-  const pause = Number.isFinite(asked) ? Math.max(0, asked) : BACKOFF_MS * 2 ** attempt
-  return Math.min(pause, RETRY_AFTER_MAX_MS)
+  return Number.isFinite(asked) ? Math.max(0, asked) : BACKOFF_MS * 2 ** attempt
 }
 
 function rangeStart(response: HttpResponse): number {
