@@ -18,6 +18,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
 import { listRecords } from '../containerd/container-records.ts'
 import { AIRGAP_LABEL, EXIT_LABEL, STARTED_LABEL } from '../containerd/labels.ts'
+import { listMountedImages } from '../containerd/mounted-images.ts'
 import { findUpperDir } from '../containerd/rootfs.ts'
 import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import { measureFiles } from '../files/measure.ts'
@@ -381,14 +382,11 @@ export class ContainerdImageStore implements LocalImages {
     const containers = await listRecords(this.#client)
     const known = new Set(containers.map(({ id }) => id))
     const users = await Promise.all(
-      containers.map(async ({ id: taskId, labels, snapshotKey, image: imageName }) => ({
-        place: await this.#findParent(snapshotKey),
-        user: {
-          taskId,
-          imageName,
-          isRunning: labels.has(STARTED_LABEL) && !labels.has(EXIT_LABEL),
-        },
-      })),
+      containers.map(async ({ id: taskId, labels, snapshotKey, image: imageName }) => {
+        const isRunning = labels.has(STARTED_LABEL) && !labels.has(EXIT_LABEL)
+        const user = { taskId, imageName, isRunning }
+        return (await this.#listPlaces(snapshotKey)).map((place) => ({ place, user }))
+      }),
     )
     const expected = claims
       .filter(([taskId]) => !known.has(taskId))
@@ -396,14 +394,15 @@ export class ContainerdImageStore implements LocalImages {
         place,
         user: { taskId, imageName: place, isRunning: false },
       }))
-    const groups = Map.groupBy([...users, ...expected], ({ place }) => place)
+    const groups = Map.groupBy([...users.flat(), ...expected], ({ place }) => place)
     return new Map([...groups].map(([place, all]) => [place, all.map(({ user }) => user)]))
   }
 
-  async #findParent(key: string): Promise<string> {
+  /** Returns the top layer of a container's image, and the IDs of the images that it mounts. */
+  async #listPlaces(key: string): Promise<readonly string[]> {
     const request = { snapshotter: this.#options.snapshotter, key }
     const found = await this.#client.snapshots.stat(request, inNamespace()).catch(ignoreNotFound)
-    return found?.info?.parent ?? ''
+    return [found?.info?.parent ?? '', ...listMountedImages(found?.info?.labels ?? new Map())]
   }
 
   /**
@@ -482,12 +481,14 @@ function withOwnUsers(
         own.some((user) => user.taskId === taskId)
       )
         owners.set(taskId, id)
-  return images.map((image) => ({
-    ...image,
-    users: image.users
-      .filter(({ taskId }) => (owners.get(taskId) ?? image.id) === image.id)
-      .map(({ taskId, isRunning }) => ({ taskId, isRunning })),
-  }))
+  return images.map((image) => {
+    const own = image.users.filter(({ taskId }) => (owners.get(taskId) ?? image.id) === image.id)
+    const mounting = (users.get(image.id) ?? []).filter(({ taskId }) =>
+      own.every((user) => user.taskId !== taskId),
+    )
+    const all = [...own, ...mounting].map(({ taskId, isRunning }) => ({ taskId, isRunning }))
+    return { ...image, users: all }
+  })
 }
 
 /**
